@@ -12,6 +12,9 @@
 from ._sender import Pending
 from .client import Fanfare, Subscription, connect
 from .failure import Failure
+from .join import Join
+from .member import Change, Member, MemberPage
+from .members import Members
 from .message import Ack, Gap, Message, Page, Status
 from .position import above, distance
 from .publisher import Publisher
@@ -19,9 +22,14 @@ from .token import grant
 
 __all__ = [
     "Ack",
+    "Change",
     "Failure",
     "Fanfare",
     "Gap",
+    "Join",
+    "Member",
+    "MemberPage",
+    "Members",
     "Message",
     "Page",
     "Pending",

@@ -1,4 +1,4 @@
-"""The client at work: keeps one connection while topics are read, and resumes each where it was.
+"""The client at work: keeps one connection while topics are read or joined, and resumes where it was.
 
 Everything here runs on one event loop and between two `await`s, so nothing is half done when it is looked at.
 """
@@ -15,6 +15,7 @@ from typing import Literal
 
 from ._clock import chance, now
 from ._http import AGENT, AsyncHttp, Params, trusted
+from ._joining import Joins
 from ._ladder import Ladder
 from ._paging import ask
 from ._poll import PollLink
@@ -24,12 +25,13 @@ from ._session import Session
 from ._tokens import SignedOut, Token, Tokens, in_hello, renew_after
 from ._ws import Link, WsLink
 from .course import Course
-from .failure import Ending, Failure, Json, cut, told
+from .failure import Ending, Failure, Json, cut, no_presence, told
+from .member import MEMBERS
 from .message import Status, Via
 from .outbox import Draft
 
 _log = logging.getLogger("fanfare_client")
-# Without topics and drafts a connection is kept so long.
+# Without topics, joins and drafts a connection is kept so long.
 _IDLE = 10_000
 # A timer that is so late was asleep with its machine.
 _SLEPT = 5_000
@@ -66,6 +68,7 @@ class Engine:
         self.is_closed = False
         self._heartbeat, self._name, self._context = heartbeat, name or AGENT, context
         self.topics = Topics(self.read, self._run, self.poke)
+        self.joins = Joins(self.poke)
         self._session: Session | None = None
         self._candidate: Session | None = None
         self._opening: asyncio.Task[None] | None = None
@@ -94,9 +97,9 @@ class Engine:
         self.poke()
         return pending
 
-    async def read(self, params: Params, patience: int | None = _PATIENCE) -> Json:
-        """The answer to a poll."""
-        return await ask(self.http, self.urls, self.tokens, params, patience)
+    async def read(self, params: Params, patience: int | None = _PATIENCE, path: str = "/v1/poll") -> Json:
+        """The answer to a poll, or to another GET."""
+        return await ask(self.http, self.urls, self.tokens, path, params, patience)
 
     def retry(self) -> None:
         """Connects now, and tries the best transport."""
@@ -137,6 +140,7 @@ class Engine:
         at = now()
         self._keep_session(at)
         session = self._session
+        self.joins.sync(session, at)
         self.topics.sync(session, at)
         ending = self.sender.pump(session, self._waits_for_ws(at))
         if session is not None and ending is not None:
@@ -150,11 +154,11 @@ class Engine:
         times = [self.sender.look_at(at)]
         if self._session is not None:
             times += [self._session.look_at(at), self._ladder.upgrade_at()]
-        elif self.topics:
+        elif self.topics or self.joins:
             times.append(self._connect_at)
         if self._candidate is not None:
             times.append(self._candidate.look_at(at))
-        times.append(self.topics.look_at(at))
+        times += [self.topics.look_at(at), self.joins.look_at(self._session, at)]
         times.append(None if self._idle_since is None else self._idle_since + _IDLE)
         if self._timer is not None:
             self._timer.cancel()
@@ -168,8 +172,13 @@ class Engine:
             self._session.check(now())
         self.poke()
 
+    @property
+    def _is_wanted(self) -> bool:
+        """Whether a connection is needed."""
+        return self.topics.is_wanted or bool(self.joins)
+
     def _waits_for_ws(self, at: int) -> bool:
-        if self._ladder.current != "ws" or not self.topics.is_wanted or self._session is not None:
+        if self._ladder.current != "ws" or not self._is_wanted or self._session is not None:
             return False
         return self._opening is not None or self._connect_at - at < _SOON
 
@@ -180,7 +189,7 @@ class Engine:
             ending = self._candidate.look(at, 0)
             if ending is not None:
                 self._on_end(self._candidate, ending)
-        session, wanted = self._session, self.topics.is_wanted
+        session, wanted = self._session, self._is_wanted
         if session is None:
             if wanted and self._opening is None and at >= self._connect_at:
                 self._opening = self._run(self._open(self._ladder.current))
@@ -191,7 +200,7 @@ class Engine:
         if ending is not None:
             self._on_end(session, ending)
             return
-        if self.topics or self.sender.is_busy:
+        if self.topics or self.joins or self.sender.is_busy:
             self._idle_since = None
         elif self._idle_since is None:
             self._idle_since = at
@@ -259,6 +268,7 @@ class Engine:
             self._candidate = None
         elif session is self._session:
             self._session = None
+            self.joins.on_dropped()
             if self._refresh is not None:
                 self._refresh.cancel()
             if session.via == "ws":
@@ -275,6 +285,7 @@ class Engine:
         self._why = ending.failure()
         if ending.advice == "reauthenticate":
             self.tokens.renew(session.token)
+        self._course.has_joins = bool(self.joins)
         again = self._course.on_end(ending, now(), chance())
         if again is None and self._ladder.takes_refusal(session.via, ending):
             self._connect_at = now()
@@ -329,6 +340,10 @@ class Engine:
                 session.topics.pop(frame["topic"], None)
                 if "code" in frame:
                     self._on_refused(session, frame["topic"], told(frame))
+            case "joined" | "left" if "id" in frame:
+                self.joins.on_answer(frame)
+            case "left":
+                self._on_join_refused(session, frame)
             case "error":
                 self._on_error(session, frame)
             case "welcome" | "refreshed":
@@ -343,6 +358,8 @@ class Engine:
             topic = session.subscribes.pop(request)
             del session.topics[topic]
             self._on_refused(session, topic, ending)
+        elif self.joins.is_about(frame):
+            self._on_join_refused(session, frame)
         elif request in session.drafts:
             self.sender.on_answer(session.drafts.pop(request), ending)
             if ending.advice == "reauthenticate" and self.tokens.is_renewable:
@@ -353,9 +370,19 @@ class Engine:
 
     def _on_refused(self, session: Session, topic: str, ending: Ending) -> None:
         """A node refused a topic, or ended it."""
+        if session.lacks_presence and topic.startswith(MEMBERS) and ending.advice == "give_up":
+            ending = no_presence(again=self.topics.was_answered(topic))
         if self.topics.on_refused(topic, ending, self.tokens.is_renewable):
             self._run(self._renew(session))
         if "on" not in session.topics.values():
+            self._may_leave(session, ending)
+
+    def _on_join_refused(self, session: Session, frame: Json) -> None:
+        """A node refused a join, or ended it."""
+        ending = self.joins.on_refused(session, frame, self.tokens.is_renewable)
+        if ending is not None:
+            if ending.advice == "reauthenticate":
+                self._run(self._renew(session))
             self._may_leave(session, ending)
 
     def _may_leave(self, session: Session, ending: Ending) -> None:
@@ -429,6 +456,7 @@ class Engine:
         code, why = (failure.code, failure.message) if failure else ("closed", "the client was closed")
         self.sender.end(told({"code": code, "detail": why}))
         self.topics.end(failure)
+        self.joins.end(failure)
         self.show()
 
     def show(self) -> Status:
@@ -451,7 +479,7 @@ class Engine:
         if session is not None and session.works:
             state: Literal["checking", "live"] = "checking" if session.is_checked else "live"
             return Status(state, 0.0, via=session.via, node=session.node)
-        if session is None and not self.topics:
+        if session is None and not self.topics and not self.joins:
             return Status("idle", 0.0)
         next_at = None if session is not None or self._opening is not None else self._connect_time
         return Status("connecting", 0.0, attempt=self._course.tries, next=next_at, why=self._why)

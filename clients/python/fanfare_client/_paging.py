@@ -62,9 +62,9 @@ def page_of(
 
 
 async def ask(
-    http: AsyncHttp, urls: Sequence[str], tokens: Tokens, params: Params, patience: int | None
+    http: AsyncHttp, urls: Sequence[str], tokens: Tokens, path: str, params: Params, patience: int | None
 ) -> Json:
-    """The answer to a poll. What may pass is repeated for so many ms, or until it has passed."""
+    """The answer to a GET. What may pass is repeated for so many ms, or until it has passed."""
     course, began, url = Course(len(urls)), now(), 0
     while True:
         try:
@@ -72,7 +72,7 @@ async def ask(
         except SignedOut:
             raise Failure("signed_out", "there is no token any more: sign in again") from None
         try:
-            return await http.get(f"{urls[url % len(urls)]}/v1/poll", params, token, _WAIT + GRACE)
+            return await http.get(f"{urls[url % len(urls)]}{path}", params, token, _WAIT + GRACE)
         except Ended as ended:
             ending = ended.ending
         again = course.on_end(ending, now(), chance())

@@ -1,4 +1,4 @@
-"""Long polls that behave like a WebSocket for reading: subscriptions in, frames out.
+"""Long polls that behave like a WebSocket for reading and joining: requests in, frames out.
 
 All topics share one request. Nodes of older releases take positions of one topic at a time: then each topic
 has its own.
@@ -10,7 +10,9 @@ import asyncio
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from ._http import AsyncHttp, Ended
+from ._http import AsyncHttp, Ended, Params
+from ._staying import Stays
+from ._tokens import subject
 from ._ws import OnEnd, OnFrame
 from .failure import Ending, Json, cut
 from .message import Via, after
@@ -51,6 +53,7 @@ class PollLink:
         self._quiet = False
         self._planned = False
         self._pings: list[Json] = []
+        self._stays = Stays(self._get, self._hand, self._on_alive, self._end)
 
     def send(self, frame: Json | str) -> None:
         assert isinstance(frame, dict), "messages are published by POST"
@@ -60,6 +63,13 @@ class PollLink:
             case "unsubscribe":
                 self._places.pop(frame["topic"], None)
                 self._later({"type": "unsubscribed", "id": frame["id"], "topic": frame["topic"]})
+            case "join":
+                self._stays.join(frame, subject(self._token))
+                return
+            case "leave":
+                self._stays.leave(frame["topic"])
+                self._later({"type": "left", "id": frame["id"], "topic": frame["topic"]})
+                return
             case "refresh":
                 # From the next request on.
                 self._token = frame["token"]
@@ -67,6 +77,7 @@ class PollLink:
                 return
             case "ping":
                 self._pings.append({"type": "pong", "id": frame["id"]})
+                self._stays.hurry()
             case _:
                 return
         self._plan()
@@ -74,6 +85,9 @@ class PollLink:
     def close(self) -> None:
         self._quiet = True
         self._retire(list(self._asking))
+        if self._stays.task is not None:
+            self._retired.add(self._stays.task)
+            self._stays.task.cancel()
 
     async def closed(self) -> None:
         if self._retired:
@@ -85,6 +99,12 @@ class PollLink:
     def _hand(self, frame: Json) -> None:
         if not self._quiet:
             self._on_frame(frame)
+
+    def _on_alive(self) -> None:
+        """The node has answered a poll."""
+        frames, self._pings = self._pings or [{"type": "heartbeat"}], []
+        for frame in frames:
+            self._hand(frame)
 
     def _end(self, ending: Ending) -> None:
         if not self._quiet:
@@ -126,11 +146,10 @@ class PollLink:
                     place = self._places[item["topic"]]
                     place.at = after(place.at, item) or place.at
                 frames += [{"type": "items", "items": body["items"]}] if body["items"] else []
-                frames += self._pings or [{"type": "heartbeat"}]
-                self._pings = []
                 for frame in frames:
                     if frame is not None:
                         self._hand(frame)
+                self._on_alive()
         except Ended as ended:
             self._on_refused(group, ended.ending)
         except (KeyError, TypeError):
@@ -145,7 +164,10 @@ class PollLink:
             # One word for all is what every node takes.
             params = params[: len(group) + 1]
         params += [("limit", "1000"), ("wait", str(wait))]
-        return await self._http.get(self._url, params, self._token, wait + GRACE)
+        return await self._get(params, wait + GRACE)
+
+    async def _get(self, params: Params, within: float) -> Json:
+        return await self._http.get(self._url, params, self._token, within)
 
     def _read_topic(self, topic: str, answer: Json) -> Json | None:
         """The answer to the `subscribe` of a topic, once."""

@@ -64,6 +64,9 @@ class Topics:
         topics = self._topics.values()
         return [reader for topic in topics for reader in topic.readers if not reader.ready.is_set()]
 
+    def was_answered(self, name: str) -> bool:
+        return name in self._topics and self._topics[name].at is not None
+
     def end(self, failure: Failure | None) -> None:
         for topic in self._topics.values():
             topic.end(failure)

@@ -13,6 +13,8 @@ from .failure import Ending, Json, cut
 _ANSWER = 5_000
 # Beyond a heartbeat, or after a draft, so much silence is worth a question.
 _PROMPT = 3_000
+# And so much to a client that has joined: it must find a dead node out, and reach another, within 15 s.
+_QUIET_JOINED = 6_000
 
 
 class Session:
@@ -24,6 +26,10 @@ class Session:
         self.via = link.via
         self.node: str | None = None
         self.in_order = False
+        # Its `welcome` does not list presence. A request is sent anyway, since the cluster may have been
+        # upgraded after that; this explains a refusal.
+        self.lacks_presence = False
+        self.has_joins = False
         # It has delivered an answer to a request, items or a heartbeat: opening is not enough.
         self.works = False
         self.is_welcome = False
@@ -40,6 +46,8 @@ class Session:
         self._ids = itertools.count(1)
         self._began = self._heard_at = now
         self._pinged_at: int | None = None
+        # An answer to a `ping` is awaited, and there was a reason to doubt.
+        self.is_checked = False
 
     def ask(self, type_: str, **members: object) -> int:
         """Sends a request; its number."""
@@ -63,23 +71,23 @@ class Session:
 
     def on_frame(self, frame: Json, now: int) -> None:
         """Something was heard."""
-        self._heard_at, self._pinged_at = now, None
+        self._heard_at, self._pinged_at, self.is_checked = now, None, False
         match frame["type"]:
             case "welcome":
                 self.is_welcome = True
                 self.node = frame.get("node")
                 self._heartbeat = frame.get("heartbeat_ms", self._heartbeat)
                 self.in_order = "in_order" in frame.get("features", ())
-            case "subscribed" | "items" | "heartbeat" | "pong" | "ack":
+                self.lacks_presence = "presence" not in frame.get("features", ())
+            case "subscribed" | "joined" | "items" | "heartbeat" | "pong" | "ack":
                 self.works = True
-
-    @property
-    def is_checked(self) -> bool:
-        """Whether an answer to a `ping` is awaited."""
-        return self._pinged_at is not None
 
     def check(self, now: int) -> None:
         """Asks whether anybody is there."""
+        self.is_checked = True
+        self._ping(now)
+
+    def _ping(self, now: int) -> None:
         if self._pinged_at is None:
             self._pinged_at = now
             self.ask("ping")
@@ -95,7 +103,14 @@ class Session:
             return cut(f"nothing was heard for {silent // 1000} s")
         if self.works and (silent > self._quiet or min(silent, unanswered_for) > _PROMPT):
             self.check(now)
+        elif self._is_urgent and silent > _QUIET_JOINED:
+            self._ping(now)
         return None
+
+    @property
+    def _is_urgent(self) -> bool:
+        # Joins over polls ask often enough by themselves.
+        return self.has_joins and self.works and self.via == "ws"
 
     @property
     def _quiet(self) -> int:
@@ -117,6 +132,8 @@ class Session:
             times.append(self._began + _ANSWER)
         if self._pinged_at is not None:
             times.append(self._pinged_at + _ANSWER)
+        if self._is_urgent:
+            times.append(self._heard_at + _QUIET_JOINED)
         if self.drafts:
             times.append(now + 500)
         return min((at for at in times if at >= now), default=now) + 1

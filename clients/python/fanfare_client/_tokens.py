@@ -4,7 +4,9 @@ after a refusal."""
 from __future__ import annotations
 
 import asyncio
+import base64
 import inspect
+import json
 import logging
 import random
 from collections.abc import Awaitable, Callable
@@ -64,6 +66,15 @@ class Tokens:
 def renew_after(expires_in_ms: int) -> float:
     """Seconds until a token is renewed: not at the same moment as everybody else's."""
     return expires_in_ms / 1000 * random.uniform(0.75, 0.85)
+
+
+def subject(token: str | None) -> str | None:
+    """The `sub` of a token, unverified; an API key has none."""
+    try:
+        found = json.loads(base64.urlsafe_b64decode((token or "").split(".")[1] + "=="))["sub"]
+    except (LookupError, TypeError, ValueError):
+        return None
+    return str(found)
 
 
 def in_hello(token: str | None) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Literal
 
@@ -14,7 +14,11 @@ from ._paging import page_of
 from ._sender import Pending
 from ._tokens import Token
 from ._topics import Reader
+from ._who import explained, who_of
 from .failure import Failure
+from .join import Join
+from .member import MEMBERS, MemberPage
+from .members import Members
 from .message import Gap, Message, Page, Status, Via, new_draft, new_key
 from .position import is_position
 
@@ -107,6 +111,40 @@ class Fanfare:
                 page: Page = end.value
                 return page
 
+    def join(self, topic: str, *, member: str | None = None, guest: bool = False, data: Any = None) -> Join:
+        """Makes the client a member of a topic, until it leaves. It joins again after each reconnect.
+
+        `member`: its id, on an open node or with an API key; with a token the id is the token's `sub`.
+        `guest`: be counted, and not named. So is a client without an id. Guests need a WebSocket.
+        `data`: what others see of the member: anything that `json.dumps` takes, up to 1 KiB.
+        """
+        return Join(self._engine, topic, member, guest, data)
+
+    def members(self, topic: str) -> Members:
+        """Follows who is in a topic, without joining it."""
+        # Not `latest`: with that, a second reader would begin where the first is, without a list.
+        return Members(topic, self.subscribe(MEMBERS + topic, from_="earliest"))
+
+    async def who(
+        self, topic: str, *, limit: int = 100, after: str | None = None, among: Iterable[str] | None = None
+    ) -> MemberPage:
+        """Asks once who is in a topic.
+
+        `limit`: how many members the answer names, 0 to 1000. With 0 it has the counts alone.
+        `after`: the last id of the page before, if that had `more`.
+        `among`: any number of ids. The answer names all of them that are here, and has no pages.
+        """
+        steps = who_of(topic, limit, after, among)
+        params = next(steps)
+        while True:
+            try:
+                params = steps.send(await self._engine.read(params, path="/v1/members"))
+            except Failure as failure:
+                raise explained(failure) from None
+            except StopIteration as end:
+                page: MemberPage = end.value
+                return page
+
     async def flush(self) -> None:
         """Waits until no message is on its way. Raises the first failure that nobody awaited."""
         await self._engine.sender.flush()
@@ -129,7 +167,7 @@ class Fanfare:
 
     async def close(self) -> None:
         """Ends the client after the last ack, within 5 seconds. Then messages in flight fail with the outcome
-        `unknown`, and unsent ones with `closed`."""
+        `unknown`, and unsent ones with `closed`. Members that have not left stay for the grace of 15 s."""
         await self._engine.close()
 
     async def __aenter__(self) -> Fanfare:

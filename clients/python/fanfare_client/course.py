@@ -13,11 +13,13 @@ from .failure import Ending
 _GOOD = 30_000
 _LONGEST = 30_000
 _FIRST = 500
+# The longest wait of a client that has joined: a member that is not back within 15 s is reported as left.
+WHILE_JOINED = 4_000
 
 
-def back_off(tries: int, chance: int) -> int:
-    """A random time up to min(30 s, 0.5 s * 2^tries)."""
-    return chance % (min(_LONGEST, _FIRST << min(tries, 16)) + 1)
+def back_off(tries: int, chance: int, longest: int = _LONGEST) -> int:
+    """A random time up to min(`longest`, 0.5 s * 2^tries)."""
+    return chance % (min(longest, _FIRST << min(tries, 16)) + 1)
 
 
 @dataclass(frozen=True)
@@ -35,6 +37,7 @@ class Course:
     def __init__(self, addresses: int) -> None:
         self.addresses = addresses
         self.tries = 0
+        self.has_joins = False
         self._good_since: int | None = None
         self._rerouted = self._renewed = False
         self._unreached = 0
@@ -74,6 +77,6 @@ class Course:
         return self._again(ending.retry_after, chance, elsewhere=advice == "reroute")
 
     def _again(self, asked: int, chance: int, *, elsewhere: bool = False, renew: bool = False) -> Again:
-        after = back_off(self.tries, chance) + asked
+        after = back_off(self.tries, chance, WHILE_JOINED if self.has_joins else _LONGEST) + asked
         self.tries += 1
         return Again(after, elsewhere, renew)

@@ -190,6 +190,12 @@ def not_connected(why: str) -> Ending:
     return Ending("not_connected", why)
 
 
+def no_presence(again: bool = False) -> Ending:
+    """A node does not know presence. `again`: another one did, so this one has yet to learn of it."""
+    why = "this cluster has no presence: upgrade all its nodes, then run `fanfare cluster upgrade`"
+    return told({"code": "no_presence", "advice": "reroute" if again else "give_up", "detail": why})
+
+
 def cut(why: str) -> Ending:
     return Ending("cut", why)
 

@@ -6,14 +6,16 @@ import inspect
 import os
 import ssl
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Literal
 
 from ._clock import chance, now
 from ._http import BlockingHttp, Ended, Params, read_urls, trusted
 from ._paging import page_of
+from ._who import explained, who_of
 from .course import Course
 from .failure import Ending, Failure, Json, cut, told
+from .member import MemberPage
 from .message import Ack, Page, new_draft, new_key, read_ack
 from .outbox import Due, Outbox, Patience
 
@@ -88,11 +90,26 @@ class Publisher:
         steps = page_of(topic, last, before, at_least)
         params = next(steps)
         while True:
-            body = self._read(params)
+            body = self._read("/v1/poll", params)
             try:
                 params = steps.send(body)
             except StopIteration as end:
                 page: Page = end.value
+                return page
+
+    def who(
+        self, topic: str, *, limit: int = 100, after: str | None = None, among: Iterable[str] | None = None
+    ) -> MemberPage:
+        """Asks once who is in a topic. See `Fanfare.who`."""
+        steps = who_of(topic, limit, after, among)
+        params = next(steps)
+        while True:
+            try:
+                params = steps.send(self._read("/v1/members", params))
+            except Failure as failure:
+                raise explained(failure) from None
+            except StopIteration as end:
+                page: MemberPage = end.value
                 return page
 
     def close(self) -> None:
@@ -142,13 +159,13 @@ class Publisher:
                 break
         return ending
 
-    def _read(self, params: Params) -> Json:
+    def _read(self, path: str, params: Params) -> Json:
         course, began = Course(len(self._urls)), now()
         while True:
             token = self._token()
             try:
                 left = (self._patience - (now() - began)) / 1000
-                return self._http().get(f"{self._urls[self._url]}/v1/poll", params, token, max(1.0, left))
+                return self._http().get(f"{self._urls[self._url]}{path}", params, token, max(1.0, left))
             except Ended as ended:
                 ending = ended.ending
             self._note(ending, token)

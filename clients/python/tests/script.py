@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -34,10 +34,10 @@ class Peer:
     async def items(self, topic: str, *positions: str) -> None:
         await self.send("items", items=[message(topic, position) for position in positions])
 
-    async def greet(self, **members: Any) -> Frame:
+    async def greet(self, features: Sequence[str] = ("in_order", "presence"), **members: Any) -> Frame:
         hello = await self.expect("hello")
         await self.send(
-            "welcome", id=hello["id"], node="n1", heartbeat_ms=15000, features=["in_order"], **members
+            "welcome", id=hello["id"], node="n1", heartbeat_ms=15000, features=features, **members
         )
         return hello
 

@@ -1,0 +1,148 @@
+"""Following who is in a topic: what `Fanfare.members` returns."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from types import MappingProxyType, TracebackType
+from typing import TYPE_CHECKING
+
+from ._roster import Roster
+from .member import Change, Member
+from .message import Gap
+from .position import above
+
+if TYPE_CHECKING:
+    from .client import Subscription
+
+
+class Members:
+    """Who is in a topic. It keeps itself up to date, and `async for` gives what changes. With `async with` it
+    knows who is here when entered, and it ends when left.
+
+    Who was here at the beginning is in `here` and in no `Change`. A slow loop gets several changes as one.
+    """
+
+    def __init__(self, topic: str, subscription: Subscription) -> None:
+        self.topic = topic
+        self._loop = asyncio.get_running_loop()
+        self._follower = _Follower(subscription)
+        self._roster = self._follower.roster
+
+    @property
+    def here(self) -> Mapping[str, Member]:
+        """The members of this moment, by their ids."""
+        return MappingProxyType(self._roster.here)
+
+    @property
+    def count(self) -> int | None:
+        """Members and guests. While the list is settling, the last count known; `None` if none is."""
+        return self._roster.count
+
+    @property
+    def guests(self) -> int | None:
+        """How many of `count` are guests."""
+        return self._roster.guests
+
+    @property
+    def settling(self) -> bool:
+        """A new leader is collecting the members, for at most 15 s. Meanwhile `here` loses nobody."""
+        return self._roster.settling
+
+    @property
+    def partial(self) -> bool:
+        """There are too many: `here` is a sample, and no `Change` says who joined or left."""
+        return self._roster.partial
+
+    async def ready(self) -> None:
+        """Until `here` says who is here. Raises a refusal."""
+        await self._follower.ready.wait()
+        if self._follower.failure is not None:
+            raise self._follower.failure
+
+    def close(self) -> None:
+        """Stops following; repeating that does nothing."""
+        self._follower.close()
+
+    def __aiter__(self) -> Members:
+        return self
+
+    async def __anext__(self) -> Change:
+        follower = self._follower
+        await follower.ready.wait()
+        while not follower.is_closed:
+            change = self._roster.take_news()
+            if change is not None:
+                return change
+            if follower.failure is not None:
+                raise follower.failure
+            follower.news.clear()
+            await follower.news.wait()
+        raise StopAsyncIteration
+
+    async def __aenter__(self) -> Members:
+        try:
+            await self.ready()
+        except BaseException:
+            self.close()
+            raise
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.close()
+
+    def __del__(self) -> None:
+        # Of a loop that was left by `break`. Maybe in another thread, and maybe after the event loop.
+        follower = getattr(self, "_follower", None)
+        if follower is not None and not follower.is_closed and not self._loop.is_closed():
+            self._loop.call_soon_threadsafe(follower.close)
+
+
+class _Follower:
+    """The task that folds. It does not refer to its `Members`, so that one that is dropped ends."""
+
+    def __init__(self, subscription: Subscription) -> None:
+        self.roster = Roster()
+        self.ready = asyncio.Event()
+        self.news = asyncio.Event()
+        self.failure: Exception | None = None
+        self.is_closed = False
+        self._subscription = subscription
+        self._task = asyncio.create_task(self._follow())
+
+    def close(self) -> None:
+        self.is_closed = True
+        self._subscription.close()
+
+    async def _follow(self) -> None:
+        try:
+            await self._fold()
+            self.is_closed = True
+        except Exception as error:
+            self.failure = error
+            self._subscription.close()
+        finally:
+            if not self.ready.is_set():
+                self._begin()
+            self.news.set()
+
+    async def _fold(self) -> None:
+        await self._subscription.ready()
+        head = self._subscription.head
+        async for item in self._subscription:
+            if isinstance(item, Gap):
+                # A list follows. If the stream went back, the head of the beginning may never come.
+                head = item.to if item.reason == "position_ahead" else head
+                continue
+            self.roster.fold(item.event, item.data)
+            if self.ready.is_set():
+                self.news.set()
+            elif self.roster.has_list and not (head and above(head, item.position)):
+                self._begin()
+
+    def _begin(self) -> None:
+        """What happened up to here is no news."""
+        self.roster.take_news()
+        self.ready.set()
