@@ -19,7 +19,7 @@ export { above, distance, Failure };
  *
  * A connection. `subs`: the topics, and the id of what asks for each, 0 once it is answered; `works`: it has delivered something; `asked`: when it was last
  * asked for a sign of life; until it `heard` something after that, it is in doubt.
- * @typedef {{ via: string, wire: Wire, subs: Map<Topic, number>, heard: number, works?: boolean,
+ * @typedef {{ via: string, to: Parameters<import("../types/index.js").Open>[0], wire: Wire, subs: Map<Topic, number>, heard: number, works?: boolean,
  *   asked: number, welcome?: any }} Line
  */
 
@@ -59,6 +59,8 @@ export function connect(url = globalThis.location?.origin, options = {}) {
   let renewing;
   /** @type {any} */
   let timer;
+  /** Where this client is a member, once `fanfare-client/presence` is used. @type {import("./presence/joins.js").Joins | undefined} */
+  let joins;
   let ids = 0, at = 0, rank = 0, misses = 0, attempt = 0, planned = false, closed = false;
   let again = 0, upgrade = 0, pause = 0, renewal = Infinity, idle = 0, closing = 0;
   /** @type {Status} */
@@ -99,9 +101,9 @@ export function connect(url = globalThis.location?.origin, options = {}) {
   function open(via) {
     /** @type {any} */
     const me = { via, subs: new Map(), heard: clock(), asked: 0 };
-    me.wire = share(via === "ws" ? ws : http)({
+    me.wire = share(via === "ws" ? ws : http)(me.to = /** @satisfies {Line["to"]} */ ({
       url: urls[at % urls.length], via, heartbeat, fetch: ask, WebSocket, onFrame: (frame) => hear(me, frame), onEnd: (end) => ended(me, end),
-    });
+    }));
     me.wire.send({ type: "hello", id: ++ids, token: bearer || undefined, heartbeat_ms: heartbeat, client: name });
     return me;
   }
@@ -119,8 +121,8 @@ export function connect(url = globalThis.location?.origin, options = {}) {
     if (!next) return finish(why);
     if (next.renew) bearer = undefined;
     if (next.elsewhere) at++;
-    again = now + next.after;
-    if (one.subs.size && !one.works && !end.advice && ++misses >= patient) {
+    again = now + Math.min(next.after, joins?.longest(end) ?? Infinity);
+    if ((one.subs.size || joins?.size()) && !one.works && !end.advice && ++misses >= patient) {
       rank = (rank + 1) % transports.length;
       misses = 0;
     }
@@ -151,7 +153,7 @@ export function connect(url = globalThis.location?.origin, options = {}) {
 
     const row = outbox.rows.has(id) && outbox.answer(id, type === "ack" ? undefined : frame, now, chance());
     if (row) row.why ? settle(row) : row.ack.yes(acked(frame));
-    const [topic] = (row === false && [...one.subs].find(([topic, asked]) => (id ? asked === id : topic.name === frame.topic))) || [];
+    const [topic] = (row === false && !joins?.hear(one, frame) && [...one.subs].find(([topic, asked]) => (id ? asked === id : topic.name === frame.topic))) || [];
     if (topic && type === "subscribed") {
       one.subs.set(topic, 0);
       topic.head = head;
@@ -238,7 +240,7 @@ export function connect(url = globalThis.location?.origin, options = {}) {
     idle = needed ? 0 : idle || now;
     if (!line && needed && known && due(again)) {
       attempt++;
-      line = open(topics.size ? transports[rank] : "post");
+      line = open(held() ? transports[rank] : "post");
     }
     if (line?.works && rank && !rival && due(upgrade)) {
       upgrade = now + (pause = Math.min(pause * 10, 36e5));
@@ -247,7 +249,7 @@ export function connect(url = globalThis.location?.origin, options = {}) {
 
     for (const row of outbox.expire(now)) settle(row);
     const count = outbox.sent().length, able = line?.works || line?.via === "post", ready = rival?.works && ![...rival.subs.values()].some(Boolean);
-    if (line && (ready || (topics.size ? line.via === "post" : !able || (idle && due(idle + 10e3))))) {
+    if (line && (ready || (held() ? line.via === "post" : !able || (idle && due(idle + 10e3))))) {
       // Drafts in flight never use two connections.
       if (!count) {
         line.wire.close();
@@ -269,6 +271,7 @@ export function connect(url = globalThis.location?.origin, options = {}) {
     // Ten looks a second cost less than knowing which draft is next.
     if (outbox.rows.size) due(now + 100);
     for (const one of [line, rival]) if (one) tend(one, due);
+    joins?.tend([line, rival], due, bearer);
     if (closing && (!outbox.rows.size || due(closing + 5e3))) return finish();
     tell();
     if (wake < Infinity) timer = setTimeout(turn, Math.min(wake - now, 1e9));
@@ -315,7 +318,9 @@ export function connect(url = globalThis.location?.origin, options = {}) {
     for (const watcher of watchers) guard(() => watcher(status));
   }
 
-  const busy = () => topics.size + outbox.rows.size;
+  /** Whether something needs a connection that stays. */
+  const held = () => topics.size || joins?.size();
+  const busy = () => held() || outbox.rows.size;
 
   /** Nothing more will happen. @param {Failure} [reason] */
   function finish(reason) {
@@ -326,6 +331,7 @@ export function connect(url = globalThis.location?.origin, options = {}) {
     clearTimeout(timer);
     stop();
     for (const me of listeners) me.end(reason);
+    joins?.end(reason);
     for (const row of outbox.rows.values()) settle({ ...row, unknown: row.unknown || row.out, why: /** @type {any} */ (reason) ?? { code: "closed" } });
     for (const one of [line, rival]) one?.wire.close();
     line = undefined;
@@ -333,20 +339,25 @@ export function connect(url = globalThis.location?.origin, options = {}) {
     gone.yes();
   }
 
-  /** Reads messages that exist. @param {string} topic @param {string} from @param {number} limit @param {string} [least] */
-  function read(topic, from, limit, least) {
-    const began = clock(), query = `topic=${encodeURIComponent(topic)}&from=${from}&limit=${limit}${least ? `&min_position=${least}&wait=5` : ""}`;
+  /** Asks any node about a topic. @param {string} route @param {string} topic @param {string} query */
+  function get(route, topic, query) {
+    const began = clock();
     return insist(async () => {
       if (bearer === undefined) await renew(reason);
-      const answer = await request(ask, `${urls[at % urls.length]}/v1/poll?${query}`, bearer);
-      const { topics: all, items, more } = await answer.json();
-      return { ...all[topic], items, more };
+      const answer = await request(ask, `${urls[at % urls.length]}/v1/${route}?topic=${encodeURIComponent(topic)}&${query}`, bearer);
+      return answer.json();
     }, (error) => {
       const what = advice(error);
       if (what === "give_up" || clock() - began > patience) throw failure({ ...error, topic });
       if (what === "reauthenticate") bearer = undefined;
       at++;
     });
+  }
+
+  /** Reads messages that exist. @param {string} topic @param {string} from @param {number} limit @param {string} [least] */
+  async function read(topic, from, limit, least) {
+    const { topics: all, items, more } = await get("poll", topic, `from=${from}&limit=${limit}${least ? `&min_position=${least}&wait=5` : ""}`);
+    return { ...all[topic], items, more };
   }
 
   /** @param {string} name @param {any} start */
@@ -455,8 +466,11 @@ export function connect(url = globalThis.location?.origin, options = {}) {
     close() {
       closing ||= clock();
       for (const me of listeners) me.end();
+      joins?.end();
       soon();
       return gone.promise;
     },
+    // @ts-expect-error Only presence.js calls it, so that a page without presence does not load that code.
+    _presence: (make) => (joins ??= make({ soon, get, id: () => ++ids, closing: () => closing })),
   };
 }

@@ -2,10 +2,25 @@
 // which is the same for all who have read as far. Browsers add `If-None-Match` by themselves.
 
 const LONGEST = 60_000;
+/** After a failure a member asks again so soon, or as soon as it would have. */
+const SOON = 4000;
+
+/** The parameters by which each poll joins. @param {string} topic @param {number} every @param {import("../types/poll.js").PollOptions["join"]} join */
+function joining(topic, every, join) {
+  if (!join) return "";
+  // The timers of hidden pages may be a minute late.
+  const stay = 70 + Math.ceil((every * 1.1) / 1000);
+  if (stay > 300) throw new RangeError("a member has to poll at least every 200 s");
+  const { member, data } = join;
+  return `&${new URLSearchParams({ join: topic.replace(/^\$members\./, ""), stay: String(stay), ...(member && { member }), ...(data !== undefined && { data: JSON.stringify(data) }) })}`;
+}
 
 /** @type {typeof import("../types/poll.js").poll} */
-export function poll(url, topic, on, { every = 5000, last = 20, gap, refused = console.error, fetch = globalThis.fetch } = {}) {
+export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refused = console.error, fetch = globalThis.fetch } = {}) {
   const end = new AbortController();
+  const joins = joining(topic, every, join);
+  // A list follows each gap in the members, so nothing is missing.
+  gap ??= topic.startsWith("$members.") ? () => {} : undefined;
   const first = { topic, from: `last:${last}` };
   /** @type {Record<string, string>} */
   let query = first;
@@ -27,12 +42,12 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, refused = c
   /** How long to wait after a failure. `asked`: what the node wants. */
   function failed(asked = 0) {
     failures += 1;
-    return Math.max(Math.min(every * 2 ** failures, LONGEST), asked);
+    return Math.max(Math.min(every * 2 ** failures, join ? Math.max(every, SOON) : LONGEST), asked);
   }
 
   /** Asks once, and says how long to wait. */
   async function ask() {
-    const answer = await fetch(`${url.replace(/\/$/, "")}/v1/poll?${new URLSearchParams(query)}`, { signal: end.signal });
+    const answer = await fetch(`${url.replace(/\/$/, "")}/v1/poll?${new URLSearchParams(query)}${joins}`, { signal: end.signal });
     const { status, ok } = answer;
     const body = await answer.json().catch(() => ({}));
     if (ok && body.cursor) {

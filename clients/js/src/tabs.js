@@ -4,6 +4,8 @@
 
 import { ending, request } from "./http.js";
 import { above } from "./index.js";
+import { withJoins } from "./presence/requests.js";
+import { sharedJoins } from "./presence/shared.js";
 
 /** @typedef {import("../types/index.js").Open} Open @typedef {Parameters<Open>[0]} To @typedef {Record<string, any>} Json */
 
@@ -121,6 +123,7 @@ function member(open, to, name) {
       else tell({ frame: { ...frame } });
     },
     close,
+    joins: true,
   };
 }
 
@@ -161,10 +164,13 @@ function hub(open, to, name) {
   /** @type {any} */ (channel).unref?.();
   const tell = (/** @type {Json} */ said) => over.signal.aborted || channel.postMessage({ hub: me, ...said });
 
+  const joins = sharedJoins({ id: () => (ids += 1), send: (frame) => wire?.send(frame), tell: (to, frame) => tell({ to, frame }) });
+
   const finish = (/** @type {Json} */ why) => {
     if (over.signal.aborted) return;
     tell({ over: why });
     over.abort();
+    joins.close();
     wire?.close();
     channel.close();
     clearTimeout(timer);
@@ -188,6 +194,7 @@ function hub(open, to, name) {
   function leave(from) {
     if (!members.delete(from)) return;
     for (const name of topics.keys()) unsubscribe(from, name);
+    joins.lost(from);
     linger();
   }
 
@@ -208,6 +215,7 @@ function hub(open, to, name) {
       const left = welcome.expires_in_ms && { expires_in_ms: Math.max(0, welcome.expires_in_ms - (Date.now() - met)) };
       return tell({ to: from, frame: { ...welcome, ...left, id } });
     }
+    if (type === "join" || type === "leave") return joins.take(from, frame);
     if (type === "unsubscribe") return unsubscribe(from, name);
     if (type === "subscribe" && topic) {
       topic.asked.set(from, frame);
@@ -221,7 +229,8 @@ function hub(open, to, name) {
       return wire?.send({ ...frame, id: ids, get from() { return mine.position ?? frame.from; } });
     }
     asked.set(ids, { from, id });
-    wire ??= open({ ...to, onFrame: spread, onEnd: finish });
+    const mine = { ...to, onFrame: spread, onEnd: finish };
+    wire ??= withJoins(open(mine), mine, () => !topics.size);
     wire.send({ ...frame, id: ids });
   }
 
@@ -234,6 +243,7 @@ function hub(open, to, name) {
       [welcome, met] = [frame, Date.now()];
       for (const [from, hello] of early.splice(0)) hear(from, hello);
     }
+    if (joins.hear(frame)) return;
     const one = asked.get(id);
     asked.delete(id);
     if (one) return tell({ to: one.from, frame: { ...frame, id: one.id } });

@@ -3,6 +3,7 @@
 
 import { fetchFrom } from "./testing/http.js";
 import { Node } from "./testing/node.js";
+import { Seats } from "./testing/room.js";
 import { socketTo } from "./testing/socket.js";
 
 /** @typedef {Record<string, any>} Json */
@@ -22,6 +23,13 @@ export function fakeServer({ keep = 1000 } = {}) {
       return sent(node.publish({ topic, ...payload, ...draft, ...(type && { content_type: type }) }, by).message);
     },
     messages: (topic) => node.log(topic).kept.map(sent),
+    join(topic, me = {}) {
+      const seats = new Seats(node);
+      seats.join({ ...me, topic });
+      return { update: (data) => void seats.join({ ...me, topic, data }), leave: () => seats.leave(topic) };
+    },
+    members: (topic) => structuredClone(node.room(topic).list()),
+    expire: () => node.rooms.forEach((room) => room.expire()),
     hold: (what = /** @type {any} */ ("all")) => void node.held.add(what),
     release: () => node.release(),
     cut: () => node.cut(),

@@ -35,6 +35,7 @@ const prints = {
   "const { position }": "",
   "fanfare.page": "",
   "feed(fanfare": /^\[\]\n\[ 'hi: sending' \]\n(\[ 'hi: sent' \]\n)+$/,
+  "members(fanfare": "here: Anna\nhere: Anna K.\n1\n",
   "await grant": "",
   "/push-token": "",
   "server.cut()": "still here\n",
@@ -52,14 +53,14 @@ for (const { code } of examples.filter(({ language }) => language === "js")) {
   });
 }
 
-test("the example in React renders", async () => {
-  const [{ code }, ...more] = examples.filter(({ language }) => language === "jsx");
-  assert.deepEqual(more, []);
+test("the examples in React render", async () => {
+  const code = examples.filter(({ language }) => language === "jsx").map(({ code }) => code).join("");
   const built = await transform(code, { loader: "jsx", jsx: "automatic" });
   const script = `${before}${built.code}
 import { renderToString } from "react-dom/server";
 import { createElement } from "react";
-console.log(renderToString(createElement(App)));`;
+console.log(renderToString(createElement(App)));
+console.log(renderToString(createElement(FanfareProvider, { client: fanfare }, createElement(Online, { me: "anna" }))));`;
   const { stdout } = await run(process.execPath, ["--input-type=module", "--eval", script], { cwd });
-  assert.equal(stdout, '<form><input name="text"/></form>\n');
+  assert.equal(stdout, '<form><input name="text"/></form>\n<p>0 here: </p>\n');
 });

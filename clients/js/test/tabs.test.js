@@ -5,39 +5,7 @@ import { test } from "node:test";
 import { connect } from "../src/index.js";
 import { tabs } from "../src/tabs.js";
 import { fakeServer } from "../src/testing.js";
-
-/** Web Locks (the exclusive ones), which Node 20 has not. */
-class Locks {
-  held = new Map();
-  waiting = [];
-  request(name, how, act = how) {
-    return new Promise((done, fail) => {
-      const one = { name, act, done, fail };
-      how.signal?.addEventListener("abort", () => {
-        this.waiting = this.waiting.filter((other) => other !== one);
-        fail(how.signal.reason);
-      });
-      if (how.signal?.aborted) return fail(how.signal.reason);
-      if (how.steal) this.held.get(name)?.fail(new DOMException("stolen", "AbortError"));
-      if (how.steal) this.held.delete(name);
-      this.waiting[how.steal ? "unshift" : "push"](one);
-      this.next();
-    });
-  }
-  next() {
-    const one = this.waiting.find(({ name }) => !this.held.has(name));
-    if (!one) return;
-    this.waiting = this.waiting.filter((other) => other !== one);
-    this.held.set(one.name, one);
-    setTimeout(async () => {
-      one.done(await one.act());
-      if (this.held.get(one.name) === one) this.held.delete(one.name);
-      this.next();
-    });
-    this.next();
-  }
-}
-Object.defineProperty(globalThis, "navigator", { value: { locks: new Locks() }, configurable: true });
+import "./locks.js";
 
 let users = 0;
 /** Tabs of one user, and a count of their open sockets. */

@@ -38,8 +38,11 @@ export interface Wire {
   /** Keep the frame of a `subscribe` and read its `from` again to resume: it is always the position reached. */
   send(frame: any): void;
   close(): void;
+  /** True if it takes `join` and `leave` on every transport. Else joins over HTTP get requests of their own. */
+  joins?: boolean;
 }
 
+/** Who is here: `join`, `members` and `who` of `fanfare-client/presence` take this client. */
 export interface Fanfare {
   /** Calls `on` for each message of a topic, one at a time. */
   subscribe<T = any>(topic: string, on: (message: Message<T>) => unknown, options?: Start & { gap?(gap: Gap): unknown }): Subscription;

@@ -14,6 +14,11 @@ export interface PollOptions {
   every?: number;
   /** How many messages to begin with, up to 1,000. Default: 20. */
   last?: number;
+  /**
+   * Each poll also joins the topic, or `T` if the topic is `$members.T`. It needs an id, and no cache stores the answers.
+   * After the last poll the member stays for 70 s more than `every`, which must not be above 200,000.
+   */
+  join?: { member?: string; data?: unknown };
   gap?(gap: Gap): unknown;
   /** The topic was refused, and polling has ended. Default: `console.error`. */
   refused?(why: Failure): unknown;

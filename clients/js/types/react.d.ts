@@ -2,8 +2,9 @@
 // second after its last component left.
 
 import type { ReactElement, ReactNode } from "react";
-import type { Ack, Draft, Fanfare, Gap, Message, Status } from "./index.js";
+import type { Ack, Draft, Failure, Fanfare, Gap, Message, Status } from "./index.js";
 import type { FeedOptions, View } from "./feed.js";
+import type { List, Me } from "./presence.js";
 
 /** Gives all components inside it the client. Make the client outside of any component. */
 export function FanfareProvider(props: { client: Fanfare; children?: ReactNode }): ReactElement;
@@ -22,6 +23,19 @@ export function useTopic<T = any>(topic: string | null | undefined, options?: Fe
  * `fold` must not change what it is given.
  */
 export function useFold<A, T = any>(topic: string | null | undefined, fold: (result: A, item: Message<T> | Gap) => A, start: A): A;
+
+/**
+ * Who is in a topic (see `fanfare-client/presence`). With `join` this client is too, while the component is mounted:
+ * `true` joins as the `sub` of the token. A change of `join.data` is sent. `null`: no topic yet.
+ */
+export function usePresence<D = any>(topic: string | null | undefined, options?: { join?: boolean | Me<D> }): PresenceView<D>;
+
+export interface PresenceView<D = any> extends List<D> {
+  /** `failed`: the list was refused. */
+  state: "loading" | "live" | "failed";
+  /** Why the list, the join or its newest `data` was refused. */
+  error?: Failure;
+}
 
 /** The client's `publish`. */
 export function usePublish(): (topic: string, data: unknown, options?: Draft) => Promise<Ack>;

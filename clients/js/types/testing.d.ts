@@ -1,6 +1,7 @@
 // A node in memory, for the tests of your application. It has real positions, keys and gaps, and no network.
 
 import type { Message, Options, Position } from "./index.js";
+import type { Me, Member } from "./presence.js";
 
 /**
  * Makes a node for `connect("http://fake", server.options)`. All clients with the same options share it.
@@ -15,6 +16,12 @@ export interface FakeServer {
   publish<T>(topic: string, data: T, draft?: { event?: string; tags?: Record<string, string>; type?: string; key?: string; by?: string }): Sent<T>;
   /** The messages that a topic retains, whoever published them. */
   messages<T = any>(topic: string): Sent<T>[];
+  /** Somebody else joins a topic. Each change of members is sent at once, and lists are never settling or partial. */
+  join<D = any>(topic: string, me?: Me<D>): { update(data: D): void; leave(): void };
+  /** Who is in a topic, by id. */
+  members<D = any>(topic: string): { count: number; guests: number; members: Member<D>[] };
+  /** Removes the members whose connections have ended, without waiting for the 15 s of their grace. */
+  expire(): void;
   /** Keeps back what the node says until `release()`: everything, or only the acks or the messages. */
   hold(what?: "acks" | "items"): void;
   release(): void;
@@ -31,7 +38,7 @@ export interface FakeServer {
    * Refuses the next request with a code of the protocol, such as `forbidden`.
    * `of`: only a request of this kind (default: `publish`). `times`: so many of them (default: 1).
    */
-  refuse(code: string, what?: { of?: "publish" | "subscribe" | "connect"; topic?: string; times?: number }): void;
+  refuse(code: string, what?: { of?: "publish" | "subscribe" | "join" | "connect"; topic?: string; times?: number }): void;
   /**
    * Resolves once nothing is on its way: all clients that were cut are back, every request is answered, and every
    * message was received. Rejects after 5 s. Does not wait while the node is stopped.

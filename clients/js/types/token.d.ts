@@ -7,6 +7,10 @@ export interface Rights {
   publish?: string[];
   /** Only poll and read history. */
   history?: string[];
+  /** Join, and see who has joined. */
+  presence?: string[];
+  /** What others see of this user as a member: JSON of up to 1 KiB. The client can then say nothing else. */
+  member_data?: unknown;
   /** Administer the cluster and its topics. */
   admin?: boolean;
 }

@@ -1,6 +1,7 @@
-// The `fetch` of a fake node: batches, polls and event streams.
+// The `fetch` of a fake node: batches, polls, event streams, and who is here.
 
 import { Refusal, invalid, refusal } from "./refusal.js";
+import { Seats } from "./room.js";
 import { Lane, Session, cursorAfter, positions, subject } from "./session.js";
 
 /** @typedef {import("./node.js").Node} Node */
@@ -33,10 +34,37 @@ function batch(node, { by, body }) {
 /** What a reader asks for, topic by topic. @param {URL} url @param {string} otherwise */
 function wanted({ searchParams }, otherwise) {
   const [topics, froms] = [searchParams.getAll("topic"), searchParams.getAll("from")];
-  if (!topics.length) throw invalid("topic", "this parameter is required");
+  if (!topics.length && !searchParams.has("join")) throw invalid("topic", "this parameter is required");
   if (froms.length > 1 && froms.length !== topics.length) throw invalid("from", "once, or once for each topic");
   const [cursor, min_position] = [searchParams.get("cursor"), searchParams.get("min_position") ?? undefined];
   return topics.map((topic, index) => ({ topic, cursor, min_position, from: froms[index] ?? froms[0] ?? otherwise }));
+}
+
+/** Joins all that a request names, or nothing. @param {Node} node @param {Asked} asked @param {boolean} polls */
+function seated(node, { url: { searchParams }, by }, polls) {
+  const seats = new Seats(node), text = searchParams.get("data");
+  /** @type {Json} */
+  const me = { member: searchParams.get("member") ?? undefined, guest: searchParams.get("guest") === "true" };
+  try {
+    if (text !== null) me.data = JSON.parse(text);
+  } catch {
+    throw invalid("data", "this is not JSON");
+  }
+  const joins = searchParams.getAll("join").map((topic) => seats.check({ ...me, topic }, by));
+  if (polls && joins.some(({ id }) => id === undefined)) throw invalid("member", "a poll can only join with an id");
+  for (const one of joins) seats.take(one);
+  return seats;
+}
+
+/** @param {Node} node @param {Asked} asked */
+function members(node, { url: { searchParams } }) {
+  const [topic, only, after] = [searchParams.get("topic") ?? "", searchParams.getAll("member"), searchParams.get("after")];
+  const limit = Number(searchParams.get("limit") ?? 100);
+  if (!(limit >= 0 && limit <= 1000)) throw invalid("limit", "0 to 1000");
+  if (only.length > 100 || (only.length && after !== null)) throw invalid("member", "up to 100 times, and not with `after`");
+  const list = node.room(topic).list();
+  const all = list.members.filter(({ id }) => (only.length ? only.includes(id) : id > (after ?? "")));
+  return new Response(`${JSON.stringify({ topic, ...list, members: all.slice(0, limit), more: all.length > limit })}\n`, { headers: JSON_TYPE });
 }
 
 /** The next items of some topics, or none once `ms` are over. @param {Node} node @param {Json[]} asked @param {number} ms @param {AbortSignal | null} [signal] */
@@ -57,7 +85,19 @@ function next(node, asked, ms, signal) {
 }
 
 /** @param {Node} node @param {Asked} asked */
-async function poll(node, { url, headers, signal }) {
+async function poll(node, asked) {
+  const stay = Number(asked.url.searchParams.get("stay") ?? 75);
+  if (!(stay >= 0 && stay <= 300)) throw invalid("stay", "0 to 300 seconds");
+  const seats = seated(node, asked, true);
+  try {
+    return await page(node, asked);
+  } finally {
+    seats.lose(stay * 1000);
+  }
+}
+
+/** @param {Node} node @param {Asked} asked */
+async function page(node, { url, headers, signal }) {
   const wait = Number(url.searchParams.get("wait") ?? 0);
   const limit = Number(url.searchParams.get("limit") ?? 100);
   const asked = wanted(url, wait ? "latest" : "last:20");
@@ -70,18 +110,20 @@ async function poll(node, { url, headers, signal }) {
   const etag = `W/"j-${cursor}"`;
   if (headers.get("If-None-Match") === etag) return new Response(null, { status: 304, headers: { ETag: etag } });
   const then = new URLSearchParams(asked.map(({ topic }) => ["topic", topic]));
-  for (const name of ["limit", "wait"]) if (url.searchParams.has(name)) then.set(name, url.searchParams.get(name) ?? "");
+  for (const name of ["limit", "wait", "join", "member", "data", "stay"]) for (const value of url.searchParams.getAll(name)) then.append(name, value);
   then.set("cursor", cursor);
   const topics = Object.fromEntries(answers.map(({ topic, ...said }) => [topic, said]));
   const body = { topics, items, more: all.length > items.length && all.length > limit, cursor };
   return new Response(`${JSON.stringify(body)}\n`, { headers: { ...JSON_TYPE, ETag: etag, Link: `</v1/poll?${then}>; rel="next"` } });
 }
 
-/** @param {Node} node @param {Asked} asked */
-function stream(node, { url, signal }) {
+/** @param {Node} node @param {Asked} request */
+function stream(node, request) {
+  const { url, signal } = request;
   const asked = wanted(url, "latest");
   // What is refused has its status, so it is tried before the stream begins.
   for (const one of asked) node.attach(one);
+  const seats = seated(node, request, false);
   const utf8 = new TextEncoder();
   /** @type {Session} */
   let session;
@@ -97,6 +139,7 @@ function stream(node, { url, signal }) {
         (frame) => (frame.type === "heartbeat" ? write(": hb\n\n") : (frame.type === "items" ? frame.items : [frame]).forEach(event)),
         (code) => (code === 1006 ? out.error(new TypeError("the connection was cut")) : out.close()),
       );
+      session.seats = seats;
       write("retry: 1000\n\n");
       for (const one of asked) session.subscribe(one);
       session.beat(Number(url.searchParams.get("heartbeat") ?? 15) * 1000);
@@ -116,6 +159,7 @@ function stream(node, { url, signal }) {
 const ROUTES = /** @type {Record<string, (node: Node, asked: Asked) => Response | Promise<Response>>} */ ({
   "POST /v1/publish/batch": batch,
   "GET /v1/poll": poll,
+  "GET /v1/members": members,
   "GET /v1/sse": stream,
 });
 

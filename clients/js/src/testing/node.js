@@ -2,6 +2,7 @@
 
 import { Log, checkTopic, parsed } from "./log.js";
 import { CODES, Refusal } from "./refusal.js";
+import { PREFIX, Room } from "./room.js";
 import { positions } from "./session.js";
 
 /** @typedef {import("./session.js").Session} Session */
@@ -22,6 +23,8 @@ export class Node {
     this.away = 0;
     /** @type {Map<string, Log>} */
     this.logs = new Map();
+    /** @type {Map<string, Room>} */
+    this.rooms = new Map();
     /** @type {Set<Session>} */
     this.sessions = new Set();
     /** @type {{ code: string, of: string, topic?: string, times: number }[]} */
@@ -52,6 +55,19 @@ export class Node {
     return log;
   }
 
+  /** The members of a topic. @param {string} topic */
+  room(topic) {
+    if (checkTopic(topic).length > 246) throw new Refusal("invalid_topic", "a topic with members has at most 246 bytes", { field: "topic" });
+    const room = this.rooms.get(topic) ?? new Room(topic, (message) => this.spread(message));
+    this.rooms.set(topic, room);
+    return room;
+  }
+
+  /** @param {Json} message */
+  spread(message) {
+    for (const session of this.sessions) if (session.topics.has(message.topic)) session.give([message]);
+  }
+
   /** @param {{ code: string, of: string, topic?: string, times: number }} one */
   refuse(one) {
     if (!Object.hasOwn(CODES, one.code)) throw new RangeError(`${one.code} is not a code of the protocol: ${Object.keys(CODES).join(", ")}`);
@@ -73,14 +89,13 @@ export class Node {
     const log = this.log(draft.topic);
     const placed = log.place(draft, by);
     log.trim(log.head - this.keep);
-    const readers = [...this.sessions].filter((session) => !placed.duplicate && session.topics.has(log.topic));
-    for (const session of readers) session.give([placed.message]);
+    if (!placed.duplicate) this.spread(placed.message);
     return placed;
   }
 
   /** @param {Json} asked */
   attach({ topic, cursor, from = "latest", min_position: least = "0-0" }) {
-    const log = this.log(topic);
+    const log = String(topic).startsWith(PREFIX) ? this.room(topic.slice(PREFIX.length)).log : this.log(topic);
     this.check("subscribe", topic);
     const [epoch, offset] = parsed(least);
     if (epoch > log.epoch || (epoch === BigInt(log.epoch) && offset > log.head)) throw new Refusal("not_ready", `the head is below ${least}`, { topic });

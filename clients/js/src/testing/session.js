@@ -2,6 +2,7 @@
 
 import { checkTopic, LARGEST } from "./log.js";
 import { Refusal, invalid, refusal } from "./refusal.js";
+import { Seats } from "./room.js";
 
 /** @typedef {import("./node.js").Node} Node */
 /** @typedef {Record<string, any>} Json */
@@ -12,6 +13,8 @@ const FRAMES = /** @type {Record<string, string[]>} */ ({
   subscribe: ["topic", "cursor", "from", "min_position"],
   unsubscribe: ["topic"],
   publish: ["topic", "data", "data_base64", "content_type", "event", "tags", "key", "key_age_ms", "ack", "expect", "in_order"],
+  join: ["topic", "member", "guest", "data"],
+  leave: ["topic"],
   refresh: ["token"],
   ping: [],
 });
@@ -81,6 +84,7 @@ export class Session {
     /** @type {Set<string>} */
     this.topics = new Set();
     this.lane = new Lane(node);
+    this.seats = new Seats(node);
     node.sessions.add(this);
     if (node.away > 0) node.away -= 1;
   }
@@ -138,6 +142,11 @@ export class Session {
     if (type === "subscribe") return this.subscribe({ id, ...members });
     if (type === "publish") return this.say({ type: "ack", id, ...this.lane.publish(members) });
     if (type === "refresh") return this.say({ type: "refreshed", id });
+    if (type === "join") return this.say({ type: "joined", id, topic: members.topic, member: this.seats.join(members, this.lane.by) });
+    if (type === "leave") {
+      this.seats.leave(members.topic);
+      return this.say({ type: "left", id, topic: members.topic });
+    }
     this.topics.delete(members.topic);
     this.say({ type: "unsubscribed", id, topic: members.topic });
   }
@@ -149,7 +158,7 @@ export class Session {
     this.greeted = true;
     this.lane.by = subject(token);
     const limits = { max_topics: 100, max_frame: 262_144, max_payload: LARGEST, in_flight: 64 };
-    this.say({ type: "welcome", ...(id && { id }), session: "s-1", node: "fake", heartbeat_ms, limits, features: ["in_order"] });
+    this.say({ type: "welcome", ...(id && { id }), session: "s-1", node: "fake", heartbeat_ms, limits, features: ["in_order", "presence"] });
     this.beat(heartbeat_ms);
   }
 
@@ -163,6 +172,7 @@ export class Session {
   close(code, reason = "") {
     clearInterval(this.timer);
     if (this.node.sessions.delete(this)) this.end(code, reason);
+    this.seats.lose();
   }
 
   /** @param {unknown} error */

@@ -72,3 +72,31 @@ test("trouble shows once it has lasted three seconds", async () => {
   assert.deepEqual(said, []);
   await context.close();
 });
+
+test("a component is a member while it is mounted, and mounting again is not leaving", async () => {
+  const { page, said, context } = await open(browser, `${site.url}/presence.jsx`);
+  const shows = (text) => page.waitForFunction((text) => document.querySelector("p")?.textContent === text, text);
+  const be = (me) => page.evaluate((me) => be(me), me);
+  const frames = () => page.evaluate(() => server.settled().then(() => frames.splice(0).join(", ")));
+  await shows("live: Anna");
+  await page.evaluate(() => void server.join("chat", { member: "ben", data: { name: "Ben" } }));
+  await shows("live: Anna, Ben");
+  assert.equal(await frames(), "join anna");
+
+  await be({ member: "anna", name: "Anna K.", key: "another component" });
+  await shows("live: Anna K., Ben");
+  await be({ member: "anna", name: "x".repeat(2000), key: "another component" });
+  await shows("live: Anna K., Ben (invalid_argument)");
+  await be({ member: "anna", name: "Anna", key: "another component" });
+  await shows("live: Anna, Ben");
+  assert.equal(await frames(), "join anna, join anna, join anna");
+
+  await be({ member: "cem", name: "Cem", key: "another component" });
+  await shows("live: Ben, Cem");
+  assert.equal(await frames(), "leave, join cem");
+  await be(null);
+  await page.waitForFunction(() => server.members("chat").count === 1);
+  assert.equal(await frames(), "leave");
+  assert.deepEqual(said.map((line) => /invalid_argument/.test(line)), [true]);
+  await context.close();
+});

@@ -11,7 +11,7 @@ import { chromium } from "playwright-core";
 
 const here = fileURLToPath(new URL(".", import.meta.url));
 const sources = join(here, "../../src");
-const imports = Object.fromEntries(["", "/feed", "/poll", "/tabs", "/devtools", "/testing"].map((name) => [`fanfare-client${name}`, `/client${name || "/index"}.js`]));
+const imports = Object.fromEntries(["", "/feed", "/poll", "/presence", "/tabs", "/devtools", "/testing"].map((name) => [`fanfare-client${name}`, `/client${name || "/index"}.js`]));
 
 /** A script as a page. What is written in JSX or imports React is bundled first. */
 async function page(name) {

@@ -1,0 +1,62 @@
+// Who is here: to join a topic, to follow its members, and to ask for them (docs/presence.md).
+
+import { defer } from "./failure.js";
+import { above } from "./position.js";
+import { newJoins, unsupported } from "./presence/joins.js";
+import { newRoster } from "./presence/roster.js";
+
+/** @typedef {import("../types/index.js").Fanfare} Fanfare */
+
+/** @param {Fanfare} client @returns {import("./presence/joins.js").Joins} */
+const joinsOf = (client) => /** @type {any} */ (client)._presence(newJoins);
+
+/** @type {typeof import("../types/presence.js").join} */
+export function join(client, topic, me = {}) {
+  const joins = joinsOf(client), { status } = client;
+  // A wait that was chosen without joins may be half a minute long.
+  if (!joins.size() && status.state === "connecting" && status.next) client.retry();
+  return joins.add(topic, me);
+}
+
+/** @type {typeof import("../types/presence.js").members} */
+export function members(client, topic, on) {
+  const joins = joinsOf(client), roster = newRoster(), ready = defer(), done = defer();
+  let live = false;
+  // `earliest` is the last list, also where another listener or tab has the topic and is past that list already.
+  const subscription = client.subscribe(`$members.${topic}`, (message) => {
+    const here = roster(message, !live);
+    // What the list was on its way to the head is not shown.
+    if (!here || (!live && message.backlog && above(subscription.head ?? "0-0", message.position))) return;
+    live = true;
+    ready.yes();
+    return on(here);
+  }, { from: "earliest", gap() {} });
+  subscription.done.then(() => [ready, done].forEach(({ yes }) => yes()), (error) => {
+    const why = error.topic && joins.lacking() ? unsupported(topic) : error;
+    [ready, done].forEach(({ no }) => no(why));
+  });
+  return { ready: ready.promise, done: done.promise, close: subscription.close };
+}
+
+/** @type {typeof import("../types/presence.js").foldMembers} */
+export function foldMembers(on) {
+  const roster = newRoster();
+  return (message) => {
+    const here = roster(message, message.backlog);
+    return here && on(here);
+  };
+}
+
+/** @type {typeof import("../types/presence.js").who} */
+export async function who(client, topic, { limit = 100, after, members: ids } = {}) {
+  // Without `member` a node would list everybody.
+  const none = ids?.length === 0;
+  const query = new URLSearchParams({ format: "json", limit: String(none ? 0 : limit), ...(after !== undefined && { after }) });
+  for (const id of ids ?? []) query.append("member", id);
+  try {
+    const answer = await joinsOf(client).get("members", topic, String(query));
+    return none ? { ...answer, more: false } : answer;
+  } catch (/** @type {any} */ error) {
+    throw error.code === "no_route" ? unsupported(topic) : error;
+  }
+}

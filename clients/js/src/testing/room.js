@@ -1,0 +1,159 @@
+// Presence on a fake node: the members of a topic, their lists and changes, and the joins of a connection.
+
+import { Log } from "./log.js";
+import { Refusal, invalid } from "./refusal.js";
+
+/** @typedef {import("./node.js").Node} Node */
+/** @typedef {Record<string, any>} Json */
+/** A join that was checked. Without `id` it is a guest. @typedef {{ room: Room, id?: string, data?: unknown }} Join */
+
+export const PREFIX = "$members.";
+const GRACE = 15_000;
+/** After so many changes a list is written, and all before it is dropped. */
+const CHANGES = 20;
+const utf8 = new TextEncoder();
+
+/** The messages of `$members.T`. The first one that it keeps is a list. */
+class MembersLog extends Log {
+  /** @param {string} from */
+  read(from) {
+    const { said, items } = super.read(/^\d/.test(from) ? from : "earliest");
+    return { said: { ...said, class: "ephemeral" }, items };
+  }
+}
+
+/** Who is in one topic. */
+export class Room {
+  /** @param {string} topic @param {(message: Json) => void} spread */
+  constructor(topic, spread) {
+    this.topic = topic;
+    this.spread = spread;
+    this.log = new MembersLog(PREFIX + topic);
+    this.guests = 0;
+    /** `grace`: runs while it has no connection. @type {Map<string, { data?: unknown, connections: number, grace?: any }>} */
+    this.members = new Map();
+    this.write("$members", this.list());
+  }
+
+  counts() {
+    return { count: this.members.size + this.guests, guests: this.guests };
+  }
+
+  /** @param {string} id @returns {{ id: string, data?: any }} */
+  member(id) {
+    const data = this.members.get(id)?.data;
+    return data === undefined ? { id } : { id, data };
+  }
+
+  list() {
+    return { ...this.counts(), members: [...this.members.keys()].sort().map((id) => this.member(id)) };
+  }
+
+  /** @param {string} event @param {Json} data */
+  write(event, data) {
+    const { log } = this;
+    log.head += 1;
+    const message = { type: "message", topic: log.topic, position: log.at(log.head), time: new Date().toISOString(), event, content_type: "application/json", data };
+    log.kept.push(message);
+    this.spread(message);
+  }
+
+  /** @param {Json} [names] */
+  change(names) {
+    this.write("$change", { ...this.counts(), ...names });
+    if (this.log.kept.length <= CHANGES) return;
+    this.write("$members", this.list());
+    this.log.trim(this.log.head - 1);
+  }
+
+  /** @param {Join} join @param {boolean} again The connection is here already. */
+  enter({ id, data }, again) {
+    if (id === undefined) {
+      if (again) return;
+      this.guests += 1;
+      return this.change();
+    }
+    const known = this.members.get(id), member = known ?? { connections: 0 };
+    const differs = data !== undefined && JSON.stringify(data) !== JSON.stringify(member.data);
+    this.members.set(id, member);
+    clearTimeout(member.grace);
+    if (!again) member.connections += 1;
+    if (differs) member.data = structuredClone(data);
+    if (!known || differs) this.change({ [known ? "updated" : "joined"]: [this.member(id)] });
+  }
+
+  /** A connection has gone. @param {string | undefined} id @param {number} grace */
+  exit(id, grace) {
+    if (id === undefined) {
+      this.guests -= 1;
+      return this.change();
+    }
+    const member = this.members.get(id);
+    if (!member || --member.connections) return;
+    if (!grace) return this.remove(id);
+    member.grace = setTimeout(() => this.remove(id), grace);
+    member.grace.unref?.();
+  }
+
+  /** @param {string} id */
+  remove(id) {
+    clearTimeout(this.members.get(id)?.grace);
+    this.members.delete(id);
+    this.change({ left: [id] });
+  }
+
+  expire() {
+    for (const [id, { connections }] of this.members) if (!connections) this.remove(id);
+  }
+}
+
+/** The joins of one connection. */
+export class Seats {
+  /** @param {Node} node */
+  constructor(node) {
+    this.node = node;
+    /** @type {Map<string, Join>} */
+    this.joins = new Map();
+  }
+
+  /** @param {Json} asked @param {string} [by] The `sub` of the token. @returns {Join} */
+  check({ topic, member, guest, data }, by) {
+    const room = this.node.room(topic), id = guest ? undefined : by ?? member;
+    this.node.check("join", topic);
+    if (member !== undefined && (typeof member !== "string" || !/^\P{Cc}+$/u.test(member) || utf8.encode(member).length > 128)) {
+      throw invalid("member", "an id has 1 to 128 bytes, without control characters");
+    }
+    if (by && member !== undefined && member !== by) throw invalid("member", "this is not the `sub` of the token");
+    if (data !== undefined && utf8.encode(JSON.stringify(data)).length > 1024) throw invalid("data", "the data of a member has at most 1024 bytes");
+    const known = this.joins.get(topic);
+    if (known && known.id !== id) throw invalid("member", "this connection is in the topic as somebody else");
+    if (!known && this.joins.size >= 100) throw new Refusal("limit_exceeded", "a connection has at most 100 joins", { topic });
+    return { room, id, data };
+  }
+
+  /** @param {Join} join */
+  take(join) {
+    const again = this.joins.has(join.room.topic);
+    this.joins.set(join.room.topic, join);
+    join.room.enter(join, again);
+  }
+
+  /** The id of the member. @param {Json} asked @param {string} [by] */
+  join(asked, by) {
+    const join = this.check(asked, by);
+    this.take(join);
+    return join.id;
+  }
+
+  /** @param {string} topic @param {number} [grace] */
+  leave(topic, grace = 0) {
+    const join = this.joins.get(topic);
+    this.joins.delete(topic);
+    join?.room.exit(join.id, grace);
+  }
+
+  /** The connection has ended. @param {number} [stay] */
+  lose(stay = 0) {
+    for (const topic of this.joins.keys()) this.leave(topic, Math.max(stay, GRACE));
+  }
+}
