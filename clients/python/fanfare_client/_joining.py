@@ -243,8 +243,13 @@ class Joins:
         if said is None:
             return None
         place, ending = said.place, told(frame)
-        if ending.advice == "give_up" and session.lacks_presence:
+        # A poll has no `welcome`: a node without presence does not know its parameter.
+        is_unknown = frame.get("field") == "join" and ending.why.startswith("unknown parameter")
+        if ending.advice == "give_up" and (session.lacks_presence or is_unknown):
             ending = no_presence(again=place.was_taken)
+        elif ending.code == "overloaded":
+            # Each node has its own room for members.
+            ending = told({**frame, "advice": "reroute"})
         expired = ending.advice == "reauthenticate"
         is_final = ending.advice == "give_up" or (expired and (place.renewed or not renewable))
         if place.is_over and (is_final or place.topic not in self._held):

@@ -193,7 +193,7 @@ def not_connected(why: str) -> Ending:
 def no_presence(again: bool = False) -> Ending:
     """A node does not know presence. `again`: another one did, so this one has yet to learn of it."""
     why = "this cluster has no presence: upgrade all its nodes, then run `fanfare cluster upgrade`"
-    return told({"code": "no_presence", "advice": "reroute" if again else "give_up", "detail": why})
+    return told({"code": "unsupported", "advice": "reroute" if again else "give_up", "detail": why})
 
 
 def cut(why: str) -> Ending:

@@ -9,13 +9,13 @@ from typing import Any
 
 import pytest
 
-from fanfare_client import Change, Failure, Fanfare, Member
+from fanfare_client import Change, Failure, Fanfare, Member, connect
 from fanfare_client._joining import Pace
 from fanfare_client._who import who_of
 from fanfare_client.course import Course
 from fanfare_client.failure import cut
 
-from .script import LATE, Frame, Node, Peer, message
+from .script import LATE, Frame, Node, Peer, message, node
 from .test_roster import listed, named
 from .test_rules import play
 
@@ -118,6 +118,19 @@ def test_a_join_is_asked_for_again_unless_that_cannot_help() -> None:
     play(story)
 
 
+def test_a_member_moves_on_from_a_node_that_is_full() -> None:
+    async def story() -> None:
+        async with node() as full, node() as other, connect([full.url, other.url]) as push:
+            me = push.join("chat", member="anna")
+            peer = await greeted(full)
+            asked = await peer.expect("join")
+            await peer.send("error", id=asked["id"], code="overloaded", advice="retry_later")
+            await take_join(await greeted(other), member="anna")
+            await me.ready()
+
+    asyncio.run(asyncio.wait_for(story(), 60))
+
+
 def test_a_cluster_without_presence_is_named_as_the_cause() -> None:
     async def story(played: Node, push: Fanfare) -> None:
         me, chat = push.join("chat"), push.members("chat")
@@ -126,7 +139,7 @@ def test_a_cluster_without_presence_is_named_as_the_cause() -> None:
         for type_, code in (("subscribe", "forbidden"), ("join", "protocol_error")):
             await peer.send("error", id=(await peer.expect(type_))["id"], code=code, advice="give_up")
         for refused in (me.ready(), chat.ready()):
-            with pytest.raises(Failure, match=r"no_presence.*fanfare cluster upgrade"):
+            with pytest.raises(Failure, match=r"unsupported.*fanfare cluster upgrade"):
                 await refused
 
     play(story)
