@@ -8,11 +8,12 @@ use prost::Message as _;
 type Fallible = Result<(), Box<dyn std::error::Error>>;
 
 const ROOT: &str = "../../proto";
-const PUBLIC: [&str; 6] = [
+const PUBLIC: [&str; 7] = [
     "fanfare/v1/message.proto",
     "fanfare/v1/publisher.proto",
     "fanfare/v1/subscriber.proto",
     "fanfare/v1/history.proto",
+    "fanfare/v1/presence.proto",
     "fanfare/v1/topic_admin.proto",
     "fanfare/v1/cluster_admin.proto",
 ];

@@ -84,6 +84,8 @@ impl Broker {
             deps,
             stop: CancellationToken::new(),
             links: CancellationToken::new(),
+            presence_links: Default::default(),
+            claimants: 1.into(),
         });
         let args = Arc::clone(&shared);
         let spawned = ractor::Actor::spawn(None, ShardSupervisor, args).await;

@@ -39,6 +39,8 @@ pub(crate) struct Local {
 /// All of them.
 pub(crate) struct Directory {
     rows: RwLock<BTreeMap<ShardId, Local>>,
+    /// Says that a leadership has begun or ended.
+    leaders_changed: watch::Sender<()>,
     deps: Arc<BrokerDeps>,
 }
 
@@ -47,8 +49,11 @@ const EARLY_WITHIN: Duration = Duration::from_secs(1);
 
 impl Directory {
     pub(crate) fn new(deps: Arc<BrokerDeps>) -> Self {
-        let rows = RwLock::default();
-        Self { rows, deps }
+        Self {
+            rows: RwLock::default(),
+            leaders_changed: watch::Sender::new(()),
+            deps,
+        }
     }
 
     pub(crate) fn get(&self, shard: ShardId) -> Option<Local> {
@@ -64,6 +69,19 @@ impl Directory {
         let rows = self.rows.read();
         let leader = rows.get(&shard)?.leader.as_ref()?;
         Some(Arc::clone(&leader.lead))
+    }
+
+    /// All leaderships here.
+    pub(crate) fn leads(&self) -> BTreeMap<ShardId, Arc<Leadership>> {
+        let rows = self.rows.read();
+        let leaders = rows.values().filter_map(|local| local.leader.as_ref());
+        leaders
+            .map(|leader| (leader.lead.shard, Arc::clone(&leader.lead)))
+            .collect()
+    }
+
+    pub(crate) fn leaders_changed(&self) -> watch::Receiver<()> {
+        self.leaders_changed.subscribe()
     }
 
     pub(crate) fn all(&self) -> Vec<(ShardId, Local)> {
@@ -84,12 +102,14 @@ impl Directory {
             local.early.open(&leader);
             local.leader = Some(leader);
         }
+        self.leaders_changed.send_replace(());
     }
 
     pub(crate) fn clear_leader(&self, shard: ShardId) {
         if let Some(local) = self.rows.write().get_mut(&shard) {
             local.leader = None;
         }
+        self.leaders_changed.send_replace(());
     }
 
     /// Sends back who waits for a leadership that does not come: the replica leads no more, or too long

@@ -1,12 +1,18 @@
-//! Injected: drafts are acked when they are proposed, at the positions they will have if nothing comes
-//! between. Tests show that they would find it (`fanfare_core::injected`).
+//! Injected: drafts are acked when they are proposed, at the positions they will have if nothing comes between; and new
+//! leaders believe what old ones knew. Tests show that they would find it (`fanfare_core::injected`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fanfare_consensus::LogPosition;
+use fanfare_core::id::ShardId;
+use fanfare_core::injected::bug;
+use fanfare_core::name::TopicName;
+use fanfare_core::presence::MemberId;
+use fanfare_core::presence::link::{Claim, Claimant, Claims};
 use fanfare_core::rule::Class;
 use fanfare_core::shard::{Command, DraftOutcome, Entry, Outcome};
+use parking_lot::Mutex;
 
 use crate::leadership::Leadership;
 
@@ -42,4 +48,31 @@ pub(crate) async fn place(lead: &Leadership, entry: Entry, within: Duration, ack
         ack();
         drop(proposal.outcome(within).await);
     }
+}
+
+/// B19: the members that the leaders of each shard were told of. The nodes of a simulation share a process.
+static HEARSAY: Mutex<BTreeMap<(ShardId, TopicName, MemberId), Claim>> =
+    Mutex::new(BTreeMap::new());
+
+pub(crate) fn remember(claims: &Claims) {
+    for claim in claims.claims.iter().filter(|_| bug("B19")) {
+        if let Claim::Member(topic, member) = claim {
+            let who = (claims.shard, topic.clone(), member.id.clone());
+            HEARSAY.lock().insert(who, claim.clone());
+        }
+    }
+}
+
+/// B19: a new leader starts from its predecessor's list.
+pub(crate) fn hearsay(shard: ShardId) -> Option<Claims> {
+    bug("B19").then(|| {
+        let all = HEARSAY.lock();
+        let known = all.iter().filter(|((of, ..), _)| *of == shard);
+        Claims {
+            shard,
+            claimant: Claimant(0),
+            claims: known.map(|(_, claim)| claim.clone()).collect(),
+            complete: None,
+        }
+    })
 }

@@ -21,6 +21,7 @@ use crate::at_once::AtOnce;
 use crate::ledger::Ledger;
 use crate::machine::{Replica, ShardMachine};
 use crate::options::BrokerDeps;
+use crate::presence::Presence;
 
 /// A leadership, from the moment the replica has applied an entry of its term.
 pub(crate) struct Leadership {
@@ -36,6 +37,8 @@ pub(crate) struct Leadership {
     pub(crate) ledger: Arc<Ledger>,
     /// Those of them that are in use.
     pub(crate) at_once: AtOnce,
+    /// Who is in the topics whose `$members` are of this shard.
+    pub(crate) presence: Presence,
     role: watch::Receiver<Role>,
     running: Mutex<RunningTime>,
     handing_over: AtomicBool,
@@ -56,8 +59,10 @@ impl Leadership {
         deps: Arc<BrokerDeps>,
     ) -> Self {
         let role = group.role();
-        let running = Mutex::new(RunningTime::new(replica.read().running_ms(), deps.now()));
+        let applied_ms = replica.read().running_ms();
+        let running = Mutex::new(RunningTime::new(applied_ms, deps.now()));
         Self {
+            presence: Presence::new(term, &deps, applied_ms),
             shard,
             term,
             group,

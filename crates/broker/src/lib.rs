@@ -18,6 +18,7 @@ mod metrics;
 mod moves;
 mod options;
 mod pending;
+mod presence;
 mod publish;
 mod served;
 mod service;

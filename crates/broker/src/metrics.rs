@@ -38,6 +38,12 @@ pub struct Metrics {
     pub deleted: Counter,
     /// Topics with an actor.
     pub topics: Gauge,
+    /// Members of the topics that are led here, their bytes, and those of their lists and changes.
+    pub members: Gauge,
+    pub member_bytes: Gauge,
+    pub member_list_bytes: Gauge,
+    /// Claims of members that were not kept, for want of memory.
+    pub members_left_out: Counter,
     /// Delivery and publish links that are open.
     pub delivery_links: Gauge,
     pub publish_links: Gauge,

@@ -73,6 +73,8 @@ pub struct BrokerOptions {
     pub shard_bytes: usize,
     /// Bytes of history this node may hold over all its shards. Default: 1 GiB.
     pub history_budget: u64,
+    /// Bytes of members in the shards that this node leads, and as many of their lists. Default: 64 MiB.
+    pub presence_bytes: u64,
     /// Keys that a shard knows at a time; all nodes must have the same. Default: [`Dedup::MAX_ROWS`].
     pub shard_keys: usize,
     /// How long a topic's actor stays that nobody follows and that holds nothing. Default: 1 min.
@@ -91,6 +93,7 @@ impl Default for BrokerOptions {
         Self {
             shard_bytes: 8 << 20,
             history_budget: 1 << 30,
+            presence_bytes: 64 << 20,
             shard_keys: Dedup::MAX_ROWS,
             linger: Duration::from_secs(60),
             election: Duration::from_millis(500),

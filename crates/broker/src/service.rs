@@ -19,9 +19,11 @@ use fanfare_core::link::{
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
+use fanfare_core::presence::link::{Question, Report};
+use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::shard::{Command, Entry, Outcome, RuleChange, Toll, Unreadable};
-use fanfare_rpc::peer::Peer;
+use fanfare_rpc::peer::{Peer, Read};
 use fanfare_rpc::topics::{TopicCommand, TopicRow};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::{mpsc, oneshot};
@@ -30,6 +32,7 @@ use crate::deliver::{DeliveryLink, Shards};
 use crate::directory::{Directory, Local};
 use crate::leader_handle::LeaderHandle;
 use crate::pending::{Pending, Reply};
+use crate::presence::PresenceLink;
 use crate::publish::PublishLink;
 use crate::shared::Shared;
 use fanfare_host::Gauge;
@@ -105,6 +108,22 @@ impl Peer for Service {
         from_leader
     }
 
+    fn presence(&self, edge: NodeId, reports: mpsc::Receiver<Report>) -> mpsc::Receiver<Question> {
+        PresenceLink::open(&self.shared, edge, reports)
+    }
+
+    fn members(&self, shard: ShardId, query: MemberQuery) -> Read<MemberList> {
+        let shared = Arc::clone(&self.shared);
+        Box::pin(async move {
+            let lead = confirmed(&shared.directory, shard).await?.lead;
+            tokio::select! { biased;
+                () = lead.over.cancelled() => Err(ReadError::Reroute(lead.redirect())),
+                () = lead.presence.opened.cancelled() => Ok(lead.presence.list(&query)),
+                () = lead.clock.sleep(READ_WITHIN) => Err(too_slow()),
+            }
+        })
+    }
+
     fn resume_from(
         &self,
         shard: ShardId,
@@ -129,7 +148,8 @@ impl Peer for Service {
     fn look(&self, shard: ShardId, request: &ResumeRequest) -> Option<Resumed> {
         let leader = self.shared.directory.leader_handle(shard)?;
         let lead = &leader.lead;
-        if !lead.group.is_alone() || !lead.holds() || lead.is_halted() {
+        if !lead.group.is_alone() || !lead.holds() || lead.is_halted() || request.topic.is_members()
+        {
             return None;
         }
         let replica = lead.replica.read();
@@ -237,10 +257,14 @@ async fn resume_one(
         if !lead.holds() {
             return Err(ReadError::Reroute(lead.redirect()));
         }
-        let read =
+        let ResumeRequest {
+            topic, since, poll, ..
+        } = &request;
+        let read = in_shard(topic).and_then(|()| {
             lead.replica
                 .read()
-                .resume_from(&request.topic, request.since, request.poll, lead.term);
+                .resume_from(topic, *since, *poll, lead.term)
+        });
         // The messages of an ephemeral stream are not applied: it is looked at again and again.
         let ephemeral = matches!(read, Err(Unreadable::Ephemeral));
         let resumed = match read {
@@ -287,9 +311,22 @@ async fn ask<T>(
     leader.ask(request(reply));
     tokio::select! { biased;
         answer = answer => answer.unwrap_or_else(|_| Err(ReadError::Reroute(lead.redirect()))),
-        () = lead.clock.sleep(READ_WITHIN) => {
-            Err(ReadError::Refused(Refusal::new(Code::NotReady, "the topic did not answer in time")))
-        }
+        () = lead.clock.sleep(READ_WITHIN) => Err(too_slow()),
+    }
+}
+
+fn too_slow() -> ReadError {
+    ReadError::Refused(Refusal::new(
+        Code::NotReady,
+        "the topic did not answer in time",
+    ))
+}
+
+/// The shard knows nothing of `$members` topics, and would take them for topics that nobody has made yet.
+fn in_shard(topic: &TopicName) -> Result<(), Unreadable> {
+    match topic.is_members() {
+        true => Err(Unreadable::Ephemeral),
+        false => Ok(()),
     }
 }
 
@@ -302,7 +339,8 @@ async fn page(
 ) -> Result<Page, ReadError> {
     let PageRequest { topic, after, .. } = &request;
     let (limit, bytes) = (request.limit.min(MAX_PAGE.0), request.bytes.min(MAX_PAGE.1));
-    let read = || local.replica.read().page(topic, *after, limit, bytes);
+    let read =
+        || in_shard(topic).and_then(|()| local.replica.read().page(topic, *after, limit, bytes));
     let ahead = |page: &Page| page.gap.is_none() && *after > page.head;
     let leader = || serving.as_ref().ok_or(ReadError::Reroute(redirect));
     match read() {

@@ -73,6 +73,7 @@ impl Actor for ShardActor {
             me.clone(),
             tasks.clone(),
         ));
+        tasks.spawn(Arc::clone(&lead).keep_rooms());
         let mut state = State {
             drafts: Drafts::new(lead.term, lead.group.largest_entry()),
             topics: ActiveTopics::new(Arc::clone(&lead), news, tasks.clone()),

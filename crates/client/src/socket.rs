@@ -112,6 +112,8 @@ impl Answers {
                     return Err(malformed("items without a subscription"));
                 }
                 ServerFrame::Welcome(_)
+                | ServerFrame::Joined { .. }
+                | ServerFrame::Left(_)
                 | ServerFrame::Refreshed(_)
                 | ServerFrame::Pong { .. }
                 | ServerFrame::Heartbeat

@@ -226,6 +226,8 @@ fn session_event(frame: ServerFrame) -> Result<SessionEvent, Ending> {
         }
         ServerFrame::Disconnect(end) => return Err(end.into()),
         ServerFrame::Ack { .. }
+        | ServerFrame::Joined { .. }
+        | ServerFrame::Left(_)
         | ServerFrame::Refreshed(_)
         | ServerFrame::Pong { .. }
         | ServerFrame::Heartbeat

@@ -39,7 +39,12 @@ impl ApiKey {
             );
         }
         let grants = &self.grants;
-        let lists = [&grants.subscribe, &grants.publish, &grants.history];
+        let lists = [
+            &grants.subscribe,
+            &grants.publish,
+            &grants.history,
+            &grants.presence,
+        ];
         if lists.iter().any(|list| list.len() > Self::MAX_PATTERNS) {
             return Err("a key can have at most 64 patterns of each kind");
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::code::Code;
 use crate::name::{TopicName, TopicPattern};
+use crate::presence::{Join, MemberData, Who};
 use crate::receipt::Refusal;
 
 /// SHA-256 of an API key's text. Nobody finds the key by it: that has 256 bits of chance.
@@ -24,6 +25,10 @@ pub struct Grants {
     pub publish: Vec<TopicPattern>,
     /// Polls and history pages alone.
     pub history: Vec<TopicPattern>,
+    /// To join, and to see who has.
+    pub presence: Vec<TopicPattern>,
+    /// What a token's issuer says of its subject; then the client may say nothing else.
+    pub member_data: Option<MemberData>,
     pub admin: bool,
     pub open: Open,
 }
@@ -44,6 +49,8 @@ pub enum Act {
     /// Poll it and read its history.
     Read,
     Publish,
+    /// Join it, and see who has.
+    Presence,
 }
 
 impl Act {
@@ -52,6 +59,7 @@ impl Act {
             Self::Subscribe => "subscribe to this topic",
             Self::Read => "read this topic",
             Self::Publish => "publish to this topic",
+            Self::Presence => "join this topic or see its members (grant `presence`)",
         }
     }
 }
@@ -83,12 +91,16 @@ impl Grants {
 
     /// Whether a topic may be used so. Nobody publishes to the system's.
     pub fn may(&self, act: Act, topic: &TopicName) -> bool {
+        if let Some(joined) = followed(act, topic) {
+            return self.may(Act::Presence, &joined);
+        }
         let any = |patterns: &[TopicPattern]| patterns.iter().any(|one| one.matches(topic));
         let open = self.open.now && !topic.is_system();
         open || match act {
             Act::Subscribe => any(&self.subscribe),
             Act::Read => any(&self.subscribe) || any(&self.history),
             Act::Publish => !topic.is_system() && any(&self.publish),
+            Act::Presence => !topic.is_system() && any(&self.presence),
         }
     }
 
@@ -103,6 +115,12 @@ impl Grants {
         let closed = self.open.closed.as_ref();
         closed.is_some_and(|closed| !closed.admin)
     }
+}
+
+/// The topic whose members somebody sees by this.
+fn followed(act: Act, topic: &TopicName) -> Option<TopicName> {
+    let reads = matches!(act, Act::Subscribe | Act::Read);
+    reads.then(|| topic.joined()).flatten()
 }
 
 /// What every credential becomes, and the lack of one: sessions, publishes, polls and the calls of
@@ -138,6 +156,7 @@ impl Rights {
         grants.subscribe.extend_from_slice(&others.subscribe);
         grants.publish.extend_from_slice(&others.publish);
         grants.history.extend_from_slice(&others.history);
+        grants.presence.extend_from_slice(&others.presence);
         self
     }
 
@@ -146,8 +165,13 @@ impl Rights {
         if self.grants.may(act, topic) {
             return Ok(());
         }
+        if let Some(joined) = followed(act, topic) {
+            let checked = self.check(Act::Presence, &joined);
+            return checked.map_err(|refusal| refusal.topic(topic.clone()));
+        }
         // No credential would help.
-        let nobody = topic.is_system() && (act == Act::Publish || self.grants.open.now);
+        let never = matches!(act, Act::Publish | Act::Presence);
+        let nobody = topic.is_system() && (never || self.grants.open.now);
         let refusal = if nobody {
             let why = "topics that begin with `$` are reserved for the system";
             Refusal::new(Code::InvalidTopic, why).field("topic")
@@ -155,6 +179,32 @@ impl Rights {
             self.lacks(act.words())
         };
         Err(refusal.topic(topic.clone()))
+    }
+
+    /// As whom these rights join, and with what data. Only who is trusted names a member: else anybody could be Anna.
+    pub fn visitor(&self, join: &Join) -> Result<(Who, Option<MemberData>), Refusal> {
+        let invalid = |field, why| Refusal::new(Code::InvalidArgument, why).field(field);
+        let id = match (&self.subject, self.key) {
+            (Some(subject), None) => {
+                let named = join.member.as_ref();
+                if named.is_some_and(|named| named.as_str() != &**subject) {
+                    let why = "must be the `sub` of the token, or be left out";
+                    return Err(invalid("member", why));
+                }
+                subject.parse().ok()
+            }
+            (None, _) if !self.grants.open.now => None,
+            _ => join.member.clone(),
+        };
+        let Some(id) = id.filter(|_| !join.guest) else {
+            return Ok((Who::Guest, None));
+        };
+        match (&self.grants.member_data, &join.data) {
+            (Some(vouched), Some(said)) if vouched != said => {
+                Err(invalid("data", "leave it out: the token has `member_data`"))
+            }
+            (vouched, said) => Ok((Who::Member(id), vouched.as_ref().or(said.as_ref()).cloned())),
+        }
     }
 
     /// Refuses who may not use the admin services.

@@ -10,12 +10,13 @@
 //! | 5 | topics that are forgotten when nobody uses them |
 //! | 6 | topics whose own rules can be changed |
 //! | 7 | API keys, subjects whose tokens are revoked, authors of messages, and which entry placed each |
+//! | 8 | presence, and API keys that allow it |
 
 #[cfg(test)]
 mod tests;
 
 /// The highest level this code knows: of new clusters, and where `cluster upgrade` ends.
-pub const KNOWN: u32 = 7;
+pub const KNOWN: u32 = 8;
 
 /// From here on a snapshot may take a log's place: binaries below cannot be sent one, so what a
 /// replica of theirs lacks must stay in the logs.
@@ -56,3 +57,7 @@ pub const KEEPS_ORDER: u32 = 7;
 /// From here on a shard knows which entry of its log placed each message, and up to which entry it knows
 /// nothing any more: "all that matches since entry *i*" can be answered for a pattern.
 pub(crate) const INDEXES: u32 = 7;
+
+/// From here on clients join topics. Binaries below would not say who is connected to them, and end a whole delivery link
+/// at the first list of members.
+pub const PRESENCE: u32 = 8;

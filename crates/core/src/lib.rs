@@ -28,6 +28,7 @@ pub mod pace;
 pub mod pause;
 pub mod placement;
 pub mod position;
+pub mod presence;
 pub mod publishing;
 pub mod readiness;
 pub mod receipt;

@@ -123,6 +123,11 @@ impl ContentType {
     /// Unnamed bytes.
     pub const BYTES: &'static str = "application/octet-stream";
 
+    /// [`Self::JSON`].
+    pub(crate) fn json() -> Self {
+        Self(Self::JSON.into())
+    }
+
     /// The type without parameters, as it was spelled.
     pub fn essence(&self) -> &str {
         self.0.split(';').next().unwrap_or("").trim()
@@ -170,6 +175,28 @@ impl FromStr for ContentType {
 /// `error`, `message`, which an EventSource uses itself.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EventName(Arc<str>);
+
+impl EventName {
+    /// Of a list of members, and of a change to it. Nobody can publish these.
+    pub const MEMBERS: &'static str = "$members";
+    pub const CHANGE: &'static str = "$change";
+
+    /// Reads the event of a message, which may be one of the system's. That of a draft is parsed.
+    pub fn of_message(raw: &str) -> Result<Self, BadField> {
+        match raw {
+            Self::MEMBERS | Self::CHANGE => Ok(Self(raw.into())),
+            _ => raw.parse(),
+        }
+    }
+
+    pub(crate) fn members() -> Self {
+        Self(Self::MEMBERS.into())
+    }
+
+    pub(crate) fn change() -> Self {
+        Self(Self::CHANGE.into())
+    }
+}
 
 impl FromStr for EventName {
     type Err = BadField;

@@ -39,6 +39,9 @@ text! { TopicName TopicPattern }
 /// First segment of the topics that `fanfare bench` makes, and deletes.
 pub const BENCH: &str = "bench";
 
+/// What the name of a topic begins with that tells who is in another one.
+const MEMBERS: &str = "$members.";
+
 /// A topic's name: 1–255 bytes of `!`–`~` without `*` and `>`, in non-empty segments divided by
 /// `.`. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -62,6 +65,27 @@ impl TopicName {
     /// True if the first segment begins with `$`: the system's own, closed to publishers.
     pub fn is_system(&self) -> bool {
         self.0.starts_with('$')
+    }
+
+    /// The topic that tells who is in this one; `None`: that name would be too long, or this is the system's.
+    pub fn members(&self) -> Option<Self> {
+        let fits = !self.is_system() && MEMBERS.len() + self.0.len() <= Self::MAX_LEN;
+        fits.then(|| Self(format!("{MEMBERS}{self}").into()))
+    }
+
+    /// True if it tells who is in another topic.
+    pub fn is_members(&self) -> bool {
+        self.0.starts_with(MEMBERS)
+    }
+
+    /// The topic of whose members it tells, if it does.
+    pub fn joined(&self) -> Option<Self> {
+        self.0.strip_prefix(MEMBERS).map(|rest| Self(rest.into()))
+    }
+
+    /// The first of all names.
+    pub(crate) fn least() -> Self {
+        Self("!".into())
     }
 
     /// True if a benchmark made it: these topics begin with [`BENCH`].

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use crate::client::Client;
 use crate::config::{AuthConfig, EdgeDeps, Tokens};
 use crate::metrics::Metrics;
+use crate::presence::check_level;
 use crate::token::{self, Keys};
 
 /// Who asks, as far as the node needs to know.
@@ -189,6 +190,10 @@ impl Access {
     ) -> Result<(), Refusal> {
         self.check_still(rights)?;
         rights.check(act, topic)?;
+        if topic.is_members() {
+            let checked = check_level(&self.view.borrow(), Code::InvalidTopic);
+            checked.map_err(|why| why.topic(topic.clone()))?;
+        }
         if rights.grants.ends_for(act, topic) {
             self.is_let_in(client);
         }

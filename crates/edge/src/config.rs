@@ -39,6 +39,7 @@ pub struct EdgeConfig {
     pub trusted_proxies: Vec<Network>,
     pub publish: PublishLimits,
     pub sessions: SessionLimits,
+    pub presence: PresenceConfig,
 }
 
 impl Default for EdgeConfig {
@@ -56,6 +57,7 @@ impl Default for EdgeConfig {
             trusted_proxies: Vec::new(),
             publish: PublishLimits::default(),
             sessions: SessionLimits::default(),
+            presence: PresenceConfig::default(),
         }
     }
 }
@@ -201,6 +203,24 @@ impl Default for SessionLimits {
             hello_timeout: Duration::from_secs(10),
             tail_bytes: 128 << 20,
             waiting_bytes: 128 << 20,
+        }
+    }
+}
+
+/// Of the members that are connected to a node.
+#[derive(Clone, Debug)]
+pub struct PresenceConfig {
+    /// Most bytes of them; beyond it: `overloaded`.
+    pub bytes: u64,
+    /// The node has run before, so people may be on their way back of whom it knows nothing.
+    pub restarted: bool,
+}
+
+impl Default for PresenceConfig {
+    fn default() -> Self {
+        Self {
+            bytes: 64 << 20,
+            restarted: false,
         }
     }
 }

@@ -11,6 +11,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_host::Rng;
 use fanfare_protocol::header::prefers_html;
 use fanfare_protocol::limit::Limits;
+use fanfare_protocol::presence::MembersQuery;
 use fanfare_protocol::query::{BodyFormat, ReadQuery, ReadRoute};
 use http::header::{self, HeaderName, HeaderValue};
 use http::{Method, Request};
@@ -21,8 +22,8 @@ use crate::problem::{RequestId, problem};
 use crate::routes::{HOME, Route, explain};
 use crate::state::EdgeState;
 use crate::transport;
-use crate::transport::poll::Polled;
-use crate::{batch, single};
+use crate::transport::poll::{Polled, Poller};
+use crate::{batch, presence, single};
 
 mod asked;
 pub(crate) mod call;
@@ -195,6 +196,10 @@ async fn routed(
                 let head = call.method == Method::HEAD;
                 transport::poll::serve(sessions, query, bearer, judged, seen, head).await?
             }
+            Route::Members => {
+                let asked = MembersQuery::read(&call.query, call.text(&header::ACCEPT))?;
+                presence::list::serve(sessions, &asked, &call.bearer(None).await?).await?
+            }
         })
     };
     let answer = answer.await;
@@ -229,6 +234,7 @@ impl Refused<'_> {
                 transport::sse::refused(self.rng, &refusal).unwrap_or_else(|| problem(&refusal, id))
             }
             Route::Poll => self.of_poll(&refusal, id),
+            Route::Members => self.of_members(&refusal, id),
             Route::Ws => transport::ws::refused(&refusal, id),
             Route::Home | Route::Ready | Route::Error(_) | Route::Script(_) | Route::Tail => {
                 problem(&refusal, id)
@@ -238,10 +244,35 @@ impl Refused<'_> {
 
     fn of_poll(&self, refusal: &Refusal, id: &RequestId) -> Response {
         let query = ReadQuery::read(ReadRoute::Poll, self.query, self.accept, &self.limits).ok();
+        let poller = query.as_ref().and_then(|query| Poller::of(&id.base, query));
+        self.of_page(query.map(|query| query.format), poller, refusal, id)
+    }
+
+    fn of_members(&self, refusal: &Refusal, id: &RequestId) -> Response {
+        let query = MembersQuery::read(self.query, self.accept).ok();
+        let poller = query.as_ref().and_then(|query| {
+            Some(Poller {
+                url: query.url(&id.base),
+                follow: query.follow?,
+                // So htmx 2 keeps the list that it shows.
+                goes_on: true,
+            })
+        });
+        self.of_page(query.map(|query| query.format), poller, refusal, id)
+    }
+
+    /// `format`: of a query that could be parsed.
+    fn of_page(
+        &self,
+        format: Option<BodyFormat>,
+        poller: Option<Poller>,
+        refusal: &Refusal,
+        id: &RequestId,
+    ) -> Response {
         let mut pairs = self.query.split('&');
         // A query that does not parse is answered in the format it seems to want.
-        let html = match &query {
-            Some(query) => query.format == BodyFormat::Html,
+        let html = match format {
+            Some(format) => format == BodyFormat::Html,
             None => {
                 pairs.clone().any(|pair| pair == "format=html")
                     || self.accept.is_some_and(prefers_html)
@@ -251,7 +282,7 @@ impl Refused<'_> {
             return problem(refusal, id);
         }
         let follows = pairs.any(|pair| pair.starts_with("follow="));
-        let mut page = transport::poll::refused(&id.base, query.as_ref(), follows, refusal);
+        let mut page = transport::poll::refused(poller, follows, refusal);
         page.extensions_mut().insert(refusal.code);
         page
     }

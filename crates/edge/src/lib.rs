@@ -15,6 +15,7 @@ mod grpc_publish;
 mod http;
 pub mod limits;
 mod metrics;
+mod presence;
 mod problem;
 pub mod publish;
 mod publishers;
@@ -57,6 +58,7 @@ use directory::Directory;
 use grpc_publish::GrpcPublisher;
 use http::call::Front;
 use limits::Limiter;
+use presence::Presence;
 use publish::Publisher;
 use sessions::Sessions;
 use state::EdgeState;
@@ -98,6 +100,7 @@ impl Edge {
         );
         let limiter = Limiter::new(config.requests, config.trusted_proxies.clone());
         let state = Arc::new(EdgeState {
+            presence: Presence::start(&config.presence, &deps),
             config,
             deps,
             directory,
@@ -161,6 +164,12 @@ impl Edge {
 
     /// `fanfare.v1.History`.
     pub fn grpc_history(&self) -> Arc<dyn public::History> {
+        let sessions = self.front.sessions.clone();
+        Arc::new(GrpcReader { sessions })
+    }
+
+    /// `fanfare.v1.Presence`.
+    pub fn grpc_presence(&self) -> Arc<dyn public::Presence> {
         let sessions = self.front.sessions.clone();
         Arc::new(GrpcReader { sessions })
     }

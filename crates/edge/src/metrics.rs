@@ -50,6 +50,10 @@ pub struct Metrics {
     /// Bytes of recent messages kept for sessions, and the bound to them.
     pub tails: Gauge,
     pub tails_budget: Gauge,
+    /// Joins of this node's connections, the bytes of its members, and the bound to them.
+    pub joined: Gauge,
+    pub joined_bytes: Gauge,
+    pub joined_budget: Gauge,
     /// Gaps told to subscribers.
     pub gaps: Counter,
     /// Subscriptions that presented a position.

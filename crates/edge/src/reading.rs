@@ -11,6 +11,7 @@ use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{PageRequest, ReadError, ResumeRequest, Run};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
+use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;
 use fanfare_host::Rounds;
 use fanfare_rpc::peer::Peer;
@@ -127,6 +128,20 @@ impl Reading {
             }
         }
         Ok(page)
+    }
+
+    /// Who is in a topic, from the leader of its `members`.
+    pub(crate) async fn members(
+        &self,
+        members: &TopicName,
+        query: MemberQuery,
+    ) -> Read<MemberList> {
+        let call = |shard: ShardId, peer: Arc<dyn Peer>| {
+            let answer = peer.members(shard, query.clone());
+            async move { Some(answer.await) }
+        };
+        let asked = self.ask(members, true, READY_WITHIN, Duration::ZERO, call);
+        asked.await.map_err(|why| why.topic(query.topic.clone()))
     }
 
     /// Asks until somebody answers or the time is over. `None` of a call: the node was not reached.

@@ -17,6 +17,7 @@ pub(crate) enum Route {
     Sse,
     Tail,
     Poll,
+    Members,
     /// What a code means.
     Error(Code),
     /// A file of the JavaScript client.
@@ -35,6 +36,7 @@ impl Route {
             "/v1/sse" => Self::Sse,
             "/v1/tail" => Self::Tail,
             "/v1/poll" => Self::Poll,
+            "/v1/members" => Self::Members,
             _ => match path.strip_prefix("/v1/client/") {
                 Some(name) => Self::Script(Script::named(name)?),
                 None => Self::Error(Code::by_name(path.strip_prefix("/v1/errors/")?)?),
@@ -47,9 +49,12 @@ impl Route {
         match self {
             Self::Publish | Self::Batch => "POST, OPTIONS",
             Self::Ws | Self::Sse | Self::Tail => "GET, OPTIONS",
-            Self::Home | Self::Ready | Self::Poll | Self::Error(_) | Self::Script(_) => {
-                "GET, HEAD, OPTIONS"
-            }
+            Self::Home
+            | Self::Ready
+            | Self::Poll
+            | Self::Members
+            | Self::Error(_)
+            | Self::Script(_) => "GET, HEAD, OPTIONS",
         }
     }
 

@@ -12,6 +12,7 @@ use crate::config::{EdgeConfig, EdgeDeps};
 use crate::cors::Strangers;
 use crate::directory::Directory;
 use crate::limits::Limiter;
+use crate::presence::Presence;
 use crate::publish::Publisher;
 
 /// Shared by all requests and sessions of an edge.
@@ -20,6 +21,8 @@ pub(crate) struct EdgeState {
     pub(crate) deps: EdgeDeps,
     pub(crate) directory: Arc<Directory>,
     pub(crate) publisher: Publisher,
+    /// Who is here by its connections.
+    pub(crate) presence: Arc<Presence>,
     /// Who may do what.
     pub(crate) access: Arc<Access>,
     /// Counts requests by address.

@@ -36,7 +36,7 @@ pub(crate) fn put_escaped(out: &mut Vec<u8>, text: &str) {
     out.extend_from_slice(&bytes[done..]);
 }
 
-fn put_attribute(out: &mut Vec<u8>, name: &str, value: &str) {
+pub(crate) fn put_attribute(out: &mut Vec<u8>, name: &str, value: &str) {
     put_plain(out, format_args!(" {name}=\""));
     put_escaped(out, value);
     out.push(b'"');
@@ -116,12 +116,29 @@ pub fn put_item(out: &mut Vec<u8>, item: &Item, html: Html) {
 /// Appends the element that polls on and is replaced by each answer. `url` is the next one; with
 /// `wait` the poll is sent at once, and again should its answer be lost.
 pub fn put_poller(out: &mut Vec<u8>, url: &str, follow: Duration, wait: Duration) {
+    put_poller_begin(out, url, follow, wait);
+    out.extend_from_slice(b"</div>");
+}
+
+/// The same around something that each answer replaces, too.
+pub fn put_poller_around(
+    out: &mut Vec<u8>,
+    url: &str,
+    follow: Duration,
+    inside: impl FnOnce(&mut Vec<u8>),
+) {
+    put_poller_begin(out, url, follow, Duration::ZERO);
+    inside(out);
+    out.extend_from_slice(b"</div>");
+}
+
+fn put_poller_begin(out: &mut Vec<u8>, url: &str, follow: Duration, wait: Duration) {
     out.extend_from_slice(b"<div class=\"fanfare-poller\"");
     put_attribute(out, "hx-get", url);
     let seconds = follow.as_secs() + wait.as_secs();
     let load = if wait.is_zero() { "" } else { "load, " };
     put_plain(out, format_args!(" hx-trigger=\"{load}every {seconds}s\""));
-    out.extend_from_slice(b" hx-swap=\"outerHTML\"></div>");
+    out.extend_from_slice(b" hx-swap=\"outerHTML\">");
 }
 
 /// Appends what a refusal looks like.

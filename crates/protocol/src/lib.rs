@@ -10,6 +10,7 @@ pub mod json;
 pub mod limit;
 pub mod ndjson;
 pub mod poll;
+pub mod presence;
 pub mod query;
 pub mod run;
 pub mod secret;

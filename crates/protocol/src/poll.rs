@@ -121,6 +121,7 @@ pub fn next_url(base: &str, query: &ReadQuery, cursor: Option<&str>) -> String {
     for (topic, _) in &starts {
         put("topic", topic.as_str());
     }
+    query.joins.put(&mut put);
     if query.format == BodyFormat::Html {
         put("format", "html");
     }
@@ -134,6 +135,7 @@ pub fn next_url(base: &str, query: &ReadQuery, cursor: Option<&str>) -> String {
         put("follow", &follow.as_secs().to_string());
     }
     match cursor {
+        Some("") => {}
         Some(cursor) => put("cursor", cursor),
         None => {
             // One for all of them stays one.

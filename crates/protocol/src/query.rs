@@ -16,6 +16,7 @@ use crate::field::{
 };
 use crate::header::prefers_html;
 use crate::limit::Limits;
+use crate::presence::UrlJoins;
 use crate::secret::Secret;
 
 mod extra;
@@ -46,7 +47,7 @@ pub enum BodyFormat {
 /// What the URL of a reading route says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadQuery {
-    /// In the order given; empty only on a WebSocket. No two have equal hashes.
+    /// In the order given; empty only on a WebSocket, or with joins. No two have equal hashes.
     pub topics: Vec<TopicName>,
     pub cursor: Option<Cursor>,
     /// For topics without a position in the cursor: one for all of them, or one for each in their order.
@@ -70,6 +71,8 @@ pub struct ReadQuery {
     /// On a WebSocket: a cursor in `items` with several topics too.
     pub cursors: bool,
     pub token: Option<Secret>,
+    /// Not on a WebSocket, which has frames for that.
+    pub joins: UrlJoins,
 }
 
 impl ReadQuery {
@@ -97,12 +100,23 @@ impl ReadQuery {
     ) -> Result<Self, Refusal> {
         let known: &[&str] = match route {
             ReadRoute::Ws => &["heartbeat", "cursors", "token"],
-            ReadRoute::Sse => &["heartbeat", "heartbeats", "format", "token"],
-            ReadRoute::Tail => &["heartbeat"],
-            ReadRoute::Poll => &["format", "limit", "wait", "follow"],
+            ReadRoute::Sse => &[
+                "heartbeat",
+                "heartbeats",
+                "format",
+                "token",
+                "join",
+                "member",
+                "guest",
+                "data",
+            ],
+            ReadRoute::Tail => &["heartbeat", "join", "member", "guest", "data"],
+            ReadRoute::Poll => &[
+                "format", "limit", "wait", "follow", "join", "member", "guest", "data", "stay",
+            ],
         };
         let mut topics: Vec<TopicName> = Vec::new();
-        let mut from = Vec::new();
+        let (mut from, mut joins) = (Vec::new(), Vec::new());
         let mut given = Given::default();
         let mut last_event_id = None;
         for pair in pairs(query) {
@@ -111,6 +125,8 @@ impl ReadQuery {
                 add_topic(&mut topics, &value, limits)?;
             } else if name == "from" {
                 from.push(read_since(&value)?);
+            } else if name == "join" && route != ReadRoute::Ws {
+                joins.push(value);
             } else if READ.contains(&&*name) || known.contains(&&*name) {
                 given.put(name, value)?;
             } else if route == ReadRoute::Sse && extra::is_last_event_id(&name) {
@@ -121,11 +137,12 @@ impl ReadQuery {
                 return Err(unknown(&name, READ.iter().chain(known)));
             }
         }
-        if topics.is_empty() && route != ReadRoute::Ws {
+        if topics.is_empty() && joins.is_empty() && route != ReadRoute::Ws {
             return Err(refused("topic", "this parameter is required"));
         }
         start::check(&topics, &from)?;
         let mut query = Self::of(route, topics, from, &given, accept)?;
+        query.joins = UrlJoins::read(&joins, &given)?;
         if let Some(newer) = last_event_id {
             query.go_on(&newer);
         }
@@ -158,20 +175,8 @@ impl ReadQuery {
         if min_position.is_some() && !one {
             return Err(refused("min_position", "can only be used with one topic"));
         }
-        let by_accept = route == ReadRoute::Poll
-            && given.get("format").is_none()
-            && accept.is_some_and(prefers_html);
-        let format = match given.get("format") {
-            Some("json") => BodyFormat::Json,
-            Some("html") => BodyFormat::Html,
-            Some(_) => return Err(refused("format", "must be `json` or `html`")),
-            None if by_accept => BodyFormat::Html,
-            None => BodyFormat::Json,
-        };
-        let follow = given.seconds("follow", 1, 3_600)?.map(Duration::from_secs);
-        if follow.is_some() && format == BodyFormat::Json {
-            return Err(refused("follow", "can only be used with format=html"));
-        }
+        let (format, follow) = given.format(accept.filter(|_| route == ReadRoute::Poll))?;
+        let by_accept = format == BodyFormat::Html && given.get("format").is_none();
         let token = match given.get("token") {
             Some("") => return Err(refused("token", "the token is empty")),
             token => token.map(Secret::new),
@@ -193,6 +198,7 @@ impl ReadQuery {
             heartbeats: given.flag("heartbeats")?,
             cursors: given.flag("cursors")?,
             token,
+            joins: UrlJoins::default(),
         })
     }
 }
@@ -274,10 +280,10 @@ fn timeout(given: &Given) -> Result<Duration, Refusal> {
 
 /// Parameters that may be given once.
 #[derive(Default)]
-struct Given(Vec<(String, String)>);
+pub(crate) struct Given(Vec<(String, String)>);
 
 impl Given {
-    fn put(&mut self, name: String, value: String) -> Result<(), Refusal> {
+    pub(crate) fn put(&mut self, name: String, value: String) -> Result<(), Refusal> {
         if self.get(&name).is_some() {
             return Err(refused(&name, "this parameter is given twice"));
         }
@@ -285,12 +291,31 @@ impl Given {
         Ok(())
     }
 
-    fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         let row = self.0.iter().find(|(have, _)| have == name)?;
         Some(&row.1)
     }
 
-    fn flag(&self, name: &str) -> Result<bool, Refusal> {
+    /// `format`, or what the header `Accept` prefers, and `follow`.
+    pub(crate) fn format(
+        &self,
+        accept: Option<&str>,
+    ) -> Result<(BodyFormat, Option<Duration>), Refusal> {
+        let format = match self.get("format") {
+            Some("json") => BodyFormat::Json,
+            Some("html") => BodyFormat::Html,
+            Some(_) => return Err(refused("format", "must be `json` or `html`")),
+            None if accept.is_some_and(prefers_html) => BodyFormat::Html,
+            None => BodyFormat::Json,
+        };
+        let follow = self.seconds("follow", 1, 3_600)?.map(Duration::from_secs);
+        if follow.is_some() && format == BodyFormat::Json {
+            return Err(refused("follow", "can only be used with format=html"));
+        }
+        Ok((format, follow))
+    }
+
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, Refusal> {
         match self.get(name) {
             None | Some("false") => Ok(false),
             Some("true") => Ok(true),
@@ -298,11 +323,11 @@ impl Given {
         }
     }
 
-    fn number(&self, name: &str, low: u64, high: u64) -> Result<Option<u64>, Refusal> {
+    pub(crate) fn number(&self, name: &str, low: u64, high: u64) -> Result<Option<u64>, Refusal> {
         self.whole(name, "whole number", low, high)
     }
 
-    fn seconds(&self, name: &str, low: u64, high: u64) -> Result<Option<u64>, Refusal> {
+    pub(crate) fn seconds(&self, name: &str, low: u64, high: u64) -> Result<Option<u64>, Refusal> {
         self.whole(name, "whole number of seconds", low, high)
     }
 
@@ -359,7 +384,7 @@ pub(crate) fn read_since(text: &str) -> Result<Since, Refusal> {
 }
 
 /// The pairs of a query in order, decoded, without those that others add. `+` is a space, as in a form.
-fn pairs(query: &str) -> impl Iterator<Item = Result<(String, String), Refusal>> {
+pub(crate) fn pairs(query: &str) -> impl Iterator<Item = Result<(String, String), Refusal>> {
     let pairs = query.split('&').filter(|pair| !pair.is_empty());
     pairs.filter_map(|pair| {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -412,7 +437,7 @@ pub fn put_encoded(out: &mut Vec<u8>, text: &str) {
 }
 
 /// The refusal of a name that is none of `known`.
-fn unknown<'a>(name: &str, known: impl IntoIterator<Item = &'a &'a str>) -> Refusal {
+pub(crate) fn unknown<'a>(name: &str, known: impl IntoIterator<Item = &'a &'a str>) -> Refusal {
     let known: Vec<String> = known.into_iter().map(|name| format!("`{name}`")).collect();
     let mut why = format!(
         "unknown parameter: this route supports {}",

@@ -33,6 +33,8 @@ pub struct NewKey {
     pub publish: Vec<TopicPattern>,
     /// Polls and history pages alone.
     pub history: Vec<TopicPattern>,
+    /// To join, and to see who has.
+    pub presence: Vec<TopicPattern>,
     pub admin: bool,
     /// `None`: it has no end.
     pub lifetime: Option<Duration>,
@@ -46,6 +48,7 @@ impl NewKey {
             subscribe: Vec::new(),
             publish: Vec::new(),
             history: Vec::new(),
+            presence: Vec::new(),
             admin: false,
             lifetime: None,
         }
@@ -60,6 +63,7 @@ pub struct KeyRow {
     pub subscribe: Vec<TopicPattern>,
     pub publish: Vec<TopicPattern>,
     pub history: Vec<TopicPattern>,
+    pub presence: Vec<TopicPattern>,
     pub admin: bool,
     /// Wall clock, ms since 1970.
     pub made_ms: u64,

@@ -6,10 +6,12 @@ use std::sync::Arc;
 use fanfare_core::gap::{Page, Resumed};
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{
-    EdgeMessage, LeaderMessage, PageRequest, PublishAnswer, PublishRequest, ReadError,
+    EdgeMessage, LeaderMessage, PageRequest, PublishAnswer, PublishRequest, ReadError, Redirect,
     ResumeRequest,
 };
 use fanfare_core::message::Draft;
+use fanfare_core::presence::link::{Question, Report};
+use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
 use fanfare_core::shard::{RuleChange, Toll};
 use futures_util::future::BoxFuture;
@@ -33,6 +35,22 @@ pub trait Peer: Send + Sync + 'static {
         edge: NodeId,
         messages: mpsc::Receiver<EdgeMessage>,
     ) -> mpsc::Receiver<LeaderMessage>;
+
+    /// Opens a presence link. Its end is that of all that was claimed on it.
+    fn presence(
+        &self,
+        _edge: NodeId,
+        _reports: mpsc::Receiver<Report>,
+    ) -> mpsc::Receiver<Question> {
+        mpsc::channel(1).1
+    }
+
+    /// Who is in a topic, as the leader of its `$members` knows, once a majority has confirmed that it leads.
+    fn members(&self, _shard: ShardId, _query: MemberQuery) -> Read<MemberList> {
+        Box::pin(std::future::ready(Err(ReadError::Reroute(
+            Redirect::default(),
+        ))))
+    }
 
     /// The resume answer of subscribers to topics of one shard, confirmed by a majority (C21–C23).
     /// Waits up to `wait_ms` for a `min_position`. One result for each request, in order.
@@ -58,7 +76,7 @@ pub trait Peer: Send + Sync + 'static {
     fn page(&self, request: PageRequest) -> Read<Page>;
 
     /// Who leads the shard, as this node's replica sees it.
-    fn leader(&self, shard: ShardId) -> BoxFuture<'static, fanfare_core::link::Redirect>;
+    fn leader(&self, shard: ShardId) -> BoxFuture<'static, Redirect>;
 
     /// Creates, deletes or describes topics of one shard, on its leader.
     fn topics(&self, shard: ShardId, command: TopicCommand) -> Read<Vec<TopicRow>>;

@@ -13,6 +13,7 @@ use fanfare_core::id::{NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::message::Draft;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Offset, Position};
+use fanfare_core::presence::{Join, MemberList, MemberQuery};
 use fanfare_core::readiness::Reason;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::repair::Findings;
@@ -87,7 +88,7 @@ pub trait Subscriber: Send + Sync + 'static {
 /// A request for a session. Topics are not repeated, nor are two of equal hash.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SubscribeRequest {
-    /// At least one. How many are allowed is the edge's to say.
+    /// At least one, unless there are joins. How many are allowed is the edge's to say.
     pub topics: Vec<Start>,
     /// Positions of topics whose `since` is `None`.
     pub cursor: Option<Cursor>,
@@ -95,6 +96,8 @@ pub struct SubscribeRequest {
     pub heartbeat: Option<Duration>,
     /// True: `Items` carry a cursor with several topics too.
     pub cursors: bool,
+    /// Topics to be a member of while it lasts. Whether their data is JSON is the edge's to say.
+    pub joins: Vec<Join<String>>,
 }
 
 /// From where one topic is wanted.
@@ -176,6 +179,12 @@ pub struct HistoryPage {
     pub next: Position,
     /// True if more follows now.
     pub more: bool,
+}
+
+/// `fanfare.v1.Presence`.
+pub trait Presence: Send + Sync + 'static {
+    /// Who is in a topic.
+    fn list(&self, caller: Caller, query: MemberQuery) -> Reply<MemberList>;
 }
 
 /// `fanfare.v1.TopicAdmin`. Needs the grant `admin`, which the implementation checks.

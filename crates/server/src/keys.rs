@@ -159,6 +159,7 @@ pub fn rules(auth: &Auth) -> TokenRules {
         subscribe,
         publish,
         history,
+        presence,
     } = auth.user.clone();
     TokenRules {
         claim: auth.claim.clone(),
@@ -169,6 +170,7 @@ pub fn rules(auth: &Auth) -> TokenRules {
             subscribe,
             publish,
             history,
+            presence,
         },
     }
 }

@@ -10,6 +10,8 @@ use fanfare_core::link::{
     ResumeRequest,
 };
 use fanfare_core::message::Draft;
+use fanfare_core::presence::link::{Question, Report};
+use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
 use fanfare_core::shard::{RuleChange, Toll};
 use fanfare_rpc::peer::{Peer, Read};
@@ -48,6 +50,20 @@ impl Peer for LatePeer {
         match self.0.get() {
             Some(peer) => peer.deliver(edge, messages),
             None => mpsc::channel(1).1,
+        }
+    }
+
+    fn presence(&self, edge: NodeId, reports: mpsc::Receiver<Report>) -> mpsc::Receiver<Question> {
+        match self.0.get() {
+            Some(peer) => peer.presence(edge, reports),
+            None => mpsc::channel(1).1,
+        }
+    }
+
+    fn members(&self, shard: ShardId, query: MemberQuery) -> Read<MemberList> {
+        match self.0.get() {
+            Some(peer) => peer.members(shard, query),
+            None => ready(Err(elsewhere())).boxed(),
         }
     }
 

@@ -53,6 +53,7 @@ impl Subscription {
             cursor,
             heartbeat_ms: 0,
             cursors: true,
+            joins: Vec::new(),
         };
         let stream = client.subscribe(request).await?.into_inner();
         Ok(Self { stream })

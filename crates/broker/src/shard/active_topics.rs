@@ -9,6 +9,7 @@ use fanfare_core::attach::LinkId;
 use fanfare_core::leader::{self, Access, Blocked, ListenerPatience, Unserved, Use, refusals};
 use fanfare_core::link::{AttachId, Ended, Redirect};
 use fanfare_core::name::TopicName;
+use fanfare_core::presence::NoStream;
 use fanfare_core::rule::Class;
 use fanfare_host::Tasks;
 use parking_lot::Mutex;
@@ -85,6 +86,9 @@ impl ActiveTopics {
         if request.to() == Use::Listen && !self.lead.serves() {
             return request.reroute(self.lead.redirect());
         }
+        if let Some(joined) = request.topic().joined() {
+            return self.serve_members(&joined, request);
+        }
         let topic = request.topic().clone();
         let has_rules = self.cluster_has_rules();
         let access = {
@@ -100,6 +104,23 @@ impl ActiveTopics {
             Ok(()) => self.hand_over(&topic, request),
             Err(Blocked::Waits) => self.value.wait(request),
             Err(Blocked::Refused(why)) => request.refuse(why),
+        }
+    }
+
+    /// A `$members` topic has no feed and no rules. It shares the epochs, and the wait for them.
+    fn serve_members(&mut self, joined: &TopicName, request: Pending) {
+        if !self.lead.serves() {
+            return request.reroute(self.lead.redirect());
+        }
+        let epoch = || self.watched.next_epoch();
+        match self.lead.serve_members(joined, request, epoch) {
+            None => {}
+            Some((request, NoStream::NoRoom)) => request.refuse(Unserved::NoRoom),
+            Some((request, NoStream::Early)) => self.value.wait(request),
+            Some((request, NoStream::NoEpoch)) => {
+                self.value.lacks_epoch();
+                self.value.wait(request);
+            }
         }
     }
 
@@ -204,6 +225,9 @@ impl ActiveTopics {
     pub(super) fn detach(&mut self, link: LinkId, gone: Vec<(TopicName, AttachId)>) {
         for (topic, id) in gone {
             self.value.withdraw(|one| one.attaches(link, id));
+            if let Some(joined) = topic.joined() {
+                self.lead.detach_follower(&joined, link, id);
+            }
             match self.value.get_mut(&topic) {
                 Some(Feed::Actor(feed)) => feed.tell(topic::Msg::Detach(link, id)),
                 Some(Feed::Absent(audience)) => {
@@ -321,6 +345,7 @@ impl ActiveTopics {
         let why = Ended::NotLeader(self.lead.redirect());
         tracing::info!(shard = %self.lead.shard, "lost contact with the majority: subscribers move to other \
                                                   nodes");
+        self.lead.send_followers_away(&why);
         for (_, feed) in self.value.iter_mut() {
             match feed {
                 Feed::Actor(feed) => feed.tell(topic::Msg::SendAway(why.clone())),
@@ -366,6 +391,7 @@ impl ActiveTopics {
     /// The leadership is over: all are sent away. The actors end by themselves.
     pub(super) fn close(&mut self, redirect: Redirect) {
         let why = Ended::NotLeader(redirect);
+        self.lead.send_followers_away(&why);
         let (feeds, waiting) = self.value.close();
         self.lead.at_once.close_all();
         for feed in feeds {

@@ -33,6 +33,7 @@ pub(super) async fn open(client: PublicClient, wanted: SessionRequest) -> Result
         cursor: None,
         heartbeat: Some(wanted.heartbeat),
         cursors: true,
+        joins: Vec::new(),
     };
     let events = client.subscribe(request, wanted.cursor).await?;
     Ok(Grpc { events })

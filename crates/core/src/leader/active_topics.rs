@@ -273,6 +273,11 @@ impl<T, R: Request> ActiveTopics<T, R> {
         (late, self.is_waiting() && !self.wants_epochs)
     }
 
+    /// Something else waits for an epoch.
+    pub fn lacks_epoch(&mut self) {
+        self.wants_epochs = true;
+    }
+
     /// True if the log has to set epochs aside for ephemeral topics.
     pub fn wants_epochs(&self) -> bool {
         self.wants_epochs

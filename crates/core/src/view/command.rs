@@ -292,6 +292,7 @@ impl Command {
             | Self::SetBudget { .. } => 2,
             Self::MissDisk { .. } => 4,
             Self::PutPattern { .. } => 5,
+            Self::PutKey { key, .. } if !key.grants.presence.is_empty() => crate::level::PRESENCE,
             Self::PutKey { .. } | Self::DeleteKey { .. } | Self::Revoke { .. } => 7,
         }
     }

@@ -2,6 +2,7 @@
 //! through it.
 
 mod credentials;
+mod presence;
 mod publish;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -12,14 +13,14 @@ use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::gap::Since;
 use fanfare_core::grant::Act;
-use fanfare_core::level::KEEPS_ORDER;
+use fanfare_core::level;
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::session::{Due, Limits, Session};
 use fanfare_protocol::json::client_frame::{BadFrame, ClientFrame, Subscribe};
 use fanfare_protocol::json::server_frame::{
-    IN_ORDER, ServerFrame, Unsubscribed, Welcome, WelcomeLimits,
+    IN_ORDER, PRESENCE, ServerFrame, Unsubscribed, Welcome, WelcomeLimits,
 };
 
 use super::attach::{AttachRequest, Attached, attach};
@@ -28,6 +29,7 @@ use super::delivery::SessionOutput;
 use super::mailbox::{Address, Hear, Wait};
 use super::messages::{Lost, Msg, Permit};
 use super::wire::SessionEvent;
+use crate::presence::Visits;
 use crate::publish::PublishStream;
 use crate::sessions::opening::Opening;
 use crate::sessions::vitals::Vitals;
@@ -61,6 +63,8 @@ pub(crate) struct State {
     stream: Option<Arc<PublishStream>>,
     /// Each with its `id`, and whether it is `in_order`.
     drafts: VecDeque<(u64, Draft, bool)>,
+    /// Topics that it has joined; most sessions have none.
+    visits: Option<Box<Visits>>,
     over: bool,
 }
 
@@ -150,8 +154,10 @@ impl State {
             serial: 0,
             stream: None,
             drafts: VecDeque::new(),
+            visits: opening.visits,
             over: false,
         };
+        state.is_let_in_to_join();
         for one in opening.attached {
             state.control.on_subscribe(&one.topic).ok();
             state.is_let_in_to(&one.topic);
@@ -173,6 +179,8 @@ impl State {
             ClientFrame::Hello(hello) => return self.hello(hello),
             ClientFrame::Subscribe(Subscribe { id, .. })
             | ClientFrame::Unsubscribe { id, .. }
+            | ClientFrame::Join { id, .. }
+            | ClientFrame::Leave { id, .. }
             | ClientFrame::Refresh { id, .. } => (Some(*id), false),
             ClientFrame::Publish { id, .. } => (Some(*id), true),
             ClientFrame::Ping { id } => (*id, false),
@@ -217,6 +225,8 @@ impl State {
                     self.make_room(myself);
                 }
             }
+            ClientFrame::Join { id, join } => self.join(id, join),
+            ClientFrame::Leave { id, topic } => self.leave_topic(id, topic),
             ClientFrame::Refresh { id, token } => {
                 match self.common.state.access.rights_of_token(&token) {
                     Ok(rights) => self.refresh(id, rights),
@@ -237,8 +247,10 @@ impl State {
     }
 
     fn welcome(&mut self, id: Option<u64>) {
-        // A leader of an older release would pass over it.
-        let keeps_order = self.common.state.deps.view.borrow().level >= KEEPS_ORDER;
+        // Nodes of older releases know nothing of them.
+        let features = [(IN_ORDER, level::KEEPS_ORDER), (PRESENCE, level::PRESENCE)];
+        let now = self.common.state.deps.view.borrow().level;
+        let features = features.into_iter().filter(|(_, from)| now >= *from);
         self.vitals.open.store(true, Ordering::Relaxed);
         self.tell(ServerFrame::Welcome(Welcome {
             id,
@@ -247,10 +259,7 @@ impl State {
             heartbeat_ms: u64::try_from(self.control.heartbeat().as_millis()).unwrap_or(u64::MAX),
             expires_in_ms: self.expires_in_ms(),
             limits: WelcomeLimits::from(&self.common.state.limits()),
-            features: keeps_order
-                .then(|| IN_ORDER.to_owned())
-                .into_iter()
-                .collect(),
+            features: features.map(|(name, _)| name.to_owned()).collect(),
         }));
     }
 
@@ -455,6 +464,7 @@ impl State {
     /// The session is over: its last word, and whoever runs its connection is told.
     fn end(&mut self, why: Refusal) {
         self.over = true;
+        self.visits = None;
         let cursor = self.output.cursor();
         self.output.say(&SessionEvent::Disconnect { why, cursor });
         self.vitals.ended.notify_one();

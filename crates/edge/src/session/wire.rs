@@ -44,7 +44,9 @@ impl SessionEvent {
         match self {
             Self::Disconnect { why, .. } => Some(why.code),
             Self::Answer(ServerFrame::Error { problem, .. }) => problem.code.known(),
-            Self::Answer(ServerFrame::Unsubscribed(end)) => end.code.as_ref()?.known(),
+            Self::Answer(ServerFrame::Unsubscribed(end) | ServerFrame::Left(end)) => {
+                end.code.as_ref()?.known()
+            }
             Self::Subscribed { .. } | Self::Heartbeat | Self::Answer(_) => None,
         }
     }

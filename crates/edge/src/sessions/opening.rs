@@ -6,6 +6,7 @@ use fanfare_core::cursor::Cursor;
 
 use crate::auth::Bearer;
 use crate::cut::Cut;
+use crate::presence::Visits;
 use crate::session::attach::{AttachRequest, Attached};
 
 /// See the module.
@@ -23,6 +24,8 @@ pub(crate) struct Opening {
     pub(crate) attached: Vec<Attached>,
     /// Topics of a WebSocket's URL: what refuses one of them ends the session.
     pub(crate) requests: Vec<AttachRequest>,
+    /// Topics that its request has joined.
+    pub(crate) visits: Option<Box<Visits>>,
 }
 
 pub(super) fn millis(time: Duration) -> u64 {

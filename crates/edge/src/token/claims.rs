@@ -6,6 +6,8 @@ use std::time::Duration;
 use fanfare_core::credential::check_subject;
 use fanfare_core::grant::{Grants, Rights};
 use fanfare_core::name::TopicPattern;
+use fanfare_core::receipt::Refusal;
+use fanfare_protocol::presence::member_data;
 use jsonwebtoken::{EncodingKey, Header, encode};
 use serde_json::{Map, Value, json};
 
@@ -18,6 +20,8 @@ const LEEWAY_MS: u64 = 10_000;
 const PATTERNS: usize = 64;
 /// Where a pattern of `auth.user` has the subject.
 const PLACE: &str = "{sub}";
+/// Beside the grants: the data with which the subject joins.
+const MEMBER_DATA: &str = "member_data";
 
 /// What the operator asks of tokens.
 #[derive(Clone, Debug)]
@@ -39,6 +43,7 @@ pub struct Templates {
     pub subscribe: Vec<String>,
     pub publish: Vec<String>,
     pub history: Vec<String>,
+    pub presence: Vec<String>,
 }
 
 impl Templates {
@@ -55,6 +60,7 @@ impl Templates {
                 subscribe: fill(&self.subscribe)?,
                 publish: fill(&self.publish)?,
                 history: fill(&self.history)?,
+                presence: fill(&self.presence)?,
                 ..Grants::default()
             })
         };
@@ -124,6 +130,17 @@ pub(super) fn read(
     meant(&claims, "iss", rules.issuer.as_deref(), by)?;
     meant(&claims, "aud", rules.audience.as_deref(), by)?;
     let grants = match claims.get(&rules.claim) {
+        // That alone says nothing of topics.
+        Some(granted)
+            if granted
+                .as_object()
+                .is_some_and(|all| all.keys().eq([MEMBER_DATA])) =>
+        {
+            Grants {
+                member_data: grants(granted, &rules.claim)?.member_data,
+                ..rules.user.of(subject)?
+            }
+        }
         Some(granted) => grants(granted, &rules.claim)?,
         None => rules.user.of(subject)?,
     };
@@ -194,6 +211,13 @@ fn grants(granted: &Value, claim: &str) -> Result<Grants, BadToken> {
             "subscribe" => &mut grants.subscribe,
             "publish" => &mut grants.publish,
             "history" => &mut grants.history,
+            "presence" => &mut grants.presence,
+            MEMBER_DATA => {
+                let data = member_data(&value.to_string());
+                let why = |why: Refusal| wrong(format!("`{claim}.{name}`: {}", why.detail));
+                grants.member_data = Some(data.map_err(why)?);
+                continue;
+            }
             "admin" => {
                 let admin = value.as_bool();
                 let why = || wrong(format!("`{claim}.admin` must be true or false"));
@@ -268,10 +292,16 @@ fn written(grants: &Grants) -> Value {
         let texts: Vec<_> = patterns.iter().map(TopicPattern::as_str).collect();
         (!texts.is_empty()).then(|| json!(texts))
     };
+    let data = grants.member_data.as_ref();
     let members = [
         ("subscribe", texts(&grants.subscribe)),
         ("publish", texts(&grants.publish)),
         ("history", texts(&grants.history)),
+        ("presence", texts(&grants.presence)),
+        (
+            MEMBER_DATA,
+            data.and_then(|data| data.as_str().parse().ok()),
+        ),
         ("admin", grants.admin.then_some(Value::Bool(true))),
     ];
     let given = members

@@ -11,8 +11,10 @@ use bytes::Bytes;
 use fanfare_core::cursor::Cursor;
 use fanfare_core::gap::{Gap, Item, Page, Since};
 use fanfare_core::position::Position;
+use fanfare_core::presence::Join;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::relay::Span;
+use fanfare_protocol::presence::member_data;
 use fanfare_rpc::items;
 use fanfare_rpc::public::{
     Caller, Disconnect, Event, History, HistoryPage, HistoryRequest, Items, Start,
@@ -24,6 +26,7 @@ use tokio::sync::mpsc;
 use super::poll::{gather, short};
 use crate::auth::Bearer;
 use crate::grpc_publish::{bearer, counted};
+use crate::presence::Visits;
 use crate::relay::EdgeRun;
 use crate::session::attach::{AttachRequest, Attached, attach_all, resume_from};
 use crate::session::delivery::{Delivery, Pumped};
@@ -41,7 +44,7 @@ const HEARTBEAT: Duration = Duration::from_secs(15);
 /// How long the last word may take.
 const PARTING: Duration = Duration::from_secs(2);
 
-/// `fanfare.v1.Subscriber` and `fanfare.v1.History` of this edge.
+/// `fanfare.v1.Subscriber`, `History` and `Presence` of this edge.
 pub(crate) struct GrpcReader {
     pub(crate) sessions: Sessions,
 }
@@ -191,6 +194,10 @@ async fn subscribe(
             .unwrap_or(Since::Latest);
         requests.push(AttachRequest::stream(topic, since, min_position));
     }
+    let joins = request.joins.into_iter().map(checked);
+    let joins = joins.collect::<Result<Vec<_>, _>>()?;
+    Visits::check(&sessions.state, &bearer, &joins, None)?;
+    let visits = Visits::of_request(&sessions.state, &bearer, &joins, None)?;
     let attached = attach_all(sessions.common(), requests).await?;
     let opening = Opening {
         transport: "grpc",
@@ -201,6 +208,7 @@ async fn subscribe(
         cut: None,
         attached,
         requests: Vec::new(),
+        visits,
     };
     let vitals = sessions.vitals(&opening, false);
     let wire = GrpcWire {
@@ -219,6 +227,15 @@ async fn subscribe(
     };
     sessions.state.deps.tracker.apart().spawn(call.serve());
     Ok(receiver)
+}
+
+fn checked(join: Join<String>) -> Result<Join, Refusal> {
+    Ok(Join {
+        data: join.data.as_deref().map(member_data).transpose()?,
+        topic: join.topic,
+        member: join.member,
+        guest: join.guest,
+    })
 }
 
 struct Call {

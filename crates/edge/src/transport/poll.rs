@@ -20,12 +20,14 @@ use fanfare_core::grant::Rights;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::Clock;
+use fanfare_protocol::presence::UrlJoins;
 use fanfare_protocol::query::ReadQuery;
 use tokio::sync::Notify;
 
 use super::presented;
 use crate::answers::{Found, Topic};
 use crate::auth::{Bearer, Seen};
+use crate::presence::Visits;
 use crate::reading::READY_WITHIN;
 use crate::session::attach::{AttachRequest, Attached, attach_all, resume_from};
 use crate::session::delivery::{Delivery, SessionOutput as _, Taken};
@@ -35,7 +37,7 @@ use crate::sessions::Sessions;
 use wire::PollWire;
 
 pub use again::Again;
-pub(crate) use answer::refused;
+pub(crate) use answer::{Poller, refused};
 pub(crate) use polled::Polled;
 
 /// What is there already may be read for so long, though the wait be over.
@@ -54,6 +56,8 @@ pub(crate) async fn serve(
     for topic in &query.topics {
         sessions.state.access.may_read(&bearer, topic)?;
     }
+    let UrlJoins { joins, stay } = &query.joins;
+    Visits::check(&sessions.state, &bearer, joins, Some(*stay))?;
     if !query.wait.is_zero() && !head {
         let found = follow(sessions, &query, &bearer).await?;
         let mut response = answer::respond(sessions, &query, &found, seen);
@@ -62,14 +66,17 @@ pub(crate) async fn serve(
         }
         return Ok(response);
     }
-    // HEAD waits for nothing.
+    // HEAD joins nothing, and waits for nothing.
+    let _visits = (!head)
+        .then(|| visit(sessions, &query, &bearer))
+        .transpose()?;
     let at_once = ReadQuery {
         wait: Duration::ZERO,
         ..query.clone()
     };
     let requests = requests(&at_once);
     // What may be asked again as it is.
-    let asks = match head || query.min_position.is_some() {
+    let asks = match head || query.min_position.is_some() || !joins.is_empty() {
         true => Vec::new(),
         false => requests.iter().map(AttachRequest::resume).collect(),
     };
@@ -90,10 +97,21 @@ pub(crate) async fn serve(
 /// What a long poll finds: what there is, or the first that comes.
 async fn follow(sessions: &Sessions, query: &ReadQuery, bearer: &Bearer) -> Result<Found, Refusal> {
     let _admission = sessions.admit(bearer)?;
+    let _visits = visit(sessions, query, bearer)?;
     // Spent once: what the answers of the topics took is not waited for again.
     let until = sessions.state.deps.clock.now() + patience(sessions, query);
     let attached = attach_all(sessions.common(), requests(query)).await?;
     gather(sessions, &bearer.rights, attached, query.limit, Some(until)).await
+}
+
+/// A poll is a connection until its answer, and its member stays for a while after that.
+fn visit(
+    sessions: &Sessions,
+    query: &ReadQuery,
+    bearer: &Bearer,
+) -> Result<Option<Box<Visits>>, Refusal> {
+    let UrlJoins { joins, stay } = &query.joins;
+    Visits::of_request(&sessions.state, bearer, joins, Some(*stay))
 }
 
 fn requests(query: &ReadQuery) -> Vec<AttachRequest> {

@@ -14,6 +14,7 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use super::{presented, wanted};
 use crate::auth::Bearer;
 use crate::direct::WayOut;
+use crate::presence::Visits;
 use crate::session::attach::attach_all;
 use crate::session::body::{BodyWire, SessionBody};
 use crate::session::wire::SessionEvent;
@@ -86,6 +87,10 @@ pub(super) async fn stream(
             sessions.state.access.may_subscribe(&bearer, topic)?;
         }
     }
+    let joins = &query.joins.joins;
+    Visits::check(&sessions.state, &bearer, joins, None)?;
+    // Before the topics, which may wait for a leader: a client that comes back must be in time for its grace.
+    let visits = Visits::of_request(&sessions.state, &bearer, joins, None)?;
     let (cursor, requests) = wanted(&query);
     let attached = attach_all(sessions.common(), requests).await?;
     let opening = Opening {
@@ -97,6 +102,7 @@ pub(super) async fn stream(
         cut,
         attached,
         requests: Vec::new(),
+        visits,
     };
     let vitals = sessions.vitals(&opening, false);
     let opened = sessions.open(admission, opening, vitals, cursor, wire);

@@ -9,6 +9,7 @@ use fanfare_core::gap::Since;
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
+use fanfare_core::presence::{Join, MemberId};
 use fanfare_core::receipt::Refusal;
 
 use super::draft;
@@ -17,6 +18,7 @@ use super::members::{Members, Wrong};
 use super::write::{put_begin, put_number_if, put_text, put_text_if, put_word_if};
 use crate::field::{read_cursor, reader_topic, refused};
 use crate::limit::{Limits, MAX_ID};
+use crate::presence::member_data;
 use crate::query::{read_position, read_since};
 use crate::secret::Secret;
 
@@ -34,6 +36,15 @@ pub enum ClientFrame<C = Cursor> {
         id: u64,
         draft: Draft,
         in_order: bool,
+    },
+    /// To be a member of a topic, or to say new data there.
+    Join {
+        id: u64,
+        join: Join,
+    },
+    Leave {
+        id: u64,
+        topic: TopicName,
     },
     Refresh {
         id: u64,
@@ -122,9 +133,11 @@ impl<C> ClientFrame<C> {
         match self {
             Self::Hello(hello) => hello.id,
             Self::Subscribe(subscribe) => Some(subscribe.id),
-            Self::Unsubscribe { id, .. } | Self::Publish { id, .. } | Self::Refresh { id, .. } => {
-                Some(*id)
-            }
+            Self::Unsubscribe { id, .. }
+            | Self::Join { id, .. }
+            | Self::Leave { id, .. }
+            | Self::Publish { id, .. }
+            | Self::Refresh { id, .. } => Some(*id),
             Self::Ping { id } => *id,
         }
     }
@@ -184,6 +197,19 @@ impl ClientFrame {
                 in_order: members.flag("in_order")?,
                 draft: draft::of_members(members, limits).map_err(Refusal::as_publish)?,
             },
+            "join" => Self::Join {
+                id: need_id()?,
+                join: Join {
+                    topic: read_topic(members)?,
+                    member: members.parsed("member")?,
+                    guest: members.flag("guest")?,
+                    data: members.raw("data").map(member_data).transpose()?,
+                },
+            },
+            "leave" => Self::Leave {
+                id: need_id()?,
+                topic: read_topic(members)?,
+            },
             "refresh" => Self::Refresh {
                 id: need_id()?,
                 token: Secret::new(members.need_text("token")?),
@@ -227,6 +253,17 @@ impl<C: Display> ClientFrame<C> {
                 put_begin(out, "publish", Some(*id));
                 put_number_if(out, "in_order", in_order.then_some(true));
                 draft::put_members(out, draft);
+            }
+            Self::Join { id, join } => {
+                put_begin(out, "join", Some(*id));
+                put_text(out, "topic", join.topic.as_str());
+                put_text_if(out, "member", join.member.as_ref().map(MemberId::as_str));
+                put_number_if(out, "guest", join.guest.then_some(true));
+                put_number_if(out, "data", join.data.as_ref());
+            }
+            Self::Leave { id, topic } => {
+                put_begin(out, "leave", Some(*id));
+                put_text(out, "topic", topic.as_str());
             }
             Self::Refresh { id, token } => {
                 put_begin(out, "refresh", Some(*id));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fanfare_core::gap::{Gap, GapReason, Item, TrimmedBy};
-use fanfare_core::message::{Content, ContentType, Message, Meta, Tags};
+use fanfare_core::message::{Content, ContentType, EventName, Message, Meta, Tags};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 
@@ -259,7 +259,12 @@ fn read_message(members: &mut Members<'_>) -> Result<ReceivedMessage, Wrong> {
     let position = members.need_parsed("position")?;
     let time: jiff::Timestamp = members.need_parsed("time")?;
     let by = members.text("by")?.map(Arc::from);
-    let event = members.parsed("event")?;
+    let event = members
+        .text("event")?
+        .map(|name| EventName::of_message(&name));
+    let event = event
+        .transpose()
+        .map_err(|why| Wrong::new("event", why.to_string()))?;
     let tags = read_tags(members)?;
     let content_type: ContentType = members.need_parsed("content_type")?;
     let payload = match (members.raw("data"), members.text("data_base64")?) {

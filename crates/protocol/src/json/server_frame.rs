@@ -5,6 +5,7 @@ use fanfare_core::code::{Advice, Code};
 use fanfare_core::gap::{Answer, Resumed};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
+use fanfare_core::presence::MemberId;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::Class;
 
@@ -30,6 +31,14 @@ pub enum ServerFrame {
         cursor: Option<String>,
     },
     Unsubscribed(Unsubscribed),
+    /// `member`: `None` for a guest.
+    Joined {
+        id: u64,
+        topic: TopicName,
+        member: Option<MemberId>,
+    },
+    /// The session is no member of the topic any more.
+    Left(Unsubscribed),
     Ack {
         id: u64,
         ack: Acked,
@@ -50,6 +59,8 @@ pub enum ServerFrame {
 
 /// Among `features`: a `publish` may be `in_order`.
 pub const IN_ORDER: &str = "in_order";
+/// Among `features`: `join` and `leave`, and all else of presence.
+pub const PRESENCE: &str = "presence";
 
 /// The answer to `hello`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -170,6 +181,24 @@ impl Unsubscribed {
             detail: why.map(|why| why.detail),
         }
     }
+
+    fn put(&self, out: &mut Vec<u8>, kind: &str) {
+        put_begin(out, kind, self.id);
+        put_text(out, "topic", self.topic.as_str());
+        put_named_if(out, "code", self.code.as_ref());
+        put_named_if(out, "advice", self.advice.as_ref());
+        put_text_if(out, "detail", self.detail.as_deref());
+    }
+
+    fn of_members(id: Option<u64>, members: &mut Members<'_>) -> Result<Self, Wrong> {
+        Ok(Self {
+            id,
+            topic: members.need_parsed("topic")?,
+            code: members.named("code")?,
+            advice: members.named("advice")?,
+            detail: members.string("detail")?,
+        })
+    }
 }
 
 /// New credentials were taken.
@@ -234,13 +263,13 @@ impl ServerFrame {
                 put_list(out, "items", items, |out, item| item.put(out));
                 put_text_if(out, "cursor", cursor.as_deref());
             }
-            Self::Unsubscribed(unsubscribed) => {
-                put_begin(out, "unsubscribed", unsubscribed.id);
-                put_text(out, "topic", unsubscribed.topic.as_str());
-                put_named_if(out, "code", unsubscribed.code.as_ref());
-                put_named_if(out, "advice", unsubscribed.advice.as_ref());
-                put_text_if(out, "detail", unsubscribed.detail.as_deref());
+            Self::Unsubscribed(end) => end.put(out, "unsubscribed"),
+            Self::Joined { id, topic, member } => {
+                put_begin(out, "joined", Some(*id));
+                put_text(out, "topic", topic.as_str());
+                put_text_if(out, "member", member.as_ref().map(MemberId::as_str));
             }
+            Self::Left(end) => end.put(out, "left"),
             Self::Ack { id, ack } => {
                 put_begin(out, "ack", Some(*id));
                 ack.put_members(out);
@@ -298,13 +327,13 @@ impl ServerFrame {
                 let topic = members.need_parsed("topic")?;
                 Self::Subscribed(Subscribed::of_members(id?, topic, members)?)
             }
-            "unsubscribed" => Self::Unsubscribed(Unsubscribed {
-                id: id?,
+            "unsubscribed" => Self::Unsubscribed(Unsubscribed::of_members(id?, members)?),
+            "joined" => Self::Joined {
+                id: need_id(id)?,
                 topic: members.need_parsed("topic")?,
-                code: members.named("code")?,
-                advice: members.named("advice")?,
-                detail: members.string("detail")?,
-            }),
+                member: members.parsed("member")?,
+            },
+            "left" => Self::Left(Unsubscribed::of_members(id?, members)?),
             "ack" => Self::Ack {
                 id: need_id(id)?,
                 ack: Acked::of_members(members)?,

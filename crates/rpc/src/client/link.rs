@@ -1,4 +1,4 @@
-//! The sending end of publish and delivery links: what waits leaves as one message, and what never
+//! The sending end of publish, delivery and presence links: what waits leaves as one message, and what never
 //! left is told from what may have been seen.
 
 use std::collections::VecDeque;
@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use fanfare_core::link::{
     EdgeMessage, LeaderMessage, PublishAnswer, PublishRequest, Redirect, Verdict,
 };
+use fanfare_core::presence::link::{Question, Report};
 use futures_util::StreamExt as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -15,6 +16,7 @@ use crate::convert::Malformed;
 use crate::convert::link::request_to_pb;
 use crate::pb::peer as pb;
 
+use super::failure::Failure;
 use super::remote::Remote;
 
 /// Values waiting on either side of a link, beside what the connection holds.
@@ -170,6 +172,28 @@ pub(super) async fn deliver(
                 }
                 Err(bad) => return malformed("delivery", &bad),
             }
+        }
+    }
+}
+
+/// Carries a presence link until either side ends it.
+pub(super) async fn presence(
+    remote: Remote,
+    reports: mpsc::Receiver<Report>,
+    questions: mpsc::Sender<Question>,
+) {
+    let carry = async {
+        let call = remote.request(ReceiverStream::new(reports).map(Into::into))?;
+        let mut incoming = remote.open(remote.links().presence(call)).await?;
+        while let Ok(Some(raw)) = incoming.message().await
+            && questions.send(raw.try_into()?).await.is_ok()
+        {}
+        Ok::<(), Failure>(())
+    };
+    tokio::select! { biased;
+        () = questions.closed() => {}
+        done = carry => if let Err(failure) = done {
+            tracing::debug!(node = %remote.node(), %failure, "presence link refused");
         }
     }
 }

@@ -9,6 +9,8 @@ use fanfare_core::link::{
     EdgeMessage, LeaderMessage, PageRequest, PublishAnswer, PublishRequest, ReadError, Redirect,
     ResumeRequest,
 };
+use fanfare_core::presence::link::{Question, Report};
+use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::shard::{RuleChange, Toll};
 use futures_util::future::{BoxFuture, FutureExt as _};
@@ -66,6 +68,27 @@ impl Peer for Remote {
         let tasks = self.dialer.tasks.apart();
         tasks.spawn(link::deliver(self.clone(), messages, heard));
         rx
+    }
+
+    fn presence(&self, _edge: NodeId, reports: mpsc::Receiver<Report>) -> mpsc::Receiver<Question> {
+        let (questions, rx) = mpsc::channel(LINK_QUEUE);
+        let tasks = self.dialer.tasks.apart();
+        tasks.spawn(link::presence(self.clone(), reports, questions));
+        rx
+    }
+
+    fn members(&self, shard: ShardId, query: MemberQuery) -> Read<MemberList> {
+        let (remote, within) = (self.clone(), self.dialer.settings.work);
+        async move {
+            let asked = async {
+                let call = remote.question((shard, query).into(), within)?;
+                remote
+                    .answer(within, remote.links().list_members(call))
+                    .await
+            };
+            remote.read("members", asked).await
+        }
+        .boxed()
     }
 
     fn resume_from(

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::message::Draft;
+use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
 use fanfare_host::{Connector, Tasks};
 use futures_util::StreamExt as _;
@@ -17,6 +18,7 @@ use crate::convert::received::draft_error;
 use crate::convert::required;
 use crate::pb::v1 as pb;
 use crate::pb::v1::history_client::HistoryClient;
+use crate::pb::v1::presence_client::PresenceClient;
 use crate::pb::v1::publisher_client::PublisherClient;
 use crate::pb::v1::subscriber_client::SubscriberClient;
 use crate::public::{HistoryRequest, StreamDraft, SubscribeRequest};
@@ -130,6 +132,15 @@ impl PublicClient {
             HistoryClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE);
         let page = answer(within, client.page(call)).await?;
         Ok(page.try_into()?)
+    }
+
+    /// Who is in a topic.
+    pub async fn members(&self, query: MemberQuery) -> Result<MemberList, CallError> {
+        let within = self.settings.work;
+        let mut call = self.request(pb::ListMembersRequest::from(query));
+        call.set_timeout(within);
+        let mut client = PresenceClient::new(self.channel.clone());
+        Ok(answer(within, client.list(call)).await?.try_into()?)
     }
 }
 

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_core::gap::TrimmedBy;
-use fanfare_core::message::{Ack, BadField, Content, ContentType, Draft, Key, Message, Meta, Tags};
+use fanfare_core::message::{
+    Ack, BadField, Content, ContentType, Draft, EventName, Key, Message, Meta, Tags,
+};
 use fanfare_core::name::TopicPattern;
 use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::rule::{Class, CreatePolicy, Html, PatternRules, RuleLayer, RuleTable, Slow};
@@ -85,7 +87,7 @@ fn meta(
     let content_type: ContentType = content_type.parse().map_err(bad("meta.content_type"))?;
     let event = match event.as_str() {
         "" => None,
-        named => Some(named.parse().map_err(bad("meta.event"))?),
+        named => Some(EventName::of_message(named).map_err(bad("meta.event"))?),
     };
     let tags = tags.into_iter().map(|pb::Tag { key, value }| (key, value));
     let tags = Tags::new(tags).map_err(bad("meta.tags"))?;

@@ -11,10 +11,12 @@ use crate::keys::{KeyRow, MadeKey, NewKey};
 use crate::pb::v1 as pb;
 
 wire! {
-    KeyRow = pb::ApiKey { name, subscribe in Each, publish in Each, history in Each, admin, made_ms, expires_ms }
+    KeyRow = pb::ApiKey {
+        name, subscribe in Each, publish in Each, history in Each, presence in Each, admin, made_ms, expires_ms
+    }
     Vec<KeyRow> as keys = pb::ListKeysResponse { keys }
-    NewKey as { name, subscribe, publish, history, admin, lifetime: lifetime_ms } = pb::CreateKeyRequest {
-        name, subscribe in Each, publish in Each, history in Each, admin, lifetime_ms in Lifetime
+    NewKey as { name, subscribe, publish, history, presence, admin, lifetime: lifetime_ms } = pb::CreateKeyRequest {
+        name, subscribe in Each, publish in Each, history in Each, presence in Each, admin, lifetime_ms in Lifetime
     }
     MadeKey as { text: key, row: made } = pb::CreateKeyResponse { key, made in Needed }
     // The wall clock up to which tokens were taken back, in ms.
@@ -48,6 +50,8 @@ impl From<&ApiKey> for KeyRow {
             subscribe,
             publish,
             history,
+            presence,
+            member_data: _,
             admin,
             open: _,
         } = &**grants;
@@ -56,6 +60,7 @@ impl From<&ApiKey> for KeyRow {
             subscribe: subscribe.clone(),
             publish: publish.clone(),
             history: history.clone(),
+            presence: presence.clone(),
             admin: *admin,
             made_ms: *made_ms,
             expires_ms: *expires_ms,

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Gap, GapReason};
-use fanfare_core::message::{Ack, BadField, Content, ContentType, Draft, Key, Message, Meta, Tags};
+use fanfare_core::message::{
+    Ack, BadField, Content, ContentType, Draft, EventName, Key, Message, Meta, Tags,
+};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::receipt::Receipt;
@@ -77,7 +79,7 @@ pub(crate) fn draft(raw: pb::Draft, payload_limit: u64) -> Result<Draft, Malform
         }
         expect => expect,
     };
-    let meta = meta(&content_type, &event, tags)?;
+    let meta = meta(&content_type, &event, str::parse, tags)?;
     let content = Content {
         payload,
         meta: Arc::new(meta),
@@ -95,6 +97,7 @@ pub(crate) fn draft(raw: pb::Draft, payload_limit: u64) -> Result<Draft, Malform
 fn meta(
     content_type: &str,
     event: &str,
+    read_event: fn(&str) -> Result<EventName, BadField>,
     tags: BTreeMap<String, String>,
 ) -> Result<Meta, Malformed> {
     let bad = |field| move |bad: BadField| Malformed::new(field, bad.to_string());
@@ -104,7 +107,7 @@ fn meta(
     };
     let event = match event {
         "" => None,
-        named => Some(named.parse().map_err(bad("event"))?),
+        named => Some(read_event(named).map_err(bad("event"))?),
     };
     let tags = Tags::new(tags).map_err(bad("tags"))?;
     Ok(Meta {
@@ -242,7 +245,8 @@ pub(crate) fn message_of_pb(raw: pb::Message) -> Result<(TopicName, Message), Ma
     let content = Content {
         payload,
         meta: Arc::new(
-            meta(&content_type, &event, tags)?.signed((!by.is_empty()).then(|| by.into())),
+            meta(&content_type, &event, EventName::of_message, tags)?
+                .signed((!by.is_empty()).then(|| by.into())),
         ),
     };
     let wall_ms = seconds

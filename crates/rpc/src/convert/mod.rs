@@ -11,6 +11,7 @@ mod keys;
 pub(crate) mod link;
 pub(crate) mod membership;
 pub(crate) mod message;
+pub(crate) mod presence;
 pub(crate) mod raft;
 pub(crate) mod read;
 pub(crate) mod received;

@@ -30,8 +30,9 @@ impl TryFrom<pb::SubscribeRequest> for SubscribeRequest {
             cursor,
             heartbeat_ms,
             cursors,
+            joins,
         } = request;
-        if topics.is_empty() {
+        if topics.is_empty() && joins.is_empty() {
             return Err(Malformed::missing("topics"));
         }
         let mut hashes = BTreeSet::new();
@@ -66,6 +67,7 @@ impl TryFrom<pb::SubscribeRequest> for SubscribeRequest {
                 }
             },
             cursors,
+            joins: Wire::of_field(joins, "joins")?,
         })
     }
 }
@@ -133,6 +135,7 @@ impl From<SubscribeRequest> for pb::SubscribeRequest {
             cursor,
             heartbeat,
             cursors,
+            joins,
         } = request;
         let heartbeat = heartbeat.map_or(0, |time| time.as_millis());
         Self {
@@ -140,6 +143,7 @@ impl From<SubscribeRequest> for pb::SubscribeRequest {
             cursor: cursor.to_wire(),
             heartbeat_ms: u32::try_from(heartbeat).unwrap_or(u32::MAX),
             cursors,
+            joins: joins.to_wire(),
         }
     }
 }

@@ -14,6 +14,7 @@ use fanfare_core::link::AttachId;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::network::Network;
 use fanfare_core::position::{Epoch, Offset, Position};
+use fanfare_core::presence::link::Claimant;
 use fanfare_core::shard::Secret;
 
 use super::{Malformed, id_bytes, id128, pattern, required, topic};
@@ -329,6 +330,7 @@ macro_rules! keys {
 as_they_are!(bool, i64, u32, u64, Bytes, String, BTreeMap<String, u64>);
 numbers!(
     AttachId: u64,
+    Claimant: u64,
     Epoch: u64,
     Generation: u64,
     NodeId: u64,

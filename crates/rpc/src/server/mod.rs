@@ -7,6 +7,7 @@ mod heartbeats;
 mod history;
 mod members;
 mod peer;
+mod presence;
 mod publisher;
 mod raft;
 mod subscriber;
@@ -29,7 +30,7 @@ use crate::identity::Local;
 use crate::members::Members;
 use crate::pb;
 use crate::peer::Peer;
-use crate::public::{ClusterAdmin, History, Publisher, Subscriber, TopicAdmin};
+use crate::public::{ClusterAdmin, History, Presence, Publisher, Subscriber, TopicAdmin};
 use crate::raft::RaftHandler;
 
 /// What is served to other nodes.
@@ -90,6 +91,7 @@ pub struct PublicServices {
     pub publisher: Arc<dyn Publisher>,
     pub subscriber: Arc<dyn Subscriber>,
     pub history: Arc<dyn History>,
+    pub presence: Arc<dyn Presence>,
     pub topics: Arc<dyn TopicAdmin>,
     pub cluster: Arc<dyn ClusterAdmin>,
     /// Gives each call its id, for logs and errors.
@@ -108,6 +110,7 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
         publisher,
         subscriber,
         history,
+        presence,
         topics,
         cluster,
         request_ids,
@@ -126,6 +129,10 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
     };
     let history = history::HistoryService {
         service: history,
+        calls: calls.clone(),
+    };
+    let presence = presence::PresenceService {
+        service: presence,
         calls: calls.clone(),
     };
     let topics = topics::TopicAdminService {
@@ -151,6 +158,7 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
         subscriber,
     ))
     .add_service(pb::v1::history_server::HistoryServer::new(history))
+    .add_service(pb::v1::presence_server::PresenceServer::new(presence))
     .add_service(pb::v1::topic_admin_server::TopicAdminServer::new(topics))
     .add_service(pb::v1::cluster_admin_server::ClusterAdminServer::new(
         cluster,
@@ -185,10 +193,11 @@ pub struct Health(HealthReporter);
 
 impl Health {
     /// The services that health knows, beside the whole server (the empty name).
-    pub const SERVICES: [&str; 5] = [
+    pub const SERVICES: [&str; 6] = [
         "fanfare.v1.Publisher",
         "fanfare.v1.Subscriber",
         "fanfare.v1.History",
+        "fanfare.v1.Presence",
         "fanfare.v1.TopicAdmin",
         "fanfare.v1.ClusterAdmin",
     ];

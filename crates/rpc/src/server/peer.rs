@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{EdgeMessage, LeaderMessage, PageRequest, PublishRequest, ResumeRequest};
+use fanfare_core::presence::link::Report;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
 use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
@@ -120,6 +122,30 @@ impl Links for PeerService {
         Ok(Response::new(
             out.take_until(broken.cancelled_owned()).boxed(),
         ))
+    }
+
+    type PresenceStream = BoxStream<'static, Result<pb::PresenceQuestion, Status>>;
+
+    async fn presence(
+        &self,
+        call: Request<Streaming<pb::PresenceReport>>,
+    ) -> Rpc<Self::PresenceStream> {
+        let (edge, call) = self.opened(call)?;
+        let incoming = call.map(|report| Ok(vec![Report::try_from(report?)?]));
+        // Each is a batch already.
+        let (reports, rx) = mpsc::channel(1);
+        let questions = ReceiverStream::new(self.peer.presence(edge, rx));
+        let broken = self.feed(incoming, reports);
+        let out = questions.map(|question| Ok(question.into()));
+        Ok(Response::new(
+            out.take_until(broken.cancelled_owned()).boxed(),
+        ))
+    }
+
+    async fn list_members(&self, call: Request<pb::MembersRequest>) -> Rpc<pb::MembersAnswer> {
+        let (_, call) = self.opened(call)?;
+        let (shard, query) = call.try_into()?;
+        Ok(Response::new(self.peer.members(shard, query).await.into()))
     }
 
     async fn stand(&self, call: Request<pb::StandRequests>) -> Rpc<pb::Standings> {

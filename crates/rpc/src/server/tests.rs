@@ -11,6 +11,7 @@ use fanfare_core::link::Run;
 use fanfare_core::message::{Content, Draft, Message};
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Offset, Position};
+use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::readiness::Reason;
 use fanfare_core::receipt::{Reached, Receipt, Refusal};
 use fanfare_core::repair::{Copy, Findings, Verdict};
@@ -229,6 +230,16 @@ impl Subscriber for Arc<Script> {
     }
 }
 
+impl crate::public::Presence for Arc<Script> {
+    fn list(
+        &self,
+        _caller: Caller,
+        _query: MemberQuery,
+    ) -> BoxFuture<'static, Result<MemberList, Refusal>> {
+        Box::pin(async { Ok(MemberList::default()) })
+    }
+}
+
 impl History for Arc<Script> {
     fn page(
         &self,
@@ -425,6 +436,7 @@ async fn public() -> Public {
         publisher: Arc::new(script.clone()),
         subscriber: Arc::new(script.clone()),
         history: Arc::new(script.clone()),
+        presence: Arc::new(script.clone()),
         topics: Arc::new(script.clone()),
         cluster: Arc::new(script.clone()),
         request_ids: Arc::new(|| "r-7".to_owned()),

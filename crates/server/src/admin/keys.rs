@@ -45,6 +45,7 @@ impl Admin {
             subscribe,
             publish,
             history,
+            presence,
             admin,
             lifetime,
             ..
@@ -53,6 +54,7 @@ impl Admin {
             subscribe,
             publish,
             history,
+            presence,
             admin,
             ..Grants::default()
         };
@@ -93,6 +95,7 @@ fn allowed(row: &KeyRow) -> String {
         ("subscribe", &row.subscribe),
         ("publish", &row.publish),
         ("history", &row.history),
+        ("presence", &row.presence),
     ];
     let lists = lists.into_iter().filter(|(_, list)| !list.is_empty());
     let mut said: Vec<String> = lists

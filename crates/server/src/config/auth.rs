@@ -48,16 +48,19 @@ pub struct Allowed {
     pub publish: Vec<String>,
     /// To poll and read the history of alone.
     pub history: Vec<String>,
+    /// To join, and to see the members of.
+    pub presence: Vec<String>,
 }
 
 impl Allowed {
     /// Each list with its key.
-    pub(super) fn lists(&self, of: &str) -> [(String, &[String]); 3] {
+    pub(super) fn lists(&self, of: &str) -> [(String, &[String]); 4] {
         let list = |name: &str, list| (format!("{of}.{name}"), list);
         [
             list("subscribe", &self.subscribe[..]),
             list("publish", &self.publish[..]),
             list("history", &self.history[..]),
+            list("presence", &self.presence[..]),
         ]
     }
 }

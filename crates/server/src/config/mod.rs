@@ -53,6 +53,8 @@ pub struct Config {
     pub raft: Raft,
     /// Messages kept for readers that come later.
     pub history: History,
+    /// Who is in a topic.
+    pub presence: Presence,
     /// How a node stops.
     pub shutdown: Shutdown,
     /// What is written to stderr.
@@ -267,6 +269,16 @@ pub struct History {
     pub budget: u64,
 }
 
+/// Who is in a topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Presence {
+    /// Bytes of memory for the members that are connected to this node. As many again are for those of the shards that it
+    /// leads, and as many for their lists. Default: 64 MiB.
+    #[serde(with = "size")]
+    pub bytes: u64,
+}
+
 /// How a node stops.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -340,6 +352,7 @@ impl Default for Config {
             log: Log::default(),
             raft: Raft::default(),
             history: History::default(),
+            presence: Presence::default(),
             shutdown: Shutdown {
                 grace: Duration::from_secs(10),
             },
@@ -408,6 +421,12 @@ impl Default for Raft {
 impl Default for History {
     fn default() -> Self {
         Self { budget: 1 << 30 }
+    }
+}
+
+impl Default for Presence {
+    fn default() -> Self {
+        Self { bytes: 64 << 20 }
     }
 }
 

@@ -285,6 +285,11 @@ pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
         "must be at least 64 KiB (65536)",
     );
     must(
+        config.presence.bytes >= 64 << 10,
+        "presence.bytes",
+        "must be at least 64 KiB (65536)",
+    );
+    must(
         config.log.snapshot_after >= 64 << 10,
         "log.snapshot_after",
         "must be at least 64 KiB (65536)",

@@ -32,6 +32,10 @@ fn broker(metrics: &fanfare_broker::Metrics) -> Vec<Row> {
                                                    say";
         deleted: Counter "topics_deleted", "Topics of the shards led here that were deleted, with all their messages";
         topics: Gauge "topic_actors", "Topics of this node that are in use";
+        members: Gauge "presence_members", "Members of the topics whose `$members` this node leads";
+        member_bytes: Gauge "presence_leader_bytes", "Bytes of memory for them";
+        member_list_bytes: Gauge "presence_list_bytes", "Bytes of memory for their lists and changes";
+        members_left_out: Counter "presence_left_out", "Times that a member was left out of lists for want of memory";
         delivery_links: Gauge "delivery_links", "Open delivery links to this node's shards";
         publish_links: Gauge "publish_links", "Open publish links to this node's shards";
         confirmations: Counter "confirmations", "Times that a leader asked a majority to confirm it";
@@ -92,6 +96,10 @@ fn edge(metrics: &fanfare_edge::Metrics) -> Vec<Row> {
             "Most bytes of them: beyond that, subscribers who are behind read from history";
         held_back: Counter "held_back",
             "Times that a slow subscriber was paused because too many bytes were waiting for all of them";
+        joined: Gauge "presence_joins", "Joins of this node's sessions and waiting polls";
+        joined_bytes: Gauge "presence_bytes", "Bytes of memory for the members that are connected to this node";
+        joined_budget: Gauge "presence_budget_bytes",
+            "Most bytes of them: beyond that, joins get `overloaded`.";
         gaps: Counter "gaps", "Gaps reported to subscribers";
         resumes: Counter "resumes", "Subscriptions that continued from a position";
         reattached: Counter "reattached", "Topics subscribed to again after a leader, a connection or a \

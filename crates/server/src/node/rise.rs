@@ -306,6 +306,7 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Broker> 
         metrics: Arc::clone(&shared.metrics.broker),
         options: BrokerOptions {
             history_budget: shared.config.history.budget,
+            presence_bytes: shared.config.presence.bytes,
             election: shared.config.raft.election,
             shard_keys: shared.shard_keys.unwrap_or(usual.shard_keys),
             ..usual
@@ -319,6 +320,7 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Broker> 
 async fn edge(shared: &Arc<Shared>, mode: &Mode, handle: &ClusterHandle) -> Result<Edge> {
     let mut settings = settings::edge(&shared.config, mode)?;
     settings.auth.tokens.clone_from(&shared.tokens);
+    settings.presence.restarted = handle.identity().generation.0 > 1;
     let health = shared.health.clone();
     let deps = EdgeDeps {
         clock: Arc::clone(&shared.clock),
@@ -365,6 +367,7 @@ fn services(
         publisher: edge.grpc_publisher(),
         subscriber: edge.grpc_subscriber(),
         history: edge.grpc_history(),
+        presence: edge.grpc_presence(),
         topics,
         cluster: Arc::new(admin),
         request_ids: Arc::new(move || format!("r-{:016x}", rng.next_u64())),

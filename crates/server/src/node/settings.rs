@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use fanfare_core::grant::Grants;
 use fanfare_edge::config::{
-    AuthConfig, EdgeConfig, Hosts, Origins, PublishLimits, SessionLimits, Tokens,
+    AuthConfig, EdgeConfig, Hosts, Origins, PresenceConfig, PublishLimits, SessionLimits, Tokens,
 };
 use fanfare_edge::limits::{Connections, Network, Rate};
 use fanfare_edge::token::Keys;
@@ -24,6 +24,10 @@ pub(super) fn edge(config: &Config, mode: &Mode) -> Result<EdgeConfig> {
     };
     // A page of a stranger that has another name lead here does what its visitor may do without a credential.
     let open = config.insecure_open || config.auth.anonymous != Allowed::default();
+    let presence = PresenceConfig {
+        bytes: config.presence.bytes,
+        ..PresenceConfig::default()
+    };
     let config = &config.edge;
     let hosts = match open || !config.allowed_hosts.is_empty() {
         true => Hosts::Listed(hosts(config)),
@@ -36,6 +40,7 @@ pub(super) fn edge(config: &Config, mode: &Mode) -> Result<EdgeConfig> {
     };
     Ok(EdgeConfig {
         auth,
+        presence,
         origins,
         hosts,
         public_polls: u8::try_from(config.public_polls).ok().filter(|s| *s > 0),
@@ -109,8 +114,11 @@ fn who_is_let_in(config: &Config) -> String {
             subscribe,
             publish,
             history,
+            presence,
         } = allowed;
-        for list in [subscribe, publish, history] {
+        // Without any, the text is that of releases which have no presence.
+        let presence = Some(presence).filter(|list| !list.is_empty());
+        for list in [subscribe, publish, history].into_iter().chain(presence) {
             let list: BTreeSet<&str> = list.iter().map(String::as_str).collect();
             all.push(list.into_iter().collect::<Vec<_>>().join(" "));
         }
@@ -137,6 +145,7 @@ fn grants(allowed: &Allowed) -> Result<Grants> {
         subscribe: patterns(&allowed.subscribe)?,
         publish: patterns(&allowed.publish)?,
         history: patterns(&allowed.history)?,
+        presence: patterns(&allowed.presence)?,
         ..Grants::default()
     })
 }

@@ -24,6 +24,8 @@ impl State {
             ClientFrame::Subscribe(_)
             | ClientFrame::Unsubscribe { .. }
             | ClientFrame::Publish { .. }
+            | ClientFrame::Join { .. }
+            | ClientFrame::Leave { .. }
             | ClientFrame::Ping { .. } => None,
         };
         self.common.state.config.auth.newer_keys(token)
@@ -110,6 +112,7 @@ impl State {
             let end = Unsubscribed::new(None, topic, Some(why));
             self.tell(ServerFrame::Unsubscribed(end));
         }
+        self.check_visits();
         let expires_in_ms = self.expires_in_ms();
         let refreshed = Refreshed { id, expires_in_ms };
         self.answer(Some(id), ServerFrame::Refreshed(refreshed));

@@ -140,7 +140,8 @@ fn caching(
     found: &Found,
 ) -> (String, Option<&'static str>) {
     const PRIVATE: Option<&str> = Some("Accept, Origin, Authorization, Cookie");
-    if query.min_position.is_some() {
+    // A cache that answers for a node would keep a member from it.
+    if query.min_position.is_some() || !query.joins.joins.is_empty() {
         return ("no-store".to_owned(), PRIVATE);
     }
     let state = &sessions.state;
@@ -161,28 +162,39 @@ fn caching(
     }
 }
 
-/// A refusal as HTML. `query` is there if it could be parsed: under `follow` the poller may go on.
-/// `follows` is true if the request asked for `follow`, well or badly.
-pub(crate) fn refused(
-    base: &str,
-    query: Option<&ReadQuery>,
-    follows: bool,
-    refusal: &Refusal,
-) -> Response {
-    let follow = query.and_then(|query| query.follow.map(|follow| (query, follow)));
+/// How a page asks again after a refusal.
+pub(crate) struct Poller {
+    pub(crate) url: String,
+    pub(crate) follow: Duration,
+    /// The element that has asked will ask again, if it is not replaced.
+    pub(crate) goes_on: bool,
+}
+
+impl Poller {
+    /// Of a poll with `follow`.
+    pub(crate) fn of(base: &str, query: &ReadQuery) -> Option<Self> {
+        let cursor = query.cursor.as_ref().map(ToString::to_string);
+        Some(Self {
+            follow: query.follow?,
+            url: next_url(base, query, cursor.as_deref()),
+            goes_on: cursor.is_some(),
+        })
+    }
+}
+
+/// A refusal as HTML. `follows` is true if the request asked for `follow`, well or badly.
+pub(crate) fn refused(poller: Option<Poller>, follows: bool, refusal: &Refusal) -> Response {
     let status = StatusCode::from_u16(problem::status(refusal));
     let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut out = Vec::new();
-    let status = match follow {
-        Some((query, follow)) if refusal.may_pass() => {
-            let cursor = query.cursor.as_ref().map(ToString::to_string);
-            let url = next_url(base, query, cursor.as_deref());
+    let status = match poller {
+        Some(poller) if refusal.may_pass() => {
             // Not at once, as after the end of a long poll: that would be a storm.
-            html::put_poller(&mut out, &url, follow, Duration::ZERO);
-            match cursor {
-                Some(_) => status,
+            html::put_poller(&mut out, &poller.url, poller.follow, Duration::ZERO);
+            match poller.goes_on {
+                true => status,
                 // The page's own element asks only once, and htmx 2 swaps only 2xx.
-                None => StatusCode::OK,
+                false => StatusCode::OK,
             }
         }
         // htmx 2 swaps only 2xx: without a poller in place of the old one, polling ends.

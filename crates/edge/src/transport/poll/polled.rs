@@ -84,7 +84,7 @@ impl Polled {
             BodyFormat::Json => problem(refusal, id),
             BodyFormat::Html => {
                 let follows = self.query.follow.is_some();
-                answer::refused(&id.base, Some(&self.query), follows, refusal)
+                answer::refused(answer::Poller::of(&id.base, &self.query), follows, refusal)
             }
         }
     }

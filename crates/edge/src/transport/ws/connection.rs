@@ -108,6 +108,7 @@ impl Connection {
             cut: None,
             attached: Vec::new(),
             requests,
+            visits: None,
         };
         let vitals = sessions.vitals(&opening, true);
         vitals.cursors.store(query.cursors, Ordering::Relaxed);

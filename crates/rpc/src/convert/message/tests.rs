@@ -71,6 +71,7 @@ proptest! {
             cursor: Some(cursor),
             heartbeat: heartbeat.map(Duration::from_millis),
             cursors,
+            joins: Vec::new(),
         };
         let raw: pb::SubscribeRequest = over_the_wire(&sent.clone().into());
         prop_assert_eq!(SubscribeRequest::try_from(raw), Ok(sent));

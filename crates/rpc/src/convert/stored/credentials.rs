@@ -55,6 +55,8 @@ impl Wire<Option<pb::Grants>> for Arc<Grants> {
             subscribe,
             publish,
             history,
+            presence,
+            member_data: _,
             admin,
             open: _,
         } = &**self;
@@ -62,6 +64,7 @@ impl Wire<Option<pb::Grants>> for Arc<Grants> {
             subscribe: subscribe.to_wire(),
             publish: publish.to_wire(),
             history: history.to_wire(),
+            presence: presence.to_wire(),
             admin: *admin,
         })
     }
@@ -71,12 +74,14 @@ impl Wire<Option<pb::Grants>> for Arc<Grants> {
             subscribe,
             publish,
             history,
+            presence,
             admin,
         } = raw.unwrap_or_default();
         Ok(Self::new(Grants {
             subscribe: Wire::of_wire(Each(subscribe))?,
             publish: Wire::of_wire(Each(publish))?,
             history: Wire::of_wire(Each(history))?,
+            presence: Wire::of_wire(Each(presence))?,
             admin,
             ..Grants::default()
         }))

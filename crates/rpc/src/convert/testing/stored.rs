@@ -245,11 +245,18 @@ pub(crate) fn view() -> impl Strategy<Value = View> {
 
 fn key() -> impl Strategy<Value = ApiKey> {
     let patterns = || vec(pattern(), 0..3);
-    let grants = (patterns(), patterns(), patterns(), any::<bool>());
-    let grants = grants.prop_map(|(subscribe, publish, history, admin)| Grants {
+    let grants = (
+        patterns(),
+        patterns(),
+        patterns(),
+        patterns(),
+        any::<bool>(),
+    );
+    let grants = grants.prop_map(|(subscribe, publish, history, presence, admin)| Grants {
         subscribe,
         publish,
         history,
+        presence,
         admin,
         ..Grants::default()
     });

@@ -1,0 +1,105 @@
+//! Lists, changes and answers as JSON. They are put together from texts that were checked where they came in, so this
+//! needs no library: ids have no control characters, and data is JSON already.
+
+use super::{Counts, MemberData, MemberId, MemberList};
+use crate::name::TopicName;
+
+/// A member, borrowed.
+pub(super) type Named<'a> = (&'a MemberId, Option<&'a MemberData>);
+
+/// What differs between two lists.
+#[derive(Debug, Default)]
+pub(super) struct Change<'a> {
+    pub(super) joined: Vec<Named<'a>>,
+    pub(super) updated: Vec<Named<'a>>,
+    pub(super) left: Vec<&'a MemberId>,
+}
+
+impl Change<'_> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.joined.is_empty() && self.updated.is_empty() && self.left.is_empty()
+    }
+
+    /// The payload of `$change`.
+    pub(super) fn json(&self, counts: Option<Counts>, partial: bool) -> String {
+        let mut out = format!("{{{}", heading(counts, partial));
+        for (name, members) in [("joined", &self.joined), ("updated", &self.updated)] {
+            if !members.is_empty() {
+                put_list(&mut out, name, members.iter().copied(), put_member);
+            }
+        }
+        if !self.left.is_empty() {
+            let ids = self.left.iter().map(|id| id.as_str());
+            put_list(&mut out, "left", ids, put_string);
+        }
+        out + "}"
+    }
+}
+
+/// The payload of `$members`.
+pub(super) fn list<'a>(
+    counts: Option<Counts>,
+    partial: bool,
+    members: impl Iterator<Item = Named<'a>>,
+) -> String {
+    let mut out = format!("{{{}", heading(counts, partial));
+    put_list(&mut out, "members", members, put_member);
+    out + "}"
+}
+
+impl MemberList {
+    /// As `GET /v1/members` answers.
+    pub fn json(&self, topic: &TopicName) -> String {
+        let mut out = "{\"topic\":".to_owned();
+        put_string(&mut out, topic.as_str());
+        out.push(',');
+        out.push_str(&heading(self.counts, self.partial));
+        let members = self.members.iter().map(|one| (&one.id, one.data.as_ref()));
+        put_list(&mut out, "members", members, put_member);
+        format!("{out},\"more\":{}}}", self.more)
+    }
+}
+
+fn heading(counts: Option<Counts>, partial: bool) -> String {
+    let partial = if partial { ",\"partial\":true" } else { "" };
+    match counts {
+        Some(Counts { count, guests }) => format!("\"count\":{count},\"guests\":{guests}{partial}"),
+        None => format!("\"settling\":true{partial}"),
+    }
+}
+
+fn put_list<T>(
+    out: &mut String,
+    name: &str,
+    rows: impl Iterator<Item = T>,
+    put: impl Fn(&mut String, T),
+) {
+    out.extend([",\"", name, "\":["]);
+    for (at, row) in rows.enumerate() {
+        if at > 0 {
+            out.push(',');
+        }
+        put(out, row);
+    }
+    out.push(']');
+}
+
+fn put_member(out: &mut String, (id, data): Named<'_>) {
+    out.push_str("{\"id\":");
+    put_string(out, id.as_str());
+    if let Some(data) = data {
+        out.extend([",\"data\":", data.as_str()]);
+    }
+    out.push('}');
+}
+
+fn put_string(out: &mut String, text: &str) {
+    out.push('"');
+    for letter in text.chars() {
+        if matches!(letter, '"' | '\\') {
+            out.push('\\');
+        }
+        out.push(letter);
+    }
+    out.push('"');
+}

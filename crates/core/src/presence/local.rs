@@ -1,0 +1,288 @@
+//! Who is here by the connections of this node, and what each leader that has asked is still to be told. What waits for a
+//! leader is only *who* has changed: a claim says how that one stands when it leaves, so a slow link gathers changes.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
+
+use super::link::{Claim, Claimant, Claims, MemberClaim};
+use super::{GRACE_MS, MemberData, Who};
+use crate::id::{NodeId, ShardId};
+use crate::name::TopicName;
+
+/// What a row takes beside its texts.
+const ROW: u64 = 256;
+/// Bytes of rows that are claimed at a time: a thousand at most.
+const BATCH: u64 = 256 << 10;
+
+/// Somebody in a topic.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Visit {
+    /// That of the topic's `$members`.
+    pub shard: ShardId,
+    pub topic: TopicName,
+    pub who: Who,
+}
+
+/// How a connection's visit ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    /// It asked to leave.
+    Left,
+    /// The connection has ended. A poll holds for so many ms more.
+    Lost { stay_ms: u64 },
+}
+
+/// There is no room for more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Full;
+
+/// See the module. Times are ms of the node's monotonic clock.
+#[derive(Debug)]
+pub struct Local {
+    rows: BTreeMap<Visit, Row>,
+    /// Those without a connection, by when they are forgotten. Until then they are claimed, so that a new leader knows them.
+    ends: BTreeSet<(u64, Visit)>,
+    links: BTreeMap<NodeId, Link>,
+    bytes: u64,
+    limit: u64,
+    /// Until then people may come back whom this node had before it was restarted.
+    unsure_until: u64,
+}
+
+#[derive(Debug, Default)]
+struct Row {
+    connections: u32,
+    data: Option<MemberData>,
+    data_ms: u64,
+    grace_until: u64,
+    stays_until: u64,
+}
+
+/// What one node has asked for.
+#[derive(Debug, Default)]
+struct Link {
+    asks: BTreeMap<ShardId, Ask>,
+    /// Shards of which something is to be said, each in its turn.
+    turns: VecDeque<ShardId>,
+}
+
+#[derive(Debug)]
+struct Ask {
+    claimant: Claimant,
+    /// Where the rows go on that have not been claimed yet; `None`: all have.
+    rest: Option<Bound<Visit>>,
+    changed: BTreeSet<Visit>,
+}
+
+impl Ask {
+    fn is_done(&self) -> bool {
+        self.rest.is_none() && self.changed.is_empty()
+    }
+}
+
+impl Row {
+    /// When it is forgotten, if it has no connection.
+    fn end(&self) -> Option<u64> {
+        (self.connections == 0).then(|| self.grace_until.max(self.stays_until))
+    }
+}
+
+impl Local {
+    /// Takes at most `limit` bytes. `restarted`: the node has run before, and may have had members.
+    pub fn new(limit: u64, restarted: bool, now: u64) -> Self {
+        Self {
+            rows: BTreeMap::new(),
+            ends: BTreeSet::new(),
+            links: BTreeMap::new(),
+            bytes: 0,
+            limit,
+            unsure_until: if restarted { now + GRACE_MS } else { 0 },
+        }
+    }
+
+    /// Bytes that it takes.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// A connection begins a visit. That of a poll holds for `stay_ms`, even if this node dies.
+    pub fn join(
+        &mut self,
+        visit: &Visit,
+        data: Option<MemberData>,
+        stay_ms: u64,
+        now: u64,
+    ) -> Result<(), Full> {
+        self.check_room(visit, data.as_ref())?;
+        self.change(visit, now, |row| {
+            row.connections += 1;
+            row.stays_until = row.stays_until.max(now + stay_ms);
+            if data.is_some() {
+                (row.data, row.data_ms) = (data, now);
+            }
+        });
+        Ok(())
+    }
+
+    /// A connection that has joined says new data.
+    pub fn update(&mut self, visit: &Visit, data: MemberData, now: u64) -> Result<(), Full> {
+        self.check_room(visit, Some(&data))?;
+        self.change(visit, now, |row| {
+            (row.data, row.data_ms) = (Some(data), now);
+        });
+        Ok(())
+    }
+
+    /// A connection's visit ends.
+    pub fn part(&mut self, visit: &Visit, end: End, now: u64) {
+        self.change(visit, now, |row| {
+            row.connections = row.connections.saturating_sub(1);
+            match end {
+                _ if visit.who == Who::Guest => {}
+                End::Left => row.grace_until = 0,
+                End::Lost { stay_ms } => {
+                    row.grace_until = now + GRACE_MS;
+                    row.stays_until = row.stays_until.max(now + stay_ms);
+                }
+            }
+        });
+    }
+
+    /// Forgets those whose time is over. Their leaders count it themselves.
+    pub fn expire(&mut self, now: u64) {
+        while self.ends.first().is_some_and(|(end, _)| *end <= now) {
+            if let Some((_, visit)) = self.ends.pop_first()
+                && let Some(row) = self.rows.remove(&visit)
+            {
+                self.bytes -= cost(&visit, row.data.as_ref());
+            }
+        }
+    }
+
+    /// A node leads a shard, and wants to know all.
+    pub fn asked(&mut self, by: NodeId, shard: ShardId, claimant: Claimant) {
+        let first = Visit {
+            shard,
+            topic: TopicName::least(),
+            who: Who::Member(super::MemberId("".into())),
+        };
+        let ask = Ask {
+            claimant,
+            rest: Some(Bound::Included(first)),
+            changed: BTreeSet::new(),
+        };
+        self.stopped(by, shard);
+        let link = self.links.entry(by).or_default();
+        link.asks.insert(shard, ask);
+        link.turns.push_back(shard);
+    }
+
+    /// A node leads a shard no more.
+    pub fn stopped(&mut self, by: NodeId, shard: ShardId) {
+        if let Some(link) = self.links.get_mut(&by) {
+            link.asks.remove(&shard);
+            link.turns.retain(|turn| *turn != shard);
+        }
+    }
+
+    /// The link to a node has ended.
+    pub fn unlinked(&mut self, node: NodeId) {
+        self.links.remove(&node);
+    }
+
+    /// True if a node is to be told something.
+    pub fn has_claims(&self, node: NodeId) -> bool {
+        let link = self.links.get(&node);
+        link.is_some_and(|link| !link.turns.is_empty())
+    }
+
+    /// What a node is told next.
+    pub fn next_claims(&mut self, node: NodeId, now: u64) -> Option<Claims> {
+        self.expire(now);
+        let link = self.links.get_mut(&node)?;
+        let shard = link.turns.pop_front()?;
+        let ask = link.asks.get_mut(&shard)?;
+        let (mut claims, mut bytes, mut complete) = (Vec::new(), 0, None);
+        let mut add = |visit: &Visit, row: Option<&Row>| {
+            bytes += cost(visit, row.and_then(|row| row.data.as_ref()));
+            claims.push(claim(visit, row.unwrap_or(&Row::default()), now));
+            bytes < BATCH
+        };
+        if let Some(from) = ask.rest.take() {
+            let rest = self.rows.range((from, Bound::Unbounded));
+            let mut rest = rest.take_while(|(visit, _)| visit.shard == shard);
+            match rest.find(|(visit, row)| !add(visit, Some(row))) {
+                Some((last, _)) => ask.rest = Some(Bound::Excluded(last.clone())),
+                None => complete = Some(self.unsure_until.saturating_sub(now)),
+            }
+        } else {
+            while let Some(visit) = ask.changed.pop_first()
+                && add(&visit, self.rows.get(&visit))
+            {}
+        }
+        if !ask.is_done() {
+            link.turns.push_back(shard);
+        }
+        Some(Claims {
+            shard,
+            claimant: ask.claimant,
+            claims,
+            complete,
+        })
+    }
+
+    fn check_room(&self, visit: &Visit, data: Option<&MemberData>) -> Result<(), Full> {
+        let has = self.rows.get(visit);
+        let has = has.map_or(0, |row| cost(visit, row.data.as_ref()));
+        let more = cost(visit, data).saturating_sub(has);
+        let fits = more == 0 || self.bytes + more <= self.limit;
+        fits.then_some(()).ok_or(Full)
+    }
+
+    fn change(&mut self, visit: &Visit, now: u64, change: impl FnOnce(&mut Row)) {
+        let mut row = Row::default();
+        if let Some(known) = self.rows.remove(visit) {
+            self.bytes -= cost(visit, known.data.as_ref());
+            if let Some(end) = known.end() {
+                self.ends.remove(&(end, visit.clone()));
+            }
+            row = known;
+        }
+        change(&mut row);
+        if row.end().is_none_or(|end| end > now) {
+            self.bytes += cost(visit, row.data.as_ref());
+            self.ends.extend(row.end().map(|end| (end, visit.clone())));
+            self.rows.insert(visit.clone(), row);
+        }
+        for link in self.links.values_mut() {
+            if let Some(ask) = link.asks.get_mut(&visit.shard) {
+                if ask.is_done() {
+                    link.turns.push_back(visit.shard);
+                }
+                ask.changed.insert(visit.clone());
+            }
+        }
+    }
+}
+
+fn cost(visit: &Visit, data: Option<&MemberData>) -> u64 {
+    let id = visit.who.id().map_or(0, |id| id.as_str().len());
+    let data = data.map_or(0, |data| data.as_str().len());
+    ROW + (visit.topic.as_str().len() + id + data) as u64
+}
+
+fn claim(visit: &Visit, row: &Row, now: u64) -> Claim {
+    let topic = visit.topic.clone();
+    let Who::Member(id) = &visit.who else {
+        return Claim::Guests(topic, row.connections);
+    };
+    let member = MemberClaim {
+        id: id.clone(),
+        connected: row.connections > 0,
+        grace_ms: row.grace_until.saturating_sub(now),
+        stays_ms: row.stays_until.saturating_sub(now),
+        data: row.data.clone(),
+        data_age_ms: now.saturating_sub(row.data_ms),
+    };
+    Claim::Member(topic, member)
+}

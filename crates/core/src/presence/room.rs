@@ -1,0 +1,265 @@
+//! Who is in one topic, as its leader adds it up: who claims each member, and until when those stay whom nobody claims.
+//! What subscribers are told of it is in `stream`. Times are running times of the shard, in ms.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::link::{Claimant, MemberClaim};
+use super::{Counts, Full, GRACE_MS, Member, MemberData, MemberId, MemberList, MemberQuery};
+use crate::injected::bug;
+
+/// What a member takes beside its texts.
+const MEMBER: u64 = 256;
+/// What a member has in a list beside its texts.
+const LISTED: u64 = 18;
+
+/// Members are in the order of the hashes of their ids: so the first ones are a fair sample, which changes only when one of
+/// them does.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key(u64, pub(super) MemberId);
+
+impl From<MemberId> for Key {
+    fn from(id: MemberId) -> Self {
+        Self(xxh3_64(id.as_str().as_bytes()), id)
+    }
+}
+
+/// What subscribers may not know yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum News {
+    #[default]
+    None,
+    Guests,
+    Members,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Room {
+    members: BTreeMap<Key, Present>,
+    /// Those whom nobody claims, by when they are gone.
+    ends: BTreeSet<(u64, Key)>,
+    guests: BTreeMap<Claimant, u32>,
+    /// Bytes of all ids and data.
+    texts: u64,
+    /// Somebody was left out, for want of memory.
+    lacks: bool,
+    news: News,
+}
+
+#[derive(Debug, Default)]
+struct Present {
+    data: Option<MemberData>,
+    /// Below 0 for what was said before the shard had run so long.
+    data_ms: i64,
+    claimants: Vec<Claimant>,
+    grace_until: u64,
+    stays_until: u64,
+}
+
+impl Present {
+    fn end(&self) -> Option<u64> {
+        let unclaimed = self.claimants.is_empty();
+        unclaimed.then(|| self.grace_until.max(self.stays_until))
+    }
+
+    fn apply(&mut self, by: Claimant, claim: &MemberClaim, now: u64) {
+        self.claimants.retain(|other| *other != by);
+        if claim.connected {
+            self.claimants.reserve_exact(1);
+            self.claimants.push(by);
+        } else if claim.grace_ms == 0 {
+            self.grace_until = 0;
+        } else {
+            let until = now + claim.grace_ms.min(GRACE_MS);
+            self.grace_until = self.grace_until.max(until);
+        }
+        self.stays_until = self.stays_until.max(now.saturating_add(claim.stays_ms));
+    }
+}
+
+impl Room {
+    /// Takes a node's word about a member. It may grow by `spare` bytes: else the member, or its new data, is left out.
+    pub(super) fn claim(
+        &mut self,
+        by: Claimant,
+        claim: MemberClaim,
+        spare: u64,
+        now: u64,
+    ) -> Result<(), Full> {
+        let key = Key::from(claim.id.clone());
+        let known = self.take(&key);
+        let is_new = known.is_none();
+        let mut present = known.unwrap_or_default();
+        present.apply(by, &claim, now);
+        if present.end().is_some_and(|end| end <= now) {
+            if !is_new {
+                self.news = News::Members;
+            }
+            return Ok(());
+        }
+        let said_ms = now.checked_signed_diff(claim.data_age_ms).unwrap_or(0);
+        let is_newer = present.data.is_none() || said_ms >= present.data_ms;
+        let data = claim.data.filter(|_| is_newer);
+        let had = texts(&key, present.data.as_ref());
+        let more = match is_new {
+            true => MEMBER + texts(&key, data.as_ref()),
+            false => texts(&key, data.as_ref()).saturating_sub(had),
+        };
+        if more > spare {
+            if !is_new {
+                self.put(key, present);
+            }
+            return Err(Full);
+        }
+        if is_new || (data.is_some() && data != present.data) {
+            self.news = News::Members;
+        }
+        if data.is_some() {
+            (present.data, present.data_ms) = (data, said_ms);
+        }
+        self.put(key, present);
+        Ok(())
+    }
+
+    /// A node has so many guests.
+    pub(super) fn guests(&mut self, by: Claimant, count: u32) {
+        let before = match count {
+            0 => self.guests.remove(&by),
+            _ => self.guests.insert(by, count),
+        };
+        if before.unwrap_or(0) != count {
+            self.news = self.news.max(News::Guests);
+        }
+    }
+
+    /// Nothing more comes from a claimant: its members have their grace.
+    pub(super) fn lose(&mut self, by: Claimant, now: u64) {
+        self.guests(by, 0);
+        // Injected: the end of a link removes at once.
+        let grace_until = if bug("B20") { now } else { now + GRACE_MS };
+        for (key, present) in &mut self.members {
+            if let Some(at) = present.claimants.iter().position(|one| *one == by) {
+                present.claimants.swap_remove(at);
+                present.grace_until = grace_until;
+                self.ends
+                    .extend(present.end().map(|end| (end, key.clone())));
+            }
+        }
+    }
+
+    /// Removes those whose time is over.
+    pub(super) fn expire(&mut self, now: u64) {
+        while let Some((_, key)) = self.ends.first().filter(|(end, _)| *end <= now).cloned() {
+            self.take(&key);
+            self.news = News::Members;
+        }
+    }
+
+    /// When the next one is gone, unless somebody claims it.
+    pub(super) fn next_end(&self) -> Option<u64> {
+        self.ends.first().map(|(end, _)| *end)
+    }
+
+    pub(super) fn lacks(&self) -> bool {
+        self.lacks
+    }
+
+    pub(super) fn set_lacks(&mut self, lacks: bool) {
+        if std::mem::replace(&mut self.lacks, lacks) != lacks {
+            self.news = News::Members;
+        }
+    }
+
+    pub(super) fn news(&self) -> News {
+        self.news
+    }
+
+    /// Subscribers know it as it is.
+    pub(super) fn told(&mut self) {
+        self.news = News::None;
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.members.is_empty() && self.guests.is_empty()
+    }
+
+    /// Members, without guests.
+    pub(super) fn len(&self) -> usize {
+        self.members.len()
+    }
+
+    pub(super) fn counts(&self) -> Counts {
+        let guests = self.guests.values().copied().map(u64::from).sum();
+        Counts {
+            count: self.len() as u64 + guests,
+            guests,
+        }
+    }
+
+    /// Bytes that its members take.
+    pub(super) fn bytes(&self) -> u64 {
+        self.texts + self.len() as u64 * MEMBER
+    }
+
+    /// Bytes of a list of all of them, but for escapes.
+    pub(super) fn list_bytes(&self) -> u64 {
+        self.texts + self.len() as u64 * LISTED
+    }
+
+    /// All members, in their order.
+    pub(super) fn members(&self) -> impl Iterator<Item = (&Key, Option<&MemberData>)> {
+        let members = self.members.iter();
+        members.map(|(key, present)| (key, present.data.as_ref()))
+    }
+
+    pub(super) fn list(&self, query: &MemberQuery, settling: bool) -> MemberList {
+        let limit = query.limit as usize;
+        let member = |(key, present): (&Key, &Present)| Member {
+            id: key.1.clone(),
+            data: present.data.clone(),
+        };
+        let mut members: Vec<Member> = if query.members.is_empty() {
+            let after = query.after.clone().map(Key::from);
+            let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+            let rest = self.members.range((from, Bound::Unbounded));
+            rest.take(limit.saturating_add(1)).map(member).collect()
+        } else {
+            let asked: BTreeSet<Key> = query.members.iter().cloned().map(Key::from).collect();
+            let here = asked
+                .iter()
+                .filter_map(|key| self.members.get_key_value(key));
+            here.map(member).collect()
+        };
+        let more = members.len() > limit;
+        members.truncate(limit);
+        MemberList {
+            counts: (!settling).then(|| self.counts()),
+            partial: self.lacks,
+            members,
+            more,
+        }
+    }
+
+    fn take(&mut self, key: &Key) -> Option<Present> {
+        let present = self.members.remove(key)?;
+        self.texts -= texts(key, present.data.as_ref());
+        if let Some(end) = present.end() {
+            self.ends.remove(&(end, key.clone()));
+        }
+        Some(present)
+    }
+
+    fn put(&mut self, key: Key, present: Present) {
+        self.texts += texts(&key, present.data.as_ref());
+        self.ends
+            .extend(present.end().map(|end| (end, key.clone())));
+        self.members.insert(key, present);
+    }
+}
+
+fn texts(key: &Key, data: Option<&MemberData>) -> u64 {
+    (key.1.as_str().len() + data.map_or(0, |data| data.as_str().len())) as u64
+}

@@ -1,0 +1,1 @@
+//! Nodes and a leader as values.

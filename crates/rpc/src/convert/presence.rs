@@ -1,0 +1,180 @@
+//! Presence: links and questions between nodes, and joins and lists of the public services.
+
+use fanfare_core::id::ShardId;
+use fanfare_core::link::ReadError;
+use fanfare_core::name::TopicName;
+use fanfare_core::presence::link::{Claim, Claimant, Claims, MemberClaim, Question, Report};
+use fanfare_core::presence::{
+    BadMember, Counts, Join, Member, MemberData, MemberId, MemberList, MemberQuery,
+};
+
+use super::wire::{Needed, Wire, wire, wire_oneof};
+use super::{Malformed, required, topic};
+use crate::pb::peer::{claim, member_list, members_answer, presence_question, presence_report};
+use crate::pb::{peer as pb, v1};
+
+wire! {
+    Question as word = pb::PresenceQuestion { word in Needed }
+    Report as word = pb::PresenceReport { word in Needed }
+    Claims = pb::Claims { shard, claimant, claims, complete }
+    MemberClaim = pb::MemberClaim { id, connected, grace_ms, stays_ms, data, data_age_ms }
+
+    (ShardId, MemberQuery) as (shard, query) = pb::MembersRequest { shard, query in Needed }
+    MemberQuery = pb::MemberQuery { topic, limit, after, members }
+    Result<MemberList, ReadError> as result = pb::MembersAnswer { result in Needed }
+    MemberList = pb::MemberList { counts, partial, members, more }
+    Counts = member_list::Counts { count, guests }
+    Member = member_list::Member { id, data }
+
+    Join<String> = v1::Join { topic, member, guest, data }
+    Member = v1::Member { id, data }
+}
+
+wire_oneof! {
+    Report = presence_report::Word { values { Claims = Claims } flags { Heartbeat } }
+    Result<MemberList, ReadError> = members_answer::Result { values { Ok = List, Err = None } }
+}
+
+impl Wire<presence_question::Word> for Question {
+    fn to_wire(&self) -> presence_question::Word {
+        use presence_question::{Ask, Word};
+        match *self {
+            Self::Ask(ShardId(shard), Claimant(claimant)) => Word::Ask(Ask { shard, claimant }),
+            Self::Stop(ShardId(shard)) => Word::Stop(shard),
+            Self::Heartbeat => Word::Heartbeat(true),
+        }
+    }
+
+    fn of_wire(raw: presence_question::Word) -> Result<Self, Malformed> {
+        use presence_question::{Ask, Word};
+        Ok(match raw {
+            Word::Ask(Ask { shard, claimant }) => Self::Ask(ShardId(shard), Claimant(claimant)),
+            Word::Stop(shard) => Self::Stop(ShardId(shard)),
+            Word::Heartbeat(_) => Self::Heartbeat,
+        })
+    }
+}
+
+impl Wire<pb::Claim> for Claim {
+    fn to_wire(&self) -> pb::Claim {
+        let who = match self {
+            Self::Member(_, member) => claim::Who::Member(member.into()),
+            Self::Guests(_, count) => claim::Who::Guests(*count),
+        };
+        pb::Claim {
+            topic: self.topic().to_wire(),
+            who: Some(who),
+        }
+    }
+
+    fn of_wire(pb::Claim { topic: name, who }: pb::Claim) -> Result<Self, Malformed> {
+        let topic = topic(&name, "topic")?;
+        Ok(match required(who, "who")? {
+            claim::Who::Member(member) => Self::Member(topic, member.try_into()?),
+            claim::Who::Guests(count) => Self::Guests(topic, count),
+        })
+    }
+}
+
+fn bad(why: BadMember) -> Malformed {
+    Malformed::new("", why.to_string())
+}
+
+impl Wire<String> for MemberId {
+    fn to_wire(&self) -> String {
+        self.as_str().to_owned()
+    }
+
+    fn of_wire(raw: String) -> Result<Self, Malformed> {
+        raw.parse().map_err(bad)
+    }
+}
+
+impl Wire<String> for Option<MemberId> {
+    fn to_wire(&self) -> String {
+        self.as_ref().map_or_else(String::new, ToString::to_string)
+    }
+
+    fn of_wire(raw: String) -> Result<Self, Malformed> {
+        (!raw.is_empty())
+            .then(|| raw.parse().map_err(bad))
+            .transpose()
+    }
+}
+
+/// Only of nodes, which have checked that it is JSON.
+impl Wire<String> for Option<MemberData> {
+    fn to_wire(&self) -> String {
+        self.as_ref().map_or_else(String::new, ToString::to_string)
+    }
+
+    fn of_wire(raw: String) -> Result<Self, Malformed> {
+        let data = (!raw.is_empty()).then(|| MemberData::of_compact(&raw));
+        data.transpose().map_err(bad)
+    }
+}
+
+impl TryFrom<v1::ListMembersRequest> for MemberQuery {
+    type Error = Malformed;
+
+    fn try_from(request: v1::ListMembersRequest) -> Result<Self, Malformed> {
+        let v1::ListMembersRequest {
+            topic,
+            limit,
+            after,
+            members,
+        } = request;
+        Ok(Self {
+            topic: Wire::of_field(topic, "topic")?,
+            limit: limit.unwrap_or(Self::LIMIT),
+            after: Wire::of_field(after, "after")?,
+            members: Wire::of_field(members, "members")?,
+        })
+    }
+}
+
+impl From<MemberQuery> for v1::ListMembersRequest {
+    fn from(query: MemberQuery) -> Self {
+        Self {
+            topic: query.topic.to_wire(),
+            limit: Some(query.limit),
+            after: query.after.to_wire(),
+            members: query.members.to_wire(),
+        }
+    }
+}
+
+pub(crate) fn list_to_pb(topic: &TopicName, list: &MemberList) -> v1::ListMembersResponse {
+    v1::ListMembersResponse {
+        topic: topic.to_wire(),
+        count: list.counts.map(|counts| counts.count),
+        guests: list.counts.map(|counts| counts.guests),
+        members: list.members.to_wire(),
+        more: list.more,
+        settling: list.counts.is_none(),
+        partial: list.partial,
+    }
+}
+
+impl TryFrom<v1::ListMembersResponse> for MemberList {
+    type Error = Malformed;
+
+    fn try_from(response: v1::ListMembersResponse) -> Result<Self, Malformed> {
+        let v1::ListMembersResponse {
+            topic: _,
+            count,
+            guests,
+            members,
+            more,
+            settling: _,
+            partial,
+        } = response;
+        let guests = guests.unwrap_or(0);
+        Ok(Self {
+            counts: count.map(|count| Counts { count, guests }),
+            partial,
+            members: Wire::of_field(members, "members")?,
+            more,
+        })
+    }
+}
