@@ -41,7 +41,7 @@ class MemberPage:
     more: bool
     # A new leader is still collecting the members: who is missing may be here.
     settling: bool
-    # The topic is too large to follow whole, or its leader has left members out for lack of memory.
+    # The leader has left members out for lack of memory. A page is never a sample.
     partial: bool
 
 

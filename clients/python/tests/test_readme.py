@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import re
@@ -13,9 +14,10 @@ import time
 from pathlib import Path
 from uuid import uuid4
 
-from fanfare_client import Publisher
+from fanfare_client import Publisher, connect
 
 from .cluster import Cluster, nobody
+from .test_presence import until
 
 README = (Path(__file__).parents[1] / "README.md").read_text()
 SITE = """
@@ -89,6 +91,34 @@ def test_the_first_program(nodes: Cluster, tmp_path: Path) -> None:
     done = run(tmp_path, "hello.py")
     assert re.fullmatch(r"\d+-\d+ \{'home': 2\}\n", done.stdout), done
     assert done.stderr == ""
+
+
+def test_the_program_that_joins_prints_what_is_written_below_it(nodes: Cluster, tmp_path: Path) -> None:
+    async def settled() -> None:
+        # Another test may have killed its leader.
+        async with connect(nodes.url) as push, push.members("lobby") as lobby:
+            await until(lobby, lambda: lobby.count == 0)
+
+    asyncio.run(settled())
+    (tmp_path / "here.py").write_text(program("here.py", nodes.url))
+    done = run(tmp_path, "here.py")
+    assert f"```text\n{done.stdout}```" in README, done
+    assert done.stderr == ""
+
+
+def test_the_program_that_asks_reads_every_page(nodes: Cluster, tmp_path: Path) -> None:
+    text = program("everybody.py", nodes.url).replace("limit=1000", "limit=1")
+    (tmp_path / "everybody.py").write_text(text)
+
+    async def story() -> None:
+        async with connect(nodes.url) as one, connect(nodes.url) as other, one.members("hall") as hall:
+            one.join("hall", member="anna")
+            other.join("hall", member="ben")
+            await until(hall, lambda: hall.count == 2)
+            done = await asyncio.to_thread(run, tmp_path, "everybody.py")
+            assert done.stdout == "['anna', 'ben']\n", done
+
+    asyncio.run(asyncio.wait_for(story(), 60))
 
 
 def shop(directory: Path, url: str) -> None:

@@ -7,9 +7,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from fanfare_client import Failure, Publisher, connect, grant
+from fanfare_client import Failure, Member, Publisher, connect, grant
+from fanfare_client.message import Via
 
 from .cluster import ClosedNode, closed_node
+from .test_presence import until
 
 
 @pytest.fixture(scope="module")
@@ -88,6 +90,49 @@ def test_without_a_token_nothing_is_allowed(closed: ClosedNode) -> None:
             assert ended.value.code == "unauthenticated"
 
     asyncio.run(story())
+
+
+@pytest.mark.parametrize("via", ["ws", "poll"])
+def test_a_token_says_who_is_here_and_with_which_data(closed: ClosedNode, via: Via) -> None:
+    topic, anna = f"chat.{via}", Member("17", {"name": "Änne"})
+    token = grant(closed.secret, 17, {"presence": ["chat.*"], "subscribe": ["news"]}, member_data=anna.data)
+
+    async def story() -> None:
+        async with connect(closed.url, token=token, transports=[via]) as push, push.members(topic) as chat:
+            await until(chat, lambda: chat.count == 0)
+            forbidden, me = push.join("news"), push.join(topic)
+            await me.ready()
+            assert me.member == "17"
+            assert (await anext(chat)).joined == [anna]
+            for refused, code in (
+                (me.update({"name": "Ben"}), "invalid_argument"),
+                (push.join("chat.other", member="18").ready(), "invalid_argument"),
+                (forbidden.ready(), "forbidden"),
+                (push.members("news").ready(), "forbidden"),
+                (push.who("news"), "forbidden"),
+            ):
+                with pytest.raises(Failure) as failure:
+                    await refused
+                assert failure.value.code == code
+            assert (await push.who(topic)).members == [anna]
+
+    asyncio.run(asyncio.wait_for(story(), 60))
+
+
+def test_a_new_token_without_the_grant_ends_a_join(closed: ClosedNode) -> None:
+    rights = [{"presence": ["chat.*"]}]
+
+    async def story() -> None:
+        async with (
+            connect(closed.url, token=lambda: grant(closed.secret, 17, rights[-1], seconds=4)) as push,
+            push.join("chat.8") as me,
+        ):
+            rights.append({"subscribe": ["chat.*"]})
+            with pytest.raises(Failure) as ended:
+                await me.ended()
+            assert (ended.value.code, ended.value.topic) == ("forbidden", "chat.8")
+
+    asyncio.run(asyncio.wait_for(story(), 60))
 
 
 def test_a_secret_is_a_text() -> None:
