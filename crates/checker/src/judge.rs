@@ -158,6 +158,14 @@ impl Judge {
                 }
             }
             Event::Final { .. } => self.dump(line),
+            Event::Join { .. }
+            | Event::Joined { .. }
+            | Event::Leave { .. }
+            | Event::Parted { .. }
+            | Event::Members { .. }
+            | Event::Change { .. }
+            | Event::Answer { .. }
+            | Event::Trouble { .. } => {}
         }
     }
 

@@ -11,6 +11,7 @@ mod merge;
 mod observation;
 mod order;
 mod reading;
+mod roll;
 mod run;
 mod slots;
 mod verdict;
@@ -22,6 +23,7 @@ pub use observation::{
     AckLevel, Event, Line, Position, Reached, Recorder, Row, SinceText, digest, hash,
 };
 pub use reading::{Finding, Reading};
+pub use roll::{Named, Parting, Roll, Trouble};
 pub use run::{Rule, Run};
 pub use verdict::{Report, Verdict, Witness};
 pub use watch::{StreamOrder, Watch};

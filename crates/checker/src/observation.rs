@@ -8,6 +8,8 @@ use std::str::FromStr;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use crate::roll::{Parting, Roll, Trouble};
+
 /// One line: when, who, what.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Line {
@@ -125,6 +127,62 @@ pub enum Event {
         head: u64,
         chain: String,
         rows: Vec<Row>,
+    },
+    /// A visit of a topic begins, or says new `data`; written before its first byte leaves. Each
+    /// connection and each poll is a session, with a name that no other has.
+    Join {
+        session: String,
+        topic: String,
+        node: String,
+        /// `None`: a guest.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        member: Option<String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        data: Option<String>,
+    },
+    /// The node has taken the join: `joined` came, a stream began, or a poll was answered.
+    Joined { session: String, topic: String },
+    /// `leave` is sent; written before its first byte leaves.
+    Leave { session: String, topic: String },
+    /// The visit is over. Every `join` ends so, answered or not, unless it outlives the run.
+    Parted {
+        session: String,
+        topic: String,
+        how: Parting,
+    },
+    /// A list came, in place of a `message`. A follower also writes `subscribe`, `attached`, `gap`
+    /// and `closed`, like any subscriber; in all of them, as here, `topic` is `$members.T`.
+    Members {
+        session: String,
+        topic: String,
+        position: Position,
+        /// The message's own: the leader's wall clock, in ms. The line's `wall` is the true one.
+        time: u64,
+        roll: Roll,
+    },
+    /// A change came; all else as with `members`.
+    Change {
+        session: String,
+        topic: String,
+        position: Position,
+        time: u64,
+        roll: Roll,
+    },
+    /// A question who is in a topic was answered.
+    Answer {
+        topic: String,
+        /// The `t` before the question left.
+        asked: u64,
+        /// It names everybody: no `member`, no `after`, and not `more`.
+        whole: bool,
+        roll: Roll,
+    },
+    /// A node's trouble begins (written before it does) or is `over` (written after that). The
+    /// judge of presence reads no `fault`: it takes a node for well unless this says otherwise.
+    Trouble {
+        node: String,
+        what: Trouble,
+        over: bool,
     },
 }
 
