@@ -1,5 +1,5 @@
 // What the demo page does besides: sample messages, gaps that stay, a chat line that never vanishes, nodes that are killed
-// from a card, freeze or leave no majority, the real htmx in place of the stand-in, small screens and accessibility.
+// from a card, freeze or leave no majority, who is here, the real htmx in place of the stand-in, small screens and accessibility.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -132,6 +132,37 @@ test("a card kills its own node, and comes back on another without a word of the
   assert.notEqual(await where(page, "score"), `Connected to n${killed}`);
   await page.locator(`#start-n${killed}`).click();
   await becomes(page, killed, "up");
+  assert.deepEqual(errors, []);
+  await context.close();
+});
+
+test("whoever loses her node stays in the list of who is here, on another node", async () => {
+  const { page, errors, context } = await open(browser, cluster.edges[0]);
+  await live(page);
+  const person = (id) => page.locator(`#here [data-member="${id}"]`);
+  const nodeOf = async (id) => Number((await person(id).textContent()).match(/on n(\d)/)?.[1]);
+  await page.locator("#here li", { hasText: /^you on n\d$/ }).waitFor();
+  await until("one person on each node", async () => String(await Promise.all(["maya", "tom", "lena"].map(nodeOf))) === "1,2,3");
+  await page.evaluate(() => {
+    window.gone = [];
+    const note = (changes) => window.gone.push(...changes.flatMap(({ removedNodes }) => [...removedNodes]).map((row) => row.firstChild.textContent));
+    new MutationObserver(note).observe(document.getElementById("here"), { childList: true });
+  });
+  // Each node in turn, so that the leader of the list is among them, and the node of the chat itself.
+  for (const [node, id] of [[1, "maya"], [2, "tom"], [3, "lena"]]) {
+    await page.locator(`#kill-n${node}`).click();
+    await becomes(page, node, "down");
+    await until(`${id} on another node`, async () => (await nodeOf(id)) !== node);
+    await page.locator(`#start-n${node}`).click();
+    await becomes(page, node, "up");
+  }
+  // A poll that does not come again leaves after the grace. By then the same has passed for the last kill.
+  await until("a join", async () => (await fetch(`${cluster.edges[0]}/v1/poll?join=demo.chat&member=%3Ci%3Ecem&stay=0`)).ok);
+  await page.locator("#here li", { hasText: "<i>cem" }).waitFor();
+  await person("<i>cem").waitFor({ state: "detached" });
+  // The visitors of earlier tests have left meanwhile.
+  assert.deepEqual((await page.evaluate(() => window.gone)).filter((name) => !name.startsWith("visitor")), ["<i>cem"]);
+  assert.equal(await page.locator("#here-count").textContent(), "4 here");
   assert.deepEqual(errors, []);
   await context.close();
 });

@@ -45,6 +45,7 @@ const FILES: &[File] = files! {
     "bell.js": SCRIPT,
     "score.js": SCRIPT,
     "chat.js": SCRIPT,
+    "here.js": SCRIPT,
     "track.js": SCRIPT,
     "publish.js": SCRIPT,
     "figures.js": SCRIPT,

@@ -1,6 +1,7 @@
 // A chat over one WebSocket: messages come and go on it. What was written shows at once, grey until it is saved. If no
-// ack came it is sent again with its key on the next socket, and still shows up once.
+// ack came it is sent again with its key on the next socket, and still shows up once. The same socket says who is here.
 
+import { Here } from "./here.js";
 import { at, el, put } from "./say.js";
 import { FIRST, Story } from "./story.js";
 
@@ -11,7 +12,17 @@ const ACK = 2000;
 const ANSWER = 4000;
 // So many messages may wait to be saved; more stay in the field.
 const WAITING = 20;
-const me = `guest ${Math.floor(Math.random() * 900 + 100)}`;
+const me = visitor();
+
+/** The same after a reload, so that nobody sees the visitor leave and another one come. */
+function visitor() {
+  const name = `visitor ${Math.floor(Math.random() * 900 + 100)}`;
+  try {
+    return (sessionStorage.visitor ??= name);
+  } catch {
+    return name;
+  }
+}
 
 export function chat(nodes) {
   // Until the message itself is back.
@@ -27,7 +38,7 @@ export function chat(nodes) {
   const unsaved = () => [...drafts].filter(([, draft]) => !draft.saved);
 
   const story = new Story("chat", nodes, (link) => {
-    socket = open(link, {
+    socket = open(link, here, {
       ready: () => unsaved().forEach(([id]) => send(id)),
       late: (now) => unsaved().some(([, { sent }]) => now - sent > ACK),
       settled: (frame) => {
@@ -55,6 +66,8 @@ export function chat(nodes) {
     show(message, story);
   });
 
+  const here = new Here(story.topic, me);
+
   let ids = 0;
   at("say").addEventListener("submit", (event) => {
     event.preventDefault();
@@ -74,9 +87,9 @@ export function chat(nodes) {
 
 export const key = () => Array.from(crypto.getRandomValues(new Uint8Array(12)), (byte) => byte.toString(16).padStart(2, "0")).join("");
 
-function open(link, { ready, late, settled }) {
+function open(link, here, { ready, late, settled }) {
   const { story } = link;
-  const query = new URLSearchParams({ topic: story.topic, heartbeat: HEARTBEAT });
+  const query = new URLSearchParams({ topic: story.topic, heartbeat: HEARTBEAT, cursors: true });
   if (story.cursor) query.set("cursor", story.cursor);
   else query.set("from", FIRST);
   const socket = new WebSocket(`${link.base.replace("http", "ws")}/v1/ws?${query}`, "fanfare.v1");
@@ -102,14 +115,21 @@ function open(link, { ready, late, settled }) {
     heard = performance.now();
     if (asked !== null) story.doubt(false);
     asked = null;
-    story.meter.got(data);
     const frame = JSON.parse(data);
+    // The figures compare transports, and only this one has members. If their list ends, the next socket asks again.
+    const items = frame.items && here.take(frame.items);
+    if (items ? items.length === 0 : frame.type === "joined" || frame.topic === here.list) {
+      if (frame.advice && frame.advice !== "give_up") link.lost(frame.code, { wait: frame.retry_after_ms });
+      return;
+    }
+    story.meter.got(data);
     switch (frame.type) {
       case "subscribed":
         link.answered(frame);
+        for (const first of here.frames(link.node)) socket.send(JSON.stringify(first));
         ready();
         break;
-      case "items": link.items(frame.items, frame.cursor); break;
+      case "items": link.items(items, frame.cursor); break;
       case "ack": case "error": settled(frame); break;
       case "unsubscribed": case "disconnect":
         link.lost(frame.code, { wait: frame.retry_after_ms, stay: frame.advice === "give_up" });

@@ -8,6 +8,7 @@ import { figures } from "./figures.js";
 import { bell } from "./bell.js";
 import { score } from "./score.js";
 import { chat } from "./chat.js";
+import { invite } from "./here.js";
 import { track } from "./track.js";
 
 const nodes = new Nodes(["bell", "score", "chat", "track"].map((name) => `demo.${name}`));
@@ -44,6 +45,7 @@ const begin = () => {
     story.start(number);
     number = nodes.next(number);
   }
+  invite(nodes, "demo.chat");
   publisher.begin();
 };
 nodes.addEventListener("change", begin);

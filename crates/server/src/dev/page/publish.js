@@ -3,6 +3,7 @@
 
 import { at, count, pause, put } from "./say.js";
 import { key } from "./chat.js";
+import { PEOPLE } from "./here.js";
 
 // A forgotten tab does not publish for ever.
 const BUSY = 10 * 60 * 1000;
@@ -15,7 +16,7 @@ const PHOTO = 60_000;
 const PATIENCE = 60000;
 const TIMEOUT = 6000;
 
-const names = ["Maya", "Tom", "Lena", "Omar", "Ines"];
+const names = [...PEOPLE, "Omar", "Ines"];
 const pick = (list) => list[Math.floor(Math.random() * list.length)];
 
 const places = ["harbour", "ring road", "old bridge", "market square", "station", "mill lane"];
@@ -42,7 +43,7 @@ const acts = {
   chat: {
     every: 2600,
     next: () => ({
-      from: pick(names),
+      from: pick(PEOPLE),
       text: pick(["did you see that?", "on my way", "lunch?", "my train was in a tunnel", "see you at eight", "who has the tickets?", "running late, sorry", "😀"]),
     }),
   },
