@@ -9,8 +9,6 @@ mod room;
 mod rooms;
 mod settling;
 mod stream;
-#[cfg(test)]
-mod tests;
 
 use std::str::FromStr;
 use std::sync::Arc;

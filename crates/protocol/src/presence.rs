@@ -16,9 +16,6 @@ use crate::html::{put_attribute, put_escaped};
 use crate::json::{Malformed, Members, Wrong, mend_halves, put_minified, put_plain, read_string};
 use crate::query::{BodyFormat, Given, pairs, put_encoded, unknown};
 
-#[cfg(test)]
-mod tests;
-
 /// Most levels of a member's data. It stands deep in lists, and must not make them too deep for any reader.
 const DEPTH: usize = 32;
 /// Default of `stay`: timers of hidden tabs run once a minute.

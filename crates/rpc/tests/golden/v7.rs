@@ -19,7 +19,7 @@ use crate::values;
 
 const MADE: u64 = 1_767_300_000_000;
 
-fn bootstrap() -> Command {
+pub(crate) fn bootstrap() -> Command {
     let node = NodeId(1);
     let only = NewNode {
         id: node,
@@ -42,7 +42,7 @@ fn bootstrap() -> Command {
     })
 }
 
-fn key(first: u8, name: &str, grants: Grants, expires_ms: Option<u64>) -> Command {
+pub(crate) fn key(first: u8, name: &str, grants: Grants, expires_ms: Option<u64>) -> Command {
     let mut digest = [7; 32];
     digest[0] = first;
     Command::PutKey {

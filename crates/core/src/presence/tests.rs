@@ -1,1 +1,0 @@
-//! Nodes and a leader as values.

@@ -1,0 +1,133 @@
+//! Large topics (C32), and what happens when memory is used up.
+
+use fanfare_core::position::Epoch;
+use fanfare_core::presence::{End, Full, GRACE_MS, Local, NoStream};
+
+use crate::world::{LOST, World, data, visit};
+
+fn crowd(world: &mut World, numbers: std::ops::Range<usize>, json: Option<&str>) {
+    numbers.for_each(|n| world.join(n % 3, &format!("m{n}"), json));
+}
+
+fn go(world: &mut World, numbers: std::ops::Range<usize>) {
+    numbers.for_each(|n| world.part(n % 3, &format!("m{n}"), End::Left));
+}
+
+/// How many the subscriber knows by name, the count, and whether that is partial.
+fn seen(world: &mut World) -> (usize, u64, bool) {
+    world.pass(10_000);
+    let last = world.subscriber.last.as_ref().unwrap();
+    (
+        world.subscriber.here.len(),
+        last["count"].as_u64().unwrap(),
+        last["partial"] == true,
+    )
+}
+
+#[test]
+fn a_large_topic_has_a_sample_and_an_exact_count_until_it_is_much_smaller() {
+    let mut world = World::new();
+    crowd(&mut world, 0..1_000, None);
+    assert_eq!(seen(&mut world), (1_000, 1_000, false));
+    crowd(&mut world, 1_000..1_001, None);
+    assert_eq!(seen(&mut world), (100, 1_001, true));
+    go(&mut world, 0..201);
+    assert_eq!(seen(&mut world), (100, 800, true));
+    go(&mut world, 201..202);
+    assert_eq!(seen(&mut world), (799, 799, false));
+}
+
+#[test]
+fn a_few_members_with_much_data_are_a_large_topic() {
+    let mut world = World::new();
+    crowd(
+        &mut world,
+        0..300,
+        Some(&format!("\"{}\"", "x".repeat(1_000))),
+    );
+    assert_eq!(seen(&mut world), (100, 300, true));
+}
+
+#[test]
+fn the_more_members_the_fewer_messages() {
+    for (size, pause) in [(10, 200), (5_000, 1_000), (11_000, 5_000)] {
+        let mut world = World::new();
+        crowd(&mut world, 0..size, None);
+        seen(&mut world);
+        world.subscriber.take();
+        for n in size..size + 600 {
+            crowd(&mut world, n..n + 1, None);
+            world.pass(50);
+        }
+        let times: Vec<u64> = world
+            .subscriber
+            .take_timed()
+            .iter()
+            .map(|(at, _)| *at)
+            .collect();
+        assert_eq!(
+            times.windows(2).map(|two| two[1] - two[0]).min(),
+            Some(pause)
+        );
+    }
+}
+
+#[test]
+fn a_member_among_many_guests_does_not_wait_for_their_pace() {
+    let mut world = World::new();
+    (0..20_000).for_each(|_| world.join(0, "", None));
+    world.pass(5_000);
+    world.join(1, "anna", None);
+    world.pass(200);
+    assert_eq!(world.subscriber.names(), ["anna"]);
+}
+
+#[test]
+fn a_full_node_takes_nobody_new_but_other_connections_of_those_it_has() {
+    let mut local = Local::new(300, false, 0);
+    assert_eq!(local.join(&visit("anna"), None, 0, 0), Ok(()));
+    assert_eq!(local.join(&visit("ben"), None, 0, 0), Err(Full));
+    assert_eq!(local.join(&visit("anna"), None, 0, 0), Ok(()));
+    assert_eq!(
+        local.update(&visit("anna"), data(&"1".repeat(100)), 0),
+        Err(Full)
+    );
+    local.part(&visit("anna"), End::Left, 0);
+    local.part(&visit("anna"), LOST, 0);
+    local.expire(GRACE_MS);
+    assert_eq!(local.bytes(), 0);
+}
+
+#[test]
+fn a_full_leader_says_that_it_leaves_members_out_and_finds_them_once_it_has_room() {
+    let mut world = World::new();
+    world.allow(30_000, 1 << 20);
+    crowd(&mut world, 0..200, None);
+    let (named, count, partial) = seen(&mut world);
+    assert!(
+        partial && world.list().partial && named as u64 == count && count < 200,
+        "{count}"
+    );
+    assert!(world.rooms.memory().members <= 30_000);
+    go(&mut world, 0..150);
+    assert_eq!(seen(&mut world), (50, 50, false));
+}
+
+#[test]
+fn a_stream_that_nobody_reads_gives_its_room_to_another() {
+    let mut world = World::new();
+    let read = |world: &mut World, name: &str| {
+        let at = (world.now, world.now);
+        world
+            .rooms
+            .with_stream(&name.parse().unwrap(), at, || Some(Epoch(99)), |_| ())
+    };
+    let followed = world.rooms.memory();
+    world.allow(1 << 20, followed.streams + 1);
+    assert_eq!(read(&mut world, "one"), Ok(()));
+    world.pass(299_999);
+    assert_eq!(read(&mut world, "other"), Err(NoStream::NoRoom));
+    world.pass(1);
+    assert_eq!(world.rooms.memory(), followed);
+    assert_eq!(read(&mut world, "other"), Ok(()));
+}

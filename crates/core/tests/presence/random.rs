@@ -1,0 +1,110 @@
+//! People come and go at random, while links are slow or end, nodes restart and leaders change. The subscriber checks C28 at
+//! each message; at the end it must know exactly who is connected, and nothing may be left of the others.
+
+use std::collections::BTreeSet;
+
+use fanfare_core::presence::End;
+use proptest::prelude::*;
+
+use crate::world::{NODES, World};
+
+#[derive(Clone, Debug)]
+enum Step {
+    /// At a node; person 0 is a guest. The data is long, so that lists are written often.
+    Join(usize, u8, Option<u8>),
+    /// Of the connections that there are.
+    Part(prop::sample::Index, End),
+    Send(usize),
+    Arrive(usize),
+    /// Time passes in which nothing arrives.
+    Wait(u64),
+    Pass(u64),
+    Cut(usize),
+    Link(usize),
+    Restart(usize),
+    Elect,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let node = || 0..NODES;
+    let end = prop_oneof![
+        Just(End::Left),
+        (0..3_u64).prop_map(|n| End::Lost {
+            stay_ms: n * 10_000
+        })
+    ];
+    prop_oneof![
+        30 => (node(), 0..12_u8, any::<Option<u8>>()).prop_map(|(node, who, data)| Step::Join(node, who, data)),
+        20 => (any::<prop::sample::Index>(), end).prop_map(|(which, end)| Step::Part(which, end)),
+        10 => node().prop_map(Step::Send),
+        10 => node().prop_map(Step::Arrive),
+        5 => (0..3_000_u64).prop_map(Step::Wait),
+        20 => (0..3_000_u64).prop_map(Step::Pass),
+        1 => node().prop_map(Step::Cut),
+        3 => node().prop_map(Step::Link),
+        1 => node().prop_map(Step::Restart),
+        1 => Just(Step::Elect),
+    ]
+}
+
+proptest! {
+    #[test]
+    fn any_claims_in_any_cuts_fold_to_who_is_connected(steps in prop::collection::vec(step(), 0..400)) {
+        let mut world = World::new();
+        let empty = world.rooms.memory().members;
+        let mut connections: Vec<(usize, String)> = Vec::new();
+        for step in steps {
+            match step {
+                Step::Join(node, who, data) => {
+                    let name = if who == 0 { String::new() } else { format!("p{who}") };
+                    let data = data.map(|n| format!("\"{n:0900}\""));
+                    world.join(node, &name, data.as_deref());
+                    connections.push((node, name));
+                }
+                Step::Part(_, _) if connections.is_empty() => {}
+                Step::Part(which, end) => {
+                    let (node, name) = connections.swap_remove(which.index(connections.len()));
+                    world.part(node, &name, end);
+                }
+                Step::Send(node) => _ = world.send(node),
+                Step::Arrive(node) => _ = world.arrive(node),
+                Step::Wait(ms) => {
+                    world.now += ms;
+                    world.tick();
+                }
+                Step::Pass(ms) => world.pass(ms),
+                Step::Cut(node) => world.cut(node),
+                Step::Link(node) => world.link(node),
+                Step::Restart(node) => {
+                    world.restart(node);
+                    connections.retain(|(at, _)| *at != node);
+                }
+                Step::Elect => world.elect(),
+            }
+        }
+        // Links that live go on as they are: what they have missed would stay wrong.
+        for node in 0..NODES {
+            if !world.is_linked(node) {
+                world.link(node);
+            }
+        }
+        world.pass(21_000);
+        let names = connections.iter().map(|(_, name)| name.as_str());
+        let members: BTreeSet<&str> = names.clone().filter(|name| !name.is_empty()).collect();
+        let guests = names.filter(|name| name.is_empty()).count();
+        prop_assert_eq!(world.subscriber.names(), Vec::from_iter(members.iter().copied()));
+        let last = world.subscriber.last.clone().unwrap();
+        prop_assert!(last["count"] == members.len() + guests && last["guests"] == guests, "{last}");
+        for member in world.list().members {
+            let data = member.data.map(|data| data.as_str().parse::<serde_json::Value>().unwrap());
+            prop_assert_eq!(&world.subscriber.here[member.id.as_str()], &data.unwrap_or_default());
+        }
+
+        for (node, name) in connections {
+            world.part(node, &name, End::Left);
+        }
+        world.pass(1_000);
+        prop_assert_eq!((world.rooms.memory().members, world.rooms.members()), (empty, 0));
+        prop_assert!((0..NODES).all(|node| world.local(node).bytes() == 0));
+    }
+}

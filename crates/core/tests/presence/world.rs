@@ -1,0 +1,303 @@
+//! Three nodes, the leader of one shard, and a subscriber of one topic who folds what it receives, and checks C28 all along.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use fanfare_core::attach::{LinkId, Listener, Notice};
+use fanfare_core::id::{NodeId, ShardId, Term};
+use fanfare_core::link::{AttachId, Live};
+use fanfare_core::message::Message;
+use fanfare_core::name::TopicName;
+use fanfare_core::position::Epoch;
+use fanfare_core::presence::link::{Claimant, Claims};
+use fanfare_core::presence::{
+    End, Local, MemberData, MemberList, MemberQuery, Memory, Rooms, Stream, Visit, Who,
+};
+use serde_json::Value;
+
+pub(crate) const NODES: usize = 3;
+pub(crate) const LOST: End = End::Lost { stay_ms: 0 };
+const SHARD: ShardId = ShardId(0);
+const PLENTY: u64 = 1 << 30;
+
+pub(crate) fn topic() -> TopicName {
+    "chat.7".parse().unwrap()
+}
+
+/// The empty name is a guest's.
+pub(crate) fn visit(name: &str) -> Visit {
+    Visit {
+        shard: SHARD,
+        topic: topic(),
+        who: name.parse().map_or(Who::Guest, Who::Member),
+    }
+}
+
+pub(crate) fn data(json: &str) -> MemberData {
+    MemberData::of_compact(json).unwrap()
+}
+
+fn id(node: usize) -> NodeId {
+    NodeId(node as u64 + 1)
+}
+
+struct Node {
+    local: Local,
+    /// The question that it answers; `None`: it has no link.
+    claimant: Option<Claimant>,
+    under_way: VecDeque<Claims>,
+}
+
+pub(crate) struct World {
+    pub(crate) now: u64,
+    nodes: Vec<Node>,
+    pub(crate) rooms: Rooms,
+    allowed: Memory,
+    round: u64,
+    /// Numbers claimants and epochs.
+    numbers: u64,
+    follows: bool,
+    pub(crate) subscriber: Subscriber,
+}
+
+impl World {
+    /// Settled, and without anybody.
+    pub(crate) fn new() -> Self {
+        let node = |_| Node {
+            local: Local::new(PLENTY, false, 0),
+            claimant: None,
+            under_way: VecDeque::new(),
+        };
+        let mut world = Self {
+            now: 0,
+            nodes: (0..NODES).map(node).collect(),
+            rooms: Rooms::new(Term(1), (0..NODES).map(id).collect(), 0),
+            allowed: Memory {
+                members: PLENTY,
+                streams: PLENTY,
+            },
+            round: 0,
+            numbers: 0,
+            follows: false,
+            subscriber: Subscriber::default(),
+        };
+        world.rooms.allow(world.allowed);
+        (0..NODES).for_each(|node| world.link(node));
+        world.pass(1_000);
+        world.subscriber.take();
+        world
+    }
+
+    pub(crate) fn allow(&mut self, members: u64, streams: u64) {
+        self.allowed = Memory { members, streams };
+        self.rooms.allow(self.allowed);
+    }
+
+    pub(crate) fn join(&mut self, node: usize, name: &str, json: Option<&str>) {
+        let local = &mut self.nodes[node].local;
+        local
+            .join(&visit(name), json.map(data), 0, self.now)
+            .unwrap();
+    }
+
+    pub(crate) fn part(&mut self, node: usize, name: &str, end: End) {
+        self.nodes[node].local.part(&visit(name), end, self.now);
+    }
+
+    pub(crate) fn local(&mut self, node: usize) -> &mut Local {
+        &mut self.nodes[node].local
+    }
+
+    pub(crate) fn is_linked(&self, node: usize) -> bool {
+        self.nodes[node].claimant.is_some()
+    }
+
+    /// The node has a new link, in place of any other.
+    pub(crate) fn link(&mut self, node: usize) {
+        self.cut(node);
+        self.numbers += 1;
+        let (node, claimant) = (&mut self.nodes[node], Claimant(self.numbers));
+        node.claimant = Some(claimant);
+        node.local.asked(id(0), SHARD, claimant);
+    }
+
+    /// The node's link ends, with all that was on its way.
+    pub(crate) fn cut(&mut self, node: usize) {
+        let node = &mut self.nodes[node];
+        node.local.unlinked(id(0));
+        node.under_way.clear();
+        if let Some(claimant) = node.claimant.take() {
+            self.rooms.lose(claimant, self.now);
+        }
+    }
+
+    /// The node forgets all, and has no link yet.
+    pub(crate) fn restart(&mut self, node: usize) {
+        self.cut(node);
+        self.nodes[node].local = Local::new(PLENTY, true, self.now);
+    }
+
+    /// Another leader asks all nodes that have a link.
+    pub(crate) fn elect(&mut self) {
+        self.rooms = Rooms::new(Term(2), (0..NODES).map(id).collect(), self.now);
+        self.rooms.allow(self.allowed);
+        (self.round, self.follows) = (0, false);
+        self.subscriber.gap();
+        self.ask_again();
+    }
+
+    fn ask_again(&mut self) {
+        for node in 0..NODES {
+            if self.nodes[node].claimant.is_some() {
+                self.link(node);
+            }
+        }
+    }
+
+    /// A node sends some claims. False if it has none.
+    pub(crate) fn send(&mut self, node: usize) -> bool {
+        let node = &mut self.nodes[node];
+        let claims = node.local.next_claims(id(0), self.now);
+        claims
+            .map(|claims| node.under_way.push_back(claims))
+            .is_some()
+    }
+
+    /// The oldest claims of a node arrive. False if none are on their way.
+    pub(crate) fn arrive(&mut self, node: usize) -> bool {
+        let claims = self.nodes[node].under_way.pop_front();
+        claims
+            .map(|claims| self.rooms.claim(id(node), claims, self.now))
+            .is_some()
+    }
+
+    /// Time passes, in which links carry all at once.
+    pub(crate) fn pass(&mut self, ms: u64) {
+        let end = self.now + ms;
+        loop {
+            for node in 0..NODES {
+                while self.send(node) | self.arrive(node) {}
+            }
+            self.tick();
+            if self.now == end {
+                return;
+            }
+            let due = self.rooms.due_ms().unwrap_or(end);
+            self.now = due.clamp(self.now + 1, end);
+        }
+    }
+
+    /// The leader does what is due.
+    pub(crate) fn tick(&mut self) {
+        for (_, notices) in self.rooms.tick(self.now, self.now, usize::MAX) {
+            for notice in notices {
+                let Notice::Run(_, run) = notice else {
+                    panic!("{notice:?}");
+                };
+                run.messages
+                    .iter()
+                    .for_each(|one| self.subscriber.receive(one));
+            }
+        }
+        if std::mem::replace(&mut self.round, self.rooms.round()) != self.round {
+            self.ask_again();
+        }
+        if !self.follows && self.rooms.is_open() {
+            let who = Listener {
+                link: LinkId(1),
+                id: AttachId(1),
+            };
+            let Live::Yes(run) = self.stream(|stream| stream.attach(who, None)).live else {
+                panic!("a new stream has one message");
+            };
+            run.messages
+                .iter()
+                .for_each(|one| self.subscriber.receive(one));
+            self.follows = true;
+        }
+    }
+
+    pub(crate) fn stream<T>(&mut self, then: impl FnOnce(&mut Stream) -> T) -> T {
+        self.numbers += 1;
+        let (at, epoch) = ((self.now, self.now), Some(Epoch(self.numbers)));
+        self.rooms
+            .with_stream(&topic(), at, || epoch, then)
+            .unwrap()
+    }
+
+    /// The answer to a question for all members.
+    pub(crate) fn list(&self) -> MemberList {
+        self.rooms.list(&MemberQuery {
+            limit: u32::MAX,
+            ..MemberQuery::of(topic())
+        })
+    }
+}
+
+/// Folds lists and changes as docs/presence.md says.
+#[derive(Default)]
+pub(crate) struct Subscriber {
+    pub(crate) here: BTreeMap<String, Value>,
+    /// The payload of the last message; `None` at the beginning, and after a gap.
+    pub(crate) last: Option<Value>,
+    /// When each message was written, and its payload.
+    received: Vec<(u64, Value)>,
+}
+
+impl Subscriber {
+    fn gap(&mut self) {
+        self.last = None;
+    }
+
+    pub(crate) fn receive(&mut self, message: &Message) {
+        let said: Value = serde_json::from_slice(&message.content.payload).unwrap();
+        let is_list = message.content.meta.event.as_ref().unwrap().as_str() == "$members";
+        let settling = said["settling"] == true;
+        assert!(
+            is_list || self.last.is_some(),
+            "a change without a list: {said}"
+        );
+        let is_silent = ["count", "joined", "left"]
+            .iter()
+            .all(|name| said[name].is_null());
+        assert!(!settling || is_silent, "{said}");
+        let before = self.here.clone();
+        if is_list && !settling {
+            self.here.clear();
+        }
+        let rows = |name: &str| said[name].as_array().cloned().unwrap_or_default();
+        for name in ["members", "joined", "updated"] {
+            for one in rows(name) {
+                let known = self
+                    .here
+                    .insert(one["id"].as_str().unwrap().to_owned(), one["data"].clone());
+                assert!(settling || known.is_some() == (name == "updated"), "{said}");
+            }
+        }
+        for id in rows("left") {
+            assert!(self.here.remove(id.as_str().unwrap()).is_some(), "{said}");
+        }
+        let goes_on =
+            |last: &Value| last["settling"].is_null() && last["partial"] == said["partial"];
+        if is_list && self.last.as_ref().is_some_and(goes_on) {
+            assert_eq!(self.here, before, "a list says something new");
+        }
+        self.received.push((message.wall_ms, said.clone()));
+        self.last = Some(said);
+    }
+
+    /// What it has received since the last call, and when.
+    pub(crate) fn take_timed(&mut self) -> Vec<(u64, Value)> {
+        std::mem::take(&mut self.received)
+    }
+
+    pub(crate) fn take(&mut self) -> Vec<Value> {
+        self.take_timed()
+            .into_iter()
+            .map(|(_, said)| said)
+            .collect()
+    }
+
+    pub(crate) fn names(&self) -> Vec<&str> {
+        self.here.keys().map(String::as_str).collect()
+    }
+}

@@ -1,1 +1,0 @@
-//! Presence as text.

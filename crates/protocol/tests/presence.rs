@@ -1,0 +1,172 @@
+//! Presence as text: data of members, joins in URLs and frames, the question, and its answers.
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+use fanfare_core::code::Code;
+use fanfare_core::presence::{Counts, Member, MemberList};
+use fanfare_protocol::json::client_frame::ClientFrame;
+use fanfare_protocol::json::server_frame::ServerFrame;
+use fanfare_protocol::limit::Limits;
+use fanfare_protocol::poll::next_url;
+use fanfare_protocol::presence::{MembersQuery, ReceivedMembers, member_data, put_html};
+use fanfare_protocol::query::{ReadQuery, ReadRoute};
+
+fn read(route: ReadRoute, query: &str) -> Result<ReadQuery, (Code, String)> {
+    let read = ReadQuery::read(route, query, None, &Limits::default());
+    read.map_err(|why| (why.code, why.field.unwrap()))
+}
+
+fn text(put: impl FnOnce(&mut Vec<u8>)) -> String {
+    let mut out = Vec::new();
+    put(&mut out);
+    String::from_utf8(out).unwrap()
+}
+
+#[test]
+fn data_is_taken_only_if_everybody_can_read_a_list_with_it() {
+    let taken = |json: &str| member_data(json).map(|data| data.to_string()).ok();
+    assert_eq!(
+        taken(" { \"a b\" :\n[1.0, null] } ").unwrap(),
+        r#"{"a b":[1.0,null]}"#
+    );
+    assert_eq!(taken(r#""half \ud83d""#).unwrap(), r#""half \ufffd""#);
+    let nested = |levels: usize| format!("{}{}", "[".repeat(levels), "]".repeat(levels));
+    let long = |bytes: usize| format!("  \"{}\"  ", "x".repeat(bytes - 2));
+    assert!(taken(&nested(32)).is_some() && taken(&long(1_024)).is_some());
+    for bad in [
+        "",
+        "Anna",
+        "1},{\"id\":\"ben\"",
+        "1e999",
+        &nested(33),
+        &long(1_025),
+    ] {
+        assert_eq!(taken(bad), None, "{bad}");
+    }
+}
+
+#[test]
+fn the_next_poll_joins_as_this_one_did() {
+    let asked = "join=a&join=b&member=J%C3%BCrgen&data=%7B%22n%22%3A1%7D&stay=20";
+    let query = read(ReadRoute::Poll, asked).unwrap();
+    assert_eq!(next_url("", &query, Some("")), format!("/v1/poll?{asked}"));
+}
+
+#[test]
+fn what_is_wrong_with_a_join_is_named() {
+    let many = "join=a&".repeat(101);
+    for (route, query, code, field) in [
+        (
+            ReadRoute::Sse,
+            "topic=a&member=anna",
+            Code::InvalidArgument,
+            "member",
+        ),
+        (
+            ReadRoute::Sse,
+            "join=a&member=",
+            Code::InvalidArgument,
+            "member",
+        ),
+        (
+            ReadRoute::Sse,
+            "join=a&member=a%0Ab",
+            Code::InvalidArgument,
+            "member",
+        ),
+        (
+            ReadRoute::Sse,
+            "join=a&stay=5",
+            Code::InvalidArgument,
+            "stay",
+        ),
+        (ReadRoute::Tail, "join=a*", Code::InvalidTopic, "join"),
+        (ReadRoute::Tail, &many, Code::LimitExceeded, "join"),
+        (
+            ReadRoute::Poll,
+            "join=a&stay=301",
+            Code::InvalidArgument,
+            "stay",
+        ),
+        (
+            ReadRoute::Poll,
+            "join=a&data=Anna",
+            Code::InvalidArgument,
+            "data",
+        ),
+        (ReadRoute::Ws, "join=a", Code::InvalidArgument, "join"),
+    ] {
+        assert_eq!(read(route, query), Err((code, field.to_owned())), "{query}");
+    }
+}
+
+#[test]
+fn frames_are_written_as_they_are_read() {
+    for json in [
+        r#"{"type":"join","id":1,"topic":"chat.7","member":"anna","data":{"name":"Anna"}}"#,
+        r#"{"type":"join","id":1,"topic":"chat.7","guest":true}"#,
+        r#"{"type":"leave","id":2,"topic":"chat.7"}"#,
+    ] {
+        let frame = ClientFrame::read(json.as_bytes(), &Limits::default()).unwrap();
+        assert_eq!(text(|out| frame.put(out)), json);
+    }
+    for json in [
+        r#"{"type":"joined","id":1,"topic":"chat.7","member":"anna"}"#,
+        r#"{"type":"left","topic":"chat.7","code":"forbidden","advice":"give_up","detail":"no"}"#,
+    ] {
+        let frame = ServerFrame::read(json.as_bytes()).unwrap();
+        assert_eq!(text(|out| frame.put(out)), json);
+    }
+}
+
+#[test]
+fn a_question_is_asked_again_as_it_was_and_asks_one_thing() {
+    let asked = "topic=chat.7&limit=0&member=a%20b&member=c&format=html&follow=5";
+    assert_eq!(
+        MembersQuery::read(asked, None).unwrap().url("/push"),
+        format!("/push/v1/members?{asked}")
+    );
+    for (query, field) in [
+        ("limit=5", "topic"),
+        ("topic=a&limit=1001", "limit"),
+        ("topic=a&after=b&member=c", "after"),
+        ("topic=a&follow=5", "follow"),
+        ("topic=a&join=a", "join"),
+    ] {
+        assert_eq!(
+            MembersQuery::read(query, None).unwrap_err().field.unwrap(),
+            field
+        );
+    }
+}
+
+#[test]
+fn an_answer_is_read_back_and_no_member_opens_an_element() {
+    let member = |id: &str, json| Member {
+        id: id.parse().unwrap(),
+        data: Some(member_data(json).unwrap()),
+    };
+    let list = MemberList {
+        counts: Some(Counts {
+            count: 3,
+            guests: 1,
+        }),
+        members: vec![
+            member("anna", r#"{"name":"<b>A\u0026"}"#),
+            member("\"><i>", r#"{"name":7}"#),
+        ],
+        ..MemberList::default()
+    };
+    let topic = "chat.7".parse().unwrap();
+    assert_eq!(
+        ReceivedMembers::read(list.json(&topic).as_bytes())
+            .unwrap()
+            .list,
+        list
+    );
+    assert_eq!(
+        text(|out| put_html(out, &topic, &list)),
+        "<ul class=\"fanfare-members\" data-topic=\"chat.7\" data-count=\"3\"><li data-member=\"anna\">&lt;b&gt;A&amp;</li>\
+         <li data-member=\"&quot;&gt;&lt;i&gt;\">&quot;&gt;&lt;i&gt;</li></ul>"
+    );
+}
