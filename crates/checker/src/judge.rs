@@ -14,6 +14,7 @@ use crate::keys::Keys;
 use crate::merge::{Merge, ReadError};
 use crate::observation::{Event, Line, Position, Row};
 use crate::order::Order;
+use crate::presence::Presence;
 use crate::run::Run;
 use crate::slots::Slots;
 use crate::verdict::{Report, Verdict};
@@ -47,6 +48,7 @@ pub struct Judge {
     names: BTreeMap<String, TopicId>,
     topics: Vec<Topic>,
     drafts: Drafts,
+    presence: Presence,
     /// Topics of a session.
     sessions: BTreeMap<String, BTreeSet<TopicId>>,
     /// Nodes that samples and dumps come from.
@@ -73,6 +75,7 @@ impl Judge {
             names: BTreeMap::new(),
             topics: Vec::new(),
             drafts: Drafts::default(),
+            presence: Presence::default(),
             sessions: BTreeMap::new(),
             samplers: BTreeMap::new(),
             dumped: BTreeSet::new(),
@@ -90,11 +93,15 @@ impl Judge {
         self.begun.get_or_insert(line.t);
         let run = matches!(
             line.event,
-            Event::Fault { .. } | Event::Sample { .. } | Event::Final { .. }
+            Event::Fault { .. }
+                | Event::Trouble { .. }
+                | Event::Sample { .. }
+                | Event::Final { .. }
         );
         if !run {
             self.end = self.end.max(line.t);
         }
+        self.presence.see(line, &mut self.report);
         match &line.event {
             Event::Publish { .. } => self.publish(line),
             Event::Acked { .. } => self.acked(line),
@@ -158,12 +165,28 @@ impl Judge {
                 }
             }
             Event::Final { .. } => self.dump(line),
+            Event::Members {
+                session,
+                topic,
+                position,
+                ..
+            }
+            | Event::Change {
+                session,
+                topic,
+                position,
+                ..
+            } => {
+                let id = self.id(topic);
+                let (topic, report) = self.split(id);
+                topic
+                    .delivery
+                    .message(&topic.name, session, *position, report);
+            }
             Event::Join { .. }
             | Event::Joined { .. }
             | Event::Leave { .. }
             | Event::Parted { .. }
-            | Event::Members { .. }
-            | Event::Change { .. }
             | Event::Answer { .. }
             | Event::Trouble { .. } => {}
         }
@@ -226,6 +249,7 @@ impl Judge {
                 });
             }
         }
+        self.presence.judge(&self.run, ended, &mut self.report);
         self.report
     }
 

@@ -10,6 +10,7 @@ mod keys;
 mod merge;
 mod observation;
 mod order;
+mod presence;
 mod reading;
 mod roll;
 mod run;
@@ -25,5 +26,5 @@ pub use observation::{
 pub use reading::{Finding, Reading};
 pub use roll::{Named, Parting, Roll, Trouble};
 pub use run::{Rule, Run};
-pub use verdict::{Report, Verdict, Witness};
+pub use verdict::{PresenceCounts, Report, Verdict, Witness};
 pub use watch::{StreamOrder, Watch};

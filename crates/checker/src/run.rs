@@ -20,6 +20,12 @@ pub struct Run {
     pub dedup_ms: Option<u64>,
     /// What topics keep. Of topics that are not named only samples say what was trimmed too early.
     pub rules: Vec<Rule>,
+    /// Most ms from what a client does until a leader knows of it, while all is well. It is allowed
+    /// beside each time that C29 to C31 name.
+    pub lag_ms: u64,
+    /// Most ms after a trouble has begun or ended until shards have leaders, and those hear all
+    /// nodes that they can reach. Also the most that a follower is behind while all is well.
+    pub relink_ms: u64,
 }
 
 /// What a topic keeps at least (C16).
@@ -38,6 +44,8 @@ impl Default for Run {
             heal_ms: 30_000,
             dedup_ms: Some(120_000),
             rules: Vec::new(),
+            lag_ms: 1_000,
+            relink_ms: 5_000,
         }
     }
 }

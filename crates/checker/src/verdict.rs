@@ -74,6 +74,22 @@ verdicts! {
     ReplicaDiverged "REPLICA_DIVERGED";
     /// C26: after T_heal a topic refuses publishes, or a live subscriber is not at head.
     NotLive "NOT_LIVE";
+    /// C31: a list, a change or an answer has a member that had to be gone.
+    Ghost "GHOST";
+    /// C29, C30: a whole list or an answer lacks a member that is connected, or in its grace.
+    Absent "ABSENT";
+    /// C30: `left` or `joined` for a member that was here all the while, or back within its grace.
+    Flapped "FLAPPED";
+    /// C28: a list or a change does not fit to the messages before it.
+    Misfolded "MISFOLDED";
+    /// C28: an id, or data, with which nobody has joined.
+    Stranger "STRANGER";
+    /// C32: `count` or `guests` is not the number of those who are named, or who can be here.
+    Miscounted "MISCOUNTED";
+    /// C28: a stream, a subscription or what follows a gap begins with a change.
+    NoList "NO_LIST";
+    /// C30: `joined`, `left` or a count while the list is settling, or it settles for too long.
+    Unsettled "UNSETTLED";
 }
 
 impl fmt::Display for Verdict {
@@ -95,6 +111,53 @@ pub struct Witness {
     pub proof: String,
 }
 
+/// How much of presence was judged. A message counts once, however many received it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct PresenceCounts {
+    /// Connections and polls that joined a topic, or tried to.
+    pub visits: u64,
+    pub lists: u64,
+    pub changes: u64,
+    pub answers: u64,
+    /// Members that a change reported as `left`.
+    pub departures: u64,
+    /// Times that a member was back within its grace, so that nothing may be reported.
+    pub returns: u64,
+    /// Messages and answers for which only one `count` was right.
+    pub exact: u64,
+}
+
+impl PresenceCounts {
+    /// What was never judged. A run with people proves little until this is `None`.
+    pub fn lacks(&self) -> Option<&'static str> {
+        let counts = [
+            (self.lists, "lists"),
+            (self.changes, "changes"),
+            (self.answers, "answers"),
+            (self.departures, "departures"),
+            (self.returns, "returns"),
+        ];
+        let lacking = counts.into_iter().find(|(count, _)| *count == 0);
+        lacking.map(|(_, what)| what)
+    }
+}
+
+impl fmt::Display for PresenceCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} visits: {} lists, {} changes and {} answers judged, {} of them to the exact count; {} departures, {} returns within the grace",
+            self.visits,
+            self.lists,
+            self.changes,
+            self.answers,
+            self.exact,
+            self.departures,
+            self.returns
+        )
+    }
+}
+
 /// Counts of a run and its verdicts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
@@ -110,6 +173,7 @@ pub struct Report {
     pub faults: u64,
     /// Acked ephemeral messages that a gap told somebody of.
     pub declared_loss: u64,
+    pub presence: PresenceCounts,
     pub verdicts: BTreeMap<Verdict, u64>,
     pub first: BTreeMap<Verdict, Witness>,
 }
@@ -150,6 +214,9 @@ impl fmt::Display for Report {
             self.finals,
             self.declared_loss
         )?;
+        if self.presence != PresenceCounts::default() {
+            writeln!(f, "{}", self.presence)?;
+        }
         for &verdict in Verdict::ALL {
             writeln!(f, "{verdict:<16} {}", self.count(verdict))?;
             if let Some(witness) = self.first.get(&verdict) {

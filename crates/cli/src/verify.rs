@@ -20,5 +20,11 @@ pub fn run(args: &Verify) -> Result<(), Failure> {
         let text = format!("{broken} broken guarantees in {}", args.dir.display());
         return Err(Failure::No(text));
     }
+    let seen = report.presence;
+    if seen.visits > 0 && seen.lists + seen.answers == 0 {
+        let dir = args.dir.display();
+        let text = format!("people joined in {dir}, but nobody saw a list or asked who is here");
+        return Err(Failure::No(text));
+    }
     Ok(())
 }

@@ -296,7 +296,8 @@ fn each_damage_is_named_and_nothing_else_is() {
 
 #[test]
 fn every_verdict_is_given_for_some_damage() {
-    let given: BTreeSet<Verdict> = DAMAGES.iter().map(|(_, verdict, _)| *verdict).collect();
+    let mut given = crate::presence::tests::verdicts_given();
+    given.extend(DAMAGES.iter().map(|(_, verdict, _)| *verdict));
     let all: BTreeSet<Verdict> = Verdict::ALL.iter().copied().collect();
     assert_eq!(given, all);
 }

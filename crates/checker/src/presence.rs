@@ -1,0 +1,278 @@
+//! Who was here (C28 to C32): takes the observations of presence, and has each topic judged when all
+//! is seen, since a list is right or wrong by what happens around it.
+
+mod fold;
+mod room;
+mod said;
+mod spans;
+#[cfg(test)]
+pub(crate) mod tests;
+mod troubles;
+mod visits;
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use self::room::Room;
+use self::said::{Answer, Message, Said};
+use self::spans::{MS, NEVER, Span};
+use self::troubles::Troubles;
+use self::visits::Visit;
+use crate::observation::{Event, Line, Position};
+use crate::roll::Roll;
+use crate::run::Run;
+use crate::verdict::{Report, Verdict};
+
+/// What the topic that tells of the members of another begins with.
+const MEMBERS: &str = "$members.";
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Presence {
+    /// By the topic that is joined.
+    topics: BTreeMap<String, Topic>,
+    troubles: Troubles,
+}
+
+#[derive(Debug, Default)]
+struct Topic {
+    room: Room,
+    /// By session: visits that are not over, and followers.
+    visiting: BTreeMap<String, usize>,
+    followers: BTreeMap<String, Follower>,
+}
+
+#[derive(Debug)]
+struct Follower {
+    /// It had no position, and has received nothing.
+    needs_list: bool,
+    /// When it was answered, and the head then.
+    attached: Option<(u64, Position)>,
+}
+
+impl Presence {
+    /// Sees any line, and takes what is about presence.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the rest is a follower's, or nothing"
+    )]
+    pub(crate) fn see(&mut self, line: &Line, report: &mut Report) {
+        let t = line.t.min(NEVER);
+        match &line.event {
+            Event::Join {
+                session,
+                topic,
+                node,
+                member,
+                data,
+            } => {
+                let Topic { room, visiting, .. } = self.topic(topic);
+                let member = member.as_ref().map(|id| room.ids.name(id));
+                if let (Some(member), Some(data)) = (member, data) {
+                    let said = (member, room.data.name(data));
+                    room.data_said.entry(said).or_insert(t);
+                }
+                if let Entry::Vacant(place) = visiting.entry(session.clone()) {
+                    report.presence.visits += 1;
+                    place.insert(room.visits.len());
+                    room.visits.push(Visit {
+                        member,
+                        node: node.clone(),
+                        asked: t,
+                        joined: None,
+                        leaves: None,
+                        parted: None,
+                    });
+                }
+            }
+            Event::Joined { session, topic } => {
+                if let Some(visit) = self.topic(topic).visit(session) {
+                    visit.joined.get_or_insert(t);
+                }
+            }
+            Event::Leave { session, topic } => {
+                if let Some(visit) = self.topic(topic).visit(session) {
+                    visit.leaves.get_or_insert(t);
+                }
+            }
+            Event::Parted {
+                session,
+                topic,
+                how,
+            } => {
+                let topic = self.topic(topic);
+                if let Some(at) = topic.visiting.remove(session) {
+                    topic.room.visits[at].parted = Some((t, *how));
+                }
+            }
+            Event::Answer {
+                topic,
+                asked,
+                whole,
+                roll,
+            } => {
+                let room = &mut self.topic(topic).room;
+                room.answers.push(Answer {
+                    during: Span::new(t.min(*asked), t),
+                    whole: *whole,
+                    said: Said::of(roll, &mut room.ids, &mut room.data),
+                });
+            }
+            Event::Trouble { node, what, over } => self.troubles.see(t, node, *what, *over),
+            _ => self.follow(line, t, report),
+        }
+    }
+
+    /// Takes what a follower says.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the rest is about other topics"
+    )]
+    fn follow(&mut self, line: &Line, t: u64, report: &mut Report) {
+        match &line.event {
+            Event::Subscribe {
+                session,
+                topic,
+                since,
+                ..
+            } if topic.starts_with(MEMBERS) => {
+                let follower = Follower {
+                    needs_list: since.position().is_none(),
+                    attached: None,
+                };
+                let followers = &mut self.topic(topic).followers;
+                followers.insert(session.clone(), follower);
+            }
+            Event::Attached {
+                session,
+                topic,
+                head: Some(head),
+                ..
+            } if topic.starts_with(MEMBERS) => {
+                if let Some(follower) = self.topic(topic).followers.get_mut(session) {
+                    follower.attached = Some((t, *head));
+                }
+            }
+            Event::Gap { topic, to, .. } if topic.starts_with(MEMBERS) => {
+                self.topic(topic).room.gaps.insert(*to);
+            }
+            Event::Closed { session, .. } => {
+                for topic in self.topics.values_mut() {
+                    let follower = topic.followers.remove(session);
+                    topic
+                        .room
+                        .followed
+                        .extend(follower.and_then(|it| it.until(t)));
+                }
+            }
+            Event::Members {
+                session,
+                topic,
+                position,
+                time,
+                roll,
+            }
+            | Event::Change {
+                session,
+                topic,
+                position,
+                time,
+                roll,
+            } => {
+                let age = line.wall.saturating_sub(*time).saturating_mul(MS);
+                let receipt = Receipt {
+                    session,
+                    at: *position,
+                    is_list: matches!(line.event, Event::Members { .. }),
+                    roll,
+                    stamped: t.saturating_sub(age),
+                    t,
+                };
+                self.topic(topic).receive(topic, &receipt, report);
+            }
+            _ => {}
+        }
+    }
+
+    /// All was seen. `end`: the last moment of a client.
+    pub(crate) fn judge(self, run: &Run, end: u64, report: &mut Report) {
+        let times = self.troubles.times(run);
+        for (name, mut topic) in self.topics {
+            let followed = topic.followers.into_values();
+            let followed = followed.filter_map(|follower| follower.until(end.min(NEVER)));
+            topic.room.followed.extend(followed);
+            topic.room.judge(&name, &times, report);
+        }
+    }
+
+    /// Of `T` or of `$members.T`.
+    fn topic(&mut self, name: &str) -> &mut Topic {
+        let name = name.strip_prefix(MEMBERS).unwrap_or(name);
+        self.topics.entry(name.to_owned()).or_default()
+    }
+}
+
+impl Follower {
+    /// For how long it was attached, if it ends at `t`.
+    fn until(self, t: u64) -> Option<Span> {
+        Some(Span::new(self.attached?.0, t))
+    }
+}
+
+/// A list or a change, as one follower received it.
+struct Receipt<'a> {
+    session: &'a str,
+    at: Position,
+    is_list: bool,
+    roll: &'a Roll,
+    stamped: u64,
+    t: u64,
+}
+
+impl Topic {
+    fn visit(&mut self, session: &str) -> Option<&mut Visit> {
+        self.room.visits.get_mut(*self.visiting.get(session)?)
+    }
+
+    fn receive(&mut self, topic: &str, receipt: &Receipt<'_>, report: &mut Report) {
+        let Receipt {
+            session,
+            at,
+            is_list,
+            t,
+            ..
+        } = *receipt;
+        let mut received_live = None;
+        if let Some(follower) = self.followers.get_mut(session) {
+            if std::mem::take(&mut follower.needs_list) && !is_list {
+                report.give(Verdict::NoList, topic, || {
+                    format!("session {session} had no position, and begins with the change {at}")
+                });
+            }
+            let is_live = follower.attached.is_some_and(|(_, head)| at > head);
+            received_live = is_live.then_some(t);
+        }
+        let room = &mut self.room;
+        let said = Said::of(receipt.roll, &mut room.ids, &mut room.data);
+        match room.messages.entry(at) {
+            Entry::Vacant(place) => {
+                place.insert(Message {
+                    is_list,
+                    said,
+                    stamped: receipt.stamped,
+                    received: t,
+                    received_live,
+                });
+            }
+            Entry::Occupied(mut known) => {
+                let known = known.get_mut();
+                known.received_live = known.received_live.or(received_live);
+                if (known.is_list, &known.said) != (is_list, &said) {
+                    report.give(Verdict::Diverged, topic, || {
+                        format!("session {session} has another message at {at} than one before it")
+                    });
+                }
+            }
+        }
+    }
+}

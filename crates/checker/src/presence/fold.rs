@@ -1,0 +1,115 @@
+//! What a follower knows, and whether the next message fits to that (C28). No clock is involved.
+
+use std::collections::BTreeMap;
+
+use super::said::{Message, Name, Names, Said};
+use crate::verdict::Verdict;
+
+/// A list, and the changes since.
+#[derive(Debug)]
+pub(super) struct Fold {
+    pub(super) members: BTreeMap<Name, Option<Name>>,
+    pub(super) count: Option<u64>,
+    pub(super) guests: u64,
+    pub(super) partial: bool,
+}
+
+/// Why a message does not fit, and about whom.
+pub(super) struct Misfit {
+    pub(super) verdict: Verdict,
+    what: &'static str,
+    who: Option<Name>,
+}
+
+impl Misfit {
+    fn new(verdict: Verdict, what: &'static str, who: Option<Name>) -> Option<Self> {
+        Some(Self { verdict, what, who })
+    }
+
+    pub(super) fn proof(&self, ids: &Names) -> String {
+        match self.who {
+            Some(who) => format!("{} {}", self.what, ids.text(who)),
+            None => self.what.to_owned(),
+        }
+    }
+}
+
+impl Fold {
+    pub(super) fn of(list: &Said) -> Self {
+        Self {
+            members: list.members.iter().copied().collect(),
+            count: list.count,
+            guests: list.guests,
+            partial: list.partial,
+        }
+    }
+
+    pub(super) fn take(&mut self, message: &Message) {
+        let said = &message.said;
+        if message.is_list && !said.is_settling() {
+            self.members.clear();
+        }
+        self.members.extend(said.named());
+        for id in &said.left {
+            self.members.remove(id);
+        }
+        (self.count, self.guests, self.partial) = (said.count, said.guests, said.partial);
+    }
+
+    /// What is wrong with the message that comes next in the same epoch.
+    pub(super) fn misfit(&self, next: &Message) -> Option<Misfit> {
+        let said = &next.said;
+        match (self.count.is_none(), said.is_settling(), next.is_list) {
+            (false, true, _) => Misfit::new(Verdict::Unsettled, "is settling again", None),
+            (true, false, false) => {
+                Misfit::new(Verdict::Unsettled, "has a count before a whole list", None)
+            }
+            (true, false, true) => None,
+            (.., true) if self.partial != said.partial => None,
+            (.., true) => self.unlike(said),
+            (.., false) => self.impossible(said),
+        }
+    }
+
+    fn unlike(&self, list: &Said) -> Option<Misfit> {
+        let wrong = |what, who| Misfit::new(Verdict::Misfolded, what, who);
+        for (id, data) in &list.members {
+            match self.members.get(id) {
+                None => return wrong("has what no change has added:", Some(*id)),
+                Some(known) if known != data => {
+                    return wrong("has data that no change has given", Some(*id));
+                }
+                Some(_) => {}
+            }
+        }
+        // One that is settling removes nobody, whom ever it lacks.
+        if !list.is_settling() && list.members.len() != self.members.len() {
+            let listed = Self::of(list).members;
+            return match self.members.keys().find(|id| !listed.contains_key(id)) {
+                Some(id) => wrong("lacks what no change has removed:", Some(*id)),
+                None => wrong("names somebody twice", None),
+            };
+        }
+        match (list.count, list.guests) == (self.count, self.guests) {
+            true => None,
+            false => wrong("has other counts than the message before it", None),
+        }
+    }
+
+    fn impossible(&self, change: &Said) -> Option<Misfit> {
+        let wrong = |what, who| Misfit::new(Verdict::Misfolded, what, who);
+        let is_known = |id: &Name| self.members.contains_key(id);
+        if change.partial != self.partial {
+            return wrong("begins or ends `partial` without a list", None);
+        }
+        if change.is_settling() {
+            return None;
+        }
+        if let Some(id) = change.joined.iter().map(|(id, _)| *id).find(is_known) {
+            return wrong("adds somebody who is there:", Some(id));
+        }
+        let updated = change.updated.iter().map(|(id, _)| id);
+        let unknown = updated.chain(&change.left).find(|id| !is_known(id))?;
+        wrong("changes somebody who is not there:", Some(*unknown))
+    }
+}

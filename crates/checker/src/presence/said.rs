@@ -1,0 +1,101 @@
+//! What leaders said of one topic, kept small: texts are numbers, and each message is there once,
+//! however many followers received it.
+
+use std::collections::BTreeMap;
+
+use super::spans::Span;
+use crate::roll::{Named, Roll};
+
+/// An id, or data, by its number among those of a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Name(pub(super) u32);
+
+/// Texts and their numbers, which begin with 0.
+#[derive(Debug, Default)]
+pub(super) struct Names(BTreeMap<String, Name>);
+
+impl Names {
+    pub(super) fn name(&mut self, text: &str) -> Name {
+        if let Some(name) = self.0.get(text) {
+            return *name;
+        }
+        let name = Name(u32::try_from(self.0.len()).unwrap_or(u32::MAX));
+        self.0.insert(text.to_owned(), name);
+        name
+    }
+
+    /// Slow: for proofs.
+    pub(super) fn text(&self, name: Name) -> &str {
+        let found = self.0.iter().find(|(_, known)| **known == name);
+        found.map_or("", |(text, _)| text)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+}
+
+/// A member's id and data.
+pub(super) type Entry = (Name, Option<Name>);
+
+/// A [`Roll`].
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Said {
+    pub(super) count: Option<u64>,
+    pub(super) guests: u64,
+    pub(super) partial: bool,
+    pub(super) members: Box<[Entry]>,
+    pub(super) joined: Box<[Entry]>,
+    pub(super) updated: Box<[Entry]>,
+    pub(super) left: Box<[Name]>,
+}
+
+impl Said {
+    pub(super) fn of(roll: &Roll, ids: &mut Names, data: &mut Names) -> Self {
+        let mut entries = |all: &[Named]| {
+            let entry =
+                |one: &Named| (ids.name(&one.id), one.data.as_ref().map(|it| data.name(it)));
+            all.iter().map(entry).collect()
+        };
+        Self {
+            count: roll.count,
+            guests: roll.guests,
+            partial: roll.partial,
+            members: entries(&roll.members),
+            joined: entries(&roll.joined),
+            updated: entries(&roll.updated),
+            left: roll.left.iter().map(|id| ids.name(id)).collect(),
+        }
+    }
+
+    pub(super) fn is_settling(&self) -> bool {
+        self.count.is_none()
+    }
+
+    /// All of whom it says that they are here.
+    pub(super) fn named(&self) -> impl Iterator<Item = Entry> {
+        let all = self.members.iter().chain(&self.joined).chain(&self.updated);
+        all.copied()
+    }
+}
+
+/// A list or a change.
+#[derive(Debug)]
+pub(super) struct Message {
+    pub(super) is_list: bool,
+    pub(super) said: Said,
+    /// When it was written, if the leader's wall clock was right.
+    pub(super) stamped: u64,
+    /// When somebody first had it.
+    pub(super) received: u64,
+    /// The same among those who had subscribed before it was written.
+    pub(super) received_live: Option<u64>,
+}
+
+/// An answer to a question.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) during: Span,
+    pub(super) whole: bool,
+    pub(super) said: Said,
+}

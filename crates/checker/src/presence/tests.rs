@@ -1,0 +1,324 @@
+//! One good afternoon in a chat, and what each kind of damage to it is called.
+
+mod afternoon;
+
+use std::collections::BTreeSet;
+
+use self::afternoon::{Afternoon, change, list, named, settling};
+use crate::roll::{Parting, Roll, Trouble};
+use crate::verdict::{PresenceCounts, Verdict};
+
+/// What is done to the afternoon.
+type Deed = fn(&mut Afternoon);
+
+fn left(count: u64, id: &str) -> Roll {
+    change(count, &[], &[id])
+}
+
+/// Anna and Ben are here, and a guest. Each row goes on from second 10.
+const DAMAGES: &[(&str, Verdict, Deed)] = &[
+    ("a list has who closed 17 s ago", Verdict::Ghost, |a| {
+        a.part(10, "ben", Parting::Closed);
+        a.list(27, list(&["anna", "ben"]));
+    }),
+    ("an answer has who left 2 s ago", Verdict::Ghost, |a| {
+        a.leave(10, "ben");
+        a.answer(12, list(&["anna", "ben"]));
+    }),
+    ("`left` comes late", Verdict::Ghost, |a| {
+        a.part(10, "ben", Parting::Closed);
+        a.change(27, left(2, "ben"));
+    }),
+    ("`left` never comes", Verdict::Ghost, |a| {
+        a.part(10, "ben", Parting::Closed);
+        a.unfollow(40);
+    }),
+    ("a poller stays beyond its `stay`", Verdict::Ghost, |a| {
+        a.part(10, "ben", Parting::Polled { stay_ms: 30_000 });
+        a.answer(42, list(&["anna", "ben"]));
+    }),
+    ("who fell silent stays too long", Verdict::Ghost, |a| {
+        a.part(10, "ben", Parting::Silent { within_ms: 60_000 });
+        a.answer(72, list(&["anna", "ben"]));
+    }),
+    ("a dead node's member stays 37 s", Verdict::Ghost, |a| {
+        a.trouble(10..100, "n2", Trouble::Down);
+        a.part(10, "ben", Parting::Closed);
+        a.answer(47, list(&["anna", "ben"]));
+    }),
+    ("a new leader repeats a ghost", Verdict::Ghost, |a| {
+        a.leave(10, "ben");
+        a.change(10, left(2, "ben"));
+        a.new_leader(20, settling(&["ben"]));
+    }),
+    ("a wrong clock hides no ghost", Verdict::Ghost, |a| {
+        a.trouble(5..100, "n3", Trouble::Clock);
+        a.skew_ms = -600_000;
+        a.part(10, "ben", Parting::Closed);
+        a.list(32, list(&["anna", "ben"]));
+    }),
+    ("an answer lacks who is here", Verdict::Absent, |a| {
+        a.answer(12, list(&["anna"]));
+    }),
+    ("a join is not there after 3 s", Verdict::Absent, |a| {
+        a.join(10, "cem", "n1");
+        a.answer(13, list(&["anna", "ben"]));
+    }),
+    ("a new leader ends a grace", Verdict::Absent, |a| {
+        a.part(10, "ben", Parting::Closed);
+        a.new_leader(15, list(&["anna"]));
+    }),
+    ("a poller goes before its `stay`", Verdict::Absent, |a| {
+        a.part(10, "ben", Parting::Polled { stay_ms: 75_000 });
+        a.answer(80, list(&["anna"]));
+    }),
+    ("another node's death drops one", Verdict::Absent, |a| {
+        a.trouble(10..100, "n2", Trouble::Down);
+        a.part(10, "ben", Parting::Closed);
+        a.answer(50, list(&[]));
+    }),
+    ("a reload is reported", Verdict::Flapped, |a| {
+        a.part(10, "ben", Parting::Closed);
+        a.join(22, "ben", "n1");
+        a.change(26, left(2, "ben"));
+    }),
+    ("a node's death removes at once", Verdict::Flapped, |a| {
+        a.trouble(10..100, "n2", Trouble::Down);
+        a.part(10, "ben", Parting::Closed);
+        a.change(10, left(2, "ben"));
+    }),
+    ("a short cut is reported", Verdict::Flapped, |a| {
+        a.trouble(10..16, "n2", Trouble::Cut);
+        a.change(26, left(2, "ben"));
+    }),
+    ("`joined` for who has been here", Verdict::Flapped, |a| {
+        a.join(10, "cem", "n1");
+        a.change(14, change(4, &["cem"], &[]));
+    }),
+    ("a list adds without a change", Verdict::Misfolded, |a| {
+        a.join(10, "cem", "n1");
+        a.list(10, list(&["anna", "ben", "cem"]));
+    }),
+    ("a list drops without a change", Verdict::Misfolded, |a| {
+        a.leave(10, "ben");
+        a.list(10, list(&["anna"]));
+    }),
+    ("a list has new data", Verdict::Misfolded, |a| {
+        a.say(10, "ben", "busy");
+        a.list(10, list(&["anna", "ben=busy"]));
+    }),
+    ("somebody leaves twice", Verdict::Misfolded, |a| {
+        a.leave(10, "ben");
+        a.change(10, left(2, "ben"));
+        a.change(11, left(2, "ben"));
+    }),
+    ("an id that nobody has", Verdict::Stranger, |a| {
+        a.answer(12, list(&["anna", "ben", "eve"]));
+    }),
+    ("data that another has said", Verdict::Stranger, |a| {
+        a.say(10, "ben", "busy");
+        a.answer(12, list(&["anna=busy", "ben"]));
+    }),
+    ("a count that is not the list's", Verdict::Miscounted, |a| {
+        a.change(12, change(4, &[], &[]));
+    }),
+    ("a guest has a grace", Verdict::Miscounted, |a| {
+        a.part(10, "guest", Parting::Closed);
+        a.answer(12, list(&["anna", "ben"]));
+    }),
+    ("a guest is not counted", Verdict::Miscounted, |a| {
+        let mut roll = list(&["anna", "ben"]);
+        (roll.count, roll.guests) = (Some(2), 0);
+        a.answer(12, roll);
+    }),
+    ("a page counts too few", Verdict::Miscounted, |a| {
+        a.page(12, list(&["anna"]));
+    }),
+    ("a stream begins with a change", Verdict::NoList, |a| {
+        a.gap(12, 9, 0);
+        a.change(12, change(3, &[], &[]));
+    }),
+    ("a change follows a gap", Verdict::NoList, |a| {
+        a.gap(12, 7, 5);
+        a.change(12, change(3, &[], &[]));
+    }),
+    ("a follower begins with a change", Verdict::NoList, |a| {
+        a.follow(12, "other");
+        a.change(12, change(3, &[], &[]));
+    }),
+    ("`left` while settling", Verdict::Unsettled, |a| {
+        a.leave(10, "ben");
+        a.new_leader(10, settling(&["anna", "ben"]));
+        let roll = left(0, "ben");
+        a.change(
+            11,
+            Roll {
+                count: None,
+                ..roll
+            },
+        );
+    }),
+    ("a count before a whole list", Verdict::Unsettled, |a| {
+        a.new_leader(10, settling(&["anna", "ben"]));
+        a.change(11, change(3, &[], &[]));
+    }),
+    ("settling takes 17 s", Verdict::Unsettled, |a| {
+        a.new_leader(10, settling(&["anna"]));
+        a.list(27, list(&["anna", "ben"]));
+    }),
+    ("settling never ends", Verdict::Unsettled, |a| {
+        a.new_leader(10, settling(&["anna"]));
+        a.unfollow(40);
+    }),
+    ("followers are told two things", Verdict::Diverged, |a| {
+        a.offset -= 1;
+        a.follow(12, "other");
+        a.list(12, list(&["anna", "ben"]));
+    }),
+    ("a follower misses a change", Verdict::Skip, |a| {
+        a.offset += 1;
+        a.change(12, change(3, &[], &[]));
+    }),
+];
+
+/// What is close to a damage, and is none.
+const EXPLAINED: &[(&str, Deed)] = &[
+    ("a grace of 15 s", |a| {
+        a.part(10, "ben", Parting::Closed);
+        a.answer(24, list(&["anna", "ben"]));
+        a.change(25, left(2, "ben"));
+        a.unfollow(60);
+    }),
+    ("a new follower is given an old list", |a| {
+        a.part(10, "ben", Parting::Closed);
+        a.delay = 100;
+        a.list(12, list(&["anna", "ben"]));
+    }),
+    ("a dead node's member stays 35 s", |a| {
+        a.trouble(10..100, "n2", Trouble::Down);
+        a.part(10, "ben", Parting::Closed);
+        a.change(45, left(2, "ben"));
+    }),
+    ("graces rest without a majority", |a| {
+        a.part(10, "ben", Parting::Closed);
+        a.trouble(12..100, "n2", Trouble::Cut);
+        a.trouble(12..100, "n3", Trouble::Cut);
+        a.change(113, left(2, "ben"));
+    }),
+    ("a paused node sees an end late", |a| {
+        a.trouble(10..100, "n2", Trouble::Stalled);
+        a.part(11, "ben", Parting::Closed);
+        a.answer(112, list(&["anna", "ben"]));
+    }),
+    ("a long cut is reported", |a| {
+        a.trouble(10..40, "n2", Trouble::Cut);
+        a.change(30, left(2, "ben"));
+        a.change(44, change(3, &["ben"], &[]));
+    }),
+    ("a `leave` ends another grace, or does not", |a| {
+        a.part(10, "ben", Parting::Closed);
+        a.join(11, "ben", "n1");
+        a.leave(12, "ben");
+        a.change(12, left(2, "ben"));
+        a.new_leader(20, list(&["anna", "ben"]));
+    }),
+    ("a poll stays for the grace at least", |a| {
+        a.part(10, "ben", Parting::Polled { stay_ms: 0 });
+        a.change(25, left(2, "ben"));
+    }),
+    ("a list that is settling lacks people", |a| {
+        a.new_leader(10, settling(&[]));
+        let updated = named(&["ben"]);
+        a.change(
+            11,
+            Roll {
+                updated,
+                ..Roll::default()
+            },
+        );
+        a.list(12, settling(&[]));
+        a.answer(13, settling(&[]));
+        a.list(25, list(&["anna", "ben"]));
+    }),
+    ("a partial list lacks people", |a| {
+        let roll = list(&["anna"]);
+        a.list(
+            12,
+            Roll {
+                partial: true,
+                ..roll
+            },
+        );
+        a.list(13, list(&["anna", "ben"]));
+    }),
+    ("a page lacks people", |a| {
+        let members = named(&["anna"]);
+        a.page(
+            12,
+            Roll {
+                members,
+                ..list(&["anna", "ben"])
+            },
+        );
+    }),
+    ("a wrong clock dates a list too early", |a| {
+        a.trouble(5..100, "n3", Trouble::Clock);
+        a.skew_ms = -20_000;
+        a.join(25, "cem", "n1");
+        a.change(25, change(4, &["cem"], &[]));
+    }),
+];
+
+fn after(deed: Deed) -> crate::Report {
+    let mut afternoon = Afternoon::new();
+    deed(&mut afternoon);
+    afternoon.judged()
+}
+
+/// The verdicts of presence, for the test that no verdict is without a damage.
+pub(crate) fn verdicts_given() -> BTreeSet<Verdict> {
+    DAMAGES.iter().map(|(_, verdict, _)| *verdict).collect()
+}
+
+#[test]
+fn each_damage_is_named_and_nothing_else_is() {
+    for (what, verdict, damage) in DAMAGES {
+        let report = after(*damage);
+        let mut named: Vec<Verdict> = report.verdicts.keys().copied().collect();
+        // Who is reported as gone is missing from then on.
+        named.retain(|named| (*verdict, *named) != (Verdict::Flapped, Verdict::Absent));
+        assert_eq!(named, [*verdict], "{what}\n{report}");
+    }
+}
+
+#[test]
+fn what_the_promises_allow_is_no_damage() {
+    for (what, deed) in EXPLAINED {
+        let report = after(*deed);
+        assert!(report.is_clean(), "{what}\n{report}");
+    }
+}
+
+#[test]
+fn the_report_says_how_much_was_judged() {
+    assert_eq!(after(|_| {}).presence.lacks(), Some("answers"));
+    let report = after(|a| {
+        a.part(10, "ben", Parting::Closed);
+        a.join(20, "ben", "n1");
+        a.leave(30, "ben");
+        a.change(30, left(2, "ben"));
+        a.answer(50, list(&["anna"]));
+    });
+    assert!(report.is_clean(), "{report}");
+    let counts = PresenceCounts {
+        visits: 4,
+        lists: 1,
+        changes: 2,
+        answers: 1,
+        departures: 1,
+        returns: 1,
+        exact: 1,
+    };
+    assert_eq!(report.presence, counts);
+    assert_eq!(counts.lacks(), None);
+}

@@ -1,0 +1,273 @@
+//! The observations of a chat, as a test tells them. Times are seconds.
+
+use std::ops::Range;
+
+use crate::judge::Judge;
+use crate::observation::{Event, Line, Position, SinceText};
+use crate::roll::{Named, Parting, Roll, Trouble};
+use crate::run::Run;
+use crate::verdict::Report;
+
+const CHAT: &str = "chat";
+const MEMBERS: &str = "$members.chat";
+/// The wall clock when the run begins.
+const WALL: u64 = 1_772_323_200_000;
+
+/// `id`, or `id=data`.
+pub(super) fn named(all: &[&str]) -> Vec<Named> {
+    let one = |text: &&str| Named {
+        id: text.split('=').next().unwrap().to_owned(),
+        data: text.split_once('=').map(|(_, data)| data.to_owned()),
+    };
+    all.iter().map(one).collect()
+}
+
+pub(super) fn settling(members: &[&str]) -> Roll {
+    Roll {
+        members: named(members),
+        ..Roll::default()
+    }
+}
+
+/// These, and one guest.
+pub(super) fn list(members: &[&str]) -> Roll {
+    Roll {
+        count: Some(members.len() as u64 + 1),
+        guests: 1,
+        ..settling(members)
+    }
+}
+
+pub(super) fn change(count: u64, joined: &[&str], left: &[&str]) -> Roll {
+    Roll {
+        count: Some(count),
+        guests: 1,
+        joined: named(joined),
+        left: left.iter().map(|id| (*id).to_owned()).collect(),
+        ..Roll::default()
+    }
+}
+
+/// See the module. A visit's session has the name of its member.
+pub(super) struct Afternoon {
+    lines: Vec<Line>,
+    follower: String,
+    /// Of the last message.
+    epoch: u64,
+    pub(super) offset: u64,
+    /// How wrong the leader's clock is, and for how long its messages are on their way.
+    pub(super) skew_ms: i64,
+    pub(super) delay: u64,
+}
+
+impl Afternoon {
+    /// Anna and a guest are at n1, Ben is at n2, and somebody follows.
+    pub(super) fn new() -> Self {
+        let mut a = Self {
+            lines: Vec::new(),
+            follower: String::new(),
+            epoch: 7,
+            offset: 0,
+            skew_ms: 0,
+            delay: 0,
+        };
+        a.join(1, "anna", "n1");
+        a.join(1, "guest", "n1");
+        a.follow(2, "first");
+        a.list(2, list(&["anna"]));
+        a.join(3, "ben", "n2");
+        a.change(3, change(3, &["ben"], &[]));
+        a
+    }
+
+    fn note(&mut self, second: u64, event: Event) {
+        self.lines.push(Line {
+            t: second * 1_000_000_000,
+            wall: WALL + second * 1_000,
+            by: "test".to_owned(),
+            event,
+        });
+    }
+
+    fn ask(&mut self, second: u64, who: &str, node: &str, data: Option<&str>) {
+        let join = Event::Join {
+            session: who.to_owned(),
+            topic: CHAT.to_owned(),
+            node: node.to_owned(),
+            member: (who != "guest").then(|| who.to_owned()),
+            data: data.map(str::to_owned),
+        };
+        self.note(second, join);
+    }
+
+    pub(super) fn join(&mut self, second: u64, who: &str, node: &str) {
+        self.ask(second, who, node, None);
+        let (session, topic) = (who.to_owned(), CHAT.to_owned());
+        self.note(second, Event::Joined { session, topic });
+    }
+
+    pub(super) fn say(&mut self, second: u64, who: &str, data: &str) {
+        self.ask(second, who, "", Some(data));
+    }
+
+    pub(super) fn part(&mut self, second: u64, who: &str, how: Parting) {
+        let (session, topic) = (who.to_owned(), CHAT.to_owned());
+        self.note(
+            second,
+            Event::Parted {
+                session,
+                topic,
+                how,
+            },
+        );
+    }
+
+    pub(super) fn leave(&mut self, second: u64, who: &str) {
+        let (session, topic) = (who.to_owned(), CHAT.to_owned());
+        self.note(second, Event::Leave { session, topic });
+        self.part(second, who, Parting::Left);
+    }
+
+    pub(super) fn trouble(&mut self, seconds: Range<u64>, node: &str, what: Trouble) {
+        for (second, over) in [(seconds.start, false), (seconds.end, true)] {
+            let node = node.to_owned();
+            self.note(second, Event::Trouble { node, what, over });
+        }
+    }
+
+    fn position(&self) -> Position {
+        Position {
+            epoch: self.epoch,
+            offset: self.offset,
+        }
+    }
+
+    /// Messages go to this follower from now on.
+    pub(super) fn follow(&mut self, second: u64, session: &str) {
+        session.clone_into(&mut self.follower);
+        let subscribe = Event::Subscribe {
+            sub: session.to_owned(),
+            session: session.to_owned(),
+            transport: "ws".to_owned(),
+            node: "n1".to_owned(),
+            topic: MEMBERS.to_owned(),
+            since: SinceText("latest".to_owned()),
+        };
+        self.note(second, subscribe);
+        let attached = Event::Attached {
+            session: session.to_owned(),
+            topic: MEMBERS.to_owned(),
+            answer: "recovered".to_owned(),
+            from: Some(self.position()),
+            head: Some(self.position()),
+        };
+        self.note(second, attached);
+    }
+
+    pub(super) fn unfollow(&mut self, second: u64) {
+        let closed = Event::Closed {
+            session: self.follower.clone(),
+            code: String::new(),
+            why: "done".to_owned(),
+        };
+        self.note(second, closed);
+    }
+
+    pub(super) fn gap(&mut self, second: u64, epoch: u64, offset: u64) {
+        let from = self.position();
+        (self.epoch, self.offset) = (epoch, offset);
+        let reason = match from.epoch == epoch {
+            true => "trimmed",
+            false => "epoch_changed",
+        };
+        let gap = Event::Gap {
+            session: self.follower.clone(),
+            topic: MEMBERS.to_owned(),
+            reason: reason.to_owned(),
+            trimmed_by: None,
+            from,
+            to: self.position(),
+            missed: None,
+        };
+        self.note(second, gap);
+    }
+
+    pub(super) fn new_leader(&mut self, second: u64, first: Roll) {
+        self.gap(second, self.epoch + 1, 0);
+        self.list(second, first);
+    }
+
+    /// Session, topic, position and time of the next message.
+    fn next(&mut self, second: u64) -> (String, String, Position, u64) {
+        self.offset += 1;
+        let time = (WALL + second * 1_000).saturating_add_signed(self.skew_ms);
+        (
+            self.follower.clone(),
+            MEMBERS.to_owned(),
+            self.position(),
+            time,
+        )
+    }
+
+    pub(super) fn list(&mut self, second: u64, roll: Roll) {
+        let (session, topic, position, time) = self.next(second);
+        let list = Event::Members {
+            session,
+            topic,
+            position,
+            time,
+            roll,
+        };
+        self.note(second + self.delay, list);
+    }
+
+    pub(super) fn change(&mut self, second: u64, roll: Roll) {
+        let (session, topic, position, time) = self.next(second);
+        let change = Event::Change {
+            session,
+            topic,
+            position,
+            time,
+            roll,
+        };
+        self.note(second + self.delay, change);
+    }
+
+    fn answered(&mut self, second: u64, whole: bool, roll: Roll) {
+        let (topic, asked) = (CHAT.to_owned(), second * 1_000_000_000);
+        self.note(
+            second,
+            Event::Answer {
+                topic,
+                asked,
+                whole,
+                roll,
+            },
+        );
+    }
+
+    pub(super) fn answer(&mut self, second: u64, roll: Roll) {
+        self.answered(second, true, roll);
+    }
+
+    pub(super) fn page(&mut self, second: u64, roll: Roll) {
+        self.answered(second, false, roll);
+    }
+
+    /// Judges it as it would be read from a file. The follower goes with its last message.
+    pub(super) fn judged(mut self) -> Report {
+        let is_told = |line: &&Line| {
+            use Event::{Change, Closed, Members};
+            matches!(line.event, Members { .. } | Change { .. } | Closed { .. })
+        };
+        let last = self.lines.iter().rfind(is_told).unwrap();
+        self.unfollow(last.t / 1_000_000_000);
+        self.lines.sort_by_key(|line| line.t);
+        let mut judge = Judge::of(Run::default());
+        for line in &self.lines {
+            let text = serde_json::to_string(line).unwrap();
+            judge.see(&serde_json::from_str(&text).unwrap());
+        }
+        judge.finish()
+    }
+}

@@ -1,0 +1,179 @@
+//! What the visits of one topic oblige a leader to: when it must have each member (C29, C30), and
+//! when it may (C31). Between the two, either is right.
+
+use super::said::Name;
+use super::spans::{MS, NEVER, SECOND, Span, Spans, Tally};
+use super::troubles::Times;
+use crate::roll::Parting;
+
+/// For how long a member stays whose last connection has ended (C30).
+pub(super) const GRACE: u64 = 15 * SECOND;
+/// How much longer, if a node dies meanwhile (C31).
+const DEATH: u64 = 20 * SECOND;
+
+/// One connection, or one poll, in one topic.
+#[derive(Debug)]
+pub(super) struct Visit {
+    /// `None`: a guest.
+    pub(super) member: Option<Name>,
+    pub(super) node: String,
+    pub(super) asked: u64,
+    pub(super) joined: Option<u64>,
+    pub(super) leaves: Option<u64>,
+    pub(super) parted: Option<(u64, Parting)>,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Duties {
+    /// By the member's name.
+    pub(super) members: Vec<Duty>,
+    pub(super) all_members: Bounds,
+    pub(super) guests: Bounds,
+    /// Times that a member without a connection was back within its grace.
+    pub(super) returns: u64,
+}
+
+/// When a leader must have one member, and when it may.
+#[derive(Debug)]
+pub(super) struct Duty {
+    pub(super) must: Spans,
+    pub(super) may: Spans,
+}
+
+/// The same for many, to count them.
+#[derive(Debug)]
+pub(super) struct Bounds {
+    pub(super) must: Tally,
+    pub(super) may: Tally,
+}
+
+fn ns(ms: u64) -> u64 {
+    ms.min(u32::MAX.into()) * MS
+}
+
+impl Visit {
+    /// When its client ended it, or saw it end.
+    fn end(&self) -> u64 {
+        let parted = self.parted.map(|(t, _)| t);
+        self.leaves.or(parted).unwrap_or(NEVER)
+    }
+
+    /// When it may keep its member in the lists.
+    fn may(&self, times: &Times) -> Span {
+        let Some((parted, how)) = self.parted else {
+            return Span::new(self.asked, NEVER);
+        };
+        let node = times.node(&self.node);
+        let stalled = node.stalled.until(parted + times.lag).next();
+        let seen = stalled.map_or(parted, |stalled| stalled.to.max(parted));
+        let stays = match how {
+            Parting::Silent { within_ms } => ns(within_ms),
+            Parting::Left => 0,
+            Parting::Closed | Parting::Polled { .. } if self.member.is_none() => 0,
+            Parting::Closed => GRACE,
+            Parting::Polled { stay_ms } => ns(stay_ms).max(GRACE),
+        };
+        let mut gone = times.resting.after(seen, stays + times.lag);
+        let meanwhile = Span::new(seen, gone).earlier(times.lag);
+        if node.away.touches(meanwhile) || times.unsure.touches(meanwhile) {
+            gone = times.resting.after(gone, DEATH);
+        }
+        Span::new(self.asked, gone)
+    }
+
+    /// When it keeps its member in the lists. `leaves`: when some `leave` of that member may arrive,
+    /// which ends all its graces.
+    fn must(&self, times: &Times, leaves: &Spans) -> Vec<Span> {
+        let Some(joined) = self.joined else {
+            return Vec::new();
+        };
+        let node = times.node(&self.node);
+        let broken = node.broken.since(self.asked).next();
+        let broken = broken.map_or(NEVER, |broken| broken.from);
+        // A poll is like a connection whose grace ends with its `stay`.
+        let end = match self.parted {
+            Some((t, Parting::Polled { stay_ms })) => t + ns(stay_ms).saturating_sub(GRACE),
+            _ => self.end(),
+        };
+        let known = Span::new(joined, broken.min(end + GRACE));
+        let held = |reached: Span| {
+            let arrived = times.shaky.after(reached.from, times.lag);
+            let just_before = reached.to.saturating_sub(1);
+            let heard = match times.shaky.touches(Span::new(just_before, just_before)) {
+                true => reached.to.saturating_sub(times.relink),
+                false => reached.to,
+            };
+            let last = match reached.to < end + GRACE {
+                true => heard.min(end),
+                false => end,
+            };
+            let ended = leaves.since(last.saturating_sub(times.lag)).next();
+            let ended = ended.map_or(NEVER, |leave| leave.from.max(last));
+            let until = ended.min(last + GRACE).saturating_sub(times.lag);
+            (arrived <= reached.to).then_some(Span::new(arrived, until))
+        };
+        node.away.gaps(known).into_iter().filter_map(held).collect()
+    }
+
+    /// The same for a guest, who has no grace, and so is lost with any link.
+    fn must_count(&self, times: &Times) -> Vec<Span> {
+        let node = times.node(&self.node);
+        let broken = node.broken.since(self.asked).next();
+        let end = self.end().min(broken.map_or(NEVER, |broken| broken.from));
+        let lived = Span::new(self.joined.unwrap_or(NEVER), end);
+        let reached = node.away.gaps(lived).into_iter();
+        let sure = reached.flat_map(|reached| times.unsure.gaps(reached));
+        sure.map(|sure| Span::new(sure.from + times.lag, sure.to.saturating_sub(times.lag)))
+            .collect()
+    }
+}
+
+impl Duties {
+    /// `names`: how many ids the topic has.
+    pub(super) fn of(visits: &[Visit], names: usize, times: &Times) -> Self {
+        let mut by_name: Vec<Vec<&Visit>> = vec![Vec::new(); names];
+        let mut guests = Vec::new();
+        for visit in visits {
+            match visit.member {
+                Some(name) => by_name[name.0 as usize].push(visit),
+                None => guests.push(visit),
+            }
+        }
+        let members: Vec<Duty> = by_name.iter().map(|all| Duty::of(all, times)).collect();
+        let returns = by_name.iter().zip(&members);
+        Self {
+            returns: returns.map(|(all, duty)| duty.returns(all)).sum(),
+            all_members: Bounds {
+                must: members.iter().flat_map(|duty| duty.must.iter()).collect(),
+                may: members.iter().flat_map(|duty| duty.may.iter()).collect(),
+            },
+            guests: Bounds {
+                must: guests.iter().flat_map(|it| it.must_count(times)).collect(),
+                may: guests.iter().map(|it| it.may(times)).collect(),
+            },
+            members,
+        }
+    }
+}
+
+impl Duty {
+    fn of(visits: &[&Visit], times: &Times) -> Self {
+        let leave = |visit: &&Visit| Some(Span::new(visit.leaves?, visit.may(times).to));
+        let leaves: Spans = visits.iter().filter_map(leave).collect();
+        let must = visits.iter().flat_map(|visit| visit.must(times, &leaves));
+        Self {
+            must: must.collect(),
+            may: visits.iter().map(|visit| visit.may(times)).collect(),
+        }
+    }
+
+    fn returns(&self, visits: &[&Visit]) -> u64 {
+        let lived = |visit: &&Visit| Some(Span::new(visit.joined?, visit.end()));
+        let lived: Spans = visits.iter().filter_map(lived).collect();
+        let away = lived.iter().zip(lived.iter().skip(1));
+        let away = away.map(|(last, next)| Span::new(last.to, next.from));
+        away.filter(|away| self.must.around(*away).is_some())
+            .count() as u64
+    }
+}
