@@ -11,6 +11,8 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::port::free_port;
 use crate::wait;
+use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
+use crate::wire::grpc::{self, pb};
 use crate::wire::http;
 use crate::wire::session::Node;
 
@@ -378,6 +380,19 @@ impl Processes {
         });
         let made = made.await;
         made.with_context(|| self.nodes[0].tail())
+    }
+
+    /// Which node leads a shard, as the first one sees it.
+    pub async fn leader_of(&self, shard: u32) -> Result<usize> {
+        wait::until("a leader", SOON, || async {
+            let mut admin = ClusterAdminClient::new(grpc::channel(&self.nodes[0].node.grpc).await?);
+            let view = admin.get_view(pb::GetViewRequest {}).await?.into_inner();
+            let leader = view.shards.get(shard as usize).and_then(|row| row.leader);
+            let leader = view.nodes.iter().find(|node| Some(node.id) == leader);
+            let is_it = |one: &Process| leader.is_some_and(|leader| leader.name == one.name);
+            self.nodes.iter().position(is_it).context("nobody leads")
+        })
+        .await
     }
 
     /// Waits until every running node is ready.

@@ -5,5 +5,6 @@ mod cluster;
 mod commands;
 mod e2e;
 mod operations;
+mod presence;
 mod proxy;
 mod security;

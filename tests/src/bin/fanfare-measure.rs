@@ -6,7 +6,7 @@ use std::io::Write as _;
 use clap::Parser;
 use fanfare_tests::measure::{
     self, AbusePlan, AckPlan, FailoverPlan, FanoutPlan, HeadersPlan, HistoryPlan, IdleClusterPlan,
-    IdlePlan, PositionsPlan, ReturnsPlan, StalledPlan, TopicsPlan, TransferPlan,
+    IdlePlan, MembersPlan, PositionsPlan, ReturnsPlan, StalledPlan, TopicsPlan, TransferPlan,
 };
 
 /// Figures of this machine. Build with --release before you believe them.
@@ -32,6 +32,7 @@ enum Command {
     Failover(FailoverPlan),
     Positions(PositionsPlan),
     History(HistoryPlan),
+    Members(MembersPlan),
     /// What `fanout` compares with, as a process of its own.
     #[command(hide = true)]
     BareSends {
@@ -58,6 +59,7 @@ fn main() -> anyhow::Result<()> {
         Command::Topics(plan) => runtime.block_on(measure::topics(&plan))?,
         Command::Failover(plan) => runtime.block_on(measure::failover(&plan))?,
         Command::History(plan) => runtime.block_on(measure::history(&plan))?,
+        Command::Members(plan) => runtime.block_on(measure::members(&plan))?,
         Command::Positions(plan) => measure::positions(&plan)?,
         // Its nodes have runtimes of their own.
         Command::Transfers(plan) => measure::transfers(&plan)?,

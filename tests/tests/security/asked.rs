@@ -56,7 +56,8 @@ impl Decoder for Raw {
 }
 
 /// A request that is good but for who sends it.
-fn request(method: &str) -> Vec<u8> {
+fn request(path: &str) -> Vec<u8> {
+    let method = path.rsplit('/').next().unwrap_or_default();
     let topic = || "orders.new".to_owned();
     let draft = || {
         Some(pb::Draft {
@@ -86,6 +87,11 @@ fn request(method: &str) -> Vec<u8> {
         "Page" => pb::PageRequest {
             topic: topic(),
             ..pb::PageRequest::default()
+        }
+        .encode_to_vec(),
+        "List" if path.contains("Presence") => pb::ListMembersRequest {
+            topic: topic(),
+            ..pb::ListMembersRequest::default()
         }
         .encode_to_vec(),
         "Create" => pb::CreateTopicRequest {
@@ -141,7 +147,7 @@ async fn call(address: &str, path: &str, token: Option<&str>) -> Result<Option<S
     let method = path.rsplit('/').next().unwrap_or_default();
     let mut client = tonic::client::Grpc::new(grpc::channel(address).await?);
     client.ready().await?;
-    let mut asked = Request::new(tokio_stream::iter([request(method)]));
+    let mut asked = Request::new(tokio_stream::iter([request(path)]));
     if let Some(token) = token {
         let bearer = format!("Bearer {token}").parse()?;
         asked.metadata_mut().insert("authorization", bearer);
@@ -270,7 +276,7 @@ fn s17_a_call_ends_with_its_token() -> Result<()> {
             client.ready().await?;
             // Who publishes has more to say, later.
             let later = tokio_stream::pending().take(usize::from(method == "PublishStream"));
-            let mut asked = Request::new(tokio_stream::iter([request(method)]).chain(later));
+            let mut asked = Request::new(tokio_stream::iter([request(path)]).chain(later));
             let bearer = format!("Bearer {short}").parse()?;
             asked.metadata_mut().insert("authorization", bearer);
             let mut answers = client

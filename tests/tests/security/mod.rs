@@ -16,6 +16,7 @@ mod order;
 mod page;
 mod pages;
 mod payloads;
+mod presence;
 mod privacy;
 mod renewal;
 mod requests;

@@ -1,0 +1,109 @@
+//! A crowd in one topic: how fast it joins, what it takes of memory, and how soon a new leader has all of it again.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use fanfare_core::name::TopicName;
+use futures_util::future::try_join_all;
+
+use super::proc;
+use crate::process::{Process, Processes};
+use crate::wait::until;
+use crate::wire::http;
+use crate::wire::plain::Plain;
+
+const TOPIC: &str = "stadium";
+const SHARDS: u32 = 8;
+/// Connections to each node.
+const CONNECTIONS: usize = 16;
+const LIMIT: Duration = Duration::from_secs(120);
+
+/// Members of one topic on three nodes. They join by polls, which need no connection each, at the two nodes that do not lead.
+/// Then the leader is killed.
+#[derive(Clone, Debug, clap::Args)]
+pub struct MembersPlan {
+    /// Members, each with a name as its data.
+    #[arg(long, default_value_t = 100_000)]
+    pub members: usize,
+}
+
+/// Measures; prints a few lines.
+pub async fn members(plan: &MembersPlan) -> Result<String> {
+    let dir = tempfile::tempdir()?;
+    let mut cluster = Processes::start(3, dir.path(), SHARDS).await?;
+    let shard = format!("$members.{TOPIC}")
+        .parse::<TopicName>()?
+        .shard(SHARDS);
+    let leader = cluster.leader_of(shard.0).await?;
+    let others = [(leader + 1) % 3, (leader + 2) % 3];
+    let edges = others.map(|at| cluster.nodes[at].node.edge.clone());
+    until_count(&edges[0], 0).await?;
+    let before = memory(&cluster.nodes)?;
+
+    let begun = Instant::now();
+    let shares = (0..2 * CONNECTIONS).map(|first| join(&edges[first % 2], first, plan.members));
+    try_join_all(shares).await?;
+    until_count(&edges[0], plan.members).await?;
+    let joined = begun.elapsed();
+    let with = memory(&cluster.nodes)?;
+    let grown = |at: usize| with[at].saturating_sub(before[at]) as f64;
+    let (at_leader, at_edges) = (grown(leader), grown(others[0]) + grown(others[1]));
+
+    cluster.nodes[leader].kill()?;
+    let killed = Instant::now();
+    let (mut elected, mut all) = (None, None);
+    let mut look = tokio::time::interval(Duration::from_millis(20));
+    while all.is_none() {
+        look.tick().await;
+        ensure!(killed.elapsed() < LIMIT, "no new leader has all members");
+        for at in others {
+            let text = http::get(&cluster.nodes[at].ops, "/metrics").await?.text();
+            let has = http::metrics(&text)["fanfare_presence_members"] as usize;
+            elected = elected.or((has > 0).then(|| killed.elapsed()));
+            all = all.or((has == plan.members).then(|| killed.elapsed()));
+        }
+    }
+    until_count(&edges[0], plan.members).await?;
+    let (elected, all) = elected.zip(all).context("no new leader")?;
+    let (members, mib) = (plan.members as f64, f64::from(1 << 20));
+    Ok(format!(
+        "{members} members joined in {joined:.2?}: {:.0} a second\n\
+         memory: {:.1} MiB at the leader ({:.0} B a member), {:.1} MiB at the nodes that they are connected to ({:.0} B)\n\
+         the leader was killed: a new one had the first after {elected:.2?} and all after {all:.2?}, \
+         and the list was settled after {:.1?}",
+        members / joined.as_secs_f64(),
+        at_leader / mib,
+        at_leader / members,
+        at_edges / mib,
+        at_edges / members,
+        killed.elapsed(),
+    ))
+}
+
+/// One connection's share of the members joins.
+async fn join(edge: &str, first: usize, members: usize) -> Result<()> {
+    let mut polls = Plain::open(edge).await?;
+    for n in (first..members).step_by(2 * CONNECTIONS) {
+        let data = http::encode(&format!("{{\"name\":\"Person {n}\"}}"));
+        let request = format!("GET /v1/poll?join={TOPIC}&member=user-{n}&data={data}&stay=300");
+        let answer = polls.ask(&request, "", b"").await?;
+        ensure!(answer.status == 200, "{}", answer.body);
+    }
+    Ok(())
+}
+
+async fn until_count(edge: &str, count: usize) -> Result<()> {
+    until("the count", LIMIT, || async {
+        let list = http::get(edge, &format!("/v1/members?topic={TOPIC}&limit=0"))
+            .await?
+            .json()?;
+        ensure!(list["count"] == count, "{list}");
+        Ok(())
+    })
+    .await
+}
+
+fn memory(nodes: &[Process]) -> Result<Vec<u64>> {
+    let of = |node: &Process| proc::resident(node.pid().context("not running")?);
+    nodes.iter().map(of).collect()
+}

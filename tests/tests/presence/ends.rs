@@ -1,0 +1,131 @@
+//! Connections that end, and those that only fall silent (C30, C31). That nothing is said of somebody is seen by a witness whose
+//! connection ends later: once he is gone, so would the other be.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use fanfare_tests::cluster::Cluster;
+use fanfare_tests::wire::http;
+use serde_json::json;
+use socket2::{SockFilter, SockRef};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::people::{Follower, Person, Seen, TOPIC};
+use super::{BUSY, SOON};
+
+/// An SSE stream that has joined.
+async fn sse(edge: &str, name: &str) -> Result<TcpStream> {
+    let mut stream = TcpStream::connect(edge).await?;
+    let request = format!(
+        "GET /v1/sse?topic=news&join={TOPIC}&member={name} HTTP/1.1\r\nHost: {edge}\r\n\r\n"
+    );
+    stream.write_all(request.as_bytes()).await?;
+    let mut read = Vec::new();
+    while !String::from_utf8_lossy(&read).contains("$subscribed") {
+        ensure!(
+            stream.read_buf(&mut read).await? > 0,
+            "the stream has ended"
+        );
+    }
+    Ok(stream)
+}
+
+#[test]
+fn a_tab_that_closes_beside_another_and_a_reload_are_not_heard_of() -> Result<()> {
+    Cluster::run(3, async |cluster| {
+        let edge = |at: usize| [cluster.node(at).edge.clone()];
+        let follower = Follower::start(&edge(2)).await?;
+        let (tab, _other_tab) = (
+            Person::join(&edge(0), "anna").await?,
+            Person::join(&edge(1), "anna").await?,
+        );
+        let page = sse(&cluster.node(0).edge, "ben").await?;
+        let witness = Person::join(&edge(0), "witness").await?;
+        follower.until_count(3).await?;
+
+        drop((tab, page));
+        let _reloaded = sse(&cluster.node(1).edge, "ben").await?;
+        drop(witness);
+        let seen = follower.until_count(2).await?;
+        ensure!(
+            seen.said == [json!({"count": 2, "guests": 0, "left": ["witness"]})],
+            "{seen:?}"
+        );
+        Ok(())
+    })
+}
+
+/// Passes on one connection. Once the sender is dropped it takes all that comes from the node, and passes on nothing.
+async fn relay(
+    to: String,
+) -> Result<(
+    SocketAddr,
+    oneshot::Sender<()>,
+    AbortOnDropHandle<Result<()>>,
+)> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let (address, (passes, swallows)) = (listener.local_addr()?, oneshot::channel());
+    let relay = tokio::spawn(async move {
+        let (mut near, mut far) = (listener.accept().await?.0, TcpStream::connect(to).await?);
+        tokio::select! {
+            _ = tokio::io::copy_bidirectional(&mut near, &mut far) => {}
+            _ = swallows => {}
+        }
+        tokio::io::copy(&mut far, &mut tokio::io::sink()).await?;
+        std::future::pending().await
+    });
+    Ok((address, passes, AbortOnDropHandle::new(relay)))
+}
+
+#[test]
+fn who_falls_silent_is_gone_in_time_and_who_polls_once_a_minute_stays() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let edge = cluster.node(0).edge.clone();
+        let follower = Follower::start(std::slice::from_ref(&edge)).await?;
+        let (address, passes, _relay) = relay(edge.clone()).await?;
+        let _swallowed = Person::join(&[address.to_string()], "websocket").await?;
+        let deaf = sse(&edge, "sse").await?;
+        let poll =
+            async |query: &str| http::get(&edge, &format!("/v1/poll?join={TOPIC}&{query}")).await;
+        let mut minute = tokio::time::interval(Duration::from_secs(60));
+        let polls = async {
+            loop {
+                minute.tick().await;
+                ensure!(poll("member=poller").await?.status == 200);
+            }
+        };
+        let story = async {
+            poll("member=once&stay=30").await?;
+            follower.until_count(4).await?;
+            drop(passes);
+            // The program of one instruction, "keep 0 bytes": this socket does not even confirm what arrives.
+            SockRef::from(&deaf).attach_filter(&[SockFilter::new(0x06, 0, 0, 0)])?;
+            let silent = Instant::now();
+            let is_alone = |seen: &Seen| seen.count() == Some(1);
+            let seen = follower
+                .until("the silent to be gone", SOON * 3, is_alone)
+                .await?;
+            ensure!(
+                seen.gone() == ["once", "websocket", "sse"] && seen.came.is_empty(),
+                "{seen:?}"
+            );
+            for ((name, at), promised) in seen.went.iter().zip([30, 60, 105]) {
+                let after = at.checked_duration_since(silent).context("before")?;
+                eprintln!("{name} was gone after {after:.1?}");
+                ensure!(
+                    after < Duration::from_secs(promised) + BUSY,
+                    "{name}: {after:?}"
+                );
+            }
+            Ok(())
+        };
+        tokio::select! {
+            failed = polls => failed,
+            done = story => done,
+        }
+    })
+}

@@ -1,0 +1,144 @@
+//! Nodes that are killed and restarted as processes (C30), and a crowd (C32).
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use fanfare_core::name::TopicName;
+use fanfare_tests::cluster::Cluster;
+use fanfare_tests::process::Processes;
+use fanfare_tests::wait::soon;
+use fanfare_tests::wire::plain::Plain;
+
+use super::people::{Follower, MEMBERS, Person, Seen, TOPIC, settled};
+use super::{BUSY, SOON};
+
+const SHARDS: u32 = 4;
+
+/// Three processes, and so many people who are spread over them. Person `n` begins at node `n % 3`.
+fn with_people(
+    count: usize,
+    story: impl AsyncFnOnce(&mut Processes, Vec<Person>, Follower) -> Result<()>,
+) -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()?;
+    runtime.block_on(async {
+        let dir = tempfile::tempdir()?;
+        let mut cluster = Processes::start(3, dir.path(), SHARDS).await?;
+        let mut edges: Vec<String> = cluster
+            .nodes
+            .iter()
+            .map(|one| one.node.edge.clone())
+            .collect();
+        let follower = Follower::start(&edges).await?;
+        let mut people = Vec::new();
+        for n in 0..count {
+            people.push(Person::join(&edges, &format!("p{n:03}")).await?);
+            edges.rotate_left(1);
+        }
+        follower.until_count(count as u64).await?;
+        soon("the story", SOON * 8, story(&mut cluster, people, follower)).await?
+    })
+}
+
+#[test]
+fn the_death_of_the_leader_and_a_third_of_the_connections_takes_only_those_who_stay_away()
+-> Result<()> {
+    with_people(300, async |cluster, mut people, follower| {
+        let shard = MEMBERS.parse::<TopicName>()?.shard(SHARDS);
+        let leader = cluster.leader_of(shard.0).await?;
+        cluster.nodes[leader].kill()?;
+        let killed = Instant::now();
+        // Ten of its people do not come back.
+        let away: Vec<usize> = (leader..300).step_by(3).take(10).collect();
+        for n in away.iter().rev() {
+            people.remove(*n);
+        }
+        let is_exact = |seen: &Seen| seen.gaps > 0 && seen.count() == Some(290);
+        let seen = follower
+            .until("an exact list", Duration::from_secs(30) + BUSY, is_exact)
+            .await?;
+        eprintln!("exact after {:.1?}", killed.elapsed());
+        let away: Vec<String> = away.iter().map(|n| format!("p{n:03}")).collect();
+        ensure!(
+            seen.gone() == away && seen.came.is_empty() && seen.announced() == 0,
+            "{seen:?}"
+        );
+        let answer = settled(&cluster.nodes[(leader + 1) % 3].node.edge, "&limit=1000").await?;
+        let members = answer["members"].as_array().context("no members")?;
+        ensure!(
+            members.len() == 290
+                && members
+                    .iter()
+                    .all(|one| seen.here.contains_key(one["id"].as_str().unwrap()))
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn nobody_comes_or_goes_while_all_nodes_restart_in_turn() -> Result<()> {
+    with_people(60, async |cluster, mut people, follower| {
+        for at in 0..3 {
+            cluster.nodes[at].signal("TERM")?;
+            ensure!(cluster.nodes[at].exited(SOON).await? == Some(0));
+            cluster.nodes[at].start()?;
+            cluster.ready().await?;
+        }
+        // Whoever had not come back would be gone before this one.
+        people.pop();
+        let seen = follower.until_count(59).await?;
+        ensure!(seen.gaps > 0, "the leader never changed");
+        ensure!(
+            seen.gone() == ["p059"] && seen.came.is_empty() && seen.announced() <= 1,
+            "{seen:?}"
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn five_thousand_members_make_at_most_one_message_a_second() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let edge = &cluster.node(0).edge;
+        let follower = Follower::start(std::slice::from_ref(edge)).await?;
+        let mut polls = Plain::open(edge).await?;
+        let mut come = async |n: u64| {
+            let answer = polls
+                .ask(
+                    &format!("GET /v1/poll?join={TOPIC}&member=p{n}&stay=300"),
+                    "",
+                    b"",
+                )
+                .await?;
+            ensure!(answer.status == 200, "{}", answer.body);
+            Ok(())
+        };
+        for n in 0..5_000 {
+            come(n).await?;
+        }
+        follower.until_count(5_000).await?;
+
+        let (begun, mut pace) = (
+            Instant::now(),
+            tokio::time::interval(Duration::from_millis(10)),
+        );
+        for n in 5_000..5_500 {
+            pace.tick().await;
+            come(n).await?;
+        }
+        let seen = follower.until_count(5_500).await?;
+        let (messages, seconds) = (seen.said.len() as u64, begun.elapsed().as_secs());
+        ensure!(
+            messages <= seconds + 1,
+            "{messages} messages in {seconds} s"
+        );
+        ensure!(
+            seen.here.len() == 100 && seen.said.iter().all(|said| said["partial"] == true),
+            "{seen:?}"
+        );
+        let page = settled(edge, "&limit=1000").await?;
+        ensure!(page["count"] == 5_500 && page["more"] == true && page["members"][999].is_object());
+        Ok(())
+    })
+}

@@ -1,0 +1,252 @@
+//! Joining, following and asking on each transport, and what is refused there.
+
+use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
+use fanfare_tests::cluster::Cluster;
+use fanfare_tests::wire::grpc::pb::presence_client::PresenceClient;
+use fanfare_tests::wire::grpc::pb::subscriber_client::SubscriberClient;
+use fanfare_tests::wire::grpc::{self, pb};
+use fanfare_tests::wire::http;
+use http_::Method;
+use http_body_util::BodyExt as _;
+use serde_json::json;
+
+use super::people::{Follower, MEMBERS, TOPIC, ask, join, session, settled};
+use ::http as http_;
+
+fn grpc_join(data: &str) -> pb::SubscribeRequest {
+    pb::SubscribeRequest {
+        joins: vec![pb::Join {
+            topic: TOPIC.to_owned(),
+            member: "grpc".to_owned(),
+            guest: false,
+            data: data.to_owned(),
+        }],
+        ..pb::SubscribeRequest::default()
+    }
+}
+
+#[test]
+fn every_transport_joins_and_every_one_is_told_the_same_list() -> Result<()> {
+    Cluster::run(3, async |cluster| {
+        let edge = |at: usize| cluster.node(at).edge.as_str();
+        let stream = async |at, path: String| {
+            http::open(edge(at), Method::GET, &path, &[], Bytes::new()).await
+        };
+        let channel = grpc::channel(&cluster.node(1).grpc).await?;
+        let follower = Follower::start(&[edge(0).to_owned()]).await?;
+
+        let _ws = join(edge(0), "ws").await?;
+        let _sse = stream(1, format!("/v1/sse?join={TOPIC}&member=sse")).await?;
+        let _tail = stream(
+            2,
+            format!("/v1/tail?topic=news&join=other&join={TOPIC}&member=tail"),
+        )
+        .await?;
+        let guest = stream(2, format!("/v1/sse?join={TOPIC}&member=shy&guest=true")).await?;
+        let _grpc = SubscriberClient::new(channel.clone())
+            .subscribe(grpc_join("{ \"name\": \"G\" }"))
+            .await?;
+        let _waits = stream(
+            0,
+            format!("/v1/poll?topic=news&join={TOPIC}&member=long&wait=1"),
+        )
+        .await?;
+        let polled = http::get(
+            edge(1),
+            &format!("/v1/poll?topic=news&join={TOPIC}&member=html&format=html&follow=5"),
+        )
+        .await?;
+        ensure!(polled.header("cache-control") == "no-store");
+        ensure!(
+            polled.text().contains("join=chat.7&amp;member=html"),
+            "{}",
+            polled.text()
+        );
+        ensure!(
+            polled
+                .next()
+                .context("no link")?
+                .contains("join=chat.7&member=html")
+        );
+        http::send(
+            edge(1),
+            Method::HEAD,
+            &format!("/v1/poll?join={TOPIC}&member=head"),
+            &[],
+            "",
+        )
+        .await?;
+
+        let seen = follower.until_count(7).await?;
+        ensure!(
+            seen.here
+                .keys()
+                .eq(["grpc", "html", "long", "sse", "tail", "ws"]),
+            "{seen:?}"
+        );
+        ensure!(seen.here["grpc"] == json!({"name": "G"}));
+        drop(guest);
+        ensure!(follower.until_count(6).await?.said == [json!({"count": 6, "guests": 0})]);
+
+        // Whatever `from` says, each begins with the list.
+        for path in [
+            "sse?from=latest",
+            "sse?format=html",
+            "tail?from=last:1",
+            "poll?wait=5",
+            "poll?format=html",
+        ] {
+            let mut body = stream(2, format!("/v1/{path}&topic={MEMBERS}"))
+                .await?
+                .into_body();
+            let mut text = String::new();
+            while !text.contains("$change") {
+                let frame = body.frame().await.context("no change came")??;
+                text.push_str(&String::from_utf8_lossy(
+                    frame.data_ref().context("no data")?,
+                ));
+            }
+            let list = text.find("\"$members\"").or(text.find("event: $members"));
+            ensure!(
+                list.is_some() && list < text.find("$change"),
+                "{path}: {text}"
+            );
+        }
+        let page = pb::PageRequest {
+            topic: MEMBERS.to_owned(),
+            ..pb::PageRequest::default()
+        };
+        let page = pb::history_client::HistoryClient::new(channel.clone())
+            .page(page)
+            .await?;
+        ensure!(
+            format!("{:?}", page.get_ref().items[0]).contains("event: \"$members\""),
+            "{page:?}"
+        );
+
+        let friends = settled(edge(2), "&member=grpc&member=nobody").await?;
+        let grpc = json!([{"id": "grpc", "data": {"name": "G"}}]);
+        ensure!(
+            friends
+                == json!({"topic": TOPIC, "count": 6, "guests": 0, "members": grpc, "more": false}),
+            "{friends}"
+        );
+        let html = http::get(
+            edge(0),
+            &format!("/v1/members?topic={TOPIC}&member=grpc&format=html&follow=5"),
+        )
+        .await?
+        .text();
+        ensure!(
+            html.contains("every 5s")
+                && html.ends_with("<li data-member=\"grpc\">G</li></ul></div>\n"),
+            "{html}"
+        );
+        let asked = pb::ListMembersRequest {
+            topic: TOPIC.to_owned(),
+            limit: Some(4),
+            ..pb::ListMembersRequest::default()
+        };
+        let list = PresenceClient::new(channel).list(asked).await?.into_inner();
+        ensure!(
+            (list.count, list.members.len(), list.more) == (Some(6), 4, true),
+            "{list:?}"
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn a_websocket_changes_its_data_and_leaves_at_once() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let edge = &cluster.node(0).edge;
+        let follower = Follower::start(std::slice::from_ref(edge)).await?;
+        let mut anna = join(edge, "anna").await?;
+        follower.until_count(1).await?;
+        let again = |member| json!({"type": "join", "id": 2, "topic": TOPIC, "member": member, "data": {"away": true}});
+        ensure!(ask(&mut anna, again("ben")).await?["code"] == "invalid_argument");
+        ensure!(ask(&mut anna, again("anna")).await?["type"] == "joined");
+        let updated =
+            json!({"count": 1, "guests": 0, "updated": [{"id": "anna", "data": {"away": true}}]});
+        ensure!(follower.until_count(1).await?.said == [updated]);
+
+        let leave = json!({"type": "leave", "id": 3, "topic": TOPIC});
+        ensure!(
+            ask(&mut anna, leave.clone()).await?
+                == json!({"type": "left", "id": 3, "topic": TOPIC})
+        );
+        ensure!(follower.until_count(0).await?.gone() == ["anna"]);
+        ensure!(ask(&mut anna, leave).await?["code"] == "invalid_argument");
+        Ok(())
+    })
+}
+
+#[test]
+fn each_limit_has_its_refusal() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        let long = "x".repeat(247);
+        for (path, code) in [
+            (format!("poll?join={TOPIC}"), "invalid_argument"),
+            (
+                format!("tail?join={TOPIC}&join={TOPIC}"),
+                "invalid_argument",
+            ),
+            (format!("tail?join={MEMBERS}"), "invalid_topic"),
+            (format!("tail?join={long}"), "invalid_topic"),
+            (format!("tail?topic=$members.{MEMBERS}"), "invalid_topic"),
+            (format!("members?topic={MEMBERS}"), "invalid_topic"),
+        ] {
+            let answer = http::get(&node.edge, &format!("/v1/{path}"))
+                .await?
+                .json()?;
+            ensure!(answer["code"] == code, "{path}: {answer}");
+        }
+        for query in [
+            format!("topic={MEMBERS}"),
+            format!("topic={TOPIC}&event=$change"),
+        ] {
+            let answer = http::post(
+                &node.edge,
+                &format!("/v1/publish?{query}"),
+                "text/plain",
+                "x",
+            )
+            .await?;
+            ensure!(answer.status == 400, "{query}");
+        }
+        let refused = SubscriberClient::new(grpc::channel(&node.grpc).await?)
+            .subscribe(grpc_join("Anna"))
+            .await;
+        ensure!(refused.is_err_and(|status| status.code() == tonic::Code::InvalidArgument));
+
+        let mut ws = session(&node.edge).await?;
+        let mut codes = Vec::new();
+        for n in 0..300 {
+            let answer = ask(
+                &mut ws,
+                json!({"type": "join", "id": 1, "topic": format!("t{n}")}),
+            )
+            .await?;
+            codes.push(answer["code"].as_str().unwrap_or_default().to_owned());
+        }
+        ensure!(
+            codes[..100].iter().all(String::is_empty) && codes.contains(&"rate_limited".to_owned()),
+            "{codes:?}"
+        );
+        let mut pace = tokio::time::interval(std::time::Duration::from_millis(100));
+        loop {
+            pace.tick().await;
+            let answer = ask(
+                &mut ws,
+                json!({"type": "join", "id": 1, "topic": "one.more"}),
+            )
+            .await?;
+            if answer["code"] != "rate_limited" {
+                ensure!(answer["code"] == "limit_exceeded", "{answer}");
+                return Ok(());
+            }
+        }
+    })
+}
