@@ -281,7 +281,9 @@ export function connect(url = globalThis.location?.origin, options = {}) {
 
   /** Asks for topics, and finds out whether a connection lives. @param {Line} one @param {(time: number) => boolean} due */
   function tend(one, due) {
-    const { subs, wire, works, heard, via, welcome } = one, silence = via === "poll" ? 25e3 : welcome?.heartbeat_ms ?? heartbeat, sent = (one === line && outbox.sent()[0]?.at) || Infinity;
+    const { subs, wire, works, heard, via, welcome } = one;
+    // A member must have left a silent node before its grace is over.
+    const silence = via === "poll" ? 25e3 : via === "ws" && joins?.size() ? 3e3 : welcome?.heartbeat_ms ?? heartbeat, sent = (one === line && outbox.sent()[0]?.at) || Infinity;
     for (const topic of subs.keys()) {
       if (topics.get(topic.name) === topic && !topic.full) continue;
       subs.delete(topic);

@@ -30,7 +30,9 @@ async function accept(socket) {
 
 test("a join alone keeps the connection, and is repeated on the next one with the newest data", async () => {
   const { client, socket, sockets, handle } = await joined();
-  await pass(12_000);
+  await pass(6_000);
+  await socket.say({ type: "pong", id: socket.take("ping")[0].id });
+  await pass(5_900);
   assert.deepEqual([client.status.state, socket.closed], ["live", false]);
   await socket.drop();
   const changed = handle.update(1);
@@ -42,6 +44,14 @@ test("a join alone keeps the connection, and is repeated on the next one with th
   await handle.done;
   await pass(10_200);
   assert.deepEqual([sockets[1].take("leave").length, client.status.state], [1, "idle"]);
+});
+
+test("with a join it leaves a silent node before the grace is over", async () => {
+  const { socket } = await joined();
+  await pass(10_900);
+  assert.deepEqual([socket.take("ping").length, socket.closed], [1, false]);
+  await pass(200);
+  assert.equal(socket.closed, true);
 });
 
 test("with a join it tries every 4 s at least, however long the outage, and without one it backs off", async () => {
