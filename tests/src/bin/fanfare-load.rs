@@ -1,5 +1,5 @@
 //! `fanfare-load`: load on three processes, kills on the way, judged by the checker. Exit code 0 if
-//! nothing was lost, repeated, out of order or left behind, 1 otherwise.
+//! nothing was lost, repeated, out of order or left behind, 1 otherwise, and 2 if there were people of whom too little was judged.
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -19,9 +19,9 @@ fn main() -> anyhow::Result<ExitCode> {
         outcome.to_string()
     };
     writeln!(std::io::stdout(), "{text}")?;
-    Ok(if outcome.is_clean() {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
+    Ok(match (outcome.is_clean(), outcome.unjudged) {
+        (false, _) => ExitCode::FAILURE,
+        (true, Some(_)) => ExitCode::from(2),
+        (true, None) => ExitCode::SUCCESS,
     })
 }

@@ -1,6 +1,7 @@
 //! Brings faults about and undoes them. Each is installed only when its effect was seen.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -13,6 +14,7 @@ use super::disks::Rot;
 use super::fault::Fault;
 use super::links::{self, Links};
 use super::{clock, life, members, network, storage};
+use crate::load::Book;
 use crate::peer_proxy::{Manner, calls::Rule};
 
 /// Errors that a sync may end with: EIO and ENOSPC.
@@ -27,6 +29,7 @@ pub(super) struct Attacker {
     powercut: String,
     /// What `roll` brings, if the cluster began with an older binary.
     new_binary: Option<PathBuf>,
+    book: Arc<Book>,
 }
 
 /// A fault under way.
@@ -48,11 +51,17 @@ impl Drop for Wound {
 }
 
 impl Attacker {
-    pub(super) fn new(seed: u64, scratch: &Path, new_binary: Option<PathBuf>) -> Self {
+    pub(super) fn new(
+        seed: u64,
+        scratch: &Path,
+        new_binary: Option<PathBuf>,
+        book: Arc<Book>,
+    ) -> Self {
         Self {
             rng: StdRng::seed_from_u64(seed ^ 0xC4A0_5000),
             powercut: scratch.join("lib/powercut").display().to_string(),
             new_binary,
+            book,
         }
     }
 
@@ -180,7 +189,7 @@ impl Attacker {
             Fault::Join => members::join(cluster).await,
             Fault::Wipe => members::wipe(cluster, first).await,
             Fault::Roll => {
-                members::roll(cluster, self.new_binary.as_deref()).await?;
+                members::roll(cluster, self.new_binary.as_deref(), &self.book).await?;
                 // Only once: there is nothing newer.
                 self.new_binary = None;
                 Ok(())

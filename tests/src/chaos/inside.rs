@@ -20,6 +20,7 @@ use super::schedule::{Step, alone, schedule};
 use super::scout::{Sightings, scout};
 use super::screen::Screen;
 use super::traffic::{self, Traffic};
+use super::troubles::Troubles;
 use crate::load::pauses::pauses;
 use crate::load::{Book, Window};
 use crate::process;
@@ -107,7 +108,8 @@ async fn carry_out(
     let watch = tokio::spawn(screen.clone().watch(book.clone(), traffic::setup()));
     let new_binary = old.map(|_| process::binary()).transpose()?;
     let mut siege = Siege {
-        attacker: Attacker::new(plan.seed, scratch, new_binary),
+        attacker: Attacker::new(plan.seed, scratch, new_binary, book.clone()),
+        troubles: Troubles::new(book.clone()),
         cluster,
         book: book.clone(),
         screen: screen.clone(),
@@ -124,6 +126,7 @@ async fn carry_out(
         return Err(why);
     }
     screen.now("healed");
+    traffic.people.rest();
     tokio::time::sleep(traffic::HEAL + Duration::from_secs(3)).await;
     siege.look_after().await?;
     scout.abort();
@@ -158,6 +161,8 @@ async fn carry_out(
         commit: commit().await,
         length: book.now(),
         planned: planned.collect(),
+        // An old release may have no presence.
+        judges_presence: plan.people > 0 && old.is_none(),
         tries: siege.tries,
         judged: judge.finish(),
         figures: Figures::of(&lines, &faults),
@@ -195,6 +200,7 @@ fn write(dir: &Path, lines: &[Line]) -> Result<()> {
 /// The faults of a run, one step after the other.
 struct Siege {
     attacker: Attacker,
+    troubles: Troubles,
     cluster: Cluster,
     book: std::sync::Arc<Book>,
     screen: Screen,
@@ -240,6 +246,8 @@ impl Siege {
                 self.is_broken(&why).then_some(()).ok_or(why)?;
                 return Ok(false);
             }
+            self.troubles
+                .healed(wound.fault, &wound.victims, &self.cluster);
             self.note(wound.fault, &wound.victims, "healed");
         }
         let healed = self.book.now();
@@ -254,6 +262,7 @@ impl Siege {
                 return Ok(false);
             }
         };
+        self.troubles.calm(&self.cluster);
         let to = self.book.now();
         if !wounds.is_empty() {
             self.recoveries.push(to - healed);
@@ -299,6 +308,7 @@ impl Siege {
         };
         self.screen
             .now(&format!("{fault} {}", self.names(&victims)));
+        self.troubles.begin(fault, &victims, &self.cluster);
         let (wound, done) = self
             .attacker
             .inflict(fault, &victims, &mut self.cluster)

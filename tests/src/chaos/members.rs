@@ -5,10 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use fanfare_checker::Trouble;
 
 use super::cluster::{Cluster, Container};
 use super::docker::{self, run_within};
 use super::life;
+use crate::load::Book;
 use crate::wait;
 
 /// How long an operator's command may take: shards move while others are served.
@@ -83,16 +85,18 @@ pub(super) async fn replace(cluster: &mut Cluster, at: usize) -> Result<()> {
 
 /// Stops and starts all nodes one after the other, each when all is calm after the one before; with
 /// `binary` if there is one, after which the cluster is raised to its level.
-pub(super) async fn roll(cluster: &mut Cluster, binary: Option<&Path>) -> Result<()> {
+pub(super) async fn roll(cluster: &mut Cluster, binary: Option<&Path>, book: &Book) -> Result<()> {
     if let Some((binary, spare)) = binary.zip(cluster.spare.as_ref()) {
         spare.runs(binary)?;
     }
     for at in 0..cluster.nodes.len() {
+        book.trouble(&cluster.nodes[at].node, Trouble::Down, false);
         life::stop(&mut cluster.nodes[at]).await?;
         if let Some(binary) = binary {
             cluster.nodes[at].runs(binary)?;
         }
         cluster.nodes[at].start().await?;
+        book.trouble(&cluster.nodes[at].node, Trouble::Down, true);
         cluster.calm(SOON).await?;
     }
     cluster.old = cluster.old && binary.is_none();

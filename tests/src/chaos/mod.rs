@@ -22,6 +22,7 @@ mod screen;
 mod storage;
 mod supervise;
 mod traffic;
+mod troubles;
 
 pub use inside::inside;
 pub use plan::Plan;

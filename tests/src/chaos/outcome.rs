@@ -8,6 +8,8 @@ use fanfare_checker::{Event, Line};
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
+use crate::load::people::MEMBERS;
+
 /// A time in which something was wrong.
 pub(super) type Span = (Duration, Duration);
 
@@ -129,9 +131,10 @@ impl Figures {
                 Event::Subscribe {
                     session,
                     transport,
+                    topic,
                     since,
                     ..
-                } if since.position().is_some() => {
+                } if since.position().is_some() && !topic.starts_with(MEMBERS) => {
                     asked.insert(session, (line.t, transport));
                 }
                 Event::Attached {

@@ -6,6 +6,8 @@ use std::str::FromStr;
 
 use super::fault::{Fault, Mix};
 
+const PEOPLE: usize = 48;
+
 const EXAMPLES: &str = "Tiers:
   smoke            leader killed twice, a pause, a partition, a power cut of all: four minutes
   standard:MIX     faults of one kind; MIX is nothing, kill, pause, partitions, disk, power, clock,
@@ -50,6 +52,9 @@ pub struct Plan {
     /// Subscribers, spread over topics, transports and nodes.
     #[arg(long, default_value_t = 24)]
     pub subscribers: usize,
+    /// People who come and go in a few topics; 0: presence is not judged.
+    #[arg(long, default_value_t = PEOPLE)]
+    pub people: usize,
     /// Where report, observations and logs go; default: `target/chaos/TIER-SEED`.
     #[arg(long)]
     pub dir: Option<PathBuf>,
@@ -134,6 +139,9 @@ impl Plan {
         let mut command = format!("just chaos {} {}", self.tier, self.seed);
         if matches!(self.tier, Tier::Standard(_)) && self.minutes != 12 {
             command.push_str(&format!(" --minutes {}", self.minutes));
+        }
+        if self.people != PEOPLE {
+            command.push_str(&format!(" --people {}", self.people));
         }
         if !self.faults.is_empty() {
             let names: Vec<&str> = self.faults.iter().map(|fault| fault.as_str()).collect();

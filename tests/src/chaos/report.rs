@@ -14,6 +14,8 @@ use crate::load::{Pauses, Table};
 
 /// Fewer acks say nothing.
 const ACKS: u64 = 5_000;
+/// Nor do fewer changes of members.
+const CHANGES: u64 = 100;
 
 /// How a run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +76,7 @@ pub(super) struct Report {
     pub(super) length: Duration,
     /// What the run was to do at least once.
     pub(super) planned: BTreeSet<Fault>,
+    pub(super) judges_presence: bool,
     pub(super) tries: BTreeMap<Fault, Tries>,
     pub(super) judged: Judged,
     pub(super) figures: Figures,
@@ -128,6 +131,17 @@ impl Report {
             lacks.push(format!(
                 "{unknown} of {drafts} drafts unknown, over a fifth"
             ));
+        }
+        if self.judges_presence {
+            let presence = self.judged.presence;
+            if let Some(what) = presence.lacks() {
+                lacks.push(format!("no {what} of presence were judged"));
+            } else if presence.changes < CHANGES {
+                let changes = presence.changes;
+                lacks.push(format!(
+                    "{changes} changes of members, fewer than {CHANGES}"
+                ));
+            }
         }
         lacks
     }
@@ -265,9 +279,10 @@ impl Report {
         let judged = &self.judged;
         writeln!(
             f,
-            "{} sessions got {} messages and {} gaps; {} final dumps; {} declared losses\n",
+            "{} sessions got {} messages and {} gaps; {} final dumps; {} declared losses",
             judged.sessions, judged.messages, judged.gaps, judged.finals, judged.declared_loss
         )?;
+        writeln!(f, "{}\n", judged.presence)?;
         for pair in Verdict::ALL.chunks(3) {
             let cells = pair.iter().map(|verdict| {
                 let count = judged.count(*verdict);
@@ -305,6 +320,8 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
+    use fanfare_checker::PresenceCounts;
+
     use super::super::outcome::{Fates, Resumes};
     use super::*;
 
@@ -336,7 +353,19 @@ mod tests {
             length: Duration::from_secs(200),
             planned: [Fault::KillLeader].into(),
             tries: [(Fault::KillLeader, tries)].into(),
-            judged: Judged::default(),
+            judges_presence: true,
+            judged: Judged {
+                presence: PresenceCounts {
+                    visits: 500,
+                    lists: 20,
+                    changes: 300,
+                    answers: 400,
+                    departures: 50,
+                    returns: 80,
+                    ..PresenceCounts::default()
+                },
+                ..Judged::default()
+            },
             figures,
             pauses: Vec::new(),
             recoveries: Vec::new(),
@@ -387,5 +416,17 @@ mod tests {
         assert_eq!(idle, "no resume over ws under a fault");
         let few = lacks(|report| report.figures.fates = Fates::default());
         assert_eq!(few, "0 acks, fewer than 5000");
+        let stayed = lacks(|report| report.judged.presence.departures = 0);
+        assert_eq!(stayed, "no departures of presence were judged");
+        let quiet = lacks(|report| report.judged.presence.changes = 7);
+        assert_eq!(quiet, "7 changes of members, fewer than 100");
+    }
+
+    #[test]
+    fn a_run_without_people_lacks_nothing_of_presence() {
+        let mut report = good();
+        report.judges_presence = false;
+        report.judged.presence = PresenceCounts::default();
+        assert_eq!(report.colour(), Colour::Green, "{:?}", report.lacks());
     }
 }

@@ -152,6 +152,7 @@ fn start(plan: &Plan, scratch: &Path, binary: &Path) -> Result<Child> {
         .args(["--minutes", &plan.minutes.to_string()])
         .args(["--rate", &plan.rate.to_string()])
         .args(["--subscribers", &plan.subscribers.to_string()])
+        .args(["--people", &plan.people.to_string()])
         .arg("--scratch")
         .arg(scratch)
         .env("FANFARE_BIN", binary)

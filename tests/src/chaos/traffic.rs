@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use super::hand::Hand;
 use super::plan::Plan;
 use crate::load::finals::{self, Holding, Holdings};
+use crate::load::people::{self, People};
 use crate::load::publisher::Publisher;
 use crate::load::subscriber::Subscriber;
 use crate::load::{self, Book, Endpoints};
@@ -59,17 +60,23 @@ pub(super) fn setup() -> Run {
         topic,
         ..Rule::default()
     };
-    Run {
+    let run = Run {
         replicas: 3,
         heal_ms: u64::try_from(HEAL.as_millis()).unwrap_or(u64::MAX),
         rules: topics().into_iter().map(rule).collect(),
         ..Run::default()
+    };
+    // The containers have it from here.
+    match std::env::var_os("FANFARE_RAFT__ELECTION") {
+        Some(_) => people::with_slow_nodes(run),
+        None => run,
     }
 }
 
 /// All clients.
 pub(super) struct Traffic {
     pub(super) book: Arc<Book>,
+    pub(super) people: People,
     end: watch::Sender<bool>,
     publishers: JoinSet<Result<()>>,
     subscribers: JoinSet<Result<()>>,
@@ -146,6 +153,7 @@ impl Traffic {
             subscribers.spawn(subscriber.run());
         }
         Ok(Self {
+            people: People::start(plan.people, &endpoints, &book),
             book,
             end,
             publishers,
@@ -156,6 +164,7 @@ impl Traffic {
 
     /// Ends the publishing, waits until everything acked is read, and reads what the nodes hold.
     pub(super) async fn finish(mut self) -> Result<Ended> {
+        self.people.finish().await;
         self.book.close();
         while let Some(ended) = self.publishers.join_next().await {
             ended?.context("a publisher")?;

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use fanfare_checker::{Event, Line};
+use fanfare_checker::{Event, Line, Trouble};
 use fanfare_core::position::Position;
 use fanfare_host::{Clock, RealClock};
 use parking_lot::Mutex;
+
+use crate::wire::session::Node;
 
 /// All that was seen, by all clients of the run.
 pub struct Book {
@@ -17,6 +19,8 @@ pub struct Book {
     acked: Mutex<BTreeMap<String, Position>>,
     /// Draft of each payload's hash.
     drafts: Mutex<BTreeMap<String, String>>,
+    /// Until when packets of clients were lost on the way to a node, by its edge.
+    deaf: Mutex<BTreeMap<String, Duration>>,
     next_op: AtomicU64,
     acks: AtomicU64,
     messages: AtomicU64,
@@ -36,6 +40,7 @@ impl Book {
             lines: Mutex::default(),
             acked: Mutex::default(),
             drafts: Mutex::default(),
+            deaf: Mutex::default(),
             next_op: AtomicU64::new(1),
             acks: AtomicU64::new(0),
             messages: AtomicU64::new(0),
@@ -47,6 +52,29 @@ impl Book {
     /// Time of the run.
     pub fn now(&self) -> Duration {
         self.clock.now()
+    }
+
+    /// The same, as lines have it.
+    pub fn nanos(&self) -> u64 {
+        nanos(self.now())
+    }
+
+    /// Notes that a node's trouble is about to begin, or is over.
+    pub fn trouble(&self, node: &Node, what: Trouble, over: bool) {
+        let node = node.edge.clone();
+        self.note("run", Event::Trouble { node, what, over });
+    }
+
+    /// From now on, packets of clients may be lost on the way to a node, or are not any more.
+    pub(crate) fn deaf(&self, node: &Node, deaf: bool) {
+        let until = if deaf { Duration::MAX } else { self.now() };
+        self.deaf.lock().insert(node.edge.clone(), until);
+    }
+
+    /// True if that was so at any moment since then.
+    pub(crate) fn was_deaf(&self, node: &Node, since: Duration) -> bool {
+        let deaf = self.deaf.lock();
+        deaf.get(&node.edge).is_some_and(|until| *until >= since)
     }
 
     /// Notes an observation.
@@ -73,7 +101,7 @@ impl Book {
             _ => {}
         }
         let line = Line {
-            t: nanos(self.now()),
+            t: self.nanos(),
             wall: self.clock.wall_ms(),
             by: by.to_owned(),
             event,

@@ -6,6 +6,7 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use fanfare_checker::Trouble;
 
 use super::operation::Operation;
 use super::pauses::Window;
@@ -16,6 +17,7 @@ use crate::operator;
 use crate::process::Processes;
 use crate::wait;
 use crate::wire::grpc::pb;
+use crate::wire::session::Node;
 
 /// How often the cluster is looked at.
 const LOOK: Duration = Duration::from_millis(200);
@@ -239,8 +241,12 @@ impl<'a> Operator<'a> {
             "{:>7.1} s   {operation} {subject}",
             from.as_secs_f64()
         ));
+        let node = self.cluster.nodes.iter().find(|node| node.name == subject);
+        let down = node.map(|process| process.node.clone());
+        down.iter().for_each(|node| self.down(node, false));
         Begun {
             operation,
+            down,
             subject: subject.to_owned(),
             from,
             led: before.led_by(subject),
@@ -248,7 +254,13 @@ impl<'a> Operator<'a> {
         }
     }
 
+    /// A node is about to send its clients away, or that is over.
+    pub(super) fn down(&self, node: &Node, over: bool) {
+        self.traffic.book().trouble(node, Trouble::Down, over);
+    }
+
     async fn end(&mut self, begun: Begun) -> Result<()> {
+        begun.down.iter().for_each(|node| self.down(node, true));
         let after = self.calm().await?;
         let now = self.traffic.book().now();
         let mut window = begun.window(&now);
@@ -305,6 +317,8 @@ impl<'a> Operator<'a> {
 struct Begun {
     operation: Operation,
     subject: String,
+    /// Its subject, if that is a node which was there before.
+    down: Option<Node>,
     from: Duration,
     /// Shards that its subject led.
     led: BTreeSet<u32>,

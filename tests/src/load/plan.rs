@@ -16,6 +16,8 @@ const EXAMPLES: &str = "Examples:
     fanfare-load --seconds 60 --rate 2000 --topics 200 --subscribers 500 --kill-at 20 --start-at 40
   All nodes at once, at second 20, and again at once:
     fanfare-load --seconds 60 --kill-all-at 20
+  A kill while 300 people come and go:
+    fanfare-load --seconds 90 --rate 200 --subscribers 20 --people 300 --kill-at 20 --start-at 40
   Every planned operation in turn, under load, until all are done:
     fanfare-load --operations all --rate 1000 --subscribers 200
   How long shards stand still in a rolling restart of nodes that speak TLS, with 3,000 subscribers:
@@ -48,6 +50,9 @@ pub struct Plan {
     /// Their transports, divided by commas. Default: all.
     #[arg(long, value_name = "TRANSPORTS", value_delimiter = ',')]
     pub transport: Vec<Transport>,
+    /// People who come and go in a few topics, with followers of these topics' members.
+    #[arg(long, default_value_t = 0)]
+    pub people: usize,
     /// Publish streams, spread over the nodes.
     #[arg(long, default_value_t = 6)]
     pub streams: usize,

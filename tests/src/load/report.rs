@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::data::DataReport;
 use super::pauses::{Pauses, Table, Wait};
+use super::people::MEMBERS;
 
 /// What a run showed.
 #[derive(Debug)]
@@ -27,6 +28,10 @@ pub struct Outcome {
     pub pauses: Vec<Pauses>,
     /// What became of disk and memory, if that was watched.
     pub data: Option<DataReport>,
+    /// What was never judged of presence, although there were people.
+    pub unjudged: Option<&'static str>,
+    /// Gaps in the topics of the load. Those of `$members.T` come with every new leader.
+    gaps: u64,
 }
 
 impl Outcome {
@@ -40,8 +45,10 @@ impl Outcome {
         let mut first_sent: BTreeMap<&str, (u64, &str)> = BTreeMap::new();
         let mut drafts: BTreeMap<u64, &str> = BTreeMap::new();
         let mut outages: BTreeMap<&str, (Wait, u64)> = BTreeMap::new();
+        let mut gaps = 0;
         for line in lines {
             match &line.event {
+                Event::Gap { topic, .. } => gaps += u64::from(!topic.starts_with(MEMBERS)),
                 Event::Publish {
                     op, draft, topic, ..
                 } => {
@@ -83,6 +90,8 @@ impl Outcome {
             behind,
             pauses: Vec::new(),
             data: None,
+            unjudged: None,
+            gaps,
         }
     }
 
@@ -98,7 +107,7 @@ impl Outcome {
     /// True if nothing was lost, repeated, out of order or left behind; after operations, only if
     /// no gap was told either; and if data stayed within what it may take.
     pub fn is_clean(&self) -> bool {
-        let gaps = !self.pauses.is_empty() && self.report.gaps > 0;
+        let gaps = !self.pauses.is_empty() && self.gaps > 0;
         let data = self.data.as_ref().is_none_or(DataReport::is_within);
         self.report.is_clean() && self.behind.is_empty() && !gaps && data
     }
@@ -108,6 +117,7 @@ impl Outcome {
         let latency = |h: &Histogram<u64>| json!({"p50_us": h.value_at_quantile(0.5), "p99_us": h.value_at_quantile(0.99), "max_us": h.max(), "count": h.len()});
         json!({
             "clean": self.is_clean(),
+            "unjudged": self.unjudged,
             "checker": self.report,
             "outage_ms": {"p50": self.outage(0.5).as_millis(), "p99": self.outage(0.99).as_millis(), "max": self.outage(1.0).as_millis()},
             "ack": latency(&self.ack),
@@ -150,10 +160,13 @@ impl fmt::Display for Outcome {
         if let Some(data) = &self.data {
             write!(f, "{data}")?;
         }
-        let word = if self.is_clean() {
-            "CLEAN"
-        } else {
-            "NOT CLEAN"
+        if let Some(what) = self.unjudged {
+            writeln!(f, "lacking: no {what} of presence were judged")?;
+        }
+        let word = match (self.is_clean(), self.unjudged) {
+            (false, _) => "NOT CLEAN",
+            (true, Some(_)) => "INCONCLUSIVE",
+            (true, None) => "CLEAN",
         };
         write!(
             f,

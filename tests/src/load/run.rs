@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use fanfare_checker::Trouble;
 
 use super::book::Book;
 use super::data;
@@ -12,8 +13,8 @@ use super::operation::{Operation, Operations};
 use super::pauses::pauses;
 use super::plan::{ENDLESS, Plan};
 use super::report::Outcome;
-use super::traffic::Traffic;
-use crate::process::Processes;
+use super::traffic::{self, Traffic};
+use crate::process::{Process, Processes};
 use crate::secured;
 use crate::tunnel::Tunnel;
 use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
@@ -44,7 +45,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     outcome.data = data;
     if let Some(dir) = &plan.dir {
         write_observations(dir, &lines)?;
-        let run = fanfare_checker::Run::with_replicas(plan.nodes.min(3));
+        let run = traffic::setup(plan.nodes.min(3));
         std::fs::write(dir.join("run.json"), serde_json::to_vec(&run)?)?;
     }
     Ok(outcome)
@@ -77,6 +78,9 @@ fn endless(plan: &Plan) -> Plan {
 /// Seconds of load, with kills at theirs.
 async fn faults(plan: &Plan, cluster: &mut Processes, traffic: &Traffic) -> Result<()> {
     let mut victim = None;
+    let down = |process: &Process, over| {
+        traffic.book().trouble(&process.node, Trouble::Down, over);
+    };
     let mut tick = tokio::time::interval(Duration::from_secs(1));
     tick.tick().await;
     for second in 1..=plan.seconds {
@@ -84,18 +88,22 @@ async fn faults(plan: &Plan, cluster: &mut Processes, traffic: &Traffic) -> Resu
         if plan.kill_at == Some(second) {
             let which = leads_most(cluster).await?;
             traffic.fault("kill", &cluster.nodes[which].name);
+            down(&cluster.nodes[which], false);
             cluster.nodes[which].kill()?;
             victim = Some(which);
         }
         if let (true, Some(which)) = (plan.start_at == Some(second), victim) {
             traffic.fault("start", &cluster.nodes[which].name);
             cluster.nodes[which].start()?;
+            down(&cluster.nodes[which], true);
         }
         if plan.kill_all_at == Some(second) {
             traffic.fault("kill", "all");
+            cluster.nodes.iter().for_each(|node| down(node, false));
             cluster.kill_all()?;
             for node in &mut cluster.nodes {
                 node.start()?;
+                down(node, true);
             }
         }
         progress(traffic.book(), second, plan.seconds);

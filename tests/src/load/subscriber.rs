@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::book::Book;
 use super::endpoints::Endpoints;
+use super::people;
 use super::publisher::silent;
 use crate::wire::seen::{self, Seen};
 use crate::wire::session::{Begin, Node, Session, Transport};
@@ -181,6 +182,12 @@ impl Subscriber {
             }
             Seen::Message(message) => {
                 state.processed = state.processed.max(Some(message.position));
+                // What cannot be read as a list or a change is a message that nobody has published.
+                if message.topic.starts_with(people::MEMBERS)
+                    && let Ok(event) = people::observation(id, &message)
+                {
+                    return self.book.note(&self.name, event);
+                }
                 let text = message.text();
                 let draft = text.split(' ').next().unwrap_or_default().to_owned();
                 self.book.note(
@@ -216,12 +223,12 @@ impl Subscriber {
 }
 
 /// A time with this mean, of a stay that may end at any moment.
-fn some_time(mean: Duration) -> Duration {
+pub(super) fn some_time(mean: Duration) -> Duration {
     let chance: f64 = rand::rng().random_range(f64::MIN_POSITIVE..1.0);
     mean.mul_f64(-chance.ln())
 }
 
-fn checked(at: Position) -> fanfare_checker::Position {
+pub(super) fn checked(at: Position) -> fanfare_checker::Position {
     fanfare_checker::Position {
         epoch: at.epoch.0,
         offset: at.offset.0,

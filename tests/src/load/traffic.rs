@@ -5,23 +5,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use fanfare_checker::{Event, Judge, Line};
+use fanfare_checker::{Event, Judge, Line, Run};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::book::Book;
 use super::endpoints::Endpoints;
 use super::finals::{self, Holding, Holdings};
+use super::people::{self, People};
 use super::plan::Plan;
 use super::publisher::Publisher;
 use super::report::Outcome;
 use super::sight;
 use super::subscriber::Subscriber;
-use crate::wait;
 use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use crate::wire::grpc::pb::topic_admin_client::TopicAdminClient;
 use crate::wire::grpc::{self, pb};
 use crate::wire::session::{Node, Transport};
+use crate::{process, wait};
 
 /// Running publishers and subscribers.
 pub struct Traffic {
@@ -31,6 +32,7 @@ pub struct Traffic {
     end: watch::Sender<bool>,
     publishers: JoinSet<Result<()>>,
     subscribers: JoinSet<Result<()>>,
+    people: People,
 }
 
 impl Traffic {
@@ -44,6 +46,7 @@ impl Traffic {
         let publishers = start_publishers(plan, &endpoints, &book);
         let subscribers = start_subscribers(plan, &endpoints, &book, &over);
         Ok(Self {
+            people: People::start(plan.people, &endpoints, &book),
             plan: plan.clone(),
             endpoints,
             book,
@@ -105,6 +108,7 @@ impl Traffic {
     /// Ends the publishing, waits until everything published is answered and read, reads what the nodes hold, and
     /// judges. All nodes must run.
     pub async fn finish(mut self) -> Result<(Outcome, Vec<Line>)> {
+        self.people.finish().await;
         self.book.close();
         while let Some(ended) = self.publishers.join_next().await {
             ended?.context("a publisher")?;
@@ -122,9 +126,15 @@ impl Traffic {
             self.settled(&held, holding).await?;
         }
         let lines = self.book.take();
-        let mut judge = Judge::new(held.replicas);
+        let mut judge = Judge::of(setup(held.replicas));
         lines.iter().for_each(|line| judge.see(line));
-        Ok((Outcome::new(&lines, judge.finish(), behind), lines))
+        let mut outcome = Outcome::new(&lines, judge.finish(), behind);
+        outcome.unjudged = outcome
+            .report
+            .presence
+            .lacks()
+            .filter(|_| self.plan.people > 0);
+        Ok((outcome, lines))
     }
 
     /// Waits until the node's replicas have applied everything acked, then dumps them.
@@ -158,6 +168,15 @@ impl Traffic {
         )
         .await?;
         finals::dump(&self.book, holding).await
+    }
+}
+
+/// How the cluster is set up, for the judge.
+pub(super) fn setup(replicas: usize) -> Run {
+    let run = Run::with_replicas(replicas);
+    match process::election() {
+        Some(_) => people::with_slow_nodes(run),
+        None => run,
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
+use super::gate::Refusals;
 use super::operate::Operator;
 use super::operation::Operation;
 use super::plan::Plan;
@@ -28,13 +29,18 @@ impl Operator<'_> {
             true => Some(self.release(&old).offers().await?),
             false => None,
         };
+        let refusals = Refusals::of(&self.cluster.nodes[0].node).await?;
         for at in 0..self.cluster.nodes.len() {
             self.cluster.nodes[at].runs(None);
             self.again(Operation::Upgrade, at).await?;
+            if let Some(old) = &refusals {
+                self.refuses_presence(old, at + 1).await?;
+            }
         }
         let raised = self.raise().await?;
         // The shards follow by entries of their own, under load.
         self.calm().await?;
+        self.has_presence().await?;
         let after = self.epochs().await?;
         ensure!(before == after, "epochs {before:?} became {after:?}");
         if let Some(offered) = offered {
@@ -43,10 +49,12 @@ impl Operator<'_> {
         let last = self.cluster.nodes.len() - 1;
         self.cluster.nodes[last].runs(Some(old));
         if raised > 0 {
+            self.down(&self.cluster.nodes[last].node, false);
             self.refuses_to_start(last).await?;
             self.cluster.nodes[last].runs(None);
             self.cluster.nodes[last].start()?;
             self.cluster.nodes[last].ready().await?;
+            self.down(&self.cluster.nodes[last].node, true);
             self.calm().await?;
         } else {
             // Both know the same levels, so the way back is open.

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_core::position::Position;
 use tonic::transport::Channel;
 
-use super::seen::{Attached, Gap, Message, Seen};
+use super::seen::{Attached, Gap, Message, Seen, millis};
 use super::session::Begin;
 
 /// The generated code of `fanfare.v1`.
@@ -151,6 +151,7 @@ fn seen(item: pb::Item) -> Result<Seen> {
         pb::item::Item::Message(message) => Seen::Message(Message {
             topic: message.topic,
             position: position(message.position)?,
+            time: millis(message.time.context("no time")?)?,
             event: Some(message.event).filter(|e| !e.is_empty()),
             content_type: message.content_type,
             payload: message.payload.to_vec(),

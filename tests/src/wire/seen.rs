@@ -35,6 +35,8 @@ pub struct Attached {
 pub struct Message {
     pub topic: String,
     pub position: Position,
+    /// The leader's wall clock, in ms.
+    pub time: u64,
     pub event: Option<String>,
     pub content_type: String,
     pub payload: Vec<u8>,
@@ -71,6 +73,11 @@ pub fn position(value: &Value, member: &str) -> Result<Position> {
     Ok(text(value, member)?.parse()?)
 }
 
+/// A time as ms since 1970.
+pub(super) fn millis(time: prost_types::Timestamp) -> Result<u64> {
+    Ok((time.seconds * 1_000 + i64::from(time.nanos) / 1_000_000).try_into()?)
+}
+
 impl Attached {
     /// From a `subscribed` frame, or a topic's row in a poll's body.
     pub fn from_json(topic: &str, value: &Value) -> Result<Self> {
@@ -104,6 +111,7 @@ impl Seen {
                 Ok(Self::Message(Message {
                     topic: topic()?,
                     position: position(value, "position")?,
+                    time: millis(text(value, "time")?.parse()?)?,
                     event: value["event"].as_str().map(str::to_owned),
                     content_type: text(value, "content_type")?,
                     payload,
