@@ -1,5 +1,5 @@
 //! Who is in the topics whose `$members` are of a shard that is led here. What is decided is `core::presence::Rooms`; it is
-//! behind a lock, and not in the shard's actor, so that no publish waits behind a crowd that joins.
+//! behind a lock, and not in the shard's actor, so that a publish waits for one batch of claims at most, not for a crowd.
 
 mod link;
 

@@ -113,17 +113,25 @@ impl PresenceLink {
         let mut questions: Vec<Question> = over.map(|(shard, _)| Question::Stop(shard)).collect();
         for (shard, lead) in leads {
             let round = lead.presence.round();
-            let is_asked = |asked: &Asked| Arc::ptr_eq(&asked.lead, &lead) && asked.round == round;
-            if !self.asked.get(&shard).is_some_and(is_asked) {
-                let claimant = Claimant(self.shared.claimants.fetch_add(1, Ordering::Relaxed));
-                let asked = Asked {
-                    lead,
-                    round,
-                    claimant,
-                };
-                self.asked.insert(shard, asked);
-                questions.push(Question::Ask(shard, claimant));
-            }
+            let claimant = match self.asked.get_mut(&shard) {
+                Some(asked) if Arc::ptr_eq(&asked.lead, &lead) => {
+                    if std::mem::replace(&mut asked.round, round) == round {
+                        continue;
+                    }
+                    asked.claimant
+                }
+                Some(_) | None => {
+                    let claimant = Claimant(self.shared.claimants.fetch_add(1, Ordering::Relaxed));
+                    let asked = Asked {
+                        lead,
+                        round,
+                        claimant,
+                    };
+                    self.asked.insert(shard, asked);
+                    claimant
+                }
+            };
+            questions.push(Question::Ask(shard, claimant));
         }
         questions.into_iter().all(|question| self.say(question))
     }

@@ -22,7 +22,7 @@ pub struct Claimant(pub u64);
 /// What the node of leaders says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// Claim all of this shard, and then what changes. It takes the place of an earlier question.
+    /// Claim all of this shard, and then what changes. It takes the place of an earlier question with another number.
     Ask(ShardId, Claimant),
     /// The shard is not led here any more.
     Stop(ShardId),

@@ -166,13 +166,18 @@ impl Local {
             topic: TopicName::least(),
             who: Who::Member(super::MemberId("".into())),
         };
+        let link = self.links.entry(by).or_default();
+        // A leader that asks again keeps what it has, so it must still hear who has left.
+        let before = link
+            .asks
+            .remove(&shard)
+            .filter(|ask| ask.claimant == claimant);
         let ask = Ask {
             claimant,
             rest: Some(Bound::Included(first)),
-            changed: BTreeSet::new(),
+            changed: before.map(|ask| ask.changed).unwrap_or_default(),
         };
-        self.stopped(by, shard);
-        let link = self.links.entry(by).or_default();
+        link.turns.retain(|turn| *turn != shard);
         link.asks.insert(shard, ask);
         link.turns.push_back(shard);
     }

@@ -10,6 +10,8 @@ use super::link::{Claimant, MemberClaim};
 use super::{Counts, Full, GRACE_MS, Member, MemberData, MemberId, MemberList, MemberQuery};
 use crate::injected::bug;
 
+/// What a room takes that is not empty, beside its members.
+pub(super) const ROOM: u64 = 1_536;
 /// What a member takes beside its texts.
 const MEMBER: u64 = 256;
 /// What a member has in a list beside its texts.
@@ -54,6 +56,8 @@ struct Present {
     data: Option<MemberData>,
     /// Below 0 for what was said before the shard had run so long.
     data_ms: i64,
+    /// Who said it. Its later word is newer, whatever the link has added to the ages.
+    data_by: Option<Claimant>,
     claimants: Vec<Claimant>,
     grace_until: u64,
     stays_until: u64,
@@ -101,7 +105,8 @@ impl Room {
             return Ok(());
         }
         let said_ms = now.checked_signed_diff(claim.data_age_ms).unwrap_or(0);
-        let is_newer = present.data.is_none() || said_ms >= present.data_ms;
+        let is_newer =
+            present.data_by.is_none_or(|known| known == by) || said_ms >= present.data_ms;
         let data = claim.data.filter(|_| is_newer);
         let had = texts(&key, present.data.as_ref());
         let more = match is_new {
@@ -118,7 +123,7 @@ impl Room {
             self.news = News::Members;
         }
         if data.is_some() {
-            (present.data, present.data_ms) = (data, said_ms);
+            (present.data, present.data_ms, present.data_by) = (data, said_ms, Some(by));
         }
         self.put(key, present);
         Ok(())
@@ -133,6 +138,16 @@ impl Room {
         if before.unwrap_or(0) != count {
             self.news = self.news.max(News::Guests);
         }
+    }
+
+    pub(super) fn has(&self, id: &MemberId) -> bool {
+        self.members.contains_key(&id.clone().into())
+    }
+
+    /// True if a claimant has somebody here.
+    pub(super) fn is_claimed_by(&self, by: Claimant) -> bool {
+        let mut members = self.members.values();
+        self.guests.contains_key(&by) || members.any(|present| present.claimants.contains(&by))
     }
 
     /// Nothing more comes from a claimant: its members have their grace.
@@ -180,6 +195,13 @@ impl Room {
     /// Subscribers know it as it is.
     pub(super) fn told(&mut self) {
         self.news = News::None;
+        // Empty maps keep the memory of their last rows, and an empty room is counted as nothing.
+        if self.is_empty() {
+            *self = Self {
+                lacks: self.lacks,
+                ..Self::default()
+            };
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -199,9 +221,12 @@ impl Room {
         }
     }
 
-    /// Bytes that its members take.
+    /// Bytes that it takes.
     pub(super) fn bytes(&self) -> u64 {
-        self.texts + self.len() as u64 * MEMBER
+        match self.is_empty() {
+            true => 0,
+            false => ROOM + self.texts + self.len() as u64 * MEMBER,
+        }
     }
 
     /// Bytes of a list of all of them, but for escapes.

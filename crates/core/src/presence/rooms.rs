@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::link::{Claim, Claimant, Claims};
-use super::room::Room;
+use super::room::{ROOM, Room};
 use super::settling::{Phase, Settling};
 use super::stream::{Moment, Stream};
 use super::{Full, MemberList, MemberQuery};
@@ -14,8 +14,8 @@ use crate::link::Ended;
 use crate::name::TopicName;
 use crate::position::Epoch;
 
-/// What a room takes beside its members.
-const ROOM: u64 = 1_536;
+/// The most that one claim can add: a room, and a member with the longest id and data.
+const CLAIM: u64 = 3 << 10;
 /// Between two looks whether there is room again for those who were left out.
 const LOOK_MS: u64 = 1_000;
 /// For how long the nodes may take to claim all again.
@@ -60,6 +60,8 @@ pub struct Rooms {
     allowed: Memory,
     members: u64,
     shortage: Shortage,
+    /// Claims that were left out since the nodes were last asked.
+    left_out: u64,
     round: u64,
 }
 
@@ -74,7 +76,7 @@ struct Row {
 impl Row {
     fn memory(&self) -> Memory {
         Memory {
-            members: ROOM + self.room.bytes(),
+            members: self.room.bytes(),
             streams: self.stream.as_ref().map_or(0, |stream| stream.bytes()),
         }
     }
@@ -102,6 +104,7 @@ impl Rooms {
             allowed: Memory::default(),
             members: 0,
             shortage: Shortage::None,
+            left_out: 0,
             round: 0,
         }
     }
@@ -144,6 +147,7 @@ impl Rooms {
                 self.shortage = Shortage::LeftOut(now + LOOK_MS);
             }
         }
+        self.left_out += left_out;
         if let Some(unsure_ms) = claims.complete {
             self.settling.heard(node, unsure_ms, now);
         }
@@ -152,26 +156,52 @@ impl Rooms {
 
     fn take(&mut self, by: Claimant, claim: Claim, now: u64) -> Result<(), Full> {
         let topic = claim.topic().clone();
-        let spare = self.allowed.members.saturating_sub(self.used.members);
-        let spare = match self.rows.contains_key(&topic) {
-            true => spare,
-            false => spare.checked_sub(ROOM).ok_or(Full)?,
-        };
-        self.change(&topic, |row| {
-            match claim {
-                Claim::Guests(_, count) => row.room.guests(by, count),
-                Claim::Member(_, member) => {
-                    let taken = row.room.claim(by, member, spare, now);
-                    taken.inspect_err(|_| row.room.set_lacks(true))?;
-                }
+        let room = self.rows.get(&topic).map(|row| &row.room);
+        let is_void = match &claim {
+            Claim::Guests(_, count) => *count == 0 && room.is_none_or(Room::is_empty),
+            Claim::Member(_, member) if member.connected || member.stays_ms > 0 => false,
+            // A settled leader knows whose grace runs. Anybody else has left at another node since.
+            Claim::Member(_, member) => {
+                (member.grace_ms == 0 || !self.is_settling())
+                    && !room.is_some_and(|room| room.has(&member.id))
             }
-            Ok(())
+        };
+        if is_void {
+            return Ok(());
+        }
+        let spare = self
+            .spare()
+            .checked_sub(if room.is_none_or(Room::is_empty) {
+                ROOM
+            } else {
+                0
+            });
+        self.change(&topic, |row| {
+            let taken = spare.ok_or(Full).and_then(|spare| match claim {
+                Claim::Guests(_, count) => {
+                    row.room.guests(by, count);
+                    Ok(())
+                }
+                Claim::Member(_, member) => row.room.claim(by, member, spare, now),
+            });
+            taken.inspect_err(|_| row.room.set_lacks(true))
         })
+    }
+
+    fn spare(&self) -> u64 {
+        self.allowed.members.saturating_sub(self.used.members)
     }
 
     /// Nothing more comes from a claimant.
     pub fn lose(&mut self, by: Claimant, now: u64) {
-        self.change_all(|row| row.room.lose(by, now));
+        let claimed = self
+            .rows
+            .iter()
+            .filter(|(_, row)| row.room.is_claimed_by(by));
+        let topics: Vec<TopicName> = claimed.map(|(topic, _)| topic.clone()).collect();
+        for topic in &topics {
+            self.change(topic, |row| row.room.lose(by, now));
+        }
     }
 
     /// When [`tick`](Self::tick) has something to do.
@@ -212,11 +242,12 @@ impl Rooms {
 
     fn mend_shortage(&mut self, now: u64) {
         match self.shortage {
-            // With room for more than a few, or it would be short again at once.
+            // With room for all or for many, or it would be short again at once.
             Shortage::LeftOut(at)
-                if at <= now && self.used.members < self.allowed.members / 4 * 3 =>
+                if at <= now
+                    && self.spare() >= (self.left_out * CLAIM).min(self.allowed.members / 4) =>
             {
-                self.round += 1;
+                (self.round, self.left_out) = (self.round + 1, 0);
                 self.shortage = Shortage::AskedAgain(now + AGAIN_MS);
             }
             Shortage::LeftOut(at) if at <= now => self.shortage = Shortage::LeftOut(now + LOOK_MS),

@@ -131,3 +131,39 @@ fn a_stream_that_nobody_reads_gives_its_room_to_another() {
     assert_eq!(world.rooms.memory(), followed);
     assert_eq!(read(&mut world, "other"), Ok(()));
 }
+
+#[test]
+fn a_leader_that_has_left_out_one_member_finds_it_without_much_room_and_keeps_its_guests() {
+    let mut world = World::new();
+    world.join(0, "", None);
+    crowd(&mut world, 100..300, None);
+    world.pass(0);
+    world.allow(world.rooms.memory().members, 1 << 20);
+    crowd(&mut world, 300..301, None);
+    assert_eq!(seen(&mut world), (200, 201, true));
+    world.subscriber.take();
+    go(&mut world, 100..115);
+    assert_eq!(seen(&mut world), (186, 187, false));
+    assert!(
+        world
+            .subscriber
+            .take()
+            .iter()
+            .all(|said| said["guests"] == 1)
+    );
+}
+
+#[test]
+fn readers_of_empty_topics_take_no_room_from_members() {
+    let mut world = World::new();
+    world.allow(2_000, 1 << 20);
+    for n in 0..100 {
+        let (topic, at) = (format!("user.{n}").parse().unwrap(), (world.now, world.now));
+        world
+            .rooms
+            .with_stream(&topic, at, || Some(Epoch(99)), |_| ())
+            .unwrap();
+    }
+    world.join(0, "anna", None);
+    assert_eq!(seen(&mut world), (1, 1, false));
+}

@@ -73,6 +73,22 @@ fn who_leaves_after_a_reload_at_another_node_is_gone_at_once() {
     world.part(1, "anna", End::Left);
     world.pass(0);
     assert_eq!(world.subscriber.names(), ["ben"]);
+    // The first node knows nothing of that, and claims her grace again.
+    world.link(0);
+    world.pass(1_000);
+    assert_eq!(world.subscriber.names(), ["ben"]);
+}
+
+#[test]
+fn the_later_data_of_one_node_wins_however_long_each_was_on_its_way() {
+    let mut world = World::new();
+    world.join(0, "anna", Some("1"));
+    world.send(0);
+    world.join(0, "anna", Some("2"));
+    world.now += 50;
+    world.send(0);
+    world.pass(0);
+    assert_eq!(world.subscriber.here["anna"], 2);
 }
 
 #[test]

@@ -142,10 +142,6 @@ impl World {
         self.rooms.allow(self.allowed);
         (self.round, self.follows) = (0, false);
         self.subscriber.gap();
-        self.ask_again();
-    }
-
-    fn ask_again(&mut self) {
         for node in 0..NODES {
             if self.nodes[node].claimant.is_some() {
                 self.link(node);
@@ -199,7 +195,11 @@ impl World {
             }
         }
         if std::mem::replace(&mut self.round, self.rooms.round()) != self.round {
-            self.ask_again();
+            for node in &mut self.nodes {
+                if let Some(claimant) = node.claimant {
+                    node.local.asked(id(0), SHARD, claimant);
+                }
+            }
         }
         if !self.follows && self.rooms.is_open() {
             let who = Listener {

@@ -7,7 +7,9 @@ use std::time::Duration;
 use fanfare_core::code::Code;
 use fanfare_core::grant::{Act, Rights};
 use fanfare_core::name::TopicName;
-use fanfare_core::presence::{End, Full, Join, MAX_JOINS, MemberData, Visit, Who, members_of};
+use fanfare_core::presence::{
+    End, Full, GRACE_MS, Join, MAX_JOINS, MemberData, Visit, Who, members_of,
+};
 use fanfare_core::receipt::Refusal;
 
 use super::{Presence, check_level};
@@ -85,7 +87,7 @@ impl Visits {
             return Ok(None);
         }
         let mut visits = Self::new(state);
-        visits.stay_ms = stay.map_or(0, |stay| stay.as_secs() * 1_000);
+        visits.stay_ms = stay.map_or(0, |stay| (stay.as_secs() * 1_000).max(GRACE_MS));
         for join in joins {
             visits.join(state, &bearer.rights, &bearer.client, join)?;
         }
