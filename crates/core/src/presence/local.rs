@@ -208,9 +208,13 @@ impl Local {
         let shard = link.turns.pop_front()?;
         let ask = link.asks.get_mut(&shard)?;
         let (mut claims, mut bytes, mut complete) = (Vec::new(), 0, None);
+        // No grace means `leave`, which ends the graces at other nodes. Only a change may say that: a poll that is claimed
+        // again has merely outlasted its own.
+        let least_grace_ms = u64::from(ask.rest.is_some());
         let mut add = |visit: &Visit, row: Option<&Row>| {
             bytes += cost(visit, row.and_then(|row| row.data.as_ref()));
-            claims.push(claim(visit, row.unwrap_or(&Row::default()), now));
+            let gone = Row::default();
+            claims.push(claim(visit, row.unwrap_or(&gone), least_grace_ms, now));
             bytes < BATCH
         };
         if let Some(from) = ask.rest.take() {
@@ -276,7 +280,7 @@ fn cost(visit: &Visit, data: Option<&MemberData>) -> u64 {
     ROW + (visit.topic.as_str().len() + id + data) as u64
 }
 
-fn claim(visit: &Visit, row: &Row, now: u64) -> Claim {
+fn claim(visit: &Visit, row: &Row, least_grace_ms: u64, now: u64) -> Claim {
     let topic = visit.topic.clone();
     let Who::Member(id) = &visit.who else {
         return Claim::Guests(topic, row.connections);
@@ -284,7 +288,7 @@ fn claim(visit: &Visit, row: &Row, now: u64) -> Claim {
     let member = MemberClaim {
         id: id.clone(),
         connected: row.connections > 0,
-        grace_ms: row.grace_until.saturating_sub(now),
+        grace_ms: row.grace_until.saturating_sub(now).max(least_grace_ms),
         stays_ms: row.stays_until.saturating_sub(now),
         data: row.data.clone(),
         data_age_ms: now.saturating_sub(row.data_ms),

@@ -124,6 +124,23 @@ fn a_poll_holds_for_its_time_without_its_node_and_whoever_else_leaves() {
 }
 
 #[test]
+fn a_poll_that_a_new_leader_hears_of_ends_no_grace_at_another_node() {
+    for (polled, connected) in [(0, 2), (2, 0)] {
+        let mut world = World::new();
+        world.join(connected, "anna", None);
+        world.join(polled, "anna", None);
+        world.part(polled, "anna", End::Lost { stay_ms: 20_000 });
+        world.pass(GRACE_MS + 1_000);
+        world.part(connected, "anna", LOST);
+        world.elect();
+        world.pass(GRACE_MS - 1);
+        assert_eq!(world.subscriber.names(), ["anna"]);
+        world.pass(1);
+        assert!(world.subscriber.here.is_empty());
+    }
+}
+
+#[test]
 fn the_youngest_data_wins_under_every_leader_and_a_join_without_any_keeps_it() {
     let mut world = World::new();
     world.join(2, "anna", Some("1"));
