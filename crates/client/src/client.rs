@@ -1,6 +1,8 @@
 //! The client that most programs want: subscribe and publish by name, and everything that may pass by itself is
 //! tried again. It puts `Publisher` and `Subscriber` to work, which have more to choose from.
 
+mod presence;
+
 use std::fmt;
 use std::future::IntoFuture;
 use std::sync::{Arc, OnceLock};
@@ -26,7 +28,7 @@ use crate::fetched::Fetched;
 use crate::line::{Detour, Via};
 use crate::machine::{FixedToken, Machine};
 use crate::outbox::{Patience, PublishError};
-use crate::page::{ReadPage, Way};
+use crate::page::ReadPage;
 use crate::payload::Payload;
 use crate::pending::Pending;
 use crate::publisher::{PublishOptions, Publisher};
@@ -34,6 +36,7 @@ use crate::subscriber::{SubscribeOptions, Subscriber};
 use crate::subscription::{Subscription, Word};
 use crate::tally::{Tally, Ticket};
 use crate::transport::Transport;
+use crate::way::Way;
 
 /// Most messages without an outcome. Who awaits each before the next never has so many.
 const MOST: usize = 1_000;
@@ -201,12 +204,7 @@ impl Client {
 
     /// Reads messages that are there already: the last 50, if nothing else is said.
     pub fn page(&self, topic: impl fmt::Display) -> ReadPage {
-        let way = Way {
-            machine: self.0.machine.clone(),
-            edges: self.0.reach.endpoints.edges.clone(),
-            patience: self.0.reach.patience,
-        };
-        ReadPage::new(way, read(topic))
+        ReadPage::new(self.way(), read(topic))
     }
 
     /// Waits until every message so far has its outcome. An error is the first failure since the last flush of
@@ -228,8 +226,8 @@ impl Client {
         }
     }
 
-    /// Ends all subscriptions, and takes no more messages. Those on their way have 5 s for their outcomes: then
-    /// what was sent is `Unknown`, and what was not is `Ended`. An error is that of [`flush`](Self::flush).
+    /// Ends all subscriptions and visits, and takes no more messages. Those on their way have 5 s for their outcomes:
+    /// then what was sent is `Unknown`, and what was not is `Ended`. An error is that of [`flush`](Self::flush).
     pub async fn close(&self) -> Result<(), Error> {
         let inner = &self.0;
         inner.closing.close(Error::Ended);
@@ -243,6 +241,21 @@ impl Client {
             publisher.close(over.saturating_sub(clock.now())).await;
         }
         self.flush().await
+    }
+
+    fn way(&self) -> Way {
+        Way {
+            machine: self.0.machine.clone(),
+            endpoints: self.0.reach.endpoints.clone(),
+            patience: self.0.reach.patience,
+        }
+    }
+
+    fn word(&self) -> Word {
+        Word {
+            closing: self.0.closing.clone(),
+            hurry: self.0.hurry.subscribe(),
+        }
     }
 
     fn publisher(&self) -> &(Arc<Publisher>, mpsc::Sender<Waiting>) {
@@ -364,10 +377,7 @@ impl Subscribe {
             ..SubscribeOptions::new(vec![topic.clone()])
         };
         let subscriber = Subscriber::new(inner.machine.clone(), reach.endpoints.clone(), options);
-        let word = Word {
-            closing: inner.closing.clone(),
-            hurry: inner.hurry.subscribe(),
-        };
+        let word = self.client.word();
         let mut opening = Box::pin(Subscription::open(subscriber.on_ladder(), word, topic));
         tokio::select! { biased;
             opened = &mut opening => return opened,

@@ -41,7 +41,7 @@ pub enum Error {
 
 impl Error {
     /// A name for programs: of a node's refusal that of `docs/protocol.md`, else `outcome_unknown`,
-    /// `unreachable`, `closed`, `invalid_topic` or `invalid_argument`.
+    /// `unreachable`, `closed`, `unsupported`, `invalid_topic` or `invalid_argument`.
     pub fn code(&self) -> &str {
         match self {
             Self::Refused(told) => told.problem.code.as_str(),

@@ -71,7 +71,7 @@ impl Delivery {
         serde_json::from_slice(self.bytes()).map_err(|why| self.invalid(&why))
     }
 
-    fn invalid(&self, why: &dyn fmt::Display) -> Error {
+    pub(crate) fn invalid(&self, why: &dyn fmt::Display) -> Error {
         Error::invalid(
             "data",
             &format!("{} of {}: {why}", self.position, self.topic),

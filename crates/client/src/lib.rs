@@ -12,7 +12,8 @@
 //! ```
 //!
 //! It shows an API key ([`Client::token`]), or tokens that it fetches whenever it needs a new one
-//! ([`Client::token_from`]), so that a service can run for weeks.
+//! ([`Client::token_from`]), so that a service can run for weeks. [`Client::join`], [`Client::members`] and
+//! [`Client::who`] are for who is here.
 //!
 //! It is made of a publisher that keeps order and never places twice, and a subscriber that resumes over nodes and
 //! transports; beside them there is an administrator. The decisions are values: `course`, `progress`, `outbox`; the
@@ -79,6 +80,7 @@ mod outbox;
 mod page;
 mod payload;
 mod pending;
+mod presence;
 pub mod probe;
 mod progress;
 mod publisher;
@@ -91,6 +93,7 @@ mod tally;
 mod told;
 mod transport;
 mod trouble;
+mod way;
 
 #[cfg(test)]
 mod testing;
@@ -118,6 +121,7 @@ pub use fanfare_core::name::{BadTopicName, TopicName, TopicPattern};
 pub use fanfare_core::network::{BadNetwork, Network};
 pub use fanfare_core::pace::Pace;
 pub use fanfare_core::position::{BadPosition, Epoch, Offset, Position};
+pub use fanfare_core::presence::MemberData;
 pub use fanfare_core::repair::{Copy, Verdict};
 pub use fanfare_core::rule::{Class, Html, PatternRules, RuleLayer, Rules, Slow};
 pub use fanfare_core::shard::{RuleChange, Toll};
@@ -150,6 +154,7 @@ pub use outbox::{Patience, PublishError};
 pub use page::{Page, ReadPage};
 pub use payload::Payload;
 pub use pending::Pending;
+pub use presence::{Change, Join, Member, MemberPage, Members, Visit, Who, member_data};
 pub use progress::{BadProgress, Mark, Progress};
 pub use publisher::{PublishOptions, Publisher};
 pub use subscriber::{Event, Stopped, SubscribeOptions, Subscriber};

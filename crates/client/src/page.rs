@@ -1,9 +1,7 @@
 //! Messages that are there already, a page at a time, without a subscription.
 
 use std::future::IntoFuture;
-use std::time::Duration;
 
-use bytes::Bytes;
 use fanfare_core::gap::Since;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Offset, Position};
@@ -12,21 +10,15 @@ use fanfare_protocol::poll::PollBody;
 use fanfare_protocol::query::put_encoded;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use http::Request;
-use http_body_util::Full;
 
-use crate::course::{Course, Next};
-use crate::credential::Credential;
 use crate::endpoint::Address;
 use crate::error::Error;
 use crate::http::Http;
 use crate::item::{Delivery, Item};
-use crate::machine::{Machine, NO_TOKEN};
-use crate::told::{Ending, Told};
+use crate::told::Ending;
 use crate::transport::malformed;
+use crate::way::Way;
 
-/// How long one node may take for its answer, beside the connection.
-const ANSWER: Duration = Duration::from_secs(10);
 /// Most messages of a page.
 const MOST: u32 = 1_000;
 
@@ -40,13 +32,6 @@ pub struct Page {
     pub head: Position,
     /// There are older ones: ask for those before the first of these.
     pub more: bool,
-}
-
-/// Who is asked for pages, and for how long.
-pub(crate) struct Way {
-    pub(crate) machine: Machine,
-    pub(crate) edges: Vec<Address>,
-    pub(crate) patience: Duration,
 }
 
 /// A page to be read; awaiting it reads it.
@@ -106,65 +91,24 @@ impl ReadPage {
         if !(1..=MOST).contains(&self.last) {
             return Err(Error::invalid("last", "a page has 1 to 1,000 messages"));
         }
-        let topic = self.topic.clone()?;
-        let Way {
-            machine,
-            edges,
-            patience,
-        } = &self.way;
-        let limit = machine.clock.now().saturating_add(*patience);
-        let mut course = Course::among(edges.len());
-        let credential = Credential::new(machine);
-        let mut node = 0_usize;
-        loop {
-            let at = node.checked_rem(edges.len());
-            let address = at.and_then(|at| edges.get(at)).ok_or_else(|| {
-                Error::Unreachable("pages are read over HTTP, but there is no HTTP address".into())
-            })?;
-            let mut http = Http::new(machine.clone(), address.clone());
-            let token = tokio::select! { biased;
-                token = credential.header() => token,
-                () = machine.clock.sleep_until(limit) => {
-                    return Err(Error::Unreachable(NO_TOKEN.to_owned()));
-                }
-            };
-            let read = tokio::select! { biased;
-                read = self.ask(machine, &mut http, &topic, token.as_deref()) => read,
-                () = machine.clock.sleep(ANSWER) => {
-                    Err(Ending::Cut(format!("{address}: no answer in time")))
-                }
-            };
-            let ending = match read {
-                Ok(page) => return Ok(page),
-                Err(ending) => ending,
-            };
-            let now = machine.clock.now();
-            let next = course.on_end(&ending, now, machine.chance.next_u64());
-            match next {
-                Next::Again {
-                    after,
-                    elsewhere,
-                    renew,
-                } if now.saturating_add(after) <= limit => {
-                    node = node.wrapping_add(usize::from(elsewhere));
-                    if renew {
-                        credential.on_refused();
-                    }
-                    machine.clock.sleep(after).await;
-                }
-                Next::Again { .. } | Next::GiveUp => return Err(ending.into()),
-            }
+        let (page, topic) = (&self, &self.topic.clone()?);
+        let edges = &self.way.endpoints.edges;
+        if edges.is_empty() {
+            let why = "pages are read over HTTP, but there is no HTTP address";
+            return Err(Error::Unreachable(why.to_owned()));
         }
+        let ask = |address, token| page.ask(address, topic, token);
+        self.way.ask(edges, ask).await
     }
 
     /// Asks one node, again while there is more.
     async fn ask(
         &self,
-        machine: &Machine,
-        http: &mut Http,
+        address: Address,
         topic: &TopicName,
-        token: Option<&str>,
+        token: Option<String>,
     ) -> Result<Page, Ending> {
+        let mut http = Http::new(self.way.machine.clone(), address);
         let (mut since, count) = self.stretch();
         let mut page = Page {
             items: Vec::new(),
@@ -180,16 +124,8 @@ impl ReadPage {
             if let Some(position) = self.at_least {
                 path.extend(format!("&min_position={position}").bytes());
             }
-            let mut request = Request::get(path.as_slice());
-            if let Some(token) = token {
-                request = request.header(http::header::AUTHORIZATION, token);
-            }
-            let request = request.body(Full::<Bytes>::default()).map_err(malformed)?;
-            let response = http.ask(request).await?;
-            if response.status() != http::StatusCode::OK {
-                return Err(Told::of_answer(&response, machine.clock.wall_ms()).into());
-            }
-            let body = PollBody::read(response.body()).map_err(malformed)?;
+            let body = self.way.get(&mut http, &path, token.as_deref()).await?;
+            let body = PollBody::read(&body).map_err(malformed)?;
             if let Some(row) = body.topics.first() {
                 page.head = row.head;
             }

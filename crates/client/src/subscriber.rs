@@ -273,7 +273,7 @@ impl Subscriber {
             ladder.on_good(self.heard_at);
         }
         match said {
-            SessionEvent::Alive => {}
+            SessionEvent::Alive | SessionEvent::Joined => {}
             SessionEvent::Heartbeat(heartbeat) => self.heartbeat = heartbeat,
             SessionEvent::Attached(attached, cursor) => {
                 self.queue.push_back(Entry::Attached(attached));
@@ -382,6 +382,7 @@ impl Subscriber {
             fresh: self.fresh.clone(),
             authorization: None,
             credential: self.credential.clone(),
+            join: None,
         };
         let held = |topic: &&TopicName| wanted.cursor.is_some() && !self.fresh.contains(*topic);
         self.unanswered = self.topics.iter().filter(held).cloned().collect();

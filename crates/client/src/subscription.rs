@@ -11,7 +11,7 @@ use crate::item::{Delivery, Item};
 use crate::subscriber::{Event, Subscriber};
 use crate::transport::Attached;
 
-/// What a client tells all its subscriptions.
+/// What a client tells all its subscriptions and visits.
 #[derive(Clone)]
 pub(crate) struct Word {
     pub(crate) closing: Closing,

@@ -14,6 +14,8 @@ use http::{HeaderMap, Response, header};
 
 /// The longest wait that is asked for and kept: a client that does nothing for hours is taken for dead.
 const LONGEST: Duration = Duration::from_secs(300);
+/// The code of what a cluster is too old for. No node says it.
+const UNSUPPORTED: &str = "unsupported";
 
 /// Why a connection, session or request came to its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,6 +81,22 @@ impl Told {
             code => code.to_owned(),
         };
         Self::new(bare(code), Status::Close(status))
+    }
+
+    /// In the place of what an older cluster says to a join, or to a question about members.
+    pub(crate) fn without_presence() -> Self {
+        let detail = "this cluster has no presence: upgrade all its nodes, then run `fanfare cluster upgrade`";
+        let problem = Problem {
+            advice: Some(Advice::GiveUp.into()),
+            detail: detail.to_owned(),
+            ..bare(UNSUPPORTED)
+        };
+        Self::new(problem, Status::None)
+    }
+
+    /// True if it is [that](Self::without_presence).
+    pub(crate) fn is_without_presence(&self) -> bool {
+        self.problem.code.as_str() == UNSUPPORTED
     }
 
     /// What to do: as the node advised, else as the code is known to, else by the number.

@@ -1,5 +1,5 @@
 //! Sessions over each transport, thin: they say what they heard and how they ended. When to open
-//! one and what to make of it is the subscriber's.
+//! one and what to make of it is the subscriber's, or the visitor's.
 
 pub(crate) mod grpc;
 mod poll;
@@ -16,6 +16,7 @@ use fanfare_core::code::{Advice, Code};
 use fanfare_core::gap::Since;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
+use fanfare_core::presence::Join;
 use fanfare_protocol::json::Received;
 use fanfare_protocol::json::server_frame::{ServerFrame, Unsubscribed};
 use fanfare_protocol::spelling::{AnswerKind, Named};
@@ -82,6 +83,8 @@ pub(crate) struct SessionRequest {
     /// The value of an `authorization` header, and where the next one comes from.
     pub(crate) authorization: Option<String>,
     pub(crate) credential: Credential,
+    /// The topic to be a member of while it lasts.
+    pub(crate) join: Option<Join>,
 }
 
 /// The answer to attaching a topic, on any transport.
@@ -112,7 +115,10 @@ pub(crate) enum SessionEvent {
     Attached(Attached, Option<String>),
     /// Items, and the cursor after the last of them, if there is one.
     Items(Vec<Received>, Option<String>),
+    /// A topic that was subscribed to or joined has ended.
     Left(TopicEnd),
+    /// The node has taken the last join.
+    Joined,
 }
 
 /// How long a sign of life may take that was asked for.
@@ -220,14 +226,13 @@ fn session_event(frame: ServerFrame) -> Result<SessionEvent, Ending> {
             SessionEvent::Attached(attached, said.cursor)
         }
         ServerFrame::Items { items, cursor } => SessionEvent::Items(items, cursor),
-        ServerFrame::Unsubscribed(end) => left(end)?,
+        ServerFrame::Unsubscribed(end) | ServerFrame::Left(end) => left(end)?,
+        ServerFrame::Joined { .. } => SessionEvent::Joined,
         ServerFrame::Error { id: _, problem } => {
             return Err(Told::new(problem, Status::None).into());
         }
         ServerFrame::Disconnect(end) => return Err(end.into()),
         ServerFrame::Ack { .. }
-        | ServerFrame::Joined { .. }
-        | ServerFrame::Left(_)
         | ServerFrame::Refreshed(_)
         | ServerFrame::Pong { .. }
         | ServerFrame::Heartbeat

@@ -1,6 +1,7 @@
 //! A session over gRPC.
 
 use fanfare_core::gap::GapReason;
+use fanfare_core::presence::Join;
 use fanfare_protocol::json::{Reason, Received, ReceivedGap, ReceivedMessage};
 use fanfare_protocol::spelling::{AnswerKind, Named};
 use fanfare_rpc::client::{Events, PublicClient};
@@ -13,6 +14,8 @@ use crate::told::Ending;
 
 pub(crate) struct Grpc {
     events: Events,
+    /// The node has taken a join with the call, and nobody was told yet.
+    joined: bool,
 }
 
 pub(super) async fn open(client: PublicClient, wanted: SessionRequest) -> Result<Grpc, Ending> {
@@ -28,19 +31,29 @@ pub(super) async fn open(client: PublicClient, wanted: SessionRequest) -> Result
         topic,
         min_position: None,
     };
+    let joined = wanted.join.is_some();
+    let join = wanted.join.map(|join| Join {
+        topic: join.topic,
+        member: join.member,
+        guest: join.guest,
+        data: join.data.map(|data| data.to_string()),
+    });
     let request = SubscribeRequest {
         topics: wanted.topics.into_iter().map(start).collect(),
         cursor: None,
         heartbeat: Some(wanted.heartbeat),
         cursors: true,
-        joins: Vec::new(),
+        joins: join.into_iter().collect(),
     };
     let events = client.subscribe(request, wanted.cursor).await?;
-    Ok(Grpc { events })
+    Ok(Grpc { events, joined })
 }
 
 impl Grpc {
     pub(super) async fn next(&mut self) -> Result<SessionEvent, Ending> {
+        if std::mem::take(&mut self.joined) {
+            return Ok(SessionEvent::Joined);
+        }
         let Some(heard) = self.events.next().await? else {
             return Err(Ending::Cut("the stream ended".to_owned()));
         };

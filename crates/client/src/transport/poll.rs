@@ -78,6 +78,8 @@ impl Poll {
         self.machine.clock.sleep_until(self.due).await;
         let body = self.ask().await?;
         if !std::mem::replace(&mut self.begun, true) {
+            let joined = self.wanted.join.as_ref().map(|_| SessionEvent::Joined);
+            self.heard.extend(joined);
             for row in body.topics {
                 let attached = Attached {
                     topic: row.topic,

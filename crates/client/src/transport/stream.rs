@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use fanfare_core::message::EventName;
 use fanfare_protocol::json::server_frame::ServerFrame;
 use fanfare_protocol::ndjson::Lines;
 use fanfare_protocol::sse::{Parser, SseItem};
@@ -42,10 +43,12 @@ pub(super) async fn open(
     };
     let request = url::get(route, wanted, wanted.cursor.as_deref())?;
     let body = Http::new(machine.clone(), address).open(request).await?;
+    // A join that is refused has no stream.
+    let joined = wanted.join.as_ref().map(|_| Ok(SessionEvent::Joined));
     Ok(Body {
         body,
         cutter,
-        heard: VecDeque::new(),
+        heard: joined.into_iter().collect(),
     })
 }
 
@@ -76,7 +79,14 @@ impl Body {
 
 fn said(item: SseItem) -> Result<SessionEvent, Ending> {
     match item {
-        SseItem::Event(event) => session_event(event.into_frame().map_err(malformed)?),
+        SseItem::Event(mut event) => {
+            // These are messages; other names with a `$` are the protocol's own, or passed over.
+            let of_members = [EventName::MEMBERS, EventName::CHANGE];
+            event
+                .name
+                .take_if(|name| of_members.contains(&name.as_str()));
+            session_event(event.into_frame().map_err(malformed)?)
+        }
         // When to come back is decided by advice, not by the stream's `retry`.
         SseItem::Comment | SseItem::Retry(_) => Ok(SessionEvent::Alive),
     }

@@ -12,6 +12,9 @@ use super::{SessionRequest, malformed};
 use crate::machine::NO_HEADER;
 use crate::told::Ending;
 
+/// Seconds for which a member stays after a poll: until the next one has failed, and other nodes were asked.
+const STAY: &str = "20";
+
 /// What a route has of its own.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Route {
@@ -37,6 +40,21 @@ fn path(route: Route, wanted: &SessionRequest, cursor: Option<&str>) -> String {
     };
     for (topic, _) in &wanted.topics {
         put("topic", topic.as_str());
+    }
+    if let Some(join) = &wanted.join {
+        put("join", join.topic.as_str());
+        if let Some(member) = &join.member {
+            put("member", member.as_str());
+        }
+        if join.guest {
+            put("guest", "true");
+        }
+        if let Some(data) = &join.data {
+            put("data", data.as_str());
+        }
+        if let Route::Poll { .. } = route {
+            put("stay", STAY);
+        }
     }
     // Once for all, or once for each in the same order.
     let mut froms = wanted.topics.iter().map(|(_, since)| since);
@@ -110,6 +128,7 @@ mod tests {
             fresh: std::collections::BTreeSet::new(),
             authorization: None,
             credential: Credential::new(&machine()),
+            join: None,
         };
         let wanted = |since| each(since, since);
         assert_eq!(

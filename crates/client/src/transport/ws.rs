@@ -1,11 +1,14 @@
-//! A WebSocket: hello, then a subscribe for each topic; the rest is heard.
+//! A WebSocket: hello, then a subscribe for each topic, or a join; the rest is heard.
 
 use std::time::Duration;
 
+use fanfare_core::code::Advice;
+use fanfare_core::name::TopicName;
+use fanfare_core::presence::Join;
 use fanfare_host::Stream;
 use fanfare_protocol::header::SUBPROTOCOL;
 use fanfare_protocol::json::client_frame::{ClientFrame, Hello, Subscribe};
-use fanfare_protocol::json::server_frame::{IN_ORDER, ServerFrame, Welcome};
+use fanfare_protocol::json::server_frame::{IN_ORDER, PRESENCE, ServerFrame, Welcome};
 use futures_util::{SinkExt as _, StreamExt as _};
 use http::{Request, StatusCode, header};
 use http_body_util::Full;
@@ -27,12 +30,18 @@ use crate::told::{Ending, Status, Told};
 /// Each socket has one for as long as it lives. By default it is 128 KiB, which a program with thousands of
 /// subscribers would fill with zeros whenever they connect.
 const READ_BUFFER: usize = 16 << 10;
+/// Of `join` and `leave`, above those of subscriptions. A session has one on its way at a time.
+const VISIT: u64 = 1_000;
 
 pub(crate) struct Ws {
     socket: WebSocketStream<Stream>,
     renewal: Renewal,
     /// The node is to be asked for a sign of life.
     ping: bool,
+    /// It does nothing but join, or follow members.
+    needs_presence: bool,
+    /// The same, and `welcome` does not offer that.
+    lacks_presence: bool,
 }
 
 pub(super) async fn open(
@@ -42,6 +51,7 @@ pub(super) async fn open(
 ) -> Result<Ws, Ending> {
     let renewal = Renewal::new(machine.clone(), wanted.credential.clone());
     let mut socket = shake_hands(machine, address, wanted.authorization.as_deref()).await?;
+    let needs_presence = wanted.topics.iter().all(|(topic, _)| topic.is_members());
     let frames = first_frames(wanted);
     for frame in frames {
         socket
@@ -54,6 +64,8 @@ pub(super) async fn open(
         socket,
         renewal,
         ping: false,
+        needs_presence,
+        lacks_presence: false,
     })
 }
 
@@ -168,7 +180,10 @@ fn first_frames(wanted: SessionRequest) -> impl Iterator<Item = ClientFrame<Stri
             min_position: None,
         })
     });
-    std::iter::once(hello).chain(subscribes)
+    let join = wanted
+        .join
+        .map(|join| ClientFrame::Join { id: VISIT, join });
+    std::iter::once(hello).chain(join).chain(subscribes)
 }
 
 impl Ws {
@@ -176,11 +191,37 @@ impl Ws {
         self.ping = true;
     }
 
-    pub(super) async fn next(&mut self) -> Result<SessionEvent, Ending> {
+    /// Joins again, with other data.
+    pub(crate) async fn join(&mut self, join: Join) -> Result<(), Ending> {
+        self.send(ClientFrame::Join { id: VISIT, join }).await
+    }
+
+    pub(crate) async fn leave(&mut self, topic: TopicName) -> Result<(), Ending> {
+        self.send(ClientFrame::Leave { id: VISIT, topic }).await
+    }
+
+    async fn send(&mut self, frame: ClientFrame<String>) -> Result<(), Ending> {
+        let sent = self.socket.send(text(&frame)).await;
+        sent.map_err(|error| ending(&error))
+    }
+
+    pub(crate) async fn next(&mut self) -> Result<SessionEvent, Ending> {
+        match self.hear().await {
+            // Only a refusal decides: a node that is starting offers nothing either, and says to come back.
+            Err(Ending::Told(told)) if self.lacks_presence && told.advice() == Advice::GiveUp => {
+                Err(Told::without_presence().into())
+            }
+            heard => heard,
+        }
+    }
+
+    async fn hear(&mut self) -> Result<SessionEvent, Ending> {
         let Self {
             socket,
             renewal,
             ping,
+            needs_presence,
+            lacks_presence,
         } = self;
         if *ping {
             let frame = text(&ClientFrame::Ping { id: None });
@@ -209,6 +250,8 @@ impl Ws {
         }
         if let ServerFrame::Welcome(welcome) = &frame {
             renewal.on_lease(Lease::Ends(welcome.expires_in_ms));
+            *lacks_presence =
+                *needs_presence && !welcome.features.iter().any(|one| one == PRESENCE);
         }
         session_event(frame)
     }

@@ -1,0 +1,233 @@
+//! Joins, lists and questions against fake edges, over a fast clock.
+
+use std::time::Duration;
+
+use fanfare_host::{Listener as _, TcpListener};
+use fanfare_protocol::json::server_frame::{ServerFrame, Welcome};
+use futures_util::{SinkExt as _, StreamExt as _};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto::Builder;
+use serde_json::{Value, json};
+use tokio_tungstenite::tungstenite::Message;
+
+use super::visitor::soon;
+use crate::testing::{FakeEdge, answer, cut_after, machine, patient, silent_after};
+use crate::{Client, Endpoints, Member, Transport, back_off};
+
+const ALIVE: &str = ":\n\n";
+
+fn over_sse(edges: &[&FakeEdge]) -> Client {
+    Client::with(patient(), FakeEdge::endpoints(edges)).transports([Transport::Sse])
+}
+
+fn subscribed(head: &str) -> String {
+    let said = json!({
+        "type": "subscribed", "topic": "$members.chat", "answer": "recovered", "from": "7-0", "head": head,
+    });
+    format!("event: $subscribed\ndata: {said}\n\n")
+}
+
+fn event(position: &str, name: &str, data: &Value) -> String {
+    let message = json!({
+        "type": "message", "topic": "$members.chat", "position": position, "time": "2026-03-01T10:15:30.123Z",
+        "event": name, "content_type": "application/json", "data": data,
+    });
+    format!("event: {name}\ndata: {message}\n\n")
+}
+
+fn list(position: &str, ids: &[&str]) -> String {
+    let members: Vec<_> = ids.iter().map(|id| json!({ "id": id })).collect();
+    let list = json!({ "count": ids.len(), "guests": 0, "members": members });
+    event(position, "$members", &list)
+}
+
+fn ids<'a>(members: impl IntoIterator<Item = &'a Member>) -> Vec<&'a str> {
+    members.into_iter().map(|one| one.id.as_str()).collect()
+}
+
+fn invalid(field: &str) -> String {
+    json!({"code": "invalid_argument", "advice": "give_up", "field": field}).to_string()
+}
+
+#[tokio::test]
+async fn what_happened_before_is_no_news_and_a_gap_makes_nobody_leave_and_join() {
+    let edge = FakeEdge::start(|_| {
+        let ben = json!({"count": 2, "guests": 0, "joined": [{"id": "ben"}]});
+        let gap = json!({
+            "type": "gap", "topic": "$members.chat", "reason": "epoch_changed", "from": "7-2", "to": "8-0",
+            "missed": null,
+        });
+        silent_after(&[
+            &subscribed("7-2"),
+            &list("7-1", &["anna"]),
+            &event("7-2", "$change", &ben),
+            &format!("event: $gap\ndata: {gap}\n\n"),
+            &list("8-1", &["anna", "ben"]),
+            &list("8-2", &["anna", "cem"]),
+        ])
+    })
+    .await;
+    let mut chat = over_sse(&[&edge]).members("chat").await.unwrap();
+    assert_eq!(ids(chat.here()), ["anna", "ben"]);
+    assert_eq!(chat.count(), Some(2));
+    let change = chat.next().await.unwrap();
+    assert_eq!(ids(&change.joined), ["cem"]);
+    assert_eq!(ids(&change.left), ["ben"]);
+}
+
+#[tokio::test]
+async fn a_visit_joins_again_at_another_node_with_its_newest_data() {
+    let first = FakeEdge::start(|number| match number {
+        0 => silent_after(&[ALIVE]),
+        _ => cut_after(&[ALIVE]),
+    })
+    .await;
+    let (joined, mut joins) = tokio::sync::mpsc::channel(16);
+    let second = FakeEdge::routes(move |_, uri| {
+        joined.try_send(uri.to_owned()).unwrap();
+        silent_after(&[ALIVE])
+    })
+    .await;
+    let client = over_sse(&[&first, &second]);
+    let mut visit = client.join("chat").member("anna").data(&1).await.unwrap();
+    visit.update(&2).await.unwrap();
+    let uri = |data| format!("/v1/sse?join=chat&member=anna&data={data}&heartbeat=5");
+    assert_eq!(joins.recv().await.unwrap(), uri(2));
+    assert_eq!(first.asked()[0].uri, uri(1));
+    client.close().await.unwrap();
+    assert_eq!(visit.ended().await.code(), "closed");
+}
+
+#[tokio::test]
+async fn a_visit_leaves_a_node_that_hangs() {
+    let hanging = FakeEdge::start(|_| silent_after(&[ALIVE])).await;
+    let refusal = r#"{"code":"forbidden","advice":"give_up"}"#;
+    let other = FakeEdge::start(|_| answer(403, refusal)).await;
+    let client = Client::with(machine(), FakeEdge::endpoints(&[&hanging, &other]));
+    let why = match client.transports([Transport::Sse]).join("chat").await {
+        Ok(visit) => visit.ended().await,
+        // On a busy machine the fast clock may leave no time for the first answer.
+        Err(why) => why,
+    };
+    assert_eq!(why.code(), "forbidden");
+}
+
+#[tokio::test]
+async fn a_visit_outlives_data_that_is_refused() {
+    let edge = FakeEdge::routes(|_, uri| match uri.contains("data=2") {
+        true => answer(400, &invalid("data")),
+        false => silent_after(&[ALIVE]),
+    })
+    .await;
+    let client = over_sse(&[&edge]);
+    let mut visit = client.join("chat").member("anna").data(&1).await.unwrap();
+    let refused = visit.update(&2).await.unwrap_err();
+    assert_eq!(refused.code(), "invalid_argument");
+    visit.update(&3).await.unwrap();
+    let last = edge.asked().pop().unwrap().uri;
+    assert!(last.contains("data=3"), "{last}");
+}
+
+#[test]
+fn a_member_waits_at_most_four_seconds_and_not_as_long_as_all_others() {
+    let waits = (0..40_000).map(|chance| soon(back_off(10, chance), chance));
+    let waits: Vec<_> = waits.collect();
+    assert_eq!(waits.iter().max(), Some(&Duration::from_secs(4)));
+    assert_ne!(waits[20_000], waits[20_001]);
+    assert_eq!(soon(Duration::ZERO, 7), Duration::ZERO);
+}
+
+#[tokio::test]
+async fn what_no_node_would_take_is_not_sent() {
+    let edge = FakeEdge::start(|_| answer(500, "")).await;
+    let client = over_sse(&[&edge]);
+    let (large, nobody) = ("x".repeat(1_024), [""; 0]);
+    let errors = [
+        client.join("$members.chat").await.err(),
+        client.members("x".repeat(247)).await.err(),
+        client.join("chat").member("a\nb").await.err(),
+        client.join("chat").data(&large).await.err(),
+        client.who("chat").limit(1_001).await.err(),
+        client.who("chat").among(nobody).await.err(),
+        client.who("chat").among(["anna"]).after("ben").await.err(),
+    ];
+    let fields = errors.map(|error| match error {
+        Some(crate::Error::Invalid { field, .. }) => field,
+        other => panic!("{other:?}"),
+    });
+    let wanted = "topic topic member data limit member after";
+    assert_eq!(fields.join(" "), wanted);
+    assert!(edge.asked().is_empty());
+}
+
+#[tokio::test]
+async fn an_older_node_is_named_as_such_over_http() {
+    let edge = FakeEdge::routes(|_, uri| match uri.starts_with("/v1/members") {
+        true => answer(404, r#"{"code":"no_route","advice":"give_up"}"#),
+        false => answer(400, &invalid("join")),
+    })
+    .await;
+    let client = over_sse(&[&edge]);
+    let asked = client.who("chat").await.unwrap_err();
+    assert_eq!(asked.code(), "unsupported");
+    assert!(asked.to_string().contains("fanfare cluster upgrade"));
+    assert_eq!(client.join("chat").await.err(), Some(asked));
+}
+
+#[tokio::test]
+async fn an_older_node_is_named_as_such_over_grpc() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let unimplemented = service_fn(|_| async {
+        let answer = http::Response::builder().header("content-type", "application/grpc");
+        answer.header("grpc-status", "12").body(String::new())
+    });
+    let older = async {
+        let (stream, _) = listener.accept().await.unwrap();
+        let server = Builder::new(TokioExecutor::new());
+        drop(
+            server
+                .serve_connection(TokioIo::new(stream), unimplemented)
+                .await,
+        );
+    };
+    let client = Client::with(patient(), Endpoints::read(&[], &[url]).unwrap());
+    let asked = tokio::select! { biased;
+        asked = client.who("chat") => asked,
+        () = older => panic!("the connection ended first"),
+    };
+    assert_eq!(asked.unwrap_err().code(), "unsupported");
+}
+
+#[tokio::test]
+async fn an_older_node_is_known_by_its_welcome() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let older = async {
+        let mut sockets = Vec::new();
+        loop {
+            let (stream, _) = listener.accept().await.unwrap();
+            let mut socket = tokio_tungstenite::accept_async(stream).await.unwrap();
+            socket.next().await.unwrap().unwrap();
+            let mut welcome = Vec::new();
+            ServerFrame::Welcome(Welcome::default()).put(&mut welcome);
+            let refusal = r#"{"type":"error","id":2,"code":"forbidden","advice":"give_up"}"#;
+            for frame in [str::from_utf8(&welcome).unwrap(), refusal] {
+                socket.send(Message::text(frame)).await.unwrap();
+            }
+            sockets.push(socket);
+        }
+    };
+    let client = Client::with(patient(), Endpoints::read(&[url], &[]).unwrap());
+    let asking = async {
+        let codes = [
+            client.join("chat").await.err(),
+            client.members("chat").await.err(),
+            client.subscribe("chat").await.err(),
+        ];
+        codes.map(|error| error.unwrap().code().to_owned())
+    };
+    let codes = tokio::select! { codes = asking => codes, () = older => unreachable!() };
+    assert_eq!(codes, ["unsupported", "unsupported", "forbidden"]);
+}
