@@ -4,6 +4,7 @@ mod bench;
 mod cluster;
 mod look;
 mod operate;
+mod presence;
 mod token;
 mod topic;
 
@@ -17,6 +18,7 @@ pub use bench::*;
 pub use cluster::*;
 pub use look::*;
 pub use operate::*;
+pub use presence::*;
 pub use token::*;
 pub use topic::*;
 
@@ -45,6 +47,7 @@ pub enum Command {
     Cluster(Cluster),
     Pub(Publish),
     Sub(Subscribe),
+    Members(Members),
     Topic(Topic),
     Token(Tokens),
     Backup(Backup),
@@ -285,12 +288,14 @@ Examples:
   fanfare sub orders --from earliest --cursor-file orders.cursor
   fanfare sub news --count 1 --json
   fanfare sub news --from earliest --until-head --json >news.jsonl
+  fanfare sub chat.7 --join chat.7 --member anna --data '{\"name\": \"Anna\"}'
+  fanfare sub '$members.chat.7'     # lists and changes of who has joined
 
 If the connection drops, it reconnects and prints what it missed. With a cursor file this also holds \
 after a restart of the command. Where messages are no longer available, it prints a gap instead.")]
 pub struct Subscribe {
-    /// Topics, up to 100.
-    #[arg(required = true)]
+    /// Topics, up to 100. With --join there may be none.
+    #[arg(required_unless_present = "join")]
     pub topics: Vec<String>,
     /// Transports, separated by commas: ws, sse, longpoll, poll, tail, grpc. Each new connection uses the
     /// next one.
@@ -301,17 +306,19 @@ pub struct Subscribe {
     #[arg(long, default_value = "latest")]
     pub from: Vec<String>,
     /// Save the position in this file, and continue from it next time.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", requires = "topics")]
     pub cursor_file: Option<PathBuf>,
     /// Stop after this many messages.
-    #[arg(long)]
+    #[arg(long, requires = "topics")]
     pub count: Option<u64>,
     /// Stop once all messages that existed at the start are printed.
-    #[arg(long)]
+    #[arg(long, requires = "topics")]
     pub until_head: bool,
     /// Print JSON, one line per message or gap.
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub joins: Joins,
     #[command(flatten)]
     pub reach: Reach,
 }

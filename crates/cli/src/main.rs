@@ -21,6 +21,7 @@ mod errors;
 mod failure;
 mod health;
 mod manual;
+mod members;
 mod node;
 mod output;
 mod paint;
@@ -72,6 +73,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Cluster(args) => cluster::run(&args),
         Command::Pub(args) => publish::run(args),
         Command::Sub(args) => subscribe::run(args),
+        Command::Members(args) => members::run(&args),
         Command::Topic(args) => topic::run(args.command),
         Command::Token(args) => token::run(args.command),
         Command::Backup(args) => backup::run(&args),

@@ -82,7 +82,9 @@ impl Port {
     ) -> Failure {
         let may_be = match &failure {
             Failure::Unreachable(_) => true,
-            Failure::Refused { code, .. } => code.starts_with("http_") || code == "no_route",
+            Failure::Refused { code, .. } => {
+                code.starts_with("http_") || code == "no_route" || code == "unsupported"
+            }
             Failure::No(_) | Failure::Usage(_) | Failure::Interrupted => false,
         };
         match may_be {

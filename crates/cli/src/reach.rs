@@ -5,7 +5,7 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use fanfare_client::{
-    Address, Admin, AdminError, Advice, Clock, Code, Endpoints, FixedToken, Machine, Status,
+    Address, Admin, AdminError, Advice, Clock, Code, Endpoints, Error, FixedToken, Machine, Status,
     Tokens, Told, ask_ops,
 };
 use fanfare_host::RealClock;
@@ -166,6 +166,9 @@ pub fn run(
     })?
 }
 
+/// How long a subscriber or a member waits for the first answer of any node.
+pub const FIRST_CONTACT: Duration = Duration::from_secs(10);
+
 /// How long a command waits for nodes that are starting.
 const STARTING: Duration = Duration::from_secs(30);
 
@@ -250,6 +253,26 @@ pub fn refused(told: &Told) -> Failure {
         detail.push_str(&format!(" (HTTP {status}: is this a fanfare node?)"));
     }
     Failure::Refused { code, detail }
+}
+
+/// Why a `Client` did not do what was asked of it at this port.
+pub fn failed(reach: &Reach, port: Port, error: Error) -> Failure {
+    match error {
+        Error::Refused(told) => refused(&told),
+        Error::Unreachable(why) if port == Port::Grpc => unreachable("--grpc", &reach.grpc, &why),
+        Error::Unreachable(why) => unreachable("--url", &reach.url, &why),
+        Error::Unknown(_) | Error::Ended | Error::Invalid { .. } | _ => {
+            Failure::No(error.to_string())
+        }
+    }
+}
+
+/// What the client library finds wrong with the value of a flag.
+pub fn invalid(flag: &str, error: &Error) -> Failure {
+    if let Error::Invalid { why, .. } = error {
+        return Failure::Usage(format!("{flag}: {why}"));
+    }
+    Failure::Usage(format!("{flag}: {error}"))
 }
 
 /// What is wrong with a list that lacks what some nodes did not tell.

@@ -1,11 +1,13 @@
 //! `fanfare sub`: items as they come, on stdout; what happens to the session, on stderr. A cursor
 //! file is written after items are printed.
 
+mod joins;
+
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 
 use fanfare_client::{
-    AnswerKind, Attached, Event, Progress, Reason, Received, ReceivedGap, ReceivedMessage,
+    AnswerKind, Attached, Client, Event, Progress, Reason, Received, ReceivedGap, ReceivedMessage,
     Spelled as _, Stopped, SubscribeOptions, Subscriber, Transport,
 };
 use fanfare_core::gap::Since;
@@ -22,6 +24,7 @@ use crate::{output, reach};
 pub fn run(args: Subscribe) -> Result<(), Failure> {
     let endpoints = reach::endpoints(&args.reach)?;
     let (mut options, starts) = options(&args)?;
+    let wanted = joins::Wanted::read(&args.joins)?;
     let token = args.reach.token.clone();
     reach::with(&token, async move |machine| {
         let mut kept = CursorFile::at(args.cursor_file.clone());
@@ -34,8 +37,18 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
             true => (Port::Grpc, endpoints.grpc.clone()),
             false => (Port::Http, endpoints.edges.clone()),
         };
+        let client = Client::with(machine.clone(), endpoints.clone())
+            .transports(options.transports.clone())
+            .patience(reach::FIRST_CONTACT);
         let mut subscriber = Subscriber::new(machine.clone(), endpoints, options);
-        let printed = print(&args, &mut subscriber, &mut kept).await;
+        let failed = |error| reach::failed(&args.reach, port, error);
+        let printed = match wanted.join(&client).await {
+            Ok(visits) => tokio::select! { biased;
+                why = joins::ended(&visits) => Err(failed(why)),
+                printed = print(&args, &mut subscriber, &mut kept), if !args.topics.is_empty() => printed,
+            },
+            Err(error) => Err(failed(error)),
+        };
         // However it ended, what was printed is kept.
         let saved = kept.save(subscriber.progress()).await;
         match printed {
@@ -93,7 +106,7 @@ fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<Since>), Failure> 
     let options = SubscribeOptions {
         from,
         transports,
-        first_contact: Some(std::time::Duration::from_secs(10)),
+        first_contact: Some(reach::FIRST_CONTACT),
         ..SubscribeOptions::new(topics)
     };
     Ok((options, starts))

@@ -72,6 +72,19 @@ pub fn tame(text: &str, most: usize) -> String {
     }
 }
 
+/// The same text with JSON's escapes in the place of control characters, and of those that turn the direction of
+/// writing. JSON without white space means what it meant.
+pub fn inert(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
+            true => out.push_str(&format!("\\u{:04x}", u32::from(c))),
+            false => out.push(c),
+        }
+    }
+    out
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -96,5 +109,13 @@ mod tests {
         );
         assert_eq!(tame("a\x1b[2Jb", 20), "a?[2Jb");
         assert_eq!(tame("abcdef", 4), "abc…");
+    }
+
+    #[test]
+    fn json_that_no_terminal_obeys_means_the_same() {
+        let text = "é\u{9b}2J\u{7f}\u{202e}";
+        let json = inert(&serde_json::json!(text).to_string());
+        assert_eq!(json, r#""é\u009b2J\u007f\u202e""#);
+        assert_eq!(serde_json::from_str::<String>(&json).unwrap(), text);
     }
 }

@@ -21,18 +21,25 @@ use tokio::runtime::Builder;
 use crate::args::{self, NodeFlags, TokenCommand};
 use crate::failure::Failure;
 use crate::paint::{Ink, Paint};
-use crate::{configure, output, runtime, text, token_file};
+use crate::table::inert;
+use crate::{configure, output, reach, runtime, text, token_file};
 
 pub fn run(command: TokenCommand) -> Result<(), Failure> {
     match command {
         TokenCommand::Issue {
             subject,
             grants,
+            member_data,
             expires,
             config,
             json,
         } => {
-            let grants = read_grants(&grants)?;
+            let member_data = member_data.as_deref().map(fanfare_client::member_data);
+            let member_data = member_data.transpose();
+            let grants = Grants {
+                member_data: member_data.map_err(|why| reach::invalid("--member-data", &why))?,
+                ..read_grants(&grants)?
+            };
             if expires < Duration::from_secs(1) {
                 let why = "--expires: must be at least 1s";
                 return Err(Failure::Usage(why.to_owned()));
@@ -94,6 +101,7 @@ fn read_grants(typed: &args::Grants) -> Result<Grants, Failure> {
         subscribe: patterns("--subscribe", &typed.subscribe)?,
         publish: patterns("--publish", &typed.publish)?,
         history: patterns("--history", &typed.history)?,
+        presence: patterns("--presence", &typed.presence)?,
         admin: typed.admin,
         ..Grants::default()
     })
@@ -177,7 +185,7 @@ fn inspect(token: &str, config: Option<&Path>, as_json: bool) -> Result<(), Fail
     let found = read(token, &keys, &keys::rules(&auth), now);
     let says = claims(token);
     if as_json {
-        output::line(&as_object(&found, &says).to_string())?;
+        output::line(&inert(&as_object(&found, &says).to_string()))?;
     } else {
         match &found {
             Ok(rights) => output::line(&shown(rights, now))?,
@@ -192,7 +200,7 @@ fn inspect(token: &str, config: Option<&Path>, as_json: bool) -> Result<(), Fail
             }
         }
         if let Some(says) = says {
-            output::line(&format!("claims  {says}"))?;
+            output::line(&inert(&format!("claims  {says}")))?;
         }
     }
     match found {
@@ -220,10 +228,13 @@ fn shown(rights: &Rights, now: u64) -> String {
     let left = rights.expires_ms.unwrap_or(now).saturating_sub(now) / 1_000;
     let subject = rights.subject.as_deref().unwrap_or("-").escape_debug();
     let mut text = format!("{good} for {}, user {subject}", text_of_days(left));
-    for (name, patterns) in lists([&grants.subscribe, &grants.publish, &grants.history]) {
+    for (name, patterns) in granted(grants) {
         if !patterns.is_empty() {
             text.push_str(&format!("\n{name:<9}  {}", patterns.join("  ")));
         }
+    }
+    if let Some(data) = &grants.member_data {
+        text.push_str(&format!("\njoins with {}", inert(data.as_str())));
     }
     if grants.admin {
         text.push_str("\nadmin      the cluster and its topics");
@@ -234,9 +245,18 @@ fn shown(rights: &Rights, now: u64) -> String {
     text
 }
 
-/// Topics by the name of what is allowed with them: to subscribe, to publish, and to read the history.
-fn lists(all: [&[TopicPattern]; 3]) -> [(&'static str, Vec<&str>); 3] {
-    let names = ["subscribe", "publish", "history"];
+fn granted(grants: &Grants) -> [(&'static str, Vec<&str>); 4] {
+    lists([
+        &grants.subscribe,
+        &grants.publish,
+        &grants.history,
+        &grants.presence,
+    ])
+}
+
+/// Topics by the name of what is allowed with them: to subscribe, to publish, to read the history, and to join.
+fn lists(all: [&[TopicPattern]; 4]) -> [(&'static str, Vec<&str>); 4] {
+    let names = ["subscribe", "publish", "history", "presence"];
     std::array::from_fn(|at| {
         (
             names[at],
@@ -253,7 +273,10 @@ fn as_object(found: &Result<Rights, BadToken>, says: &Option<Value>) -> Value {
             object["subject"] = json!(rights.subject.as_deref());
             object["expires_ms"] = json!(rights.expires_ms);
             object["admin"] = json!(grants.admin);
-            for (name, patterns) in lists([&grants.subscribe, &grants.publish, &grants.history]) {
+            let data = grants.member_data.as_ref();
+            let data = data.and_then(|data| data.as_str().parse().ok());
+            object["member_data"] = data.unwrap_or_default();
+            for (name, patterns) in granted(grants) {
                 object[name] = json!(patterns);
             }
         }

@@ -4,6 +4,7 @@
 mod addresses;
 mod bench;
 mod looks;
+mod members;
 mod operator;
 mod pty;
 mod running;
@@ -11,3 +12,4 @@ mod runs;
 mod saved;
 mod starting;
 mod sub;
+mod visits;

@@ -20,6 +20,7 @@ pub enum TokenCommand {
     #[command(after_help = "\
 Examples:
   fanfare token issue anna --subscribe 'user.anna.>'
+  fanfare token issue anna --presence 'chat.*' --member-data '{\"name\":\"Anna\"}'
   fanfare token issue shop --publish 'orders.>' --expires 30d --config node.toml
   FANFARE_TOKEN=$(fanfare token issue me --admin) fanfare cluster status
 
@@ -34,6 +35,9 @@ configuration file with --config. Without either, the token is valid for `fanfar
         subject: String,
         #[command(flatten)]
         grants: Grants,
+        /// Data with which the user joins topics, up to 1 KiB. The client cannot change it.
+        #[arg(long, value_name = "JSON")]
+        member_data: Option<String>,
         /// How long it is valid, such as 15m or 30d.
         #[arg(long, default_value = "1h", value_parser = duration, value_name = "TIME")]
         expires: Duration,
@@ -95,6 +99,9 @@ pub struct Grants {
     /// Topics whose history may be read by polling only, separated by commas.
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     pub history: Vec<String>,
+    /// Topics to join, and whose members may be seen, separated by commas.
+    #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
+    pub presence: Vec<String>,
     /// Allow administration of the cluster and its topics.
     #[arg(long)]
     pub admin: bool,

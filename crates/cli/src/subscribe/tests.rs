@@ -91,6 +91,21 @@ fn wrong_usage_names_the_flag() {
 }
 
 #[test]
+fn a_wrong_join_names_the_flag() {
+    for (line, flag) in [
+        (&["--join", "$members.chat"][..], "--join"),
+        (&["--join", "chat", "--join", "chat"], "--join"),
+        (&["--join", "chat", "--member", ""], "--member"),
+        (&["--join", "chat", "--data", "Anna"], "--data"),
+    ] {
+        let Err(Failure::Usage(text)) = joins::Wanted::read(&args(line).joins).map(drop) else {
+            panic!("{line:?} was taken")
+        };
+        assert!(text.starts_with(flag), "{text}");
+    }
+}
+
+#[test]
 fn each_topic_can_begin_at_a_place_of_its_own() {
     let of = |transport| {
         let topics = ["news", "chat", "log", "--transport", transport];

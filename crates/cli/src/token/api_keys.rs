@@ -24,7 +24,8 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
             let mut request = NewKey::new(name);
             let grants = read_grants(&grants)?;
             (request.subscribe, request.publish) = (grants.subscribe, grants.publish);
-            (request.history, request.admin) = (grants.history, grants.admin);
+            (request.history, request.presence) = (grants.history, grants.presence);
+            request.admin = grants.admin;
             request.lifetime = expires;
             if expires == Some(Duration::ZERO) {
                 let why = "--expires: must be above 0";
@@ -100,14 +101,14 @@ fn shown_json(key: &KeyRow) -> Value {
         "made_ms": key.made_ms,
         "expires_ms": key.expires_ms,
     });
-    for (name, patterns) in lists([&key.subscribe, &key.publish, &key.history]) {
+    for (name, patterns) in lists([&key.subscribe, &key.publish, &key.history, &key.presence]) {
         object[name] = json!(patterns);
     }
     object
 }
 
 fn cells(key: &KeyRow, now: u64) -> [String; 4] {
-    let lists = lists([&key.subscribe, &key.publish, &key.history]).into_iter();
+    let lists = lists([&key.subscribe, &key.publish, &key.history, &key.presence]).into_iter();
     let said = lists.filter(|(_, patterns)| !patterns.is_empty());
     let said = said.map(|(name, patterns)| format!("{name} {}", patterns.join(" ")));
     let admin = key.admin.then(|| "admin".to_owned());

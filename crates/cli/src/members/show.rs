@@ -1,0 +1,145 @@
+//! Members as lines for people and as JSON. Ids and data are the text of strangers: no terminal obeys what comes from here.
+
+use fanfare_client::{Change, Member, MemberPage, Members};
+use fanfare_core::name::TopicName;
+use fanfare_core::presence::Counts;
+use serde_json::json;
+
+use crate::ask::count;
+use crate::table::{inert, tame};
+
+/// Characters of data in a table; `--json` has all.
+const DATA: usize = 100;
+
+/// What is said of a topic as a whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Heading {
+    /// `None`: settling.
+    counts: Option<Counts>,
+    pub partial: bool,
+}
+
+impl Heading {
+    fn new(count: Option<u64>, guests: Option<u64>, settling: bool, partial: bool) -> Self {
+        let counts = count.zip(guests).filter(|_| !settling);
+        let counts = counts.map(|(count, guests)| Counts { count, guests });
+        Self { counts, partial }
+    }
+
+    pub fn of_page(page: &MemberPage) -> Self {
+        Self::new(page.count, page.guests, page.settling, page.partial)
+    }
+
+    pub fn of_members(members: &Members) -> Self {
+        let (settling, partial) = (members.is_settling(), members.is_partial());
+        Self::new(members.count(), members.guests(), settling, partial)
+    }
+
+    pub fn text(self) -> String {
+        match self.counts {
+            None => {
+                "settling after a change of leader, for at most 15 s: members may be missing".into()
+            }
+            Some(Counts { count: 0, .. }) => "nobody is here".into(),
+            Some(Counts {
+                count: all,
+                guests: 0,
+            }) => count(all, "member"),
+            Some(Counts { count: all, guests }) => {
+                let members = count(all.saturating_sub(guests), "member");
+                format!("{members} and {}", count(guests, "guest"))
+            }
+        }
+    }
+
+    /// The beginning of an object.
+    fn json(self, topic: &TopicName) -> String {
+        let counts = match self.counts {
+            Some(Counts { count, guests }) => format!("\"count\":{count},\"guests\":{guests}"),
+            None => "\"settling\":true".to_owned(),
+        };
+        let partial = if self.partial {
+            ",\"partial\":true"
+        } else {
+            ""
+        };
+        format!("{{\"topic\":{},{counts}{partial}", json!(topic.as_str()))
+    }
+}
+
+pub fn cells(member: &Member) -> [String; 2] {
+    let data = member.data.as_deref().unwrap_or("-");
+    [inert(&member.id), tame(&inert(data), DATA)]
+}
+
+/// A line for each member, after a word.
+pub fn lines<'a>(word: &str, members: impl IntoIterator<Item = &'a Member>) -> Vec<String> {
+    let line = |Member { id, data, .. }: &Member| match data {
+        Some(data) => inert(&format!("{word:<7} {id} {data}")),
+        None => inert(&format!("{word:<7} {id}")),
+    };
+    members.into_iter().map(line).collect()
+}
+
+pub fn change_lines(change: &Change) -> Vec<String> {
+    let all = [
+        lines("joined", &change.joined),
+        lines("updated", &change.updated),
+        lines("left", &change.left),
+    ];
+    all.concat()
+}
+
+/// As `GET /v1/members` answers.
+pub fn list_json<'a>(
+    topic: &TopicName,
+    heading: Heading,
+    members: impl IntoIterator<Item = &'a Member>,
+    more: bool,
+) -> String {
+    let (begin, members) = (heading.json(topic), array(members));
+    inert(&format!("{begin},\"members\":{members},\"more\":{more}}}"))
+}
+
+/// As the data of `$change`, with the topic.
+pub fn change_json(topic: &TopicName, heading: Heading, change: &Change) -> String {
+    let mut out = heading.json(topic);
+    for (name, members) in [("joined", &change.joined), ("updated", &change.updated)] {
+        if !members.is_empty() {
+            out.push_str(&format!(",\"{name}\":{}", array(members)));
+        }
+    }
+    if !change.left.is_empty() {
+        let ids: Vec<_> = change.left.iter().map(|member| &member.id).collect();
+        out.push_str(&format!(",\"left\":{}", json!(ids)));
+    }
+    inert(&(out + "}"))
+}
+
+/// Data stays as it was written: its numbers may be beyond what a parser keeps.
+fn array<'a>(members: impl IntoIterator<Item = &'a Member>) -> String {
+    let object = |Member { id, data, .. }: &Member| match data {
+        Some(data) => format!("{{\"id\":{},\"data\":{data}}}", json!(id)),
+        None => format!("{{\"id\":{}}}", json!(id)),
+    };
+    let objects: Vec<_> = members.into_iter().map(object).collect();
+    format!("[{}]", objects.join(","))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counts_are_told_unless_the_list_is_settling() {
+        let of = |count, guests, settling| Heading::new(Some(count), Some(guests), settling, true);
+        assert_eq!(of(0, 0, false).text(), "nobody is here");
+        assert_eq!(of(1, 0, false).text(), "1 member");
+        assert_eq!(of(3, 1, false).text(), "2 members and 1 guest");
+        assert!(of(3, 1, true).text().starts_with("settling"));
+        assert_eq!(
+            list_json(&"chat".parse().unwrap(), of(3, 1, true), [], true),
+            r#"{"topic":"chat","settling":true,"partial":true,"members":[],"more":true}"#
+        );
+    }
+}

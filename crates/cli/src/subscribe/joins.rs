@@ -1,0 +1,72 @@
+//! `fanfare sub --join`: the visits that last as long as the command.
+
+use fanfare_client::{Client, Error, Visit, member_data};
+use fanfare_core::name::TopicName;
+use fanfare_core::presence::{MAX_JOINS, MemberId, members_of};
+use futures_util::future::{select_all, try_join_all};
+use serde_json::value::RawValue;
+
+use crate::args::Joins;
+use crate::failure::{Failure, typed};
+use crate::reach;
+
+/// What is to be joined, and as whom.
+pub struct Wanted {
+    topics: Vec<TopicName>,
+    member: Option<MemberId>,
+    data: Option<Box<RawValue>>,
+}
+
+impl Wanted {
+    pub fn read(args: &Joins) -> Result<Self, Failure> {
+        let mut topics = Vec::new();
+        for name in &args.join {
+            let flag = format!("--join `{name}`");
+            let topic = typed(&flag, name.parse())?;
+            typed(&flag, members_of(&topic).map_err(|why| why.detail))?;
+            if topics.contains(&topic) {
+                return Err(Failure::Usage(format!("{flag}: it is given twice")));
+            }
+            topics.push(topic);
+        }
+        if topics.len() > MAX_JOINS {
+            let why = "--join: at most 100 topics; run the command again for more";
+            return Err(Failure::Usage(why.to_owned()));
+        }
+        let member = args.member.as_deref().map(str::parse).transpose();
+        let data = args.data.as_deref().map(member_data).transpose();
+        let data = data.map_err(|error| reach::invalid("--data", &error))?;
+        let data = data.map(|data| RawValue::from_string(data.to_string()));
+        Ok(Self {
+            topics,
+            member: typed("--member", member)?,
+            data: typed("--data", data.transpose())?,
+        })
+    }
+
+    pub async fn join(&self, client: &Client) -> Result<Vec<Visit>, Error> {
+        let join = |topic| {
+            let mut join = client.join(topic);
+            if let Some(member) = &self.member {
+                join = join.member(member);
+            }
+            if let Some(data) = &self.data {
+                join = join.data(data);
+            }
+            join.into_future()
+        };
+        try_join_all(self.topics.iter().map(join)).await
+    }
+}
+
+/// Waits until one of them cannot go on.
+pub async fn ended(visits: &[Visit]) -> Error {
+    match visits {
+        [] => std::future::pending().await,
+        _ => {
+            select_all(visits.iter().map(|visit| Box::pin(visit.ended())))
+                .await
+                .0
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! `fanfare members`, `fanfare sub --join`, and the grant `presence` in tokens and keys.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use fanfare_client::Client;
+use fanfare_server::config::{Auth, Hidden};
+use fanfare_tests::cluster::{Cluster, Setup};
+use fanfare_tests::wait::until;
+use fanfare_tests::wire::http;
+use fanfare_tests::wire::session::Node;
+use serde_json::{Value, json};
+
+use crate::commands::running::{Running, fanfare, piped, text};
+
+const SOON: Duration = Duration::from_secs(60);
+const SECRET: &str = "a secret of these stories, 32 bytes at least";
+
+/// Waits until so many are in `chat`, and returns the answer that says so.
+async fn counted(node: &Node, count: u64) -> Result<Value> {
+    until("the count", SOON, || async {
+        let list = http::get(&node.edge, "/v1/members?topic=chat").await?;
+        let list = list.json()?;
+        ensure!(list["count"] == count, "{list}");
+        Ok(list)
+    })
+    .await
+}
+
+/// What a command prints that succeeds.
+async fn printed(node: &Node, args: &[&str]) -> Result<String> {
+    let output = piped(node, args).await?;
+    ensure!(output.status.success(), "{args:?}: {output:?}");
+    Ok(text(&output.stdout))
+}
+
+#[test]
+fn members_are_shown_to_people_and_programs_and_no_terminal_obeys_them() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        let join = |args: &[&str]| {
+            Running::start(&mut fanfare(
+                node,
+                &[&["sub", "--join=chat"], args].concat(),
+            )?)
+        };
+        let data = "--data={\"name\": \"\u{9b}2J\\u001b[2J\"}";
+        let _all = [
+            join(&["--member=anna", data])?,
+            join(&["--member=ben\u{202e}", "--transport=grpc"])?,
+            join(&["--transport=sse"])?,
+        ];
+        let answer = counted(node, 3).await?;
+
+        let table = printed(node, &["members", "chat"]).await?;
+        let wanted = r#"MEMBER     DATA
+anna       {"name":"\u009b2J\u001b[2J"}
+ben\u202e  -
+
+2 members and 1 guest
+"#;
+        ensure!(table == wanted, "{table}");
+        let json = printed(node, &["members", "chat", "--json"]).await?;
+        ensure!(
+            json.is_ascii() && json.parse::<Value>()? == answer,
+            "{json}"
+        );
+        let mut over_http = fanfare(node, &["members", "chat", "--limit=0"])?;
+        let counts = Running::start(over_http.env_remove("FANFARE_GRPC"))?;
+        let counts = counts.output().await?;
+        ensure!(counts.stdout == b"2 members and 1 guest\n", "{counts:?}");
+
+        let some = ["members", "chat", "--member=anna", "--member=cem"];
+        let some = printed(node, &some).await?;
+        ensure!(some.contains("anna") && !some.contains("ben"), "{some}");
+        for (args, code) in [
+            (&["members", "chat", "--member=cem"][..], 1),
+            (&["members", "$members.chat"], 2),
+            (&["members", "chat", "--member="], 2),
+        ] {
+            let output = piped(node, args).await?;
+            ensure!(output.status.code() == Some(code), "{args:?}: {output:?}");
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn who_follows_is_told_who_is_here_and_then_who_comes_and_goes() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        let client = Client::new(&format!("http://{}", node.edge))?;
+        let _anna = client.join("chat").member("anna").await?;
+        counted(node, 1).await?;
+        let mut lines = Running::start(&mut fanfare(node, &["members", "chat", "--follow"])?)?;
+        let mut json = fanfare(node, &["members", "chat", "--follow", "--json"])?;
+        let mut json = Running::start(&mut json)?;
+        let mut next = async |wanted: &[&str], object: Value| {
+            for wanted in wanted {
+                assert_eq!(lines.line().await?, *wanted);
+            }
+            assert_eq!(json.line().await?.parse::<Value>()?, object);
+            Ok::<_, anyhow::Error>(())
+        };
+
+        let list = json!({"topic": "chat", "count": 1, "guests": 0, "members": [{"id": "anna"}], "more": false});
+        next(&["here    anna", "-- 1 member"], list).await?;
+        let mut ben = client.join("chat").member("ben").await?;
+        let joined = json!({"topic": "chat", "count": 2, "guests": 0, "joined": [{"id": "ben"}]});
+        next(&["joined  ben", "-- 2 members"], joined).await?;
+        ben.update(&7).await?;
+        let updated = json!({"topic": "chat", "count": 2, "guests": 0, "updated": [{"id": "ben", "data": 7}]});
+        next(&["updated ben 7"], updated).await?;
+        ben.leave().await;
+        let left = json!({"topic": "chat", "count": 1, "guests": 0, "left": ["ben"]});
+        next(&["left    ben 7", "-- 1 member"], left).await
+    })
+}
+
+#[test]
+fn a_large_topic_is_paged_through_and_its_list_arrives_over_every_transport() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let node = cluster.node(0);
+        let come = async |ids: std::ops::Range<u64>, data: &str| {
+            for id in ids {
+                let path = format!("/v1/poll?join=chat&member=m{id}&stay=300&data=%22{data}%22");
+                let answer = http::get(&node.edge, &path).await?;
+                ensure!(answer.status == 200, "{}", answer.text());
+            }
+            Ok(())
+        };
+        // Nearly the most bytes that a whole list has.
+        come(0..240, &"x".repeat(1_000)).await?;
+        counted(node, 240).await?;
+        for transport in ["ws", "sse", "longpoll", "poll", "tail", "grpc"] {
+            let args = [
+                "sub",
+                "$members.chat",
+                "--count=1",
+                "--json",
+                "--transport",
+                transport,
+            ];
+            let message: Value = printed(node, &args).await?.parse()?;
+            let members = message["data"]["members"].as_array().map(Vec::len);
+            ensure!(members == Some(240), "{transport}: {members:?}");
+            ensure!(message["event"] == "$members", "{transport}");
+        }
+
+        come(240..1_100, "x").await?;
+        counted(node, 1_100).await?;
+        for (limit, count, more) in [(&[][..], 1_100, false), (&["--limit=1050"], 1_050, true)] {
+            let args = [&["members", "chat", "--json"], limit].concat();
+            let list: Value = printed(node, &args).await?.parse()?;
+            let members = list["members"].as_array().into_iter().flatten();
+            let ids: std::collections::BTreeSet<_> =
+                members.map(|one| one["id"].as_str()).collect();
+            assert_eq!((ids.len(), list["more"].as_bool()), (count, Some(more)));
+        }
+        let mut follower = Running::start(&mut fanfare(node, &["members", "chat", "--follow"])?)?;
+        loop {
+            let line = follower.line().await?;
+            ensure!(!line.is_empty() && !line.starts_with("left"), "{line}");
+            if line.starts_with("-- 1100 members; partial") {
+                return Ok(());
+            }
+        }
+    })
+}
+
+#[test]
+fn tokens_and_keys_grant_presence_and_a_token_says_the_data() -> Result<()> {
+    let setup = Setup {
+        closed: true,
+        auth: Auth {
+            secret: Hidden(SECRET.to_owned()),
+            ..Auth::default()
+        },
+        ..Setup::of(1)
+    };
+    Cluster::run_with(setup, async |cluster| {
+        let node = cluster.node(0);
+        let run = async |token: &str, args: &[&str], code: i32| {
+            let mut command = fanfare(node, args)?;
+            command.env("FANFARE_AUTH__SECRET", SECRET);
+            let output = Running::start(command.env("FANFARE_TOKEN", token))?;
+            let output = output.output().await?;
+            ensure!(output.status.code() == Some(code), "{args:?}: {output:?}");
+            Ok(text(&output.stdout).trim().to_owned())
+        };
+        let issue = ["token", "issue", "anna", "--presence=chat", "--member-data"];
+        run("", &[&issue[..], &["Anna"]].concat(), 2).await?;
+        let token = run("", &[&issue[..], &[r#"{"name": "Anna"}"#]].concat(), 0).await?;
+        let shown = run(&token, &["token", "inspect"], 0).await?;
+        let wanted = "\npresence   chat\njoins with {\"name\":\"Anna\"}\n";
+        ensure!(shown.contains(wanted), "{shown}");
+        let shown: Value = run(&token, &["token", "inspect", "--json"], 0)
+            .await?
+            .parse()?;
+        assert_eq!(shown["presence"], json!(["chat"]));
+        assert_eq!(shown["member_data"], json!({"name": "Anna"}));
+
+        let operator = cluster.operator().unwrap_or_default();
+        let key = run(
+            operator,
+            &["token", "key", "create", "bot", "--presence=chat"],
+            0,
+        )
+        .await?;
+        let keys = run(operator, &["token", "key", "list"], 0).await?;
+        ensure!(keys.ends_with("presence chat"), "{keys}");
+        let keys: Value = run(operator, &["token", "key", "list", "--json"], 0)
+            .await?
+            .parse()?;
+        assert_eq!(keys["presence"], json!(["chat"]));
+
+        let client = Client::new(&format!("http://{}", node.edge))?.token(&token);
+        let mut anna = client.join("chat").await?;
+        let refused = anna.update("Queen").await.err();
+        ensure!(refused.is_some_and(|why| why.code() == "invalid_argument"));
+        until("anna in the list", SOON, || async {
+            let table = run(&key, &["members", "chat"], 0).await?;
+            ensure!(table.contains("anna    {\"name\":\"Anna\"}"), "{table}");
+            Ok(())
+        })
+        .await?;
+        run(operator, &["members", "chat"], 4).await?;
+        run(&token, &["members", "lobby", "--follow"], 4).await?;
+        run(&token, &["sub", "--join=chat", "--member=ben"], 4).await?;
+        Ok(())
+    })
+}

@@ -1,0 +1,151 @@
+//! Presence as programs have it from the Rust client: over every transport, and while a node dies.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use fanfare_client::{Client, Endpoints, Machine, Member, Members, Transport};
+use fanfare_tests::cluster::Cluster;
+use fanfare_tests::wait::soon;
+
+const SOON: Duration = Duration::from_secs(60);
+const ALL: [Transport; 6] = [
+    Transport::Ws,
+    Transport::Sse,
+    Transport::LongPoll,
+    Transport::Poll,
+    Transport::Tail,
+    Transport::Grpc,
+];
+
+/// A client of these nodes, which begins with the first.
+fn client(cluster: &Cluster, nodes: &[usize], transport: Transport) -> Result<Client> {
+    let nodes = || nodes.iter().map(|at| cluster.node(*at));
+    let edges: Vec<_> = nodes()
+        .map(|node| format!("http://{}", node.edge))
+        .collect();
+    let grpc: Vec<_> = nodes()
+        .map(|node| format!("http://{}", node.grpc))
+        .collect();
+    let endpoints = match transport {
+        Transport::Grpc => Endpoints::read(&[], &grpc)?,
+        _ => Endpoints::read(&edges, &[])?,
+    };
+    Ok(Client::with(Machine::real(), endpoints).transports([transport]))
+}
+
+/// Follows until that is so, and returns what was announced, as `+joined ~updated -left`.
+async fn news(members: &mut Members, is_so: impl Fn(&Members) -> bool) -> Result<String> {
+    let mut words = Vec::new();
+    while members.is_settling() || !is_so(members) {
+        let change = soon("a change", SOON, members.next()).await??;
+        for (sign, list) in [
+            ('+', change.joined),
+            ('~', change.updated),
+            ('-', change.left),
+        ] {
+            words.extend(list.iter().map(|one| format!("{sign}{}", one.id)));
+        }
+    }
+    Ok(words.join(" "))
+}
+
+fn data<'a>(members: &'a Members, id: &str) -> Option<&'a str> {
+    members.get(id)?.data.as_deref()
+}
+
+#[test]
+fn a_client_joins_changes_follows_and_asks_over_every_transport() -> Result<()> {
+    Cluster::run(1, async |cluster| {
+        let story = async |transport| {
+            let (client, topic) = (client(cluster, &[0], transport)?, format!("by.{transport}"));
+            let mut members = client.members(&topic).await?;
+            assert_eq!(news(&mut members, |_| true).await?, "");
+            let mut anna = client.join(&topic).member("anna").data(&1).await?;
+            assert_eq!(
+                news(&mut members, |all| all.count() == Some(1)).await?,
+                "+anna"
+            );
+            anna.update(&2).await?;
+            assert_eq!(
+                news(&mut members, |all| data(all, "anna") == Some("2")).await?,
+                "~anna"
+            );
+
+            let late = client.members(&topic).await?;
+            assert_eq!(data(&late, "anna"), Some("2"), "{transport}");
+            let page = client.who(&topic).among(["anna", "ben"]).await?;
+            let numbers: Result<Vec<u8>, _> = page.members.iter().map(Member::json).collect();
+            assert_eq!((numbers?, page.count), (vec![2], Some(1)));
+
+            drop(anna);
+            assert_eq!(
+                news(&mut members, |all| all.count() == Some(0)).await?,
+                "-anna"
+            );
+            let guest = client.join(&topic).guest().await;
+            if let Transport::LongPoll | Transport::Poll = transport {
+                ensure!(guest.is_err_and(|why| why.code() == "invalid_argument"));
+                return Ok(());
+            }
+            let _guest = guest?;
+            assert_eq!(news(&mut members, |all| all.guests() == Some(1)).await?, "");
+            Ok(())
+        };
+        futures_util::future::try_join_all(ALL.map(story)).await?;
+        Ok(())
+    })
+}
+
+/// Members on all transports are at a node that dies, and so is one who knows no other node.
+async fn a_node_dies(cluster: &Cluster, leads: bool) -> Result<()> {
+    let watcher = client(cluster, &[1], Transport::Ws)?;
+    let shard = cluster.shard_of("$members.chat").await?;
+    cluster.transfer(shard, if leads { 0 } else { 2 }).await?;
+    let mut visits = Vec::new();
+    for transport in ALL {
+        let join = client(cluster, &[0, 1, 2], transport)?.join("chat");
+        visits.push(join.member(transport).data(&1).await?);
+    }
+    let stranded = client(cluster, &[0], Transport::Ws)?.join("chat");
+    let _stranded = stranded.member("stranded").await?;
+    let mut followers = [
+        watcher.members("chat").await?,
+        client(cluster, &[0, 2], Transport::Sse)?
+            .members("chat")
+            .await?,
+    ];
+    for members in &mut followers {
+        news(members, |all| all.count() == Some(7)).await?;
+    }
+
+    cluster.kill(0).await?;
+    // Once the grace has run out for one, it would have for all. Whoever comes after that shows that nothing follows.
+    for members in &mut followers {
+        assert_eq!(
+            news(members, |all| all.get("stranded").is_none()).await?,
+            "-stranded"
+        );
+    }
+    let _last = watcher.join("chat").member("last").await?;
+    for members in &mut followers {
+        assert_eq!(
+            news(members, |all| all.get("last").is_some()).await?,
+            "+last"
+        );
+        assert_eq!(members.count(), Some(7));
+    }
+    for visit in &mut visits {
+        soon("an update", SOON, visit.update(&2)).await??;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_member_whose_node_is_killed_is_never_reported_as_left() -> Result<()> {
+    Cluster::run(3, async |cluster| a_node_dies(cluster, false).await)
+}
+
+#[test]
+fn a_member_whose_node_is_killed_while_it_leads_is_never_reported_as_left() -> Result<()> {
+    Cluster::run(3, async |cluster| a_node_dies(cluster, true).await)
+}
