@@ -1,6 +1,8 @@
 //! One replica's leadership over its shard: the term it leads in, whether it still may answer for the
 //! shard, and the shard's running time while it does.
 
+mod presence;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -21,7 +23,7 @@ use crate::at_once::AtOnce;
 use crate::ledger::Ledger;
 use crate::machine::{Replica, ShardMachine};
 use crate::options::BrokerDeps;
-use crate::presence::Presence;
+use presence::Presence;
 
 /// A leadership, from the moment the replica has applied an entry of its term.
 pub(crate) struct Leadership {

@@ -18,7 +18,7 @@ mod metrics;
 mod moves;
 mod options;
 mod pending;
-mod presence;
+mod presence_link;
 mod publish;
 mod served;
 mod service;

@@ -32,7 +32,7 @@ use crate::deliver::{DeliveryLink, Shards};
 use crate::directory::{Directory, Local};
 use crate::leader_handle::LeaderHandle;
 use crate::pending::{Pending, Reply};
-use crate::presence::PresenceLink;
+use crate::presence_link::PresenceLink;
 use crate::publish::PublishLink;
 use crate::shared::Shared;
 use fanfare_host::Gauge;

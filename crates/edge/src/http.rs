@@ -11,8 +11,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_host::Rng;
 use fanfare_protocol::header::prefers_html;
 use fanfare_protocol::limit::Limits;
-use fanfare_protocol::presence::MembersQuery;
-use fanfare_protocol::query::{BodyFormat, ReadQuery, ReadRoute};
+use fanfare_protocol::query::{BodyFormat, MembersQuery, ReadQuery, ReadRoute};
 use http::header::{self, HeaderName, HeaderValue};
 use http::{Method, Request};
 

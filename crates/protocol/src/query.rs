@@ -16,11 +16,15 @@ use crate::field::{
 };
 use crate::header::prefers_html;
 use crate::limit::Limits;
-use crate::presence::UrlJoins;
 use crate::secret::Secret;
 
 mod extra;
+mod joins;
+mod members;
 mod start;
+
+pub use joins::UrlJoins;
+pub use members::MembersQuery;
 
 /// Parameters of every route that reads.
 const READ: &[&str] = &["topic", "cursor", "from", "min_position"];
@@ -280,10 +284,10 @@ fn timeout(given: &Given) -> Result<Duration, Refusal> {
 
 /// Parameters that may be given once.
 #[derive(Default)]
-pub(crate) struct Given(Vec<(String, String)>);
+struct Given(Vec<(String, String)>);
 
 impl Given {
-    pub(crate) fn put(&mut self, name: String, value: String) -> Result<(), Refusal> {
+    fn put(&mut self, name: String, value: String) -> Result<(), Refusal> {
         if self.get(&name).is_some() {
             return Err(refused(&name, "this parameter is given twice"));
         }
@@ -291,16 +295,13 @@ impl Given {
         Ok(())
     }
 
-    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+    fn get(&self, name: &str) -> Option<&str> {
         let row = self.0.iter().find(|(have, _)| have == name)?;
         Some(&row.1)
     }
 
     /// `format`, or what the header `Accept` prefers, and `follow`.
-    pub(crate) fn format(
-        &self,
-        accept: Option<&str>,
-    ) -> Result<(BodyFormat, Option<Duration>), Refusal> {
+    fn format(&self, accept: Option<&str>) -> Result<(BodyFormat, Option<Duration>), Refusal> {
         let format = match self.get("format") {
             Some("json") => BodyFormat::Json,
             Some("html") => BodyFormat::Html,
@@ -315,7 +316,7 @@ impl Given {
         Ok((format, follow))
     }
 
-    pub(crate) fn flag(&self, name: &str) -> Result<bool, Refusal> {
+    fn flag(&self, name: &str) -> Result<bool, Refusal> {
         match self.get(name) {
             None | Some("false") => Ok(false),
             Some("true") => Ok(true),
@@ -323,11 +324,11 @@ impl Given {
         }
     }
 
-    pub(crate) fn number(&self, name: &str, low: u64, high: u64) -> Result<Option<u64>, Refusal> {
+    fn number(&self, name: &str, low: u64, high: u64) -> Result<Option<u64>, Refusal> {
         self.whole(name, "whole number", low, high)
     }
 
-    pub(crate) fn seconds(&self, name: &str, low: u64, high: u64) -> Result<Option<u64>, Refusal> {
+    fn seconds(&self, name: &str, low: u64, high: u64) -> Result<Option<u64>, Refusal> {
         self.whole(name, "whole number of seconds", low, high)
     }
 
@@ -384,7 +385,7 @@ pub(crate) fn read_since(text: &str) -> Result<Since, Refusal> {
 }
 
 /// The pairs of a query in order, decoded, without those that others add. `+` is a space, as in a form.
-pub(crate) fn pairs(query: &str) -> impl Iterator<Item = Result<(String, String), Refusal>> {
+fn pairs(query: &str) -> impl Iterator<Item = Result<(String, String), Refusal>> {
     let pairs = query.split('&').filter(|pair| !pair.is_empty());
     pairs.filter_map(|pair| {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -437,7 +438,7 @@ pub fn put_encoded(out: &mut Vec<u8>, text: &str) {
 }
 
 /// The refusal of a name that is none of `known`.
-pub(crate) fn unknown<'a>(name: &str, known: impl IntoIterator<Item = &'a &'a str>) -> Refusal {
+fn unknown<'a>(name: &str, known: impl IntoIterator<Item = &'a &'a str>) -> Refusal {
     let known: Vec<String> = known.into_iter().map(|name| format!("`{name}`")).collect();
     let mut why = format!(
         "unknown parameter: this route supports {}",

@@ -1,6 +1,8 @@
 //! The event stream of protocol section 5: events, ids, retry and comments written, and the parser
 //! of the HTML standard, bounded, for clients.
 
+use fanfare_core::message::EventName;
+
 use crate::json::Malformed;
 use crate::json::put_plain;
 use crate::json::server_frame::{Disconnect, ServerFrame, Subscribed};
@@ -109,6 +111,7 @@ impl Event {
 
 fn is_ours(name: &str) -> bool {
     matches!(name, SUBSCRIBED | GAP | HEARTBEAT | DISCONNECT)
+        || matches!(name, EventName::MEMBERS | EventName::CHANGE)
 }
 
 /// Reads a stream piece by piece, as the HTML standard says. Stricter than that: bytes that are not
@@ -319,7 +322,9 @@ mod tests {
         };
         let frame = item("$hint", "not even JSON").into_frame();
         assert_eq!(frame, Ok(ServerFrame::Other("$hint".to_owned())));
-        assert!(item("score", "not even JSON").into_frame().is_err());
+        for message in ["score", EventName::MEMBERS, EventName::CHANGE] {
+            assert!(item(message, "not even JSON").into_frame().is_err());
+        }
     }
 
     proptest! {

@@ -8,8 +8,8 @@ use fanfare_protocol::json::client_frame::ClientFrame;
 use fanfare_protocol::json::server_frame::ServerFrame;
 use fanfare_protocol::limit::Limits;
 use fanfare_protocol::poll::next_url;
-use fanfare_protocol::presence::{MembersQuery, ReceivedMembers, member_data, put_html};
-use fanfare_protocol::query::{ReadQuery, ReadRoute};
+use fanfare_protocol::presence::{ReceivedMembers, member_data, put_html};
+use fanfare_protocol::query::{MembersQuery, ReadQuery, ReadRoute};
 
 fn read(route: ReadRoute, query: &str) -> Result<ReadQuery, (Code, String)> {
     let read = ReadQuery::read(route, query, None, &Limits::default());

@@ -291,7 +291,9 @@ impl Hearing<'_> {
         if let Some(named) = named {
             of_members = named as u64..=named as u64;
         } else if lacks {
-            of_members = 0..=*of_members.end();
+            // No run is short of memory, and a `partial` without a reason would excuse every absence.
+            let what = "is partial, and no sample";
+            return self.give(Verdict::Miscounted, saying, |_| what.to_owned());
         }
         let members = count.checked_sub(guests);
         if !members.is_some_and(|it| of_members.contains(&it)) || !of_guests.contains(&guests) {

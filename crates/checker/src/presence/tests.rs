@@ -131,6 +131,12 @@ const DAMAGES: &[(&str, Verdict, Deed)] = &[
         (roll.count, roll.guests) = (Some(2), 0);
         a.answer(12, roll);
     }),
+    ("a small list is partial", Verdict::Miscounted, |a| {
+        let mut roll = list(&["anna"]);
+        roll.partial = true;
+        a.list(12, roll);
+        a.list(13, list(&["anna", "ben"]));
+    }),
     ("a page counts too few", Verdict::Miscounted, |a| {
         a.page(12, list(&["anna"]));
     }),
@@ -239,17 +245,6 @@ const EXPLAINED: &[(&str, Deed)] = &[
         a.list(12, settling(&[]));
         a.answer(13, settling(&[]));
         a.list(25, list(&["anna", "ben"]));
-    }),
-    ("a partial list lacks people", |a| {
-        let roll = list(&["anna"]);
-        a.list(
-            12,
-            Roll {
-                partial: true,
-                ..roll
-            },
-        );
-        a.list(13, list(&["anna", "ben"]));
     }),
     ("a page lacks people", |a| {
         let members = named(&["anna"]);

@@ -6,8 +6,8 @@ use std::future::IntoFuture;
 use fanfare_core::code::Code;
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::{MemberList, MemberQuery};
-use fanfare_protocol::presence::{MembersQuery, ReceivedMembers};
-use fanfare_protocol::query::BodyFormat;
+use fanfare_protocol::presence::ReceivedMembers;
+use fanfare_protocol::query::{BodyFormat, MembersQuery};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 

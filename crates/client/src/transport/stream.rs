@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 
-use fanfare_core::message::EventName;
 use fanfare_protocol::json::server_frame::ServerFrame;
 use fanfare_protocol::ndjson::Lines;
 use fanfare_protocol::sse::{Parser, SseItem};
@@ -79,14 +78,7 @@ impl Body {
 
 fn said(item: SseItem) -> Result<SessionEvent, Ending> {
     match item {
-        SseItem::Event(mut event) => {
-            // These are messages; other names with a `$` are the protocol's own, or passed over.
-            let of_members = [EventName::MEMBERS, EventName::CHANGE];
-            event
-                .name
-                .take_if(|name| of_members.contains(&name.as_str()));
-            session_event(event.into_frame().map_err(malformed)?)
-        }
+        SseItem::Event(event) => session_event(event.into_frame().map_err(malformed)?),
         // When to come back is decided by advice, not by the stream's `retry`.
         SseItem::Comment | SseItem::Retry(_) => Ok(SessionEvent::Alive),
     }

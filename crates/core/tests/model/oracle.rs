@@ -74,7 +74,7 @@ impl Oracle {
                 replicas,
                 heal_ms: u64::MAX,
                 dedup_ms: None,
-                rules: Vec::new(),
+                ..Run::default()
             })),
             broken: None,
             outside_only,

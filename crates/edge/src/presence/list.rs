@@ -6,8 +6,8 @@ use fanfare_core::grant::Act;
 use fanfare_core::presence::{MemberList, MemberQuery, members_of};
 use fanfare_core::receipt::Refusal;
 use fanfare_protocol::html;
-use fanfare_protocol::presence::{MembersQuery, put_html};
-use fanfare_protocol::query::BodyFormat;
+use fanfare_protocol::presence::put_html;
+use fanfare_protocol::query::{BodyFormat, MembersQuery};
 use fanfare_rpc::public::{Caller, Presence, Reply};
 use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 

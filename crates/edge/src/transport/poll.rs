@@ -20,8 +20,7 @@ use fanfare_core::grant::Rights;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::Clock;
-use fanfare_protocol::presence::UrlJoins;
-use fanfare_protocol::query::ReadQuery;
+use fanfare_protocol::query::{ReadQuery, UrlJoins};
 use tokio::sync::Notify;
 
 use super::presented;

@@ -1,8 +1,6 @@
 //! Who is in the topics whose `$members` are of a shard that is led here. What is decided is `core::presence::Rooms`; it is
 //! behind a lock, and not in the shard's actor, so that a publish waits for one batch of claims at most, not for a crowd.
 
-mod link;
-
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -19,14 +17,12 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use super::Leadership;
 use crate::deliver::DeliveryLink;
 use crate::injected;
-use crate::leadership::Leadership;
 use crate::metrics::Metrics;
 use crate::options::BrokerDeps;
 use crate::pending::Pending;
-
-pub(crate) use link::PresenceLink;
 
 /// Rooms that write a message under one lock.
 const ROOMS_AT_ONCE: usize = 32;
@@ -65,7 +61,7 @@ impl Presence {
     }
 
     /// See [`Rooms::round`].
-    fn round(&self) -> u64 {
+    pub(crate) fn round(&self) -> u64 {
         self.state.lock().rooms.round()
     }
 
@@ -118,7 +114,7 @@ impl Leadership {
         result
     }
 
-    fn claim(&self, node: NodeId, claims: Claims) {
+    pub(crate) fn claim(&self, node: NodeId, claims: Claims) {
         injected::remember(&claims);
         let left_out = self.in_rooms(|state, now| state.rooms.claim(node, claims, now));
         if left_out == 0 {
@@ -130,7 +126,7 @@ impl Leadership {
         }
     }
 
-    fn lose(&self, claimant: Claimant) {
+    pub(crate) fn lose(&self, claimant: Claimant) {
         if !self.over.is_cancelled() {
             self.in_rooms(|state, now| state.rooms.lose(claimant, now));
         }
