@@ -18,9 +18,9 @@ export { above, distance, Failure };
  * @typedef {import("../types/index.js").Wire} Wire
  *
  * A connection. `subs`: the topics, and the id of what asks for each, 0 once it is answered; `works`: it has delivered something; `asked`: when it was last
- * asked for a sign of life; until it `heard` something after that, it is in doubt.
+ * asked for a sign of life; until it `heard` something after that, it is in doubt, unless that was `routine`.
  * @typedef {{ via: string, to: Parameters<import("../types/index.js").Open>[0], wire: Wire, subs: Map<Topic, number>, heard: number, works?: boolean,
- *   asked: number, welcome?: any }} Line
+ *   asked: number, routine?: boolean, welcome?: any }} Line
  */
 
 /** What an application learns of an ack. @param {any} frame */
@@ -196,8 +196,9 @@ export function connect(url = globalThis.location?.origin, options = {}) {
   const settle = ({ ack, unknown, why = { code: "unreachable" } }) =>
     ack.no(unknown ? failure({ code: "outcome_unknown" }, "unknown") : failure(why, "not_placed"));
 
-  /** @param {Line} one */
-  const check = (one) => {
+  /** @param {Line} one @param {boolean} [routine] */
+  const check = (one, routine) => {
+    one.routine = routine;
     one.asked = clock();
     one.wire.send({ type: "ping", id: ++ids });
   };
@@ -283,7 +284,8 @@ export function connect(url = globalThis.location?.origin, options = {}) {
   function tend(one, due) {
     const { subs, wire, works, heard, via, welcome } = one;
     // A member must have left a silent node before its grace is over.
-    const silence = via === "poll" ? 25e3 : via === "ws" && joins?.size() ? 3e3 : welcome?.heartbeat_ms ?? heartbeat, sent = (one === line && outbox.sent()[0]?.at) || Infinity;
+    const early = via === "ws" && !!joins?.size();
+    const silence = via === "poll" ? 25e3 : early ? 3e3 : welcome?.heartbeat_ms ?? heartbeat, sent = (one === line && outbox.sent()[0]?.at) || Infinity;
     for (const topic of subs.keys()) {
       if (topics.get(topic.name) === topic && !topic.full) continue;
       subs.delete(topic);
@@ -300,7 +302,7 @@ export function connect(url = globalThis.location?.origin, options = {}) {
         },
       });
     }
-    if (works && one.asked <= heard && (due(heard + silence + 3e3) || (one.asked < sent && due(sent + 3e3)))) check(one);
+    if (works && one.asked <= heard && (due(heard + silence + 3e3) || (one.asked < sent && due(sent + 3e3)))) check(one, early && sent > clock());
     const limit = !works ? heard + 5e3 + attempt * 500 : one.asked > heard ? one.asked + 5e3 : Infinity;
     // A request that only publishes has the time that a node may take for it.
     if ((via !== "post" && due(limit)) || due(sent + 10e3)) ended(one, works || sent < Infinity ? {} : { code: "unreachable" });
@@ -310,7 +312,7 @@ export function connect(url = globalThis.location?.origin, options = {}) {
   function tell() {
     /** @type {any} */
     const next = closed ? { state: "closed", why }
-      : line?.works ? line.asked > line.heard ? { state: "checking" } : { state: "live", via: line.via === "post" ? "poll" : line.via, node: line.welcome?.node }
+      : line?.works ? line.asked > line.heard && !line.routine ? { state: "checking" } : { state: "live", via: line.via === "post" ? "poll" : line.via, node: line.welcome?.node }
       : busy() ? { state: "connecting", attempt, next: line ? undefined : again, why }
       : { state: "idle" };
     next.since = status.since;

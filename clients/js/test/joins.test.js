@@ -31,6 +31,7 @@ async function accept(socket) {
 test("a join alone keeps the connection, and is repeated on the next one with the newest data", async () => {
   const { client, socket, sockets, handle } = await joined();
   await pass(6_000);
+  assert.equal(client.status.state, "live", "a routine ping is no doubt");
   await socket.say({ type: "pong", id: socket.take("ping")[0].id });
   await pass(5_900);
   assert.deepEqual([client.status.state, socket.closed], ["live", false]);
@@ -133,11 +134,21 @@ test("a cluster without presence is named as the reason", async () => {
   socket.open();
   await socket.say({ type: "welcome", features: ["in_order"] });
   await socket.say({ type: "error", id: socket.take("subscribe")[0].id, code: "invalid_topic", advice: "give_up" });
+  await socket.say({ type: "error", id: socket.take("join")[0].id, code: "invalid_argument", advice: "give_up", field: "type" });
   await requests[0].json({ code: "no_route", advice: "give_up" }, 404);
   await assert.rejects(handle.ready, { code: "unsupported", message: /fanfare cluster upgrade/ });
   await assert.rejects(list.ready, { code: "unsupported" });
   await refused;
-  assert.deepEqual(socket.take("join"), []);
+});
+
+test("a session that is older than the upgrade of its cluster can join", async () => {
+  const { client, sockets } = scripted();
+  const handle = join(client, "chat");
+  await settle();
+  sockets[0].open();
+  await sockets[0].say({ type: "welcome", features: ["in_order"] });
+  await accept(sockets[0]);
+  await handle.ready;
 });
 
 test("a node that does not know of presence yet does not end a join that has worked", async () => {

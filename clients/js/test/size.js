@@ -5,7 +5,7 @@ import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 import { minify } from "terser";
 
-const BUDGET = 7_296;
+const BUDGET = 7_360;
 
 const { outputFiles: [file], metafile } = await build({
   entryPoints: [fileURLToPath(new URL("../src/index.js", import.meta.url))],

@@ -30,7 +30,9 @@ class Roster:
         """Takes the next message. Events that only newer clients know change nothing."""
         if event not in ("$members", "$change"):
             return
-        self.settling, self.partial = bool(data.get("settling")), bool(data.get("partial"))
+        self.settling = bool(data.get("settling"))
+        # What only adds to a sample leaves a sample.
+        self.partial = bool(data.get("partial")) or (self.settling and self.partial)
         # While it is settling the last counts stand.
         self.count, self.guests = data.get("count", self.count), data.get("guests", self.guests)
         is_whole = event == "$members" and not self.settling

@@ -30,7 +30,7 @@ def grant(
     if isinstance(secret, bytes) or not secret:
         raise ValueError("secret: give the text that the nodes have as FANFARE_AUTH__SECRET")
     now = int(time.time())
-    granted: dict[str, Any] = {k: list(v) for k, v in rights.items()}
+    granted: dict[str, Any] = {k: v if k == "member_data" else list(v) for k, v in rights.items()}
     if member_data is not None:
         granted["member_data"] = member_data
     claims = {"sub": str(user), "iat": now, "exp": now + seconds, "fanfare": granted}

@@ -77,7 +77,7 @@ def test_a_sample_makes_nobody_join_or_leave() -> None:
     assert (roster.take_news(), list(roster.here), roster.count) == (Change(), ["dora"], 1002)
     # A new leader that has heard of few so far.
     roster.fold("$members", listed("ben", settling=True))
-    assert roster.take_news() == Change()
+    assert (roster.take_news(), roster.partial) == (Change(), True)
     roster.fold("$members", listed("anna", "ben", "cem"))
     assert (roster.take_news(), roster.partial) == (Change(), False)
     roster.fold("$change", {"count": 2, "left": ["anna"]})

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import base64
+import json
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 
@@ -138,3 +141,9 @@ def test_a_new_token_without_the_grant_ends_a_join(closed: ClosedNode) -> None:
 def test_a_secret_is_a_text() -> None:
     with pytest.raises(ValueError, match="secret"):
         grant("", 17, {})
+
+
+def test_member_data_among_the_rights_stays_as_it_is() -> None:
+    rights: dict[str, Any] = {"presence": ["chat.*"], "member_data": {"name": "Anna"}}
+    claims = grant("s" * 32, 17, rights).split(".")[1]
+    assert json.loads(base64.urlsafe_b64decode(claims + "=="))["fanfare"] == rights

@@ -2,7 +2,9 @@
 
 mod show;
 
-use fanfare_client::{Client, Endpoints, Error, MemberPage};
+use std::time::Duration;
+
+use fanfare_client::{Client, Clock, Endpoints, Error, MemberPage};
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::{MemberId, MemberQuery, members_of};
 
@@ -35,7 +37,7 @@ pub fn run(args: &Members) -> Result<(), Failure> {
         let failed = |error| reach::failed(reach, port, error);
         let done = match args.follow {
             true => follow(&client, &topic, args.asked.json, failed).await,
-            false => match ask(&client, &topic, args).await {
+            false => match ask(&client, &topic, args, &*machine.clock).await {
                 Ok(page) => print(&topic, page, args),
                 Err(error) => Err(failed(error)),
             },
@@ -48,9 +50,14 @@ pub fn run(args: &Members) -> Result<(), Failure> {
 }
 
 /// As many pages as it takes, as one.
-async fn ask(client: &Client, topic: &TopicName, args: &Members) -> Result<MemberPage, Error> {
+async fn ask(
+    client: &Client,
+    topic: &TopicName,
+    args: &Members,
+    clock: &dyn Clock,
+) -> Result<MemberPage, Error> {
     if !args.members.is_empty() {
-        return client.who(topic).among(&args.members).await;
+        return ask_among(client, topic, &args.members, clock).await;
     }
     let next = |have: usize| {
         let left = args.limit.map_or(u32::MAX, |limit| {
@@ -72,6 +79,28 @@ async fn ask(client: &Client, topic: &TopicName, args: &Members) -> Result<Membe
         (all.count, all.guests) = (page.count, page.guests);
     }
     Ok(all)
+}
+
+/// Scripts act on "nobody is here", so that is only said of a list that has settled.
+async fn ask_among(
+    client: &Client,
+    topic: &TopicName,
+    ids: &[String],
+    clock: &dyn Clock,
+) -> Result<MemberPage, Error> {
+    let mut is_said = false;
+    loop {
+        let page = client.who(topic).among(ids).await?;
+        if !page.settling || !page.members.is_empty() {
+            return Ok(page);
+        }
+        if !std::mem::replace(&mut is_said, true) {
+            output::note(
+                "the list is settling: waiting up to 15 s for members who are on their way back",
+            );
+        }
+        clock.sleep(Duration::from_millis(500)).await;
+    }
 }
 
 fn print(topic: &TopicName, mut page: MemberPage, args: &Members) -> Result<(), Failure> {
@@ -96,6 +125,10 @@ fn print(topic: &TopicName, mut page: MemberPage, args: &Members) -> Result<(), 
         }
     }
     match args.members.len() {
+        1.. if page.members.is_empty() && page.partial => Err(Failure::Refused {
+            code: "overloaded".to_owned(),
+            detail: "the leader has left members out, so it cannot say who is not here".to_owned(),
+        }),
         1 if page.members.is_empty() => Err(Failure::No("this member is not in the list".into())),
         2.. if page.members.is_empty() => Err(Failure::No("none of them is in the list".into())),
         _ => Ok(()),

@@ -84,8 +84,9 @@ export function newJoins({ soon, id: nextId, closing, get }) {
       wish.at = clock() + PACE + Math.random() * 2e3 + asked(end);
       return;
     }
-    // Over HTTP this is how a node says that it does not know the parameter.
-    const why = end.field === "join" && end.code === "invalid_argument" && !accepted ? unsupported(topic) : failure({ ...end, topic });
+    // This is how a node says that it does not know the parameter or the frame.
+    const unknown = end.field === "join" || (lacks(line) && (!end.field || end.field === "type"));
+    const why = unknown && end.code === "invalid_argument" && !accepted ? unsupported(topic) : failure({ ...end, topic });
     if (end.code !== "invalid_argument" || !accepted || accepted.text === told.text) return drop(wish, why);
     // Only the new data is at fault.
     console.error(why);
@@ -119,8 +120,8 @@ export function newJoins({ soon, id: nextId, closing, get }) {
     const sent = (/** @type {Wish} */ { topic }) => all.get(topic)?.sent ?? 0;
     for (const wish of [...wishes.values()].sort((a, b) => sent(a) - sent(b))) {
       const { topic, member, guest, text, version } = wish, told = all.get(topic);
-      if (lacks(line) && !wish.accepted) drop(wish, unsupported(topic));
-      else if (!told || (told.wish === wish && !told.id && told.version !== version)) {
+      // Whatever `welcome` has said: the cluster may have been upgraded since.
+      if (!told || (told.wish === wish && !told.id && told.version !== version)) {
         const id = send(wish, { type: "join", member, guest, data: text && JSON.parse(text) });
         if (id) all.set(topic, { wish, version, text, id, sent: clock(), joined: told?.joined });
       }

@@ -21,7 +21,7 @@ For up to 15 s after a change of leader the list is settling: members may be mis
 
 It asks the gRPC address, or the HTTP address if only --url is given.
 
-Exit code 1: none of those named with --member is here.")]
+Exit code 1: none of those named with --member is here. For that answer it waits until the list has settled.")]
 pub struct Members {
     /// Topic, such as `chat.7`.
     pub topic: String,

@@ -39,7 +39,8 @@ impl Roster {
         let before = (self.counts, self.settling, self.partial);
         self.settling = said.list.counts.is_none();
         self.counts = said.list.counts.or(self.counts);
-        self.partial = said.list.partial;
+        // What only adds to a sample leaves a sample.
+        self.partial = said.list.partial || (self.settling && self.partial);
         let replaces = is_list && !self.settling;
 
         let named = [said.list.members, said.joined, said.updated];
@@ -161,6 +162,8 @@ mod tests {
             r#"{"count":1002,"guests":0,"partial":true,"joined":[{"id":"cem"}],"left":["ben"]}"#;
         assert_eq!(fold(&mut roster, other).unwrap(), "anew");
         assert_eq!((here(&roster), roster.partial), (vec!["cem"], true));
+        fold(&mut roster, r#"{"settling":true,"members":[{"id":"ben"}]}"#);
+        assert!(roster.partial);
         assert_eq!(fold(&mut roster, BOTH).unwrap(), "anew");
         let joined = r#"{"count":3,"guests":0,"joined":[{"id":"cem"}]}"#;
         assert_eq!(fold(&mut roster, joined).unwrap(), "+cem");

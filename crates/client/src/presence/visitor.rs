@@ -348,7 +348,14 @@ impl Visitor {
         // A node that has no room or no leader for now may need longer than the grace.
         let is_busy = matches!(ending, Ending::Told(_)) && !renew;
         self.node = self.node.wrapping_add(usize::from(elsewhere || is_busy));
-        let after = if was_here { soon(after, chance) } else { after };
+        let asked = match &ending {
+            Ending::Told(told) => told.retry_after(),
+            Ending::NotConnected(_) | Ending::Cut(_) => Duration::ZERO,
+        };
+        let after = match was_here {
+            true => soon(after, chance).max(asked.min(after)),
+            false => after,
+        };
         let is_late = |until| now.saturating_add(after) > until;
         if self.patient_until.is_some_and(is_late) {
             return Err(ending.into());
