@@ -24,6 +24,9 @@ export const advice = ({ advice: said, status }) =>
   : /^45..$/.test(status) ? "reauthenticate"
   : /^41..$/.test(status) ? "reroute" : "";
 
+/** Whether a refusal ends a request: a new token helps once. @param {{ renewed?: boolean }} request @param {string} what */
+export const isFinal = (request, what) => what === "give_up" || (what === "reauthenticate" && (request.renewed || !(request.renewed = true)));
+
 /** How a client that knows so many addresses fares. @param {number} addresses */
 export function newCourse(addresses) {
   let tries = 0, unreached = 0;

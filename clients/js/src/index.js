@@ -1,7 +1,7 @@
 // The client: its connection, the status, and how topics and drafts share what is open. Everything that may have to
 // happen now is decided in one place, `turn`, which runs after each event and at the next time that matters.
 
-import { advice, asked, backOff, newCourse } from "./course.js";
+import { advice, asked, backOff, isFinal, newCourse } from "./course.js";
 import { defer, Failure, failure, guard, report } from "./failure.js";
 import { http, request } from "./http.js";
 import { newOutbox } from "./outbox.js";
@@ -153,14 +153,17 @@ export function connect(url = globalThis.location?.origin, options = {}) {
 
     const row = outbox.rows.has(id) && outbox.answer(id, type === "ack" ? undefined : frame, now, chance());
     if (row) row.why ? settle(row) : row.ack.yes(acked(frame));
-    const [topic] = (row === false && !joins?.hear(one, frame) && [...one.subs].find(([topic, asked]) => (id ? asked === id : topic.name === frame.topic))) || [];
+    const taken = row !== false || joins?.hear(one, frame);
+    const [topic] = (!taken && [...one.subs].find(([topic, asked]) => (id ? asked === id : topic.name === frame.topic))) || [];
     if (topic && type === "subscribed") {
       one.subs.set(topic, 0);
       topic.head = head;
+      topic.renewed = false;
       topic.position ??= /** @type {string} */ (from ?? head);
       for (const me of of(topic)) if (!me.late) me.begin(topic.position, head);
     }
-    if (frame.code) {
+    // Not for a `refresh` that is refused: the next one would follow at once, and so on.
+    if (frame.code && (taken || topic)) {
       if (advice(frame) === "reauthenticate") bearer = undefined;
       if (topic) refused(one, topic, frame);
     }
@@ -171,11 +174,12 @@ export function connect(url = globalThis.location?.origin, options = {}) {
   function refused(one, topic, end) {
     one.subs.delete(topic);
     topic.at = clock() + Math.random() * 2e3 + asked(end);
-    if (advice(end) === "give_up") {
+    const what = advice(end);
+    if (isFinal(topic, what)) {
       const error = failure({ ...end, topic: topic.name });
       console.error(error);
       for (const me of of(topic)) me.end(error);
-    } else if (advice(end) === "reroute" && ![...one.subs.values()].includes(0)) {
+    } else if (what === "reroute" && ![...one.subs.values()].includes(0)) {
       // Another node may know more, and this one serves nothing else.
       ended(one, end);
     }
@@ -292,7 +296,7 @@ export function connect(url = globalThis.location?.origin, options = {}) {
       wire.send({ type: "unsubscribe", id: ++ids, topic: topic.name });
     }
     for (const topic of topics.values()) {
-      if (subs.has(topic) || topic.full || via === "post" || !due(topic.at)) continue;
+      if (subs.has(topic) || topic.full || via === "post" || (topic.renewed && bearer === undefined) || !due(topic.at)) continue;
       subs.set(topic, ++ids);
       wire.send({
         type: "subscribe", id: ids, topic: topic.name,
@@ -345,14 +349,14 @@ export function connect(url = globalThis.location?.origin, options = {}) {
 
   /** Asks any node about a topic. @param {string} route @param {string} topic @param {string} query */
   function get(route, topic, query) {
-    const began = clock();
+    const began = clock(), question = {};
     return insist(async () => {
       if (bearer === undefined) await renew(reason);
       const answer = await request(ask, `${urls[at % urls.length]}/v1/${route}?topic=${encodeURIComponent(topic)}&${query}`, bearer);
       return answer.json();
     }, (error) => {
       const what = advice(error);
-      if (what === "give_up" || clock() - began > patience) throw failure({ ...error, topic });
+      if (isFinal(question, what) || clock() - began > patience) throw failure({ ...error, topic });
       if (what === "reauthenticate") bearer = undefined;
       at++;
     });

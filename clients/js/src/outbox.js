@@ -1,7 +1,7 @@
 // Drafts and what becomes of them: which is sent next and how old its key is, which is sent again, when it is given
 // up (docs/protocol.md, section 11, rule 4). Time and chance are arguments; times are in milliseconds.
 
-import { advice, asked, backOff } from "./course.js";
+import { advice, asked, backOff, isFinal } from "./course.js";
 
 /**
  * @typedef {import("./course.js").End} End
@@ -102,8 +102,7 @@ export function newOutbox(patience) {
       row.unknown ||= unknown || why.code === "idempotency_expired";
       // What is placed nowhere does not make its key older.
       if (!row.unknown) row.first = undefined;
-      if (what === "give_up" || (what === "reauthenticate" && row.renewed)) return end(row);
-      row.renewed ||= what === "reauthenticate";
+      if (isFinal(row, what)) return end(row);
       row.at = now;
       // Behind another one it fails for that one's sake.
       if (![...rows.values()].some((other) => other.lane === lane && !other.out && other.id < id)) {

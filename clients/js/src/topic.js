@@ -9,7 +9,7 @@ import { clock } from "./wake.js";
 /**
  * A topic as the connection knows it. `from`: where it begins; `position`: the last one received; `at`: when to ask for
  * it; `full`: a listener has too much to do.
- * @typedef {{ name: string, from: string, position?: Position, head?: Position, at: number, full?: boolean }} Topic
+ * @typedef {{ name: string, from: string, position?: Position, head?: Position, at: number, full?: boolean, renewed?: boolean }} Topic
  * @typedef {ReturnType<typeof newListener>} Listener
  */
 

@@ -254,6 +254,33 @@ test("B12: a token is asked for, renewed in place, and asked for again after a r
   assert.equal(sockets[1].take("hello")[0].token, "t3");
 });
 
+for (const token of [undefined, "t", async () => (await new Promise((done) => setTimeout(done, 5_000)), "t")]) {
+  test(`B12: a topic that a new token does not open either ends, with a token that is ${typeof token}`, async () => {
+    mock.method(console, "error", () => {});
+    const { client, sockets } = scripted({ token });
+    const open = client.subscribe("news", () => {}), secret = client.subscribe("secret", () => {});
+    const ended = assert.rejects(secret.done, { code: "unauthenticated", topic: "secret" });
+    while (!sockets.length) await pass(100);
+    const [socket] = sockets, refusal = { type: "error", code: "unauthenticated", advice: "reauthenticate" };
+    socket.open();
+    const [first, second] = socket.take("subscribe");
+    await socket.say({ type: "subscribed", id: first.id, topic: "news", from: "7-0", head: "7-0" });
+    await socket.say({ ...refusal, id: second.id });
+    const heard = [];
+    for (let n = 0; n < 80 && !heard.includes("subscribe"); n++) {
+      for (const { type, id } of [...socket.take("refresh"), ...socket.take("subscribe")]) {
+        heard.push(type);
+        await socket.say({ ...refusal, id });
+      }
+      await pass(100);
+    }
+    await ended;
+    assert.deepEqual(heard, ["refresh", "subscribe"]);
+    await open.ready;
+    assert.equal(client.status.state, "live");
+  });
+}
+
 test("B12: without a token the client is closed, and says so", async () => {
   const { client, sockets } = scripted({ token: async () => null });
   const subscription = client.subscribe("news", () => {});

@@ -1,7 +1,7 @@
 // The joins of one client: what the application wants, what each connection has been told, and the frames that make
 // the two the same. The client calls `tend` at each of its turns, so a new connection joins again by itself.
 
-import { advice, asked } from "../course.js";
+import { advice, asked, isFinal } from "../course.js";
 import { defer, failure } from "../failure.js";
 import { clock } from "../wake.js";
 import { withJoins } from "./requests.js";
@@ -13,7 +13,7 @@ import { withJoins } from "./requests.js";
  * A topic that the application is in. `text`: its data as JSON; `version` counts the changes of that; `accepted`: the
  * last that a node took; `waiting`: who waits for which version; `handles`: the end of each; `at`: when to ask again.
  * @typedef {{ topic: string, member?: string, guest?: boolean, text?: string, version: number, accepted?: { text?: string },
- *   waiting: Map<Deferred, number>, handles: Set<(why?: unknown) => void>, at: number }} Wish
+ *   waiting: Map<Deferred, number>, handles: Set<(why?: unknown) => void>, at: number, renewed?: boolean }} Wish
  *
  * What a connection was told of a topic, and when. `id`: the frame has no answer yet; `joined`: the node has the member.
  * @typedef {{ wish: Wish, version: number, text?: string, id: number, sent: number, joined?: boolean, leaving?: boolean }} Told
@@ -77,7 +77,7 @@ export function newJoins({ soon, id: nextId, closing, get }) {
   function refused(line, { told: all }, told, end) {
     const { wish } = told, { topic, accepted } = wish;
     // A node that has just started may not know yet what its cluster can do.
-    const final = advice(end) === "give_up" && !(accepted && lacks(line));
+    const final = isFinal(wish, advice(end)) && !(accepted && lacks(line));
     if (!told.joined || (told.leaving && final)) all.delete(topic);
     if (!final) {
       told.version = -1;
@@ -137,8 +137,8 @@ export function newJoins({ soon, id: nextId, closing, get }) {
     longest: (end) => (wishes.size ? 2e3 + Math.random() * 2e3 + asked(end) : Infinity),
 
     /** @param {string} topic @param {import("../../types/presence.js").Me} me @returns {import("../../types/presence.js").Membership} */
-    add(topic, { member, guest, data }) {
-      const text = JSON.stringify(data), ready = defer(), done = defer();
+    add(topic, { member: id, guest, data }) {
+      const member = id?.toString(), text = JSON.stringify(data), ready = defer(), done = defer();
       guest ||= undefined;
       /** @type {Wish} */
       const wish = wishes.get(topic) ?? { topic, member, guest, version: 0, waiting: new Map(), handles: new Set(), at: 0 };
@@ -182,6 +182,7 @@ export function newJoins({ soon, id: nextId, closing, get }) {
       told.id = 0;
       if (type === "joined") {
         told.joined = true;
+        told.wish.renewed = false;
         told.wish.accepted = { text: told.text };
         answer(told.wish, told.version);
       } else if (type === "left") {
