@@ -12,6 +12,8 @@ const joinsOf = (client) => /** @type {any} */ (client)._presence(newJoins);
 
 /** @type {typeof import("../types/presence.js").join} */
 export function join(client, topic, me = {}) {
+  // Else it would be a guest, and nobody would know why.
+  if (typeof me !== "object" || ("id" in me && !me.member)) throw new TypeError('say who joins like this: join(client, topic, { member: "anna" })');
   const joins = joinsOf(client), { status } = client;
   // A wait that was chosen without joins may be half a minute long.
   if (!joins.size() && status.state === "connecting" && status.next) client.retry();

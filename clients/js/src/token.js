@@ -55,6 +55,7 @@ function subject(user) {
 function checked(rights) {
   for (const [name, value] of Object.entries(rights)) {
     if (name === "member_data") continue;
+    if (name === "memberData") throw new TypeError("`memberData` is called `member_data`");
     const list = Array.isArray(value) && value.length <= 64 && value.every((one) => typeof one === "string");
     if (!list && typeof value !== "boolean" && value !== undefined) throw new TypeError(`\`${name}\` is a list of up to 64 patterns, such as ["chat.*"]`);
   }

@@ -19,7 +19,7 @@ export function foldMembers<D = any>(on: (here: Here<D>) => unknown): (message: 
 
 export interface Me<D = any> {
   /** The id, on an open node or with an API key. With a token it is its `sub`. Without an id this is a guest. */
-  member?: string;
+  member?: string | number;
   /** Only be counted. */
   guest?: boolean;
   /** What others see beside the id: JSON of up to 1 KiB. */

@@ -35,10 +35,12 @@ def checked_data(topic: str, data: Any) -> str:
     return text
 
 
-def checked_member(topic: str, member: str | None) -> str | None:
-    if member is not None and not 1 <= len(member.encode()) <= _LONGEST_ID:
+def checked_member(topic: str, member: str | int | None) -> str | None:
+    if member is None:
+        return None
+    if not 1 <= len(str(member).encode()) <= _LONGEST_ID:
         raise Failure("invalid_argument", "a member's id has 1 to 128 bytes", field="member", topic=topic)
-    return member
+    return str(member)
 
 
 class Pace:

@@ -111,7 +111,7 @@ class Fanfare:
                 page: Page = end.value
                 return page
 
-    def join(self, topic: str, *, member: str | None = None, guest: bool = False, data: Any = None) -> Join:
+    def join(self, topic: str, *, member: str | int | None = None, guest: bool = False, data: Any = None) -> Join:
         """Makes the client a member of a topic, until it leaves. It joins again after each reconnect.
 
         `member`: its id, on an open node or with an API key; with a token the id is the token's `sub`.

@@ -19,7 +19,7 @@ class Join:
     """The client is in a topic, across reconnects, until `leave`. With `async with` it has joined when
     entered, and leaves at the end."""
 
-    def __init__(self, engine: Engine, topic: str, member: str | None, guest: bool, data: Any) -> None:
+    def __init__(self, engine: Engine, topic: str, member: str | int | None, guest: bool, data: Any) -> None:
         self.topic = topic
         self._joins = engine.joins
         self._place = Place(topic, checked_member(topic, member), guest)

@@ -30,6 +30,9 @@ def grant(
     if isinstance(secret, bytes) or not secret:
         raise ValueError("secret: give the text that the nodes have as FANFARE_AUTH__SECRET")
     now = int(time.time())
+    for name, patterns in rights.items():
+        if isinstance(patterns, str) and name != "member_data":
+            raise ValueError(f"{name}: give a list of patterns, such as [{patterns!r}]")
     granted: dict[str, Any] = {k: v if k == "member_data" else list(v) for k, v in rights.items()}
     if member_data is not None:
         granted["member_data"] = member_data

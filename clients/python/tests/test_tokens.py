@@ -143,6 +143,11 @@ def test_a_secret_is_a_text() -> None:
         grant("", 17, {})
 
 
+def test_a_grant_is_a_list() -> None:
+    with pytest.raises(ValueError, match=r"presence: .* \['chat.\*'\]"):
+        grant("s" * 32, 17, {"presence": "chat.*"})
+
+
 def test_member_data_among_the_rights_stays_as_it_is() -> None:
     rights: dict[str, Any] = {"presence": ["chat.*"], "member_data": {"name": "Anna"}}
     claims = grant("s" * 32, 17, rights).split(".")[1]

@@ -76,6 +76,12 @@ fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<Since>), Failure> 
     let wrong = |why: &str| Err(Failure::Usage(why.to_owned()));
     let mut topics: Vec<TopicName> = Vec::new();
     for name in &args.topics {
+        if name.starts_with('.') {
+            // A shell has taken `$members` for a variable.
+            return Err(Failure::Usage(format!(
+                "TOPIC `{name}`: a topic does not begin with `.`; if you meant '$members{name}', put it in single quotes"
+            )));
+        }
         let topic = typed(&format!("TOPIC `{name}`"), name.parse())?;
         if topics.contains(&topic) {
             return wrong(&format!("TOPIC: `{name}` is given twice"));

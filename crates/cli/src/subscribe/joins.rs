@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 
 use crate::args::Joins;
 use crate::failure::{Failure, typed};
-use crate::reach;
+use crate::{output, reach};
 
 /// What is to be joined, and as whom.
 pub struct Wanted {
@@ -55,7 +55,13 @@ impl Wanted {
             }
             join.into_future()
         };
-        try_join_all(self.topics.iter().map(join)).await
+        let visits = try_join_all(self.topics.iter().map(join)).await?;
+        for topic in &self.topics {
+            output::note(&format!(
+                "joined `{topic}`; `fanfare members {topic}` shows who is here"
+            ));
+        }
+        Ok(visits)
     }
 }
 

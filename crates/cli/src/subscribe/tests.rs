@@ -73,6 +73,7 @@ fn wrong_usage_names_the_flag() {
     for (line, flag) in [
         (&["a b"][..], "TOPIC"),
         (&["news", "news"], "TOPIC"),
+        (&[".chat"], "TOPIC `.chat`: a topic does not begin"),
         (&["news", "--from", "last:0"], "--from"),
         (&["news", "chat", "--from", "7-42"], "--from"),
         (&["news", "--from", "7-42", "--from", "7-43"], "--from"),

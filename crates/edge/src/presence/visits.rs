@@ -69,7 +69,7 @@ impl Visits {
             }
             if stay.is_some() && allowed.visit.who == Who::Guest {
                 let why = "a poll cannot join as a guest, who would count once for each poll: send a token, or name \
-                           `member` on an open node";
+                           `member` on an open node or with an API key";
                 return Err(invalid("member", why, &join.topic));
             }
         }
