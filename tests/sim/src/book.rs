@@ -23,6 +23,11 @@ pub struct Book {
     acks: AtomicU64,
 }
 
+/// A time as observations spell it.
+pub fn ns(at: Duration) -> u64 {
+    u64::try_from(at.as_nanos()).unwrap_or(u64::MAX)
+}
+
 impl Book {
     /// Notes an observation of a client, at the time of its host.
     pub fn note(&self, by: &str, event: Event) {
@@ -49,15 +54,16 @@ impl Book {
             }
             _ => {}
         }
+        tracing::trace!(by, ?event, "seen");
         self.lines.lock().push(Line {
-            t: u64::try_from(at.as_nanos()).unwrap_or(u64::MAX),
+            t: ns(at),
             wall: u64::try_from(at.as_millis()).unwrap_or(u64::MAX),
             by: by.to_owned(),
             event,
         });
     }
 
-    /// A number no other sending of the run has.
+    /// A number that nothing else of the run has.
     pub fn op(&self) -> u64 {
         self.next_op.fetch_add(1, Ordering::Relaxed) + 1
     }

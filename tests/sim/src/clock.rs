@@ -10,6 +10,9 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 /// ms since 1970 at which every simulation begins: 2026-03-01.
 const BEGIN_MS: u64 = 1_772_323_200_000;
 
+/// A clock is wrong by a multiple of this, and no run lasts so long: so the true time can be told from it.
+const STEP_MS: u64 = 600_000;
+
 /// The clock of one machine: true for intervals, its wall clock wrong by as much as it is told.
 #[derive(Clone, Debug, Default)]
 pub struct SimClock {
@@ -19,6 +22,7 @@ pub struct SimClock {
 impl SimClock {
     /// Sets how wrong the wall clock is.
     pub fn set_wrong(&self, ms: i64) {
+        assert!(ms.unsigned_abs().is_multiple_of(STEP_MS), "see `true_ms`");
         self.wrong_ms.store(ms, Ordering::Relaxed);
     }
 }
@@ -26,6 +30,15 @@ impl SimClock {
 /// Time since the simulation began, on the host that is running; zero between its steps.
 pub fn now() -> Duration {
     turmoil::sim_elapsed().unwrap_or_default()
+}
+
+/// When a wall clock, right or wrong, last said this: ms since the simulation began.
+pub fn true_ms(wall_ms: u64) -> u64 {
+    let now = u64::try_from(now().as_millis()).unwrap_or(u64::MAX);
+    // Hosts run one after the other, so another one may be a tick ahead.
+    let latest = now + 2;
+    let age = (BEGIN_MS + latest).wrapping_sub(wall_ms).cast_signed();
+    latest.saturating_sub(age.rem_euclid(STEP_MS.cast_signed()).cast_unsigned())
 }
 
 impl Clock for SimClock {

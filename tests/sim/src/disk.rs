@@ -5,7 +5,7 @@ use std::backtrace::Backtrace;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use fanfare_host::{
@@ -27,6 +27,9 @@ pub struct SimDisk {
     powered: Mutex<VolatileDisk>,
     /// Most µs that a call takes.
     lag: Arc<AtomicU64>,
+    /// Most µs that a call takes while all is well, and whether something is slower now.
+    usual: u64,
+    is_slow: AtomicBool,
     /// What syncs of the log take beside that, and reads of anything.
     of_log: Faults,
     of_all: Faults,
@@ -41,6 +44,8 @@ impl SimDisk {
         Self {
             powered: Mutex::new(VolatileDisk::new(Arc::new(durable.clone()))),
             durable,
+            usual: micros(lag),
+            is_slow: AtomicBool::new(false),
             lag: Arc::new(AtomicU64::new(micros(lag))),
             of_log: Faults::default(),
             of_all: Faults::default(),
@@ -146,16 +151,25 @@ impl SimDisk {
         self.lag.store(micros(lag), Ordering::Relaxed);
         self.slow_log(Duration::ZERO);
         self.slow_reads(Duration::ZERO);
+        self.is_slow
+            .store(micros(lag) > self.usual, Ordering::Relaxed);
+    }
+
+    /// True from when anything is slowed down until the usual lag is set again.
+    pub fn is_slow(&self) -> bool {
+        self.is_slow.load(Ordering::Relaxed)
     }
 
     /// From now on each sync of the log takes so much longer, and nothing else does.
     pub fn slow_log(&self, by: Duration) {
         self.of_log.slow(Operation::Sync, by);
+        self.is_slow.fetch_or(!by.is_zero(), Ordering::Relaxed);
     }
 
     /// From now on whatever is read takes so much longer.
     pub fn slow_reads(&self, by: Duration) {
         self.of_all.slow(Operation::Read, by);
+        self.is_slow.fetch_or(!by.is_zero(), Ordering::Relaxed);
     }
 
     /// How often the log was read.

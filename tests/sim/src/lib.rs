@@ -8,6 +8,7 @@ pub mod finals;
 pub mod logs;
 pub mod net;
 pub mod peer_proxy;
+pub mod people;
 pub mod place;
 pub mod plan;
 pub mod publisher;
@@ -15,7 +16,9 @@ pub mod reader;
 pub mod run;
 pub mod safety;
 pub mod story;
+mod troubles;
 pub mod unrest;
+mod visit;
 pub mod world;
 
 /// The generated client of `fanfare.v1`.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use fanfare_server::barrier::Barriers;
 use fanfare_host::{PowerLost, SeededRng};
+use fanfare_server::barrier::Barriers;
 use fanfare_server::config::Config;
 use fanfare_server::node::{Deps, Listeners, Look, Mode, Node, Removed};
 use parking_lot::Mutex;
@@ -126,6 +126,11 @@ impl Place {
     /// True while a node runs or is to.
     pub fn is_on(&self) -> bool {
         *self.desired.borrow() == Desired::On
+    }
+
+    /// True while a node runs here with all its data, and is to go on.
+    pub fn serves(&self) -> bool {
+        self.is_on() && self.look.lock().is_some() && !self.lacks_data()
     }
 
     /// True once nothing runs here, by order.

@@ -94,6 +94,11 @@ pub struct Plan {
     /// Between two drafts of a publisher.
     pub pace: Duration,
     pub payload: usize,
+    /// Members who come and go, beside a fifth as many guests, and the bytes of their data.
+    pub people: usize,
+    pub member_data: usize,
+    /// For how long they hold still after the load, so that ghosts and wrong counts stand out.
+    pub vigil: Duration,
 }
 
 impl Plan {
@@ -120,6 +125,9 @@ impl Plan {
             subscribers: 6,
             pace: Duration::from_millis(50),
             payload: 64,
+            people: 40,
+            member_data: 8,
+            vigil: Duration::ZERO,
         }
     }
 
@@ -153,6 +161,7 @@ impl Plan {
             subscribers: rng.random_range(4..=12),
             pace: ms([10, 30, 100][rng.random_range(0..3)]),
             payload: [64, 64, 1_000][rng.random_range(0..3)],
+            ..Self::calm(seed, nodes)
         };
         let proxies = rng.random_bool(0.3);
         let mut faults = plan.faults.clone();
@@ -160,6 +169,8 @@ impl Plan {
         Self {
             proxies,
             faults,
+            member_data: [8, 8, 500][rng.random_range(0..3)],
+            vigil: ms([0, 0, 25_000][rng.random_range(0..3)]),
             ..plan
         }
     }

@@ -11,15 +11,18 @@ use fanfare_client::{
 };
 use fanfare_core::cursor::Cursor;
 use fanfare_core::gap::{Since, TrimmedBy};
+use fanfare_core::message::{EventName, Message};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_host::SeededRng;
+use fanfare_protocol::presence::ReceivedMembers;
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 
 use crate::book::Book;
-use crate::clock::{SimClock, now};
+use crate::clock::{SimClock, now, true_ms};
 use crate::net::SimConnector;
+use crate::people::roll;
 use crate::place::{EDGE, GRPC};
 
 /// A session ends by itself after at most so long.
@@ -171,6 +174,10 @@ impl Reader {
                 from: attached.from.map(position),
                 head: Some(position(attached.head)),
             },
+            Event::Message(ReceivedMessage { topic, message }) if topic.is_system() => {
+                state.processed = Some(message.position);
+                of_members(session, topic.to_string(), &message)
+            }
             Event::Message(ReceivedMessage { topic, message }) => {
                 state.processed = Some(message.position);
                 let text = String::from_utf8_lossy(&message.content.payload);
@@ -210,6 +217,30 @@ impl Reader {
         };
         self.book.note(&self.name, seen);
         None
+    }
+}
+
+/// A list or a change.
+fn of_members(session: String, topic: String, message: &Message) -> checker::Event {
+    let content = &message.content;
+    let roll = roll(&ReceivedMembers::read(&content.payload).expect("members can be read"));
+    let (position, time) = (position(message.position), true_ms(message.wall_ms));
+    match content.meta.event.as_ref().map(EventName::as_str) {
+        Some(EventName::MEMBERS) => checker::Event::Members {
+            session,
+            topic,
+            position,
+            time,
+            roll,
+        },
+        Some(EventName::CHANGE) => checker::Event::Change {
+            session,
+            topic,
+            position,
+            time,
+            roll,
+        },
+        other => panic!("{topic} has the event {other:?}"),
     }
 }
 

@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 
 use crate::finals;
+use crate::people::{Crowd, ROOMS};
 use crate::plan::Plan;
 use crate::publisher::Publisher;
 use crate::reader::Reader;
@@ -24,6 +25,11 @@ use crate::world::{Running, World, endpoint};
 const HEAL: Duration = Duration::from_secs(15);
 /// Most time that clients may take to end, and replicas to be equally far.
 const SETTLE: Duration = Duration::from_secs(60);
+/// What is lost here is never sent again, so a node reaches another only when its pings have given the
+/// connection up (7 s), and it has tried to make a new one (1.5 s).
+const RELINK_MS: u64 = 8_500;
+/// Readers of each room's members.
+const FOLLOWERS: usize = 2;
 
 /// What a run came to.
 pub struct Outcome {
@@ -78,7 +84,7 @@ impl Load {
         }
         let (over, publishing) = (watch::Sender::new(false), watch::Sender::new(false));
         let publishers = publishers(world, &publishing);
-        let readers = readers(world, &over);
+        let readers = readers(world, &over, &publishing);
         Ok(Self {
             over,
             publishing,
@@ -91,19 +97,28 @@ impl Load {
     pub fn judge(self, mut world: World) -> Result<Outcome> {
         self.publishing.send_replace(true);
         world.finish("an outcome for each draft", &self.publishers, SETTLE)?;
+        world.pass(world.plan.vigil)?;
         self.over.send_replace(true);
         world.finish("readers at the head", &self.readers, SETTLE)?;
         let replicas = dump(&mut world)?;
         ensure!(world.safety.states() > 0, "nobody looked into the nodes");
         let run = Run {
             heal_ms: u64::try_from(HEAL.as_millis())?,
+            // From a client to its node and on to the leader, each time behind what is on its way.
+            lag_ms: 100 + 4 * u64::try_from(world.latency().as_millis())?,
+            relink_ms: RELINK_MS,
             ..Run::with_replicas(replicas)
         };
         let lines: Vec<Line> = world.book.take();
         let mut judge = Judge::of(run);
         lines.iter().for_each(|line| judge.see(line));
+        let report = judge.finish();
+        if report.is_clean() && world.plan.people > 0 {
+            let lacks = report.presence.lacks().unwrap_or_default();
+            ensure!(lacks.is_empty(), "no {lacks} were judged\n{report}");
+        }
         Ok(Outcome {
-            report: judge.finish(),
+            report,
             lasted: world.now(),
         })
     }
@@ -161,7 +176,12 @@ fn publishers(world: &mut World, over: &watch::Sender<bool>) -> Running<()> {
     world.begin("publishers", async { drop(join_all(all).await) })
 }
 
-fn readers(world: &mut World, over: &watch::Sender<bool>) -> Running<()> {
+/// With the people: each host more would make every step longer.
+fn readers(
+    world: &mut World,
+    over: &watch::Sender<bool>,
+    still: &watch::Sender<bool>,
+) -> Running<()> {
     use Transport::{Grpc, LongPoll, Poll, Sse, Tail, Ws};
     let plan = world.plan.clone();
     let mut nodes: Vec<String> = world
@@ -171,12 +191,24 @@ fn readers(world: &mut World, over: &watch::Sender<bool>) -> Running<()> {
         .collect();
     let mut transports = vec![Ws, Grpc, Sse, LongPoll, Tail, Poll];
     let mut all = Vec::new();
-    for n in 0..plan.subscribers {
+    let crowd = Crowd {
+        plan: plan.clone(),
+        nodes: nodes.clone(),
+        book: Arc::clone(&world.book),
+        still: still.subscribe(),
+    };
+    let read = (0..plan.subscribers).map(|n| topic(world, n % plan.topics));
+    let rooms = ROOMS.iter().cycle().take(ROOMS.len() * FOLLOWERS);
+    let followed = rooms.map(|room| {
+        let room: TopicName = room.parse().expect("a topic's name");
+        room.members().expect("a room has members")
+    });
+    for (n, topic) in read.chain(followed).enumerate() {
         nodes.rotate_left(1);
         transports.rotate_left(1);
         let reader = Reader {
             name: format!("s{n}"),
-            topic: topic(world, n % plan.topics),
+            topic,
             nodes: nodes.clone(),
             transports: transports.clone(),
             latest: n % 4 == 3,
@@ -186,5 +218,12 @@ fn readers(world: &mut World, over: &watch::Sender<bool>) -> Running<()> {
         };
         all.push(reader.run());
     }
-    world.begin("readers", async { drop(join_all(all).await) })
+    // People stay for as long as anybody looks.
+    let both = async {
+        tokio::select! { biased;
+            _ = join_all(all) => {}
+            () = crowd.run() => {}
+        }
+    };
+    world.begin("readers", both)
 }

@@ -19,6 +19,7 @@ use crate::place::{GRPC, Place};
 use crate::plan::Plan;
 use crate::reader::{endpoints, machine};
 use crate::safety::{self, Safety};
+use crate::troubles::Troubles;
 
 /// How long a host runs before the next one does.
 const TICK: Duration = Duration::from_millis(1);
@@ -37,6 +38,9 @@ pub struct World {
     /// Hosts of clients so far.
     clients: Vec<String>,
     pub safety: Safety,
+    troubles: Troubles,
+    /// Most time that a message has been on its way.
+    latency: Duration,
     ticks: u64,
 }
 
@@ -61,6 +65,8 @@ impl World {
             sim.host(place.name.clone(), move || Arc::clone(&of_host).run());
         }
         Self {
+            troubles: Troubles::default(),
+            latency: plan.latency,
             plan,
             places,
             book: Arc::default(),
@@ -76,9 +82,16 @@ impl World {
         self.sim.elapsed()
     }
 
+    /// Most time that a message was on its way in this run, unless a link held it.
+    pub fn latency(&self) -> Duration {
+        self.latency
+    }
+
     /// One step of every host. An error: a node or client panicked, a node ended by itself or waited for
     /// its disk, or what must always hold does not.
     pub fn step(&mut self) -> Result<()> {
+        self.troubles
+            .note(&self.places, &self.book, self.sim.elapsed());
         self.sim.step().map_err(|why| anyhow!("{why}"))?;
         self.ticks += 1;
         if self.ticks.is_multiple_of(BLINK) {
@@ -226,6 +239,9 @@ impl World {
         let place = Arc::clone(&self.places[at]);
         self.fault("kill", &place.name, "installed");
         place.power_off();
+        // It may be started again before the next step.
+        self.troubles
+            .note(&self.places, &self.book, self.sim.elapsed());
         self.sim.bounce(place.name.as_str());
     }
 
@@ -285,6 +301,7 @@ impl World {
 
     /// What nodes send each other is lost, both ways.
     pub fn cut(&mut self, a: usize, b: usize) {
+        self.troubles.set_link(a, b, true);
         let (a, b) = (self.places[a].name.clone(), self.places[b].name.clone());
         self.fault("cut", &format!("{a} {b}"), "installed");
         self.sim.partition(a, b);
@@ -292,6 +309,7 @@ impl World {
 
     /// What one node sends another is lost.
     pub fn cut_one_way(&mut self, from: usize, to: usize) {
+        self.troubles.set_link(from, to, true);
         let (from, to) = (self.places[from].name.clone(), self.places[to].name.clone());
         self.fault("one-way", &format!("{from} {to}"), "installed");
         self.sim.partition_oneway(from, to);
@@ -299,6 +317,7 @@ impl World {
 
     /// What nodes send each other is on its way for so long from now on.
     pub fn part(&mut self, latency: Duration) {
+        self.latency = self.latency.max(latency);
         for a in 0..self.places.len() {
             for b in 0..a {
                 let (a, b) = (self.places[a].name.as_str(), self.places[b].name.as_str());
@@ -309,6 +328,7 @@ impl World {
 
     /// What nodes send each other waits.
     pub fn hold(&mut self, a: usize, b: usize) {
+        self.troubles.set_link(a, b, true);
         let (a, b) = (self.places[a].name.clone(), self.places[b].name.clone());
         self.fault("hold", &format!("{a} {b}"), "installed");
         self.sim.hold(a, b);
@@ -316,6 +336,7 @@ impl World {
 
     /// What waits between two nodes comes, and nothing is lost any more.
     pub fn heal(&mut self, a: usize, b: usize) {
+        self.troubles.set_link(a, b, false);
         let (a, b) = (self.places[a].name.clone(), self.places[b].name.clone());
         self.fault("link", &format!("{a} {b}"), "healed");
         self.sim.release(a.as_str(), b.as_str());
@@ -323,7 +344,10 @@ impl World {
     }
 
     /// What becomes of calls between nodes from now on: of those of the i-th node, or of all.
-    pub fn set_calls(&self, of: Option<usize>, rule: Rule) {
+    pub fn set_calls(&mut self, of: Option<usize>, rule: Rule) {
+        let is_hit = |at: &usize| rule != Rule::Whole && of.is_none_or(|of| of == *at);
+        let callers = (0..self.places.len()).filter(is_hit);
+        self.troubles.set_callers(callers.collect());
         let of = of.map(|at| self.places[at].name.clone());
         self.fault("calls", &format!("{rule:?} {of:?}"), "installed");
         let proxies = self.places.iter().filter_map(|place| place.proxy.as_ref());

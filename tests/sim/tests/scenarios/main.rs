@@ -4,6 +4,7 @@
 mod disks;
 mod leaders;
 mod members;
+mod presence;
 
 use std::time::Duration;
 

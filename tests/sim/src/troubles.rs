@@ -1,0 +1,69 @@
+//! Which nodes are in trouble, in the words of the checker. It is read off the world before each step, so
+//! no scenario can forget to say it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fanfare_checker::{Event, Trouble};
+
+use crate::book::Book;
+use crate::place::Place;
+
+/// See the header. Nodes are their places' numbers.
+#[derive(Default)]
+pub(crate) struct Troubles {
+    /// Links that lose or hold something, the lower node first.
+    links: BTreeSet<(usize, usize)>,
+    /// Nodes whose calls are tampered with.
+    callers: Vec<usize>,
+    /// All connections between nodes have just been ended.
+    hung_up: bool,
+    noted: BTreeSet<(usize, Trouble)>,
+}
+
+impl Troubles {
+    pub(crate) fn set_link(&mut self, a: usize, b: usize, is_broken: bool) {
+        let link = (a.min(b), a.max(b));
+        match is_broken {
+            true => self.links.insert(link),
+            false => self.links.remove(&link),
+        };
+    }
+
+    /// Proxies have got another rule, which is a fault for these nodes.
+    pub(crate) fn set_callers(&mut self, callers: Vec<usize>) {
+        (self.callers, self.hung_up) = (callers, true);
+    }
+
+    /// Notes what has begun or ended since the last time.
+    pub(crate) fn note(&mut self, places: &[Arc<Place>], book: &Book, now: Duration) {
+        for (at, place) in places.iter().enumerate() {
+            let is_cut = self.hung_up
+                || self.callers.contains(&at)
+                || place.disk.is_slow()
+                || self.lacks_link(at, places.len());
+            for (what, is) in [(Trouble::Down, !place.serves()), (Trouble::Cut, is_cut)] {
+                let is_news = match is {
+                    true => self.noted.insert((at, what)),
+                    false => self.noted.remove(&(at, what)),
+                };
+                if is_news {
+                    let (node, over) = (place.name.clone(), !is);
+                    book.note_at(now, "run", Event::Trouble { node, what, over });
+                }
+            }
+        }
+        self.hung_up = false;
+    }
+
+    /// To lack only a node that is cut off from all is no trouble.
+    fn lacks_link(&self, at: usize, nodes: usize) -> bool {
+        let lacked = |at: usize| {
+            let links = self.links.iter();
+            links.filter_map(move |&(a, b)| (a == at).then_some(b).or((b == at).then_some(a)))
+        };
+        let is_alone = |at| lacked(at).count() + 1 == nodes;
+        lacked(at).any(|other| is_alone(at) || !is_alone(other))
+    }
+}

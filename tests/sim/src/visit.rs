@@ -1,0 +1,241 @@
+//! One connection, or one poll, by which a person is in a room. It speaks the wire itself, so that it
+//! decides how the connection ends, and writes down what it does.
+
+use std::time::Duration;
+
+use fanfare_checker::{Event, Parting};
+use fanfare_core::presence::Join;
+use fanfare_host::{Connector as _, Stream};
+use fanfare_protocol::json::client_frame::{ClientFrame, Hello};
+use fanfare_protocol::json::server_frame::ServerFrame;
+use fanfare_protocol::presence::member_data;
+use futures_util::{SinkExt as _, StreamExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::{sleep, timeout};
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
+use tokio_tungstenite::{WebSocketStream, client_async_with_config};
+
+use crate::clock::now;
+use crate::net::SimConnector;
+use crate::people::{Person, get};
+use crate::place::EDGE;
+
+/// Most time that a node has to answer.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// When the member of a WebSocket is gone that has fallen silent (C31).
+const SILENCE_MS: u64 = 60_000;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Way {
+    Ws,
+    Sse,
+    Poll,
+}
+
+/// How a WebSocket is to end. A stream is always closed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Ending {
+    Leave,
+    Close,
+    FallSilent,
+}
+
+/// See the header.
+pub(crate) struct Visit<'a> {
+    person: &'a Person<'a>,
+    node: &'a str,
+    session: String,
+    until: Duration,
+    ending: Ending,
+}
+
+type Socket = WebSocketStream<Stream>;
+
+impl<'a> Visit<'a> {
+    pub(crate) fn new(person: &'a Person, node: &'a str, until: Duration, ending: Ending) -> Self {
+        Self {
+            person,
+            node,
+            session: format!("{}/{}", person.name, person.crowd.book.op()),
+            until,
+            ending,
+        }
+    }
+
+    /// Lasts until its time is over, or its node ends it.
+    pub(crate) async fn pay(self, way: Way) {
+        if let Way::Poll = way {
+            return self.poll().await;
+        }
+        let connecting = SimConnector.connect(&format!("{}:{EDGE}", self.node));
+        let Ok(Ok(stream)) = timeout(PATIENCE, connecting).await else {
+            return;
+        };
+        let how = match way {
+            Way::Ws => self.socket(stream).await,
+            Way::Sse | Way::Poll => self.stream(stream).await,
+        };
+        self.parted(how.unwrap_or(Parting::Closed));
+    }
+
+    fn note(&self, event: impl FnOnce(String, String) -> Event) {
+        let Person { name, room, .. } = self.person;
+        let event = event(self.session.clone(), room.to_string());
+        self.person.crowd.book.note(name, event);
+    }
+
+    fn joined(&self) {
+        self.note(|session, topic| Event::Joined { session, topic });
+    }
+
+    fn parted(&self, how: Parting) {
+        self.note(|session, topic| Event::Parted {
+            session,
+            topic,
+            how,
+        });
+    }
+
+    /// The next join, which is noted: mostly with data that nobody has said before.
+    fn join(&self) -> Join {
+        let person = self.person;
+        let member = (!person.is_guest).then(|| person.name.clone());
+        let data = (member.is_some() && person.below(4) > 0).then(|| {
+            let (crowd, filling) = (person.crowd, person.crowd.plan.member_data);
+            format!("1{:0filling$}", crowd.book.op())
+        });
+        // A text needs no more escaping in a URL than its quotes.
+        let data = data.map(|digits| format!("\"{digits}\""));
+        let join = Join {
+            topic: person.room.clone(),
+            member: member.as_ref().map(|id| id.parse().expect("an id")),
+            guest: person.is_guest,
+            data: data.as_ref().map(|json| member_data(json).expect("JSON")),
+        };
+        let node = self.node.to_owned();
+        self.note(|session, topic| Event::Join {
+            session,
+            topic,
+            node,
+            member,
+            data,
+        });
+        join
+    }
+
+    /// The same as the query of a URL.
+    fn query(&self) -> String {
+        let join = self.join();
+        let who = (join.member).map_or("guest=true".to_owned(), |id| format!("member={id}"));
+        let data = join.data.map(|data| data.as_str().replace('"', "%22"));
+        let data = data.map_or(String::new(), |data| format!("&data={data}"));
+        format!("join={}&{who}{data}", join.topic)
+    }
+
+    async fn time_is_over(&self) {
+        let crowd = self.person.crowd;
+        crowd.linger(self.until.saturating_sub(now())).await;
+    }
+
+    async fn poll(&self) {
+        let person = self.person;
+        let stay = [0, 18, 20][person.below(3) as usize];
+        let path = format!("/v1/poll?{}&stay={stay}", self.query());
+        let answer = get(&person.machine, self.node, &path).await;
+        if answer.is_some() {
+            self.joined();
+        }
+        let stay_ms = stay * 1_000;
+        self.parted(Parting::Polled { stay_ms });
+        sleep(person.up_to(10_000)).await;
+    }
+
+    /// `None`: it has ended before its time.
+    async fn stream(&self, mut stream: Stream) -> Option<Parting> {
+        let (query, node) = (self.query(), self.node);
+        let request = format!("GET /v1/sse?{query} HTTP/1.1\r\nHost: {node}\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.ok()?;
+        let first = timeout(PATIENCE, read_on(&mut stream)).await.ok()??;
+        first.starts_with("HTTP/1.1 200").then_some(())?;
+        self.joined();
+        let ends = async { while read_on(&mut stream).await.is_some() {} };
+        tokio::select! { biased;
+            () = ends => None,
+            () = self.time_is_over() => Some(Parting::Closed),
+        }
+    }
+
+    /// `None`: it has ended before its time.
+    async fn socket(&self, stream: Stream) -> Option<Parting> {
+        let url = format!("ws://{}:{EDGE}/v1/ws", self.node);
+        let config = WebSocketConfig::default().read_buffer_size(1 << 10);
+        let opened = client_async_with_config(url, stream, Some(config));
+        let (mut socket, _) = timeout(PATIENCE, opened).await.ok()?.ok()?;
+        say(&mut socket, ClientFrame::Hello(Hello::default())).await?;
+        self.say_join(&mut socket).await?;
+        self.joined();
+        loop {
+            let changes_data = self.person.crowd.linger(self.person.up_to(12_000));
+            tokio::select! { biased;
+                _ = hear(&mut socket) => return None,
+                () = self.time_is_over() => break,
+                () = changes_data => self.say_join(&mut socket).await?,
+            }
+        }
+        match self.ending {
+            Ending::Close => Some(Parting::Closed),
+            Ending::Leave => {
+                self.note(|session, topic| Event::Leave { session, topic });
+                let topic = self.person.room.clone();
+                let answer = ask(&mut socket, ClientFrame::Leave { id: 2, topic }).await?;
+                matches!(answer, ServerFrame::Left(_)).then_some(Parting::Left)
+            }
+            Ending::FallSilent => {
+                // It stays open, and nobody answers pings.
+                std::mem::forget(socket);
+                let within_ms = SILENCE_MS;
+                Some(Parting::Silent { within_ms })
+            }
+        }
+    }
+
+    async fn say_join(&self, socket: &mut Socket) -> Option<()> {
+        let join = self.join();
+        let answer = ask(socket, ClientFrame::Join { id: 1, join }).await?;
+        matches!(answer, ServerFrame::Joined { .. }).then_some(())
+    }
+}
+
+/// What an event stream says next. `None`: it is over, though its connection may stay. A node that is not
+/// ready says so, too, with the status 200.
+async fn read_on(stream: &mut Stream) -> Option<String> {
+    let mut buffer = [0; 4_096];
+    let read = stream.read(&mut buffer).await.ok()?;
+    let text = String::from_utf8_lossy(&buffer[..read]).into_owned();
+    (read > 0 && !text.contains("$disconnect")).then_some(text)
+}
+
+async fn say(socket: &mut Socket, frame: ClientFrame<String>) -> Option<()> {
+    let mut json = Vec::new();
+    frame.put(&mut json);
+    let text = String::from_utf8(json).expect("JSON is text");
+    socket.send(Message::text(text)).await.ok()
+}
+
+async fn ask(socket: &mut Socket, frame: ClientFrame<String>) -> Option<ServerFrame> {
+    say(socket, frame).await?;
+    timeout(PATIENCE, hear(socket)).await.ok()?
+}
+
+/// The next frame that is more than a sign of life. `None`: the socket has ended.
+async fn hear(socket: &mut Socket) -> Option<ServerFrame> {
+    loop {
+        if let Message::Text(text) = socket.next().await?.ok()? {
+            match ServerFrame::read(text.as_bytes()).expect("a frame can be read") {
+                ServerFrame::Welcome(_) | ServerFrame::Heartbeat => {}
+                other => return Some(other),
+            }
+        }
+    }
+}
