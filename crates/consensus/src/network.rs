@@ -267,6 +267,8 @@ struct Flying {
     previous: Option<LogId>,
     last: Option<LogId>,
     until: Duration,
+    /// Its answer is kept from openraft: see [`Pipeline::outdate`].
+    outdated: bool,
 }
 
 impl Flying {
@@ -277,6 +279,7 @@ impl Flying {
             previous: request.prev_log_id,
             last: last.or(request.prev_log_id),
             until,
+            outdated: false,
         }
     }
 }
@@ -356,11 +359,12 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
                         return Some(Err(unreachable::<M>(error)));
                     }
                 }
-                Event::Request(Some(request)) if self.may_wait(&request) => {
-                    let at = news.unwrap_or_else(|| clock.now().saturating_add(NEWS));
-                    self.news = Some((request, at));
-                }
                 Event::Request(Some(request)) => {
+                    if !self.outdate(&request) && self.may_wait(&request) {
+                        let at = news.unwrap_or_else(|| clock.now().saturating_add(NEWS));
+                        self.news = Some((request, at));
+                        continue;
+                    }
                     self.news = None;
                     if let Err(error) = self.send(&request) {
                         return Some(Err(unreachable::<M>(error)));
@@ -372,9 +376,34 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
                     return Some(Err(unreachable::<M>(ended)));
                 }
                 Event::Answer(Some(Err(error))) => return Some(Err(unreachable::<M>(error))),
-                Event::Answer(Some(Ok(body))) => return Some(self.answered(body)),
+                Event::Answer(Some(Ok(body))) => {
+                    let outdated = self.flying.front().is_some_and(|flying| flying.outdated);
+                    let answer = self.answered(body);
+                    if !(outdated && matches!(answer, Ok((Ok(_), true)))) {
+                        return Some(answer);
+                    }
+                }
             }
         }
+    }
+
+    /// openraft takes an answer for that of the last request which ends at the same entry, and so for a sign that the replica
+    /// still followed when that one left. An answer that was long on its way would confirm a leader that is deposed, so only
+    /// that to `request` is handed on. Within `NEWS` no harm is done: who has just heard its leader votes for no other.
+    /// True if `request` has to leave at once for that.
+    fn outdate(&mut self, request: &AppendEntriesRequest<Types<M>>) -> bool {
+        if !request.entries.is_empty() {
+            return false;
+        }
+        let network = &self.peer.network;
+        let until = network.clock.now().saturating_add(network.append_timeout);
+        let mut any = false;
+        for flying in &mut self.flying {
+            if flying.last == request.prev_log_id && until.saturating_sub(flying.until) > NEWS {
+                (flying.outdated, any) = (true, true);
+            }
+        }
+        any
     }
 
     /// The first request of a stream is never mere news: its answer says where the replica's log stands. What the metadata
@@ -426,3 +455,6 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
         Ok((result, whole))
     }
 }
+
+#[cfg(test)]
+mod tests;

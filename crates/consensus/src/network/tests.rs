@@ -1,0 +1,117 @@
+//! What the pipeline of appends hands on to openraft.
+
+use fanfare_core::id::ShardId;
+use futures_util::FutureExt as _;
+use openraft::EntryPayload;
+use parking_lot::Mutex;
+
+use super::*;
+use crate::raft_types::CommittedLeaderId;
+use crate::snapshot::Transfers;
+use crate::testing::{Cluster, Counter, GROUP, Hand};
+
+type Answer = Result<Bytes, WireError>;
+
+/// The test is the replica at the other end, and no timer runs out.
+#[derive(Default)]
+struct World {
+    time: Hand,
+    ends: Mutex<Option<(mpsc::Receiver<Bytes>, mpsc::Sender<Answer>)>>,
+}
+
+impl World {
+    fn answer_next(&self) {
+        let mut ends = self.ends.lock();
+        let (bodies, answers) = ends.as_mut().unwrap();
+        bodies.try_recv().expect("a request has left");
+        let success = format::append_response::<Counter>(&AppendEntriesResponse::Success);
+        answers.try_send(Ok(success)).unwrap();
+    }
+}
+
+impl Wire for World {
+    fn call(&self, _: Call) -> BoxFuture<'static, Answer> {
+        Box::pin(std::future::pending())
+    }
+
+    fn appends(&self, _: Route, bodies: mpsc::Receiver<Bytes>) -> mpsc::Receiver<Answer> {
+        let (answers, answered) = mpsc::channel(WINDOW);
+        *self.ends.lock() = Some((bodies, answers));
+        answered
+    }
+}
+
+impl Clock for World {
+    fn now(&self) -> Duration {
+        self.time.now()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        0
+    }
+
+    fn sleep_until(&self, _: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::pending())
+    }
+}
+
+fn id(index: u64) -> LogId {
+    let leader_id = CommittedLeaderId::new(7);
+    LogId { leader_id, index }
+}
+
+fn request(previous: u64, entry: Option<u64>) -> AppendEntriesRequest<Types<Counter>> {
+    let entry = entry.map(|index| openraft::Entry {
+        log_id: id(index),
+        payload: EntryPayload::Blank,
+    });
+    AppendEntriesRequest {
+        vote: Vote::new(7, 1),
+        prev_log_id: Some(id(previous)),
+        entries: entry.into_iter().collect(),
+        leader_commit: Some(id(previous)),
+    }
+}
+
+#[tokio::test]
+async fn an_old_answer_does_not_stand_for_a_new_request() {
+    let (cluster, world) = (Cluster::of(1).await, Arc::new(World::default()));
+    let store = cluster.deps(ReplicaId(1)).store;
+    let network = Network {
+        wire: world.clone(),
+        clock: world.clone(),
+        group: GroupId::Shard(ShardId(0)),
+        replica: ReplicaId(1),
+        append_timeout: Duration::from_secs(10),
+        sender: Sender {
+            snapshots: store.snapshots(GROUP, ReplicaId(9)).unwrap(),
+            transfers: Transfers::default(),
+            patience: Duration::MAX,
+        },
+        acked: Acked::default(),
+        kept: Kept::default(),
+    };
+    let (requests, mut input) = mpsc::channel(WINDOW);
+    let input = stream::poll_fn(move |context| input.poll_recv(context));
+    let mut peer = network.peer(2, false);
+    let option = RPCOption::new(Duration::from_secs(1));
+    let mut answers = peer.stream_append(input, option).await.unwrap();
+    let mut handed_on = || answers.next().now_or_never().flatten().map(Result::unwrap);
+
+    // News that follows soon costs the append no time.
+    requests.try_send(request(40, Some(41))).unwrap();
+    requests.try_send(request(41, None)).unwrap();
+    assert_eq!(handed_on(), None);
+    world.answer_next();
+    assert_eq!(handed_on(), Some(Ok(Some(id(41)))));
+
+    requests.try_send(request(41, Some(42))).unwrap();
+    assert_eq!(handed_on(), None);
+    world.time.pass(Duration::from_secs(3));
+    requests.try_send(request(42, None)).unwrap();
+    assert_eq!(handed_on(), None);
+    world.answer_next();
+    assert_eq!(handed_on(), None, "it may follow another leader by now");
+    world.answer_next();
+    assert_eq!(handed_on(), Some(Ok(Some(id(42)))));
+}
