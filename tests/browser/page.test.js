@@ -40,7 +40,8 @@ test("its command publishes into the chat, and the chat answers over its socket"
   await page.locator("#text").fill("<b>not bold</b>");
   await page.keyboard.press("Enter");
   await page.locator("#chat-list li.own", { hasText: "<b>not bold</b>" }).waitFor();
-  assert.equal(await page.locator("#chat-list .sending").count(), 0);
+  // The line may come back before its ack does.
+  await page.locator("#chat-list .sending").waitFor({ state: "detached" });
   assert.deepEqual(errors, []);
   await context.close();
 });
