@@ -64,8 +64,11 @@ impl Refusals {
         let new = Self::of(node).await?;
         let new = new.with_context(|| format!("{} offers presence", node.edge))?;
         for ((what, old), new) in self.0.iter().zip(new.0.values()) {
+            // Early releases ask for a credential for topics of the system, though none would help.
+            let is_corrected = matches!(&*old.code, "unauthenticated" | "forbidden")
+                && new.code == "invalid_topic";
             ensure!(
-                old.code == new.code && new.detail.contains(ADVICE),
+                (old.code == new.code || is_corrected) && new.detail.contains(ADVICE),
                 "{what}: the old release says `{old}`, the new one `{new}`"
             );
         }
