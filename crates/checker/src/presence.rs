@@ -3,8 +3,8 @@
 
 mod fold;
 mod room;
-mod said;
 mod spans;
+mod statement;
 #[cfg(test)]
 pub(crate) mod tests;
 mod troubles;
@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use self::room::Room;
-use self::said::{Answer, Message, Said};
 use self::spans::{MS, NEVER, Span};
+use self::statement::{Answer, Message, Statement};
 use self::troubles::Troubles;
 use self::visits::Visit;
 use crate::observation::{Event, Line, Position};
@@ -115,7 +115,7 @@ impl Presence {
                 room.answers.push(Answer {
                     during: Span::new(t.min(*asked), t),
                     whole: *whole,
-                    said: Said::of(roll, &mut room.ids, &mut room.data),
+                    said: Statement::of(roll, &mut room.ids, &mut room.data),
                 });
             }
             Event::Trouble { node, what, over } => self.troubles.see(t, node, *what, *over),
@@ -253,7 +253,7 @@ impl Topic {
             received_live = is_live.then_some(t);
         }
         let room = &mut self.room;
-        let said = Said::of(receipt.roll, &mut room.ids, &mut room.data);
+        let said = Statement::of(receipt.roll, &mut room.ids, &mut room.data);
         match room.messages.entry(at) {
             Entry::Vacant(place) => {
                 place.insert(Message {

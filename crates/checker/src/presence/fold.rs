@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::said::{Message, Name, Names, Said};
+use super::statement::{Message, Name, Names, Statement};
 use crate::verdict::Verdict;
 
 /// A list, and the changes since.
@@ -35,7 +35,7 @@ impl Misfit {
 }
 
 impl Fold {
-    pub(super) fn of(list: &Said) -> Self {
+    pub(super) fn of(list: &Statement) -> Self {
         Self {
             members: list.members.iter().copied().collect(),
             count: list.count,
@@ -71,7 +71,7 @@ impl Fold {
         }
     }
 
-    fn unlike(&self, list: &Said) -> Option<Misfit> {
+    fn unlike(&self, list: &Statement) -> Option<Misfit> {
         let wrong = |what, who| Misfit::new(Verdict::Misfolded, what, who);
         for (id, data) in &list.members {
             match self.members.get(id) {
@@ -96,7 +96,7 @@ impl Fold {
         }
     }
 
-    fn impossible(&self, change: &Said) -> Option<Misfit> {
+    fn impossible(&self, change: &Statement) -> Option<Misfit> {
         let wrong = |what, who| Misfit::new(Verdict::Misfolded, what, who);
         let is_known = |id: &Name| self.members.contains_key(id);
         if change.partial != self.partial {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::fold::Fold;
-use super::said::{Answer, Message, Name, Names, Said};
 use super::spans::{MS, SECOND, Span};
+use super::statement::{Answer, Message, Name, Names, Statement};
 use super::troubles::Times;
 use super::visits::{Duties, GRACE, Visit};
 use crate::observation::Position;
@@ -183,7 +183,7 @@ impl Hearing<'_> {
     }
 
     /// Those whom it names have joined, with this data, and may still be here.
-    fn named(&mut self, said: &Said, saying: Saying) {
+    fn named(&mut self, said: &Statement, saying: Saying) {
         for (id, data) in said.named() {
             let is_said = |data| {
                 let first = self.room.data_said.get(&(id, data));
@@ -222,7 +222,7 @@ impl Hearing<'_> {
         Some(self.duties.members[id.0 as usize].must.around(during)?.from)
     }
 
-    fn comings_and_goings(&mut self, said: &Said, saying: Saying) {
+    fn comings_and_goings(&mut self, said: &Statement, saying: Saying) {
         let joined = said.joined.iter().map(|(id, _)| (*id, "joined"));
         for (id, word) in joined.chain(said.left.iter().map(|id| (*id, "left"))) {
             if let Some(since) = self.due_since(id, said.count, saying) {

@@ -1,8 +1,8 @@
 //! What the visits of one topic oblige a leader to: when it must have each member (C29, C30), and
 //! when it may (C31). Between the two, either is right.
 
-use super::said::Name;
 use super::spans::{MS, NEVER, SECOND, Span, Spans, Tally};
+use super::statement::Name;
 use super::troubles::Times;
 use crate::roll::Parting;
 

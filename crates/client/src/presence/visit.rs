@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::member::{data_of, id_of, members_of};
-use super::visitor::{Standing, Visitor, Wish};
+use super::visitor::{DataUpdate, Standing, Visitor};
 use crate::error::Error;
 use crate::subscription::Word;
 use crate::transport::Transport;
@@ -82,15 +82,15 @@ impl Join {
     async fn begin(self) -> Result<Visit, Error> {
         let join = self.join?;
         members_of(&join.topic)?;
-        let first = Wish {
+        let first = DataUpdate {
             number: 1,
             data: join.data.clone(),
         };
-        let (wish, wishes) = watch::channel(first);
+        let (update, wishes) = watch::channel(first);
         let (told, standing) = watch::channel(Standing::default());
         let visit = Visit {
             topic: join.topic.clone(),
-            wish,
+            update,
             standing,
             leaving: CancellationToken::new(),
         };
@@ -118,7 +118,7 @@ impl IntoFuture for Join {
 #[must_use = "a visit ends when this is dropped"]
 pub struct Visit {
     topic: TopicName,
-    wish: watch::Sender<Wish>,
+    update: watch::Sender<DataUpdate>,
     standing: watch::Receiver<Standing>,
     leaving: CancellationToken,
 }
@@ -134,8 +134,8 @@ impl Visit {
     /// its way, also if it is dropped then.
     pub async fn update(&mut self, data: &(impl Serialize + ?Sized)) -> Result<(), Error> {
         let data = Some(data_of(data)?);
-        let number = self.wish.borrow().number + 1;
-        self.wish.send_replace(Wish { number, data });
+        let number = self.update.borrow().number + 1;
+        self.update.send_replace(DataUpdate { number, data });
         self.answer(number).await
     }
 

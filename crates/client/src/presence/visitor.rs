@@ -33,7 +33,7 @@ const PACE: Duration = Duration::from_millis(500);
 
 /// The data that the application wants. Wishes are counted from 1, the join itself.
 #[derive(Clone)]
-pub(super) struct Wish {
+pub(super) struct DataUpdate {
     pub(super) number: u64,
     pub(super) data: Option<MemberData>,
 }
@@ -67,10 +67,10 @@ pub(super) struct Visitor {
     transports: Vec<Transport>,
     /// With the data that a node has taken last.
     join: Join,
-    wishes: watch::Receiver<Wish>,
+    wishes: watch::Receiver<DataUpdate>,
     standing: watch::Sender<Standing>,
     /// What was sent and is not answered yet.
-    sent: Option<Wish>,
+    sent: Option<DataUpdate>,
     sent_at: Duration,
     session: Option<Session>,
     /// This session has joined.
@@ -91,7 +91,7 @@ impl Visitor {
         way: Way,
         transports: Vec<Transport>,
         join: Join,
-        wishes: watch::Receiver<Wish>,
+        wishes: watch::Receiver<DataUpdate>,
         standing: watch::Sender<Standing>,
     ) -> Self {
         let lists = transports.iter().map(|one| *one == Transport::Grpc);
@@ -250,11 +250,11 @@ impl Visitor {
 
     /// The join that is sent now: with the newest data that no node has refused.
     fn next_join(&mut self) -> Join {
-        let wish = self.wishes.borrow().clone();
+        let update = self.wishes.borrow().clone();
         let mut join = self.join.clone();
-        if wish.number > self.standing.borrow().answered {
-            join.data = wish.data.clone();
-            self.sent = Some(wish);
+        if update.number > self.standing.borrow().answered {
+            join.data = update.data.clone();
+            self.sent = Some(update);
             self.sent_at = self.way.machine.clock.now();
         }
         join
@@ -277,9 +277,9 @@ impl Visitor {
                 self.credential.on_taken();
                 self.course.on_good(now);
                 self.ladder.on_good(now);
-                if let Some(wish) = self.sent.take() {
-                    self.join.data = wish.data;
-                    self.answer(wish.number, None);
+                if let Some(update) = self.sent.take() {
+                    self.join.data = update.data;
+                    self.answer(update.number, None);
                 }
             }
             SessionEvent::Left(end) => return Err(Over::ForGood(end.into())),
@@ -305,7 +305,7 @@ impl Visitor {
         &mut self,
         mut ending: Ending,
         good: bool,
-        sent: Option<Wish>,
+        sent: Option<DataUpdate>,
     ) -> Result<Duration, Error> {
         let was_here = self.here_at.is_some();
         let mut passes = false;
@@ -313,8 +313,8 @@ impl Visitor {
             if told.problem.code.known().is_some() {
                 self.patient_until = None;
             }
-            if let Some(wish) = sent.filter(|_| was_here && is_invalid(told, "data")) {
-                self.answer(wish.number, Some(ending.into()));
+            if let Some(update) = sent.filter(|_| was_here && is_invalid(told, "data")) {
+                self.answer(update.number, Some(ending.into()));
                 return Ok(Duration::ZERO);
             }
             // A guest whom an outage has driven down to polls, or a node that has not heard of an upgrade yet.
@@ -375,12 +375,15 @@ pub(super) fn soon(after: Duration, chance: u64) -> Duration {
 
 /// Waits for a wish after this one, and for the pause. False: there will be none.
 async fn wished(
-    wishes: &mut watch::Receiver<Wish>,
+    wishes: &mut watch::Receiver<DataUpdate>,
     answered: u64,
     pause: impl Future<Output = ()>,
 ) -> bool {
     pause.await;
-    wishes.wait_for(|wish| wish.number > answered).await.is_ok()
+    wishes
+        .wait_for(|update| update.number > answered)
+        .await
+        .is_ok()
 }
 
 fn silence() -> Over {

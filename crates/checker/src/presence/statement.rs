@@ -40,7 +40,7 @@ pub(super) type Entry = (Name, Option<Name>);
 
 /// A [`Roll`].
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Said {
+pub(super) struct Statement {
     pub(super) count: Option<u64>,
     pub(super) guests: u64,
     pub(super) partial: bool,
@@ -50,7 +50,7 @@ pub(super) struct Said {
     pub(super) left: Box<[Name]>,
 }
 
-impl Said {
+impl Statement {
     pub(super) fn of(roll: &Roll, ids: &mut Names, data: &mut Names) -> Self {
         let mut entries = |all: &[Named]| {
             let entry =
@@ -83,7 +83,7 @@ impl Said {
 #[derive(Debug)]
 pub(super) struct Message {
     pub(super) is_list: bool,
-    pub(super) said: Said,
+    pub(super) said: Statement,
     /// When it was written, if the leader's wall clock was right.
     pub(super) stamped: u64,
     /// When somebody first had it.
@@ -97,5 +97,5 @@ pub(super) struct Message {
 pub(super) struct Answer {
     pub(super) during: Span,
     pub(super) whole: bool,
-    pub(super) said: Said,
+    pub(super) said: Statement,
 }
