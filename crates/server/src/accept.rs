@@ -10,6 +10,7 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::Bytes;
 use fanfare_host::{Listener, Seldom, Stream};
+use fanfare_rpc::client::ClientSettings;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -49,6 +50,10 @@ pub(crate) struct Limits {
     /// The same over all streams of a connection. h2 ends a connection on which half as much is lost to the heads
     /// of small frames that wait to be read: a stream of drafts that is as far ahead as it may be must stay below.
     pub(crate) http2_connection_window: u32,
+    /// An HTTP/2 connection on which nothing came for so long is sent a ping.
+    pub(crate) http2_ping_after: Duration,
+    /// It is closed if that is not answered within so long.
+    pub(crate) http2_ping_timeout: Duration,
     /// A connection whose writes make no progress for so long is closed.
     pub(crate) write_stall: Option<Duration>,
     /// What a route leaves of a request is read.
@@ -82,6 +87,8 @@ impl Limits {
             http2_resets: 1_000,
             http2_window: 256 << 10,
             http2_connection_window: 16 << 20,
+            http2_ping_after: Duration::from_secs(20),
+            http2_ping_timeout: Duration::from_secs(20),
             write_stall: Some(patience(edge)),
             reads_rest: true,
             plain: true,
@@ -90,6 +97,9 @@ impl Limits {
 
     /// For the other nodes of the cluster.
     pub(crate) fn peers(connections: usize) -> Self {
+        // A caller sends no ping while it receives anything. So if only its own bytes are stuck, as when TCP waits to
+        // send them again, this end must notice, and as soon as the caller would.
+        let caller = ClientSettings::default();
         Self {
             connections,
             header_timeout: Duration::from_secs(5),
@@ -99,6 +109,8 @@ impl Limits {
             http2_resets: 4_096,
             http2_window: 4 << 20,
             http2_connection_window: 64 << 20,
+            http2_ping_after: caller.keep_alive,
+            http2_ping_timeout: caller.keep_alive_timeout,
             write_stall: None,
             // They know when to stop.
             reads_rest: false,
@@ -325,8 +337,8 @@ fn builder(limits: &Limits, streams: Streams) -> auto::Builder<Streams> {
         .max_pending_accept_reset_streams(limits.http2_resets)
         .initial_stream_window_size(limits.http2_window)
         .initial_connection_window_size(limits.http2_connection_window)
-        .keep_alive_interval(Some(Duration::from_secs(20)))
-        .keep_alive_timeout(Duration::from_secs(20))
+        .keep_alive_interval(Some(limits.http2_ping_after))
+        .keep_alive_timeout(limits.http2_ping_timeout)
         .max_header_list_size(u32::try_from(limits.head_bytes).unwrap_or(u32::MAX));
     builder
 }

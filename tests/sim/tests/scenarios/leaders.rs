@@ -252,13 +252,7 @@ fn where_answers_take_long_longer_elections_keep_leaders() {
 /// F8: whoever can send and not hear, or hear and not send, does no lasting harm.
 #[test]
 fn each_link_that_is_open_one_way_only_does_no_lasting_harm() {
-    // Unlike TCP this network never sends again what it has lost. So a connection may stay open one way only for as long as
-    // the other side speaks, and nobody can say when members are heard again.
-    let plan = Plan {
-        people: 0,
-        ..three(5)
-    };
-    story(plan, |world| {
+    story(three(5), |world| {
         let before: u64 = terms(world)?.iter().sum();
         for from in 0..3 {
             for to in (0..3).filter(|to| *to != from) {
