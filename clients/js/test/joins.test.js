@@ -193,6 +193,18 @@ test("the list is first shown at the head, though its backlog comes in several f
   assert.deepEqual(shown, [[2, 0], [3, 1]]);
 });
 
+test("a stream that only says to try again has not joined, though it comes in pieces", async () => {
+  const { client, sockets, requests } = scripted(), ready = mock.fn();
+  join(client, "chat", { member: "anna" }).ready.then(ready);
+  await settle();
+  await sockets[0].drop();
+  await pass(600);
+  const write = await requests[0].stream();
+  await write("retry: 800\nevent: $disconnect\n");
+  await write({ type: "disconnect", code: "not_ready", advice: "reroute" });
+  assert.deepEqual([ready.mock.callCount(), requests[0].ended], [0, true]);
+});
+
 test("with nothing but a join it falls back to a stream, and leaves one that is silent", async () => {
   const { client, sockets, requests } = scripted();
   const handle = join(client, "chat", { member: "anna", data: { name: "A" } });

@@ -110,7 +110,8 @@ export function withJoins(wire, { url, via, heartbeat, fetch: ask, onFrame, onEn
           const frame = line.startsWith("data: {") && JSON.parse(line.slice(6));
           if (frame.code) throw frame;
         }
-        alive();
+        // Until an event is whole it may be a refusal, which has the status 200 here if it may pass.
+        if (lines.some((line) => !line.trim())) alive();
       }
     } catch (error) {
       end(ending(error));

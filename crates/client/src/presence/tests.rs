@@ -114,6 +114,20 @@ async fn a_visit_leaves_a_node_that_hangs() {
 }
 
 #[tokio::test]
+async fn a_stream_that_only_says_to_try_again_has_not_joined() {
+    let not_ready = json!({"type": "disconnect", "code": "not_ready", "advice": "reroute"});
+    let not_ready = format!("event: $disconnect\ndata: {not_ready}\n\n");
+    let edge = FakeEdge::start(move |number| match number {
+        0 => silent_after(&[&format!("retry: 800\n{not_ready}")]),
+        1 => silent_after(&["retry: 800\n", &not_ready]),
+        _ => answer(403, r#"{"code":"forbidden","advice":"give_up"}"#),
+    })
+    .await;
+    let refused = over_sse(&[&edge]).join("chat").await.err();
+    assert_eq!(refused.unwrap().code(), "forbidden");
+}
+
+#[tokio::test]
 async fn a_visit_outlives_data_that_is_refused() {
     let edge = FakeEdge::routes(|_, uri| match uri.contains("data=2") {
         true => answer(400, &invalid("data")),

@@ -27,6 +27,23 @@ pub(crate) struct Body {
     body: Incoming,
     cutter: Cutter,
     heard: VecDeque<Result<SessionEvent, Ending>>,
+    /// Of an event stream that joins, until that is whole.
+    first: Option<FirstEvent>,
+}
+
+/// Finds the empty line that ends the first event. Until then the stream may turn out to be a refusal, since those
+/// that may pass have the status 200 here.
+#[derive(Default)]
+struct FirstEvent {
+    after_newline: bool,
+}
+
+impl FirstEvent {
+    fn ends_in(&mut self, piece: &[u8]) -> bool {
+        let bytes = piece.iter().filter(|byte| **byte != b'\r');
+        let mut newlines = bytes.map(|byte| *byte == b'\n');
+        newlines.any(|newline| std::mem::replace(&mut self.after_newline, newline) && newline)
+    }
 }
 
 /// Opens an event stream, or a `tail`.
@@ -42,12 +59,14 @@ pub(super) async fn open(
     };
     let request = url::get(route, wanted, wanted.cursor.as_deref())?;
     let body = Http::new(machine.clone(), address).open(request).await?;
-    // A join that is refused has no stream.
-    let joined = wanted.join.as_ref().map(|_| Ok(SessionEvent::Joined));
+    let joins = wanted.join.is_some();
+    // A join that is refused has no `tail`.
+    let joined = (joins && tail).then_some(Ok(SessionEvent::Joined));
     Ok(Body {
         body,
         cutter,
         heard: joined.into_iter().collect(),
+        first: (joins && !tail).then(FirstEvent::default),
     })
 }
 
@@ -72,6 +91,10 @@ impl Body {
                 }
             };
             cut.map_err(malformed)?;
+            let is_first = self.first.take_if(|first| first.ends_in(&piece)).is_some();
+            if is_first && heard.iter().all(Result::is_ok) {
+                heard.push_front(Ok(SessionEvent::Joined));
+            }
         }
     }
 }
