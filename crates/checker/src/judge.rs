@@ -141,6 +141,7 @@ impl Judge {
                 topic,
                 epoch,
                 start,
+                asked,
                 ..
             } => {
                 let next = u32::try_from(self.samplers.len()).unwrap_or(u32::MAX);
@@ -150,7 +151,10 @@ impl Judge {
                     offset: *start,
                 };
                 let id = self.id(topic);
-                self.split(id).0.gaps.sample(line.t, node, start);
+                self.split(id)
+                    .0
+                    .gaps
+                    .sample(asked.unwrap_or(line.t), node, start);
             }
             Event::Fault { fault, target, .. } => {
                 self.report.faults += 1;

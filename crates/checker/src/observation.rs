@@ -110,6 +110,9 @@ pub enum Event {
         epoch: u64,
         start: u64,
         head: u64,
+        /// When it was asked, if that was before the line's time.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        asked: Option<u64>,
     },
     /// A fault of the run.
     Fault {

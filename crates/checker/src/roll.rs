@@ -59,6 +59,8 @@ pub enum Trouble {
     Cut,
     /// The same, and it may not hear its clients either: it is paused, or has no network at all.
     Stalled,
+    /// Its disk is full or slow, so it may not count for a majority. Clients and leaders reach it.
+    Disk,
     /// Its wall clock is wrong, so the `time` of messages says nothing.
     Clock,
 }

@@ -154,7 +154,8 @@ impl Plan {
             log_cache: [4 << 10, 64 << 10, 64 << 20][rng.random_range(0..3)],
             faults,
             unrest: ms(rng.random_range(15_000..=35_000)),
-            calm: ms(15_000),
+            // With so few, each fault excuses all: people need time to be judged after the last one.
+            calm: ms(if nodes < 3 { 25_000 } else { 15_000 }),
             topics,
             ephemeral: rng.random_range(0..=topics / 2),
             publishers: rng.random_range(1..=4),

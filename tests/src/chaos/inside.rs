@@ -241,6 +241,7 @@ impl Siege {
         }
         tokio::time::sleep(step.hold).await;
         for (wound, _) in wounds.iter_mut().rev() {
+            self.troubles.hang_up(wound.fault, &self.cluster, false);
             if let Err(why) = wound.heal(&mut self.cluster).await {
                 let why = why.context(format!("healing {}", wound.fault));
                 self.is_broken(&why).then_some(()).ok_or(why)?;
@@ -313,6 +314,7 @@ impl Siege {
             .attacker
             .inflict(fault, &victims, &mut self.cluster)
             .await;
+        self.troubles.hang_up(fault, &self.cluster, true);
         let tries = self.tries.entry(fault).or_default();
         let phase = match &done {
             Ok(()) => {

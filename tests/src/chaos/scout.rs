@@ -81,6 +81,7 @@ async fn look(name: &str, node: &Node, book: &Book, seen: &Sightings) -> Result<
     let view = admin.get_view(pb::GetViewRequest {}).await?.into_inner();
     seen.see(book.now(), &view);
     let topics = traffic::topics();
+    let asked = Some(book.nanos());
     let samples = admin.sample(pb::SampleRequest { topics }).await?;
     for sample in samples.into_inner().samples {
         let (start, head) = (grpc::position(sample.start)?, grpc::position(sample.head)?);
@@ -90,6 +91,7 @@ async fn look(name: &str, node: &Node, book: &Book, seen: &Sightings) -> Result<
             epoch: sample.epoch,
             start: start.offset.0,
             head: head.offset.0,
+            asked,
         };
         book.note("scout", event);
     }

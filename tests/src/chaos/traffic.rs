@@ -64,6 +64,9 @@ pub(super) fn setup() -> Run {
         replicas: 3,
         heal_ms: u64::try_from(HEAL.as_millis()).unwrap_or(u64::MAX),
         rules: topics().into_iter().map(rule).collect(),
+        // After lost packets TCP may wait for longer than pings take to give the connection up (7 s). Then a new one is
+        // made (1.5 s).
+        relink_ms: 8_500,
         ..Run::default()
     };
     // The containers have it from here.

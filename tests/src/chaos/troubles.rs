@@ -24,6 +24,7 @@ impl Troubles {
 
     /// A fault is about to be caused.
     pub(super) fn begin(&mut self, fault: Fault, victims: &[usize], cluster: &Cluster) {
+        self.hang_up(fault, cluster, false);
         for (at, container) in cluster.nodes.iter().enumerate() {
             let (node, hit) = (&container.node, victims.contains(&at));
             if hit && fault == Fault::PartClients {
@@ -38,8 +39,18 @@ impl Troubles {
         }
     }
 
+    /// `metadata-cut` closes all connections between nodes while it is caused, and again while it is undone.
+    pub(super) fn hang_up(&self, fault: Fault, cluster: &Cluster, over: bool) {
+        if fault == Fault::MetadataCut {
+            for container in &cluster.nodes {
+                self.book.trouble(&container.node, Trouble::Cut, over);
+            }
+        }
+    }
+
     /// It has been undone.
     pub(super) fn healed(&self, fault: Fault, victims: &[usize], cluster: &Cluster) {
+        self.hang_up(fault, cluster, true);
         for container in victims.iter().filter_map(|at| cluster.nodes.get(*at)) {
             if fault == Fault::PartClients {
                 self.book.deaf(&container.node, false);
@@ -84,14 +95,11 @@ fn trouble(fault: Fault) -> Option<Trouble> {
         | Fault::HalfClose
         | Fault::Unanswered
         | Fault::Narrow => Some(Trouble::Cut),
+        Fault::FullDisk | Fault::SlowDisk => Some(Trouble::Disk),
         Fault::Clock | Fault::ClockStrobe => Some(Trouble::Clock),
-        Fault::PartClients
-        | Fault::MetadataCut
-        | Fault::FullDisk
-        | Fault::SlowDisk
-        | Fault::Transfer
-        | Fault::Join
-        | Fault::Roll => None,
+        Fault::PartClients | Fault::MetadataCut | Fault::Transfer | Fault::Join | Fault::Roll => {
+            None
+        }
     }
 }
 

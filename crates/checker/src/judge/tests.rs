@@ -368,6 +368,13 @@ fn what_is_explained_is_no_damage() {
             h.add_ms(30_300, acked(308, "chat", place, Reached::Ephemeral));
             h.add_ms(30_400, delivered("e1", "chat", place, "later"));
         }),
+        ("samples from before a trim that arrive after it", |h| {
+            h.edit(|event| {
+                if let Event::Sample { start, asked, .. } = event {
+                    (*start, *asked) = (1, Some(0));
+                }
+            });
+        }),
         ("a trim that one node has not made yet", |h| {
             h.edit(|event| {
                 if let Event::Sample { node, start, .. } = event

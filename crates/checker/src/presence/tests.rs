@@ -64,6 +64,11 @@ const DAMAGES: &[(&str, Verdict, Deed)] = &[
         a.join(10, "cem", "n1");
         a.answer(13, list(&["anna", "ben"]));
     }),
+    ("a poll without `stay` is not there", Verdict::Absent, |a| {
+        a.join(10, "cem", "n1");
+        a.part(10, "cem", Parting::Polled { stay_ms: 0 });
+        a.answer(15, list(&["anna", "ben"]));
+    }),
     ("a new leader ends a grace", Verdict::Absent, |a| {
         a.part(10, "ben", Parting::Closed);
         a.new_leader(15, list(&["anna"]));
@@ -81,6 +86,17 @@ const DAMAGES: &[(&str, Verdict, Deed)] = &[
         a.part(10, "ben", Parting::Closed);
         a.join(22, "ben", "n1");
         a.change(26, left(2, "ben"));
+    }),
+    ("a moment's return is not counted", Verdict::Flapped, |a| {
+        a.part(10, "ben", Parting::Closed);
+        a.join(20, "ben", "n1");
+        a.part(20, "ben", Parting::Closed);
+        a.change(26, left(2, "ben"));
+    }),
+    ("one full disk holds a grace", Verdict::Ghost, |a| {
+        a.part(10, "ben", Parting::Closed);
+        a.trouble(12..100, "n3", Trouble::Disk);
+        a.change(27, left(2, "ben"));
     }),
     ("a node's death removes at once", Verdict::Flapped, |a| {
         a.trouble(10..100, "n2", Trouble::Down);
@@ -210,6 +226,23 @@ const EXPLAINED: &[(&str, Deed)] = &[
         a.trouble(12..100, "n2", Trouble::Cut);
         a.trouble(12..100, "n3", Trouble::Cut);
         a.change(113, left(2, "ben"));
+    }),
+    ("graces rest while two disks fail", |a| {
+        a.part(10, "ben", Parting::Closed);
+        a.trouble(12..100, "n2", Trouble::Disk);
+        a.trouble(12..100, "n3", Trouble::Disk);
+        a.change(113, left(2, "ben"));
+    }),
+    ("who closes behind a long cut is not brought back", |a| {
+        a.trouble(10..40, "n2", Trouble::Cut);
+        a.change(30, left(2, "ben"));
+        a.part(39, "ben", Parting::Closed);
+        a.answer(50, list(&["anna"]));
+    }),
+    ("a visit of a moment is not reported", |a| {
+        a.join(10, "cem", "n1");
+        a.part(10, "cem", Parting::Closed);
+        a.answer(15, list(&["anna", "ben"]));
     }),
     ("a paused node sees an end late", |a| {
         a.trouble(10..100, "n2", Trouble::Stalled);

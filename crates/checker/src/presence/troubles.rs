@@ -35,7 +35,7 @@ pub(super) struct Times {
     pub(super) shaky: Spans,
     /// That, or a leader may hear its majority only now and then.
     pub(super) unsure: Spans,
-    /// Some node may not reach a leader.
+    /// Some node may not reach a leader, or hold one up.
     pub(super) troubled: Spans,
     /// Some wall clock is wrong.
     pub(super) skewed: Spans,
@@ -61,7 +61,7 @@ impl Troubles {
     }
 
     pub(super) fn times(&self, run: &Run) -> Times {
-        use Trouble::{Clock, Cut, Down, Stalled};
+        use Trouble::{Clock, Cut, Disk, Down, Stalled};
         const APART: &[Trouble] = &[Down, Cut, Stalled];
         let ns = |ms: u64| ms.min(u32::MAX.into()) * MS;
         let relink = ns(run.relink_ms);
@@ -74,8 +74,13 @@ impl Troubles {
         let nodes: BTreeMap<String, NodeTimes> = (self.0.keys())
             .map(|(node, _)| (node.clone(), node_times(node)))
             .collect();
-        let away = || nodes.values().flat_map(|node| node.away.iter());
-        let resting = at_once(away(), run.replicas.div_ceil(2).max(1));
+        let no_vote = |(name, node): (&String, &NodeTimes)| -> Spans {
+            let disk = self.of(Some(name), &[Disk]).map(relinked);
+            node.away.iter().chain(disk).collect()
+        };
+        let no_votes: Vec<Spans> = nodes.iter().map(no_vote).collect();
+        let no_votes = || no_votes.iter().flat_map(Spans::iter);
+        let resting = at_once(no_votes(), run.replicas.div_ceil(2).max(1));
         let edges = self.of(None, APART).flat_map(|span| [span.from, span.to]);
         let edges = edges.map(|t| relinked(Span::new(t, t)));
         let shaky: Spans = edges.chain(resting.iter()).collect();
@@ -86,7 +91,7 @@ impl Troubles {
             resting,
             unsure: self.of(None, &[Cut]).chain(shaky.iter()).collect(),
             shaky,
-            troubled: away().collect(),
+            troubled: no_votes().collect(),
             skewed: self.of(None, &[Clock]).collect(),
             nodes,
         }

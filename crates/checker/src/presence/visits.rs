@@ -52,6 +52,14 @@ fn ns(ms: u64) -> u64 {
     ms.min(u32::MAX.into()) * MS
 }
 
+/// A time in which one visit keeps its member in the lists.
+struct Hold {
+    span: Span,
+    /// When the leader hears of the visit, if its connection may have ended by then. Its grace then keeps a member that
+    /// is listed, and brings nobody back.
+    heard_late: Option<Span>,
+}
+
 impl Visit {
     /// When its client ended it, or saw it end.
     fn end(&self) -> u64 {
@@ -84,7 +92,7 @@ impl Visit {
 
     /// When it keeps its member in the lists. `leaves`: when some `leave` of that member may arrive,
     /// which ends all its graces.
-    fn must(&self, times: &Times, leaves: &Spans) -> Vec<Span> {
+    fn must(&self, times: &Times, leaves: &Spans) -> Vec<Hold> {
         let Some(joined) = self.joined else {
             return Vec::new();
         };
@@ -92,9 +100,9 @@ impl Visit {
         let broken = node.broken.since(self.asked).next();
         let broken = broken.map_or(NEVER, |broken| broken.from);
         // A poll is like a connection whose grace ends with its `stay`.
-        let end = match self.parted {
-            Some((t, Parting::Polled { stay_ms })) => t + ns(stay_ms).saturating_sub(GRACE),
-            _ => self.end(),
+        let (end, is_poll) = match self.parted {
+            Some((t, Parting::Polled { stay_ms })) => (t + ns(stay_ms).saturating_sub(GRACE), true),
+            _ => (self.end(), false),
         };
         let known = Span::new(joined, broken.min(end + GRACE));
         let held = |reached: Span| {
@@ -111,7 +119,10 @@ impl Visit {
             let ended = leaves.since(last.saturating_sub(times.lag)).next();
             let ended = ended.map_or(NEVER, |leave| leave.from.max(last));
             let until = ended.min(last + GRACE).saturating_sub(times.lag);
-            (arrived <= reached.to).then_some(Span::new(arrived, until))
+            (arrived <= reached.to).then_some(Hold {
+                span: Span::new(arrived, until),
+                heard_late: (!is_poll && end < arrived).then_some(Span::new(reached.from, arrived)),
+            })
         };
         node.away.gaps(known).into_iter().filter_map(held).collect()
     }
@@ -161,9 +172,18 @@ impl Duty {
     fn of(visits: &[&Visit], times: &Times) -> Self {
         let leave = |visit: &&Visit| Some(Span::new(visit.leaves?, visit.may(times).to));
         let leaves: Spans = visits.iter().filter_map(leave).collect();
-        let must = visits.iter().flat_map(|visit| visit.must(times, &leaves));
+        let holds = visits.iter().flat_map(|visit| visit.must(times, &leaves));
+        let (sure, mut late): (Vec<Hold>, Vec<Hold>) =
+            holds.partition(|hold| hold.heard_late.is_none());
+        let mut must: Spans = sure.iter().map(|hold| hold.span).collect();
+        late.sort_by_key(|hold| hold.heard_late);
+        for hold in late {
+            if hold.heard_late.and_then(|it| must.around(it)).is_some() {
+                must = must.iter().chain([hold.span]).collect();
+            }
+        }
         Self {
-            must: must.collect(),
+            must,
             may: visits.iter().map(|visit| visit.may(times)).collect(),
         }
     }

@@ -86,7 +86,12 @@ impl Connection {
         let answer = http::open(&node.edge, Method::GET, &url, &[], Bytes::new()).await?;
         let status = answer.status();
         if status == StatusCode::OK && path != "poll" {
-            return Ok(Self::Stream(answer.into_body()));
+            let mut stream = Self::Stream(answer.into_body());
+            if transport == Transport::Sse {
+                // A refusal that may pass has the status 200 here, and is all that the stream says.
+                stream.hear().await?;
+            }
+            return Ok(stream);
         }
         let body = answer.into_body().collect().await?.to_bytes();
         if status != StatusCode::OK {

@@ -243,6 +243,7 @@ impl History {
             epoch: 7,
             start: 3,
             head: 10,
+            asked: None,
         };
         self.add(t, sample);
     }
