@@ -64,7 +64,7 @@ class Place:
         self.topic = topic
         self.member = member
         self.guest = guest
-        # The data that is wanted, as JSON, and a number that grows with each wish.
+        # The data that is wanted, as JSON, and a number that grows with each change.
         self.data: str | None = None
         self.version = 0
         # What a node has taken last.
@@ -89,7 +89,7 @@ class Place:
         if self.is_over:
             over.set()
 
-    def wish(self, data: str | None) -> Answer:
+    def request(self, data: str | None) -> Answer:
         """Asks to be here with this data; `None`: with what it has."""
         answer: Answer = asyncio.get_running_loop().create_future()
         if self.is_over:
@@ -103,9 +103,9 @@ class Place:
         return answer
 
     def answer(self, version: int, failure: Failure | None) -> None:
-        """Answers the wishes up to this one."""
-        for wished, answer in self._waiting:
-            if wished <= version:
+        """Answers the requests up to this one."""
+        for wanted, answer in self._waiting:
+            if wanted <= version:
                 answer.set_result(failure)
         self._waiting = [one for one in self._waiting if one[0] > version]
 
@@ -152,7 +152,7 @@ class Joins:
 
     def say(self, place: Place, data: str | None) -> Answer:
         self._poke()
-        return place.wish(data)
+        return place.request(data)
 
     def leave(self, place: Place, over: asyncio.Event) -> bool:
         """One join ends. True: a node is about to be told."""

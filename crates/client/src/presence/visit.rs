@@ -86,8 +86,8 @@ impl Join {
             number: 1,
             data: join.data.clone(),
         };
-        let (update, wishes) = watch::channel(first);
-        let (told, standing) = watch::channel(Standing::default());
+        let (update, updates) = watch::channel(first);
+        let (report, standing) = watch::channel(Standing::default());
         let visit = Visit {
             topic: join.topic.clone(),
             update,
@@ -95,7 +95,7 @@ impl Join {
             leaving: CancellationToken::new(),
         };
         let tasks = self.way.machine.tasks.clone();
-        let visitor = Visitor::new(self.way, self.transports, join, wishes, told);
+        let visitor = Visitor::new(self.way, self.transports, join, updates, report);
         tasks.spawn(visitor.run(self.word, visit.leaving.clone()));
         visit.answer(1).await?;
         Ok(visit)

@@ -31,17 +31,17 @@ const LONGEST_MS: u64 = 4_000;
 /// Between two changes of data: what a node allows for ever.
 const PACE: Duration = Duration::from_millis(500);
 
-/// The data that the application wants. Wishes are counted from 1, the join itself.
+/// The data that the application wants. Updates are counted from 1, the join itself.
 #[derive(Clone)]
 pub(super) struct DataUpdate {
     pub(super) number: u64,
     pub(super) data: Option<MemberData>,
 }
 
-/// What the application is told.
+/// What the application sees.
 #[derive(Clone, Default)]
 pub(super) struct Standing {
-    /// The last wish that a node has answered, and why it was refused.
+    /// The last update that a node has answered, and why it was refused.
     pub(super) answered: u64,
     pub(super) refused: Option<Error>,
     pub(super) ended: Option<Error>,
@@ -67,7 +67,7 @@ pub(super) struct Visitor {
     transports: Vec<Transport>,
     /// With the data that a node has taken last.
     join: Join,
-    wishes: watch::Receiver<DataUpdate>,
+    updates: watch::Receiver<DataUpdate>,
     standing: watch::Sender<Standing>,
     /// What was sent and is not answered yet.
     sent: Option<DataUpdate>,
@@ -91,7 +91,7 @@ impl Visitor {
         way: Way,
         transports: Vec<Transport>,
         join: Join,
-        wishes: watch::Receiver<DataUpdate>,
+        updates: watch::Receiver<DataUpdate>,
         standing: watch::Sender<Standing>,
     ) -> Self {
         let lists = transports.iter().map(|one| *one == Transport::Grpc);
@@ -99,7 +99,7 @@ impl Visitor {
         let addresses = lists.max().unwrap_or(0);
         Self {
             join,
-            wishes,
+            updates,
             standing,
             sent: None,
             sent_at: Duration::ZERO,
@@ -201,7 +201,7 @@ impl Visitor {
                         silent_at = clock.now().saturating_add(BEAT + LATE);
                     }
                 }
-                true = wished(&mut self.wishes, answered, clock.sleep_until(paced)), if self.good && self.sent.is_none() => self.update().await?,
+                true = next_update(&mut self.updates, answered, clock.sleep_until(paced)), if self.good && self.sent.is_none() => self.update().await?,
                 Ok(()) = hurry.changed() => {
                     session.ping();
                     silent_at = silent_at.min(clock.now().saturating_add(LATE));
@@ -250,7 +250,7 @@ impl Visitor {
 
     /// The join that is sent now: with the newest data that no node has refused.
     fn next_join(&mut self) -> Join {
-        let update = self.wishes.borrow().clone();
+        let update = self.updates.borrow().clone();
         let mut join = self.join.clone();
         if update.number > self.standing.borrow().answered {
             join.data = update.data.clone();
@@ -373,14 +373,14 @@ pub(super) fn soon(after: Duration, chance: u64) -> Duration {
     }
 }
 
-/// Waits for a wish after this one, and for the pause. False: there will be none.
-async fn wished(
-    wishes: &mut watch::Receiver<DataUpdate>,
+/// Waits for an update after this one, and for the pause. False: there will be none.
+async fn next_update(
+    updates: &mut watch::Receiver<DataUpdate>,
     answered: u64,
     pause: impl Future<Output = ()>,
 ) -> bool {
     pause.await;
-    wishes
+    updates
         .wait_for(|update| update.number > answered)
         .await
         .is_ok()
