@@ -118,6 +118,11 @@ fn patterns(flag: &str, raw: &[String]) -> Result<Vec<TopicPattern>, Failure> {
                 format!("{flag} `{raw}`: `{{sub}}` works in `auth.user` only; write the ID itself");
             return Err(Failure::Usage(why));
         }
+        if let Some(joined) = raw.trim().strip_prefix("$members.") {
+            output::note(&format!(
+                "{flag} `{raw}` allows nothing: `--presence '{joined}'` allows to join, and to read who has"
+            ));
+        }
         let pattern = raw.trim().parse();
         pattern.map_err(|why| Failure::Usage(format!("{flag} `{raw}`: {why}")))
     });

@@ -190,6 +190,16 @@ fn tokens_and_keys_grant_presence_and_a_token_says_the_data() -> Result<()> {
         };
         let issue = ["token", "issue", "anna", "--presence=chat", "--member-data"];
         run("", &[&issue[..], &["Anna"]].concat(), 2).await?;
+        let mut useless = fanfare(
+            node,
+            &["token", "issue", "anna", "--subscribe=$members.chat"],
+        )?;
+        let useless = Running::start(useless.env("FANFARE_AUTH__SECRET", SECRET))?;
+        let note = text(&useless.output().await?.stderr);
+        ensure!(
+            note.contains("allows nothing: `--presence 'chat'`"),
+            "{note}"
+        );
         let token = run("", &[&issue[..], &[r#"{"name": "Anna"}"#]].concat(), 0).await?;
         let shown = run(&token, &["token", "inspect"], 0).await?;
         let wanted = "\npresence   chat\njoins with {\"name\":\"Anna\"}\n";
