@@ -9,7 +9,7 @@ use fanfare_core::name::TopicName;
 use fanfare_core::shard::Outcome;
 use fanfare_core::trace::Trace;
 use fanfare_host::Panicked;
-use ractor::ActorRef;
+use ractor::{ActorId, ActorRef};
 
 use crate::pending::Pending;
 use crate::publish::Work;
@@ -46,6 +46,8 @@ pub(crate) enum Msg {
 /// A topic's actor has nothing to do.
 pub(crate) struct Idle {
     pub(crate) topic: TopicName,
+    /// It may say so twice, and by the second time the topic may have another actor, with the same counts.
+    pub(crate) actor: ActorId,
     /// Messages it had by then, and drafts that came without it.
     pub(crate) received: u64,
     pub(crate) placed: u64,

@@ -145,7 +145,7 @@ impl State {
                 self.served.lock().audience.end_all(&why);
                 return me.stop(None);
             }
-            Msg::Idle => self.on_timer(),
+            Msg::Idle => self.on_timer(me),
         }
         self.served.lock().settle_account();
         self.set_timer(me);
@@ -209,7 +209,7 @@ impl State {
         self.lead.deps.metrics.budget_trimmed.add(dropped);
     }
 
-    fn on_timer(&mut self) {
+    fn on_timer(&mut self, me: &TopicRef) {
         let mut served = self.served.lock();
         let come = Come {
             received: self.received,
@@ -220,6 +220,7 @@ impl State {
         if let Some(Unused { resume_at }) = unused.filter(|_| quiet) {
             let idle = Idle {
                 topic: self.topic.clone(),
+                actor: me.get_id(),
                 received: come.received,
                 placed: come.placed,
                 resume_at,

@@ -357,6 +357,7 @@ impl ActiveTopics {
 
     pub(super) fn on_idle(&mut self, idle: &Idle) {
         if let Some(Feed::Actor(feed)) = self.value.get(&idle.topic)
+            && feed.actor.get_id() == idle.actor
             && feed.sent == idle.received
             && feed.is_quiet_since(idle.placed)
             && let Some(feed) = self.value.retire(&idle.topic, idle.resume_at)
