@@ -4,6 +4,7 @@ use super::*;
 use crate::observation::Reached;
 use crate::run::Rule;
 
+mod files;
 mod history;
 
 use history::{
@@ -455,48 +456,4 @@ fn a_witness_says_where_replicas_lack_a_slot() {
         witness.proof.contains("n3 lacks it (postfix)"),
         "{witness:?}"
     );
-}
-
-#[test]
-fn a_directory_is_judged_in_the_order_of_time_over_files() {
-    let dir = tempfile::tempdir().unwrap();
-    let History { run, mut lines } = History::good();
-    // Threads that share a file write a little out of order, and one was cut off in a line.
-    lines.chunks_mut(7).for_each(<[(u64, Event)]>::reverse);
-    let (mut publishers, mut others) = (Vec::new(), Vec::new());
-    for (t, event) in lines {
-        let publishing = matches!(event, Event::Publish { .. } | Event::Acked { .. });
-        let file = if publishing {
-            &mut publishers
-        } else {
-            &mut others
-        };
-        let by = "c1".to_owned();
-        serde_json::to_writer(
-            &mut *file,
-            &Line {
-                t,
-                wall: 0,
-                by,
-                event,
-            },
-        )
-        .unwrap();
-        file.push(b'\n');
-    }
-    others.extend(b"{\"t\":4");
-    let write = |name: &str, bytes: &[u8]| {
-        let mut file = std::fs::File::create_new(dir.path().join(name)).unwrap();
-        std::io::Write::write_all(&mut file, bytes).unwrap();
-    };
-    write("b-pub.jsonl", &publishers);
-    write("a-sub.jsonl", &others);
-    write("run.json", &serde_json::to_vec(&run).unwrap());
-    let report = judge_dir(dir.path()).unwrap();
-    assert!(report.is_clean(), "{report}");
-    assert_eq!(report.acked_durable, 11);
-    // Without what the run says of itself the gap is not held against its rule, and T_heal is 30 s.
-    write("c.jsonl", b"{}\n");
-    let error = judge_dir(dir.path()).unwrap_err().to_string();
-    assert!(error.contains("c.jsonl, line 1"), "{error}");
 }
