@@ -40,6 +40,24 @@ pub(super) struct Room {
 struct Saying {
     what: What,
     during: Span,
+    /// The message before it was a list.
+    follows_list: bool,
+}
+
+impl Saying {
+    fn new(what: What, during: Span) -> Self {
+        Self {
+            what,
+            during,
+            follows_list: false,
+        }
+    }
+
+    /// For how long its news may have waited. In a large topic, a list that says nothing new takes a turn.
+    fn wait(self, count: Option<u64>) -> u64 {
+        let lost_a_turn = self.follows_list && pause(count) > pause(None);
+        pause(count) * (1 + u64::from(lost_a_turn))
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -108,6 +126,7 @@ impl Hearing<'_> {
         let mut last: Option<(Position, Span)> = None;
         // When the epoch had begun, and when all members were last looked at.
         let (mut begun, mut looked) = (0, 0);
+        let mut was_list = false;
         for (at, message) in &room.messages {
             let before = last.filter(|(last, _)| last.epoch == at.epoch);
             let during = self.written(message, before.map_or(0, |(_, span)| span.from));
@@ -115,7 +134,10 @@ impl Hearing<'_> {
                 true => What::List(*at),
                 false => What::Change(*at),
             };
-            let saying = Saying { what, during };
+            let saying = Saying {
+                follows_list: std::mem::replace(&mut was_list, message.is_list),
+                ..Saying::new(what, during)
+            };
             if before.is_none() {
                 begun = during.to;
             }
@@ -202,7 +224,7 @@ impl Hearing<'_> {
 
     fn may_be_here(&mut self, id: Name, count: Option<u64>, saying: Saying) {
         let may = &self.duties.members[id.0 as usize].may;
-        if may.touches(saying.during.earlier(pause(count))) {
+        if may.touches(saying.during.earlier(saying.wait(count))) {
             return;
         }
         let last = may.until(saying.during.to).next();
@@ -218,7 +240,7 @@ impl Hearing<'_> {
 
     /// Since when a member has had to be here, if it has.
     fn due_since(&self, id: Name, count: Option<u64>, saying: Saying) -> Option<u64> {
-        let during = saying.during.earlier(ARRIVAL.max(pause(count)));
+        let during = saying.during.earlier(ARRIVAL.max(saying.wait(count)));
         Some(self.duties.members[id.0 as usize].must.around(during)?.from)
     }
 
@@ -282,8 +304,9 @@ impl Hearing<'_> {
     /// `named`: how many members it names, if that is all. `lacks`: the leader has left some out.
     fn counts(&mut self, counts: (u64, u64), named: Option<usize>, lacks: bool, saying: Saying) {
         let (count, guests) = counts;
-        let due = saying.during.earlier(ARRIVAL.max(pause(Some(count))));
-        let allowed = saying.during.earlier(pause(Some(count)));
+        let wait = saying.wait(Some(count));
+        let due = saying.during.earlier(ARRIVAL.max(wait));
+        let allowed = saying.during.earlier(wait);
         let [mut of_members, of_guests] = [&self.duties.all_members, &self.duties.guests]
             .map(|bounds| bounds.must.around(due)..=bounds.may.touching(allowed));
         let is_exact = [&of_members, &of_guests].map(|range| range.start() == range.end());
@@ -321,17 +344,14 @@ impl Hearing<'_> {
         }
         let what = What::Last(at);
         match fold.count {
-            Some(_) => self.folded(fold, true, Saying { what, during }),
-            None => self.settles_in_time(begun, Saying { what, during }),
+            Some(_) => self.folded(fold, true, Saying::new(what, during)),
+            None => self.settles_in_time(begun, Saying::new(what, during)),
         }
     }
 
     fn answer(&mut self, answer: &Answer) {
         let Answer { during, said, .. } = answer;
-        let saying = Saying {
-            what: What::Answer,
-            during: *during,
-        };
+        let saying = Saying::new(What::Answer, *during);
         self.report.presence.answers += 1;
         self.named(said, saying);
         let Some(count) = said.count else {

@@ -328,6 +328,28 @@ fn what_the_promises_allow_is_no_damage() {
 }
 
 #[test]
+fn among_many_a_change_may_be_a_turn_late_only_behind_a_list() {
+    let ghosts = |repeats: bool| {
+        let mut a = Afternoon::new();
+        let crowded = |roll: Roll| Roll {
+            count: roll.count.map(|count| count + 1_000),
+            guests: 1_001,
+            ..roll
+        };
+        (0..1_000).for_each(|n| a.join(10, &format!("guest{n}"), "n1"));
+        a.change(10, crowded(change(3, &[], &[])));
+        a.leave(20, "ben");
+        if repeats {
+            a.list(22, crowded(list(&["anna", "ben"])));
+        }
+        a.change(23, crowded(left(2, "ben")));
+        Vec::from_iter(a.judged().verdicts.into_keys())
+    };
+    assert_eq!(ghosts(true), []);
+    assert_eq!(ghosts(false), [Verdict::Ghost]);
+}
+
+#[test]
 fn the_report_says_how_much_was_judged() {
     assert_eq!(after(|_| {}).presence.lacks(), Some("answers"));
     let report = after(|a| {

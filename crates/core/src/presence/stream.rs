@@ -27,12 +27,14 @@ const LINGER_MS: u64 = 300_000;
 /// What a stream takes beside its messages, and for each member that it has shown.
 const STREAM: u64 = 1 << 10;
 const SHOWN: u64 = 40;
+/// With more members and guests, messages are rarer.
+const CROWD: u64 = 1_000;
 
-/// Between two messages, in ms.
+/// Between two turns, in ms.
 fn pause(present: u64) -> u64 {
     match present {
-        0..=1_000 => 200,
-        1_001..=10_000 => 1_000,
+        0..=CROWD => 200,
+        _ if present <= 10 * CROWD => 1_000,
         _ => 5_000,
     }
 }
@@ -170,7 +172,7 @@ impl Stream {
         self.used_ms = now;
     }
 
-    /// Writes the message that is due, if one is. `frugal`: memory is short, so a list takes the place of changes sooner.
+    /// Writes what is due, if anything is. `frugal`: memory is short, so a list takes the place of changes sooner.
     pub(super) fn write(&mut self, room: &mut Room, at: Moment, frugal: bool) -> Vec<Notice> {
         if self
             .due_ms(room, at.settling)
@@ -189,8 +191,8 @@ impl Stream {
             room.told();
             return self.write_list(at);
         }
-        if wants_list {
-            // It says nothing new: the news follows as a change, in its turn.
+        // Such a list says nothing new. A crowd gets one message a turn (C32), so its news waits for the next.
+        if wants_list && room.counts().count > CROWD {
             return self.write_list(at);
         }
         let json = is_news.then(|| change.json(next.counts, next.partial));
@@ -199,8 +201,11 @@ impl Stream {
         let Some(json) = json else {
             return Vec::new();
         };
-        let (bytes, notices) = self.append(EventName::change(), json, at);
+        let (bytes, mut notices) = self.append(EventName::change(), json, at);
         self.change_bytes += bytes;
+        if wants_list {
+            notices.append(&mut self.write_list(at));
+        }
         notices
     }
 

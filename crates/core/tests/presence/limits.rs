@@ -2,6 +2,7 @@
 
 use fanfare_core::position::Epoch;
 use fanfare_core::presence::{End, Full, GRACE_MS, Local, NoStream};
+use serde_json::Value;
 
 use crate::world::{LOST, World, data, visit};
 
@@ -63,6 +64,8 @@ fn the_more_members_the_fewer_messages() {
             .subscriber
             .take_timed()
             .iter()
+            // Among few, a repeated list comes with a change.
+            .filter(|(_, said)| size > 1_000 || said["members"].is_null())
             .map(|(at, _)| *at)
             .collect();
         assert_eq!(
@@ -166,4 +169,35 @@ fn readers_of_empty_topics_take_no_room_from_members() {
     }
     world.join(0, "anna", None);
     assert_eq!(seen(&mut world), (1, 1, false));
+}
+
+/// Somebody comes at each turn, for so long that lists are repeated. Returns the messages of each turn.
+fn turns(size: usize, pause: u64) -> Vec<Vec<Value>> {
+    let mut world = World::new();
+    crowd(&mut world, 0..size, None);
+    seen(&mut world);
+    crowd(&mut world, size..size + 1, None);
+    world.pass(0);
+    world.subscriber.take();
+    let turn = |n| {
+        crowd(&mut world, n..n + 1, None);
+        world.pass(pause);
+        world.subscriber.take()
+    };
+    let turns: Vec<Vec<Value>> = (size + 1..size + 600).map(turn).collect();
+    let mut messages = turns.iter().flatten();
+    assert!(messages.any(|said| said["members"].is_array()));
+    turns
+}
+
+#[test]
+fn no_change_waits_behind_a_list_that_says_nothing_new() {
+    for (n, messages) in turns(10, 200).iter().enumerate() {
+        assert_eq!(messages[0]["joined"][0]["id"], format!("m{}", 11 + n));
+    }
+}
+
+#[test]
+fn in_a_large_topic_a_list_is_the_one_message_of_its_turn() {
+    assert!(turns(5_000, 1_000).iter().all(|turn| turn.len() == 1));
 }

@@ -212,7 +212,7 @@ fn leaderships_leave_a_slow_disk_and_come_back_to_a_quick_one() {
         shards: 3,
         subscribers: 3,
         pace: Duration::from_millis(200),
-        ..three(23)
+        ..three(22)
     };
     story(plan, |world| {
         let slow = world.leader(0, 0)?;

@@ -94,7 +94,7 @@ impl Afternoon {
             session: who.to_owned(),
             topic: CHAT.to_owned(),
             node: node.to_owned(),
-            member: (who != "guest").then(|| who.to_owned()),
+            member: (!who.starts_with("guest")).then(|| who.to_owned()),
             data: data.map(str::to_owned),
         };
         self.note(second, join);
