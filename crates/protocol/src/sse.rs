@@ -54,7 +54,8 @@ pub fn put_retry(out: &mut Vec<u8>, ms: u64) {
     out.push(b'\n');
 }
 
-/// Appends the same as a line of the event that follows: htmx 4 passes over a `retry` without one.
+/// Appends the same as a line of the event that follows: htmx 4 passes over a `retry` without one, and clients take
+/// a block without an event for an accepted stream.
 pub(crate) fn put_retry_line(out: &mut Vec<u8>, ms: u64) {
     put_plain(out, format_args!("retry: {ms}\n"));
 }

@@ -156,8 +156,11 @@ impl<'a> Visit<'a> {
         let (query, node) = (self.query(), self.node);
         let request = format!("GET /v1/sse?{query} HTTP/1.1\r\nHost: {node}\r\n\r\n");
         stream.write_all(request.as_bytes()).await.ok()?;
-        let first = timeout(PATIENCE, read_on(&mut stream)).await.ok()??;
-        first.starts_with("HTTP/1.1 200").then_some(())?;
+        let mut first = String::new();
+        while !first.contains("\n\n") {
+            first += &timeout(PATIENCE, read_on(&mut stream)).await.ok()??;
+        }
+        (first.starts_with("HTTP/1.1 200") && !first.contains("$disconnect")).then_some(())?;
         self.joined();
         let ends = async { while read_on(&mut stream).await.is_some() {} };
         tokio::select! { biased;

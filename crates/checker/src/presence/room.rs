@@ -40,8 +40,8 @@ pub(super) struct Room {
 struct Saying {
     what: What,
     during: Span,
-    /// The message before it was a list.
-    follows_list: bool,
+    /// The turn that the message before it took, if that was a repeated list of a large topic.
+    lost_turn: u64,
 }
 
 impl Saying {
@@ -49,14 +49,13 @@ impl Saying {
         Self {
             what,
             during,
-            follows_list: false,
+            lost_turn: 0,
         }
     }
 
-    /// For how long its news may have waited. In a large topic, a list that says nothing new takes a turn.
+    /// For how long its news may have waited.
     fn wait(self, count: Option<u64>) -> u64 {
-        let lost_a_turn = self.follows_list && pause(count) > pause(None);
-        pause(count) * (1 + u64::from(lost_a_turn))
+        pause(count) + self.lost_turn
     }
 }
 
@@ -126,7 +125,7 @@ impl Hearing<'_> {
         let mut last: Option<(Position, Span)> = None;
         // When the epoch had begun, and when all members were last looked at.
         let (mut begun, mut looked) = (0, 0);
-        let mut was_list = false;
+        let mut lost_turn = 0;
         for (at, message) in &room.messages {
             let before = last.filter(|(last, _)| last.epoch == at.epoch);
             let during = self.written(message, before.map_or(0, |(_, span)| span.from));
@@ -135,7 +134,7 @@ impl Hearing<'_> {
                 false => What::Change(*at),
             };
             let saying = Saying {
-                follows_list: std::mem::replace(&mut was_list, message.is_list),
+                lost_turn: std::mem::take(&mut lost_turn),
                 ..Saying::new(what, during)
             };
             if before.is_none() {
@@ -143,6 +142,14 @@ impl Hearing<'_> {
             }
             if before.is_none_or(|(before, _)| before.offset + 1 != at.offset) {
                 fold = None;
+            }
+            let said = &message.said;
+            let repeats = |fold: &Fold| (fold.count, fold.partial) == (said.count, said.partial);
+            if message.is_list
+                && fold.as_ref().is_some_and(repeats)
+                && pause(said.count) > pause(None)
+            {
+                lost_turn = pause(said.count);
             }
             self.alone(*at, message, saying);
             if message.said.is_settling() || fold.as_ref().is_some_and(|it| it.count.is_none()) {

@@ -27,14 +27,12 @@ const LINGER_MS: u64 = 300_000;
 /// What a stream takes beside its messages, and for each member that it has shown.
 const STREAM: u64 = 1 << 10;
 const SHOWN: u64 = 40;
-/// With more members and guests, messages are rarer.
-const CROWD: u64 = 1_000;
 
 /// Between two turns, in ms.
 fn pause(present: u64) -> u64 {
     match present {
-        0..=CROWD => 200,
-        _ if present <= 10 * CROWD => 1_000,
+        0..=1_000 => 200,
+        1_001..=10_000 => 1_000,
         _ => 5_000,
     }
 }
@@ -151,6 +149,11 @@ impl Stream {
 
     /// When the next message is due, if there may be something to say.
     pub(super) fn due_ms(&self, room: &Room, settling: bool) -> Option<u64> {
+        Some(self.written_ms + self.pause_ms(room, settling)?)
+    }
+
+    /// How long after the last message that is.
+    fn pause_ms(&self, room: &Room, settling: bool) -> Option<u64> {
         let present = match room.news() {
             _ if settling != self.shown.counts.is_none() => room.len() as u64,
             News::Members => room.len() as u64,
@@ -158,7 +161,7 @@ impl Stream {
             News::Guests => room.counts().count,
             News::None => return None,
         };
-        Some(self.written_ms + pause(present))
+        Some(pause(present))
     }
 
     /// When it may end, if nobody uses it until then.
@@ -174,12 +177,10 @@ impl Stream {
 
     /// Writes what is due, if anything is. `frugal`: memory is short, so a list takes the place of changes sooner.
     pub(super) fn write(&mut self, room: &mut Room, at: Moment, frugal: bool) -> Vec<Notice> {
-        if self
-            .due_ms(room, at.settling)
-            .is_none_or(|due| due > at.now)
-        {
+        let paused = self.pause_ms(room, at.settling);
+        let Some(paused) = paused.filter(|ms| self.written_ms + ms <= at.now) else {
             return Vec::new();
-        }
+        };
         let next = Shown::of(room, at.settling, self.shown.sample);
         let change = self.shown.change_to(&next);
         let is_news = !change.is_empty() || next.counts != self.shown.counts;
@@ -192,7 +193,7 @@ impl Stream {
             return self.write_list(at);
         }
         // Such a list says nothing new. A crowd gets one message a turn (C32), so its news waits for the next.
-        if wants_list && room.counts().count > CROWD {
+        if wants_list && paused > pause(0) {
             return self.write_list(at);
         }
         let json = is_news.then(|| change.json(next.counts, next.partial));

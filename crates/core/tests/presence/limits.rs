@@ -172,8 +172,9 @@ fn readers_of_empty_topics_take_no_room_from_members() {
 }
 
 /// Somebody comes at each turn, for so long that lists are repeated. Returns the messages of each turn.
-fn turns(size: usize, pause: u64) -> Vec<Vec<Value>> {
+fn turns(size: usize, guests: usize, pause: u64) -> Vec<Vec<Value>> {
     let mut world = World::new();
+    (0..guests).for_each(|_| world.join(0, "", None));
     crowd(&mut world, 0..size, None);
     seen(&mut world);
     crowd(&mut world, size..size + 1, None);
@@ -192,12 +193,14 @@ fn turns(size: usize, pause: u64) -> Vec<Vec<Value>> {
 
 #[test]
 fn no_change_waits_behind_a_list_that_says_nothing_new() {
-    for (n, messages) in turns(10, 200).iter().enumerate() {
-        assert_eq!(messages[0]["joined"][0]["id"], format!("m{}", 11 + n));
+    for guests in [0, 2_000] {
+        for (n, messages) in turns(10, guests, 200).iter().enumerate() {
+            assert_eq!(messages[0]["joined"][0]["id"], format!("m{}", 11 + n));
+        }
     }
 }
 
 #[test]
 fn in_a_large_topic_a_list_is_the_one_message_of_its_turn() {
-    assert!(turns(5_000, 1_000).iter().all(|turn| turn.len() == 1));
+    assert!(turns(5_000, 0, 1_000).iter().all(|turn| turn.len() == 1));
 }
