@@ -131,6 +131,14 @@ impl Relays {
             .sum()
     }
 
+    /// Number of the subscriptions of a topic.
+    #[cfg(test)]
+    pub(crate) fn readers(self: &Arc<Self>, topic: &str) -> usize {
+        let relay = self.lease(&topic.parse().unwrap());
+        let members = relay.members_of(relay.worker());
+        members.iter().filter_map(|member| member.reach()).count()
+    }
+
     /// Number of attachments on all links.
     #[cfg(test)]
     pub(crate) fn attachments(&self) -> usize {

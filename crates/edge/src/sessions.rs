@@ -32,6 +32,7 @@ use crate::session::fetch::Fetch;
 use crate::session::messages::{Lost, Msg};
 use crate::session::wire::Wire;
 use crate::state::EdgeState;
+use crate::transport::poll::Waits;
 
 pub(crate) use admission::Admission;
 use admission::Crowd;
@@ -62,6 +63,7 @@ struct Shared {
     next: AtomicU64,
     permits: Arc<Semaphore>,
     answers: Answers,
+    waits: Waits,
 }
 
 #[derive(Clone)]
@@ -92,6 +94,7 @@ impl Sessions {
             next: AtomicU64::new(1),
             permits: Arc::new(Semaphore::new(limits.sessions)),
             answers: Answers::default(),
+            waits: Waits::default(),
         };
         let sessions = Self {
             state,
@@ -115,6 +118,11 @@ impl Sessions {
     /// Of polls.
     pub(crate) fn answers(&self) -> &Answers {
         &self.shared.answers
+    }
+
+    /// Of long polls.
+    pub(crate) fn waits(&self) -> &Waits {
+        &self.shared.waits
     }
 
     pub(crate) fn reading(&self) -> &Arc<Reading> {

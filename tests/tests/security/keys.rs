@@ -337,6 +337,45 @@ async fn all_end(
 }
 
 #[test]
+fn s19_of_polls_that_wait_at_one_place_only_the_revoked_end() -> Result<()> {
+    closed(1, async |cluster| {
+        let grants = json!({ "subscribe": ["orders.>"], "publish": ["orders.>"] });
+        let [anna, ben, cem] = ["anna", "ben", "cem"].map(|sub| {
+            let claims =
+                json!({ "sub": sub, "exp": now() + 600, "iat": now() - 5, "fanfare": grants });
+            signed(&json!({ "alg": "HS256" }), &claims)
+        });
+        super::publish(cluster, "orders.new", Some(&cem)).await?;
+        let first = get(cluster, "/v1/poll?topic=orders.new", Some(&cem))
+            .await?
+            .json()?;
+        let cursor = first["cursor"].as_str().unwrap_or_default();
+        let path = format!("/v1/poll?topic=orders.new&cursor={cursor}&wait=50");
+        let behind = async |others: u64, token: &str| {
+            cluster.sessions(0, others).await?;
+            waits(cluster, 0, &path, token).await
+        };
+        let (told, hears) = tokio::sync::oneshot::channel();
+        let ben = async {
+            let said = behind(1, &ben).await?;
+            ensure!(said.contains("revoked"), "{said}");
+            told.send(()).ok();
+            Ok(())
+        };
+        let operator = async {
+            cluster.sessions(0, 3).await?;
+            revoke(cluster, 0, "ben").await?;
+            hears.await?;
+            super::publish(cluster, "orders.new", Some(&cem)).await
+        };
+        let all = async { tokio::try_join!(behind(0, &anna), ben, behind(2, &cem), operator) };
+        let (anna, (), cem, _) = Box::pin(all).await?;
+        ensure!(anna.contains("hello") && cem == anna, "{anna}\n{cem}");
+        Ok(())
+    })
+}
+
+#[test]
 fn s19_what_a_revoked_credential_opened_ends_on_all_nodes() -> Result<()> {
     closed(3, async |cluster| {
         let grants = json!({ "subscribe": ["orders.>"], "admin": true });

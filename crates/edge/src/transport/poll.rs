@@ -4,6 +4,7 @@
 mod again;
 mod answer;
 mod polled;
+mod together;
 mod wire;
 
 use std::convert::Infallible;
@@ -33,11 +34,14 @@ use crate::session::delivery::{Delivery, SessionOutput as _, Taken};
 use crate::session::fetch::Fetch;
 use crate::session::sink::Source;
 use crate::sessions::Sessions;
+use crate::state::EdgeState;
+use together::{Role, Wait};
 use wire::PollWire;
 
 pub use again::Again;
 pub(crate) use answer::{Poller, refused};
 pub(crate) use polled::Polled;
+pub(crate) use together::Waits;
 
 /// What is there already may be read for so long, though the wait be over.
 const LEAST: Duration = Duration::from_secs(1);
@@ -60,7 +64,7 @@ pub(crate) async fn serve(
     if !query.wait.is_zero() && !head {
         let found = follow(sessions, &query, &bearer).await?;
         let mut response = answer::respond(sessions, &query, &found, seen);
-        if let Some(polled) = Polled::new(query, bearer, judged, found) {
+        if let Some(polled) = Polled::new(query, bearer, judged, &found) {
             response.extensions_mut().insert(polled);
         }
         return Ok(response);
@@ -94,13 +98,56 @@ pub(crate) async fn serve(
 }
 
 /// What a long poll finds: what there is, or the first that comes.
-async fn follow(sessions: &Sessions, query: &ReadQuery, bearer: &Bearer) -> Result<Found, Refusal> {
+async fn follow(
+    sessions: &Sessions,
+    query: &ReadQuery,
+    bearer: &Bearer,
+) -> Result<Arc<Found>, Refusal> {
     let _admission = sessions.admit(bearer)?;
     let _visits = visit(sessions, query, bearer)?;
     // Spent once: what the answers of the topics took is not waited for again.
     let until = sessions.state.deps.clock.now() + patience(sessions, query);
     let attached = attach_all(sessions.common(), requests(query)).await?;
-    gather(sessions, &bearer.rights, attached, query.limit, Some(until)).await
+    let mut first = None;
+    match sessions.waits().role(&attached, query.limit) {
+        Role::Alone => {}
+        Role::First(role) => first = Some(role),
+        Role::Joins(wait) => {
+            if let Some(found) = join(sessions, &bearer.rights, &wait, until).await? {
+                return Ok(found);
+            }
+        }
+    }
+    // On the heap, so that those who join need no room for it.
+    let gathered = gather(sessions, &bearer.rights, attached, query.limit, Some(until));
+    let found = Arc::new(Box::pin(gathered).await?);
+    if let Some(first) = first {
+        first.share(&found);
+    }
+    Ok(found)
+}
+
+/// What the poll finds that waits at the same place. `None`: this one has to look for itself, and has time for that.
+async fn join(
+    sessions: &Sessions,
+    rights: &Rights,
+    wait: &Wait,
+    until: Duration,
+) -> Result<Option<Arc<Found>>, Refusal> {
+    let EdgeState { access, deps, .. } = &*sessions.state;
+    let found = tokio::select! {
+        biased;
+        found = wait.found() => found,
+        over = access.ended(rights) => return Err(over),
+        () = deps.clock.sleep_until(until.saturating_sub(LEAST)) => None,
+    };
+    if let Some(found) = &found {
+        // What was found may have come after the end of its rights.
+        access.check_still(rights)?;
+        deps.metrics.delivered.add(found.items.len() as u64);
+        deps.metrics.resumes.add(found.attached.len() as u64);
+    }
+    Ok(found)
 }
 
 /// A poll is a connection until its answer, and its member stays for a while after that.

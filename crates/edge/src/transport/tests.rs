@@ -19,4 +19,5 @@ mod short;
 mod sse;
 mod starts;
 mod tail;
+mod together;
 mod ws;

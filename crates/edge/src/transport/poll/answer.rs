@@ -34,7 +34,8 @@ pub(super) fn respond(
     seen: Option<&str>,
 ) -> Response {
     let html = query.format == BodyFormat::Html;
-    let presented = query.cursor.as_ref().map(ToString::to_string);
+    let presented = query.cursor.as_ref().filter(|_| html);
+    let presented = presented.map(ToString::to_string);
     // A page that follows comes back with the cursor of its poller: where that moved though nothing
     // came, of a topic that does not exist yet, the old one would grow too old.
     let moved = query.follow.is_some() && presented.as_ref() != Some(&found.cursor);

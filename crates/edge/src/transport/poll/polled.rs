@@ -31,7 +31,7 @@ impl Polled {
         query: ReadQuery,
         bearer: Bearer,
         judged: Seen,
-        found: Found,
+        found: &Found,
     ) -> Option<Self> {
         let before = query.cursor.as_ref()?.to_string();
         query.min_position.is_none().then(|| Self {
@@ -40,7 +40,7 @@ impl Polled {
             bearer,
             judged,
             before,
-            cursor: found.cursor,
+            cursor: found.cursor.clone(),
         })
     }
 
@@ -74,7 +74,7 @@ impl Polled {
         if has_tag && !stays {
             self.tag = etag(query.format, &found.cursor);
         }
-        self.cursor = found.cursor;
+        self.cursor.clone_from(&found.cursor);
         Ok(response)
     }
 

@@ -1,0 +1,93 @@
+//! Long polls that wait at the same place wait together: the first one follows the topics, and the others take the messages
+//! that it finds. In all other cases, such as a gap, a refusal or the end of its wait, each goes on alone.
+
+use std::sync::{Arc, Weak};
+
+use fanfare_core::gap::{Answer, Item};
+use fanfare_core::name::TopicName;
+use fanfare_core::position::Position;
+use parking_lot::Mutex;
+use tokio::sync::SetOnce;
+
+use crate::answers::Found;
+use crate::session::attach::Attached;
+
+/// Waits that can be joined. A new one takes the slot of an older one, which goes on with those whom it has.
+const SLOTS: usize = 64;
+
+/// See the module.
+pub(crate) struct Waits([Mutex<Weak<Wait>>; SLOTS]);
+
+impl Default for Waits {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| Mutex::default()))
+    }
+}
+
+/// The wait of a first poll.
+pub(super) struct Wait {
+    heads: Vec<(TopicName, Position)>,
+    limit: usize,
+    found: SetOnce<Option<Arc<Found>>>,
+}
+
+/// What a poll does about the others.
+pub(super) enum Role {
+    /// It need not wait, or not at a place that another can have.
+    Alone,
+    First(First),
+    Joins(Arc<Wait>),
+}
+
+/// Held by the poll that follows the topics. However that ends, the others hear of it.
+pub(super) struct First(Arc<Wait>);
+
+impl Waits {
+    /// Of a poll for at most `limit` items.
+    pub(super) fn role(&self, attached: &[Attached], limit: usize) -> Role {
+        let is_at_head = |it: &Attached| it.resumed.answer == Answer::Recovered(it.resumed.head);
+        let Some(first) = attached.first().filter(|_| attached.iter().all(is_at_head)) else {
+            return Role::Alone;
+        };
+        let is_same = |wait: &Arc<Wait>| {
+            let theirs = wait.heads.iter().map(|(topic, head)| (topic, *head));
+            let ours = attached.iter().map(|it| (&it.topic, it.resumed.head));
+            wait.limit == limit && !wait.found.initialized() && theirs.eq(ours)
+        };
+        let slot = usize::try_from(first.topic.hash64() % SLOTS as u64).unwrap_or(0);
+        let mut slot = self.0[slot].lock();
+        if let Some(wait) = slot.upgrade().filter(is_same) {
+            return Role::Joins(wait);
+        }
+        let head = |it: &Attached| (it.topic.clone(), it.resumed.head);
+        let wait = Arc::new(Wait {
+            heads: attached.iter().map(head).collect(),
+            limit,
+            found: SetOnce::new(),
+        });
+        *slot = Arc::downgrade(&wait);
+        Role::First(First(wait))
+    }
+}
+
+impl Wait {
+    /// What the first poll has found. `None`: it has ended without messages.
+    pub(super) async fn found(&self) -> Option<Arc<Found>> {
+        self.found.wait().await.clone()
+    }
+}
+
+impl First {
+    pub(super) fn share(self, found: &Arc<Found>) {
+        let is_message = |(item, _): &(Item, _)| matches!(item, Item::Message(..));
+        if !found.items.is_empty() && found.items.iter().all(is_message) {
+            self.0.found.set(Some(Arc::clone(found))).ok();
+        }
+    }
+}
+
+impl Drop for First {
+    fn drop(&mut self) {
+        self.0.found.set(None).ok();
+    }
+}
