@@ -340,7 +340,7 @@ async fn all_end(
 fn s19_of_polls_that_wait_at_one_place_only_the_revoked_end() -> Result<()> {
     closed(1, async |cluster| {
         let grants = json!({ "subscribe": ["orders.>"], "publish": ["orders.>"] });
-        let [anna, ben, cem] = ["anna", "ben", "cem"].map(|sub| {
+        let [anna, ben, cem, dora] = ["anna", "ben", "cem", "dora"].map(|sub| {
             let claims =
                 json!({ "sub": sub, "exp": now() + 600, "iat": now() - 5, "fanfare": grants });
             signed(&json!({ "alg": "HS256" }), &claims)
@@ -363,14 +363,31 @@ fn s19_of_polls_that_wait_at_one_place_only_the_revoked_end() -> Result<()> {
             Ok(())
         };
         let operator = async {
-            cluster.sessions(0, 3).await?;
+            cluster.sessions(0, 4).await?;
             revoke(cluster, 0, "ben").await?;
             hears.await?;
+            // The message comes before her poll looks at her token again.
+            revoke(cluster, 0, "dora").await?;
+            until("the revocation", SOON, || async {
+                let asked = get(cluster, "/v1/poll?topic=orders.new", Some(&dora)).await?;
+                ensure!(asked.status == 401);
+                Ok(())
+            })
+            .await?;
             super::publish(cluster, "orders.new", Some(&cem)).await
         };
-        let all = async { tokio::try_join!(behind(0, &anna), ben, behind(2, &cem), operator) };
-        let (anna, (), cem, _) = Box::pin(all).await?;
+        let all = async {
+            tokio::try_join!(
+                behind(0, &anna),
+                ben,
+                behind(2, &cem),
+                behind(3, &dora),
+                operator
+            )
+        };
+        let (anna, (), cem, dora, _) = Box::pin(all).await?;
         ensure!(anna.contains("hello") && cem == anna, "{anna}\n{cem}");
+        ensure!(dora.contains("revoked"), "{dora}");
         Ok(())
     })
 }

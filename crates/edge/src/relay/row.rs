@@ -136,7 +136,7 @@ impl Relay {
     }
 
     /// The rules that were told last.
-    pub(super) fn rules(&self) -> Policy {
+    pub(crate) fn rules(&self) -> Policy {
         self.followed.lock().rules()
     }
 

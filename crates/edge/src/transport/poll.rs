@@ -107,7 +107,7 @@ async fn follow(
     let _visits = visit(sessions, query, bearer)?;
     // Spent once: what the answers of the topics took is not waited for again.
     let until = sessions.state.deps.clock.now() + patience(sessions, query);
-    let attached = attach_all(sessions.common(), requests(query)).await?;
+    let mut attached = attach_all(sessions.common(), requests(query)).await?;
     let mut first = None;
     match sessions.waits().role(&attached, query.limit) {
         Role::Alone => {}
@@ -116,6 +116,7 @@ async fn follow(
             if let Some(found) = join(sessions, &bearer.rights, &wait, until).await? {
                 return Ok(found);
             }
+            together::part(&mut attached);
         }
     }
     // On the heap, so that those who join need no room for it.
@@ -128,6 +129,7 @@ async fn follow(
 }
 
 /// What the poll finds that waits at the same place. `None`: this one has to look for itself, and has time for that.
+/// A drain or a stop ends the first poll, and so this wait.
 async fn join(
     sessions: &Sessions,
     rights: &Rights,

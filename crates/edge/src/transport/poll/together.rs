@@ -11,6 +11,7 @@ use tokio::sync::SetOnce;
 
 use crate::answers::Found;
 use crate::session::attach::Attached;
+use crate::session::sink::Source;
 
 /// Waits that can be joined. A new one takes the slot of an older one, which goes on with those whom it has.
 const SLOTS: usize = 64;
@@ -45,16 +46,18 @@ pub(super) struct First(Arc<Wait>);
 impl Waits {
     /// Of a poll for at most `limit` items.
     pub(super) fn role(&self, attached: &[Attached], limit: usize) -> Role {
-        let is_at_head = |it: &Attached| it.resumed.answer == Answer::Recovered(it.resumed.head);
-        let Some(first) = attached.first().filter(|_| attached.iter().all(is_at_head)) else {
+        if attached.is_empty() || !attached.iter().all(is_up_to_date) {
             return Role::Alone;
-        };
+        }
         let is_same = |wait: &Arc<Wait>| {
             let theirs = wait.heads.iter().map(|(topic, head)| (topic, *head));
             let ours = attached.iter().map(|it| (&it.topic, it.resumed.head));
             wait.limit == limit && !wait.found.initialized() && theirs.eq(ours)
         };
-        let slot = usize::try_from(first.topic.hash64() % SLOTS as u64).unwrap_or(0);
+        let hash = attached
+            .iter()
+            .fold(limit as u64, |hash, it| hash ^ it.topic.hash64());
+        let slot = usize::try_from(hash % SLOTS as u64).unwrap_or(0);
         let mut slot = self.0[slot].lock();
         if let Some(wait) = slot.upgrade().filter(is_same) {
             return Role::Joins(wait);
@@ -67,6 +70,27 @@ impl Waits {
         });
         *slot = Arc::downgrade(&wait);
         Role::First(First(wait))
+    }
+}
+
+/// True if a poll is at the head of a topic, and has the rules that its relay has and keeps up to date.
+fn is_up_to_date(attached: &Attached) -> bool {
+    let Attached {
+        source, resumed, ..
+    } = attached;
+    resumed.answer == Answer::Recovered(resumed.head)
+        && matches!(source, Source::Relay(relay) if relay.policy() == Some(resumed.policy))
+}
+
+/// A poll that has joined goes on alone. Its relays have told it of no change of rules.
+pub(super) fn part(attached: &mut [Attached]) {
+    for Attached {
+        source, resumed, ..
+    } in attached
+    {
+        if let Source::Relay(relay) = source {
+            resumed.policy = relay.rules();
+        }
     }
 }
 

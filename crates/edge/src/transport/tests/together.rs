@@ -14,6 +14,8 @@ async fn opened() -> (Fixture, Position) {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     fixture.patient(30);
     let head = fixture.cluster.publish("news", "1");
+    // The node follows the topic from now on.
+    poll(&fixture, 0, format!("from={head}&wait=1")).await;
     (fixture, head)
 }
 
@@ -48,7 +50,10 @@ async fn one_of_them_follows_the_topic_and_all_receive() {
         assert_eq!(items, [format!("{at} 2")]);
     }
     let metrics = &fixture.deps.metrics;
-    assert_eq!((metrics.delivered.get(), metrics.resumes.get()), (50, 50));
+    assert_eq!(
+        (metrics.delivered.get(), metrics.resumes.get()),
+        (50, 1 + 50)
+    );
     fixture.close().await;
 }
 
@@ -86,6 +91,12 @@ async fn the_others_receive_though_the_first_has_gone() {
 async fn another_limit_or_other_topics_are_another_wait() {
     let (fixture, head) = opened().await;
     let chat = fixture.cluster.publish("chat", "1");
+    poll(
+        &fixture,
+        0,
+        format!("from={head}&topic=chat&from={chat}&wait=1"),
+    )
+    .await;
     let wait = |begins, more: &str| poll(&fixture, begins, format!("from={head}&wait=25{more}"));
     let both = format!("&topic=chat&from={chat}");
     let published = async {
@@ -115,5 +126,41 @@ async fn each_is_told_of_a_gap() {
     assert!(first.0[0].starts_with("epoch_changed"), "{first:?}");
     assert_eq!(first.0, other.0);
     assert!(other.1 < 5_000, "{} ms", other.1);
+    assert_eq!(fixture.deps.metrics.gaps.get(), 2);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_is_behind_the_first_or_ahead_of_it_has_its_own_answer() {
+    let (fixture, head) = opened().await;
+    let wait = |from: Position| poll(&fixture, 0, format!("from={from}&wait=25"));
+    let others = async {
+        after(&fixture, 1).await;
+        assert_eq!(wait(head.before()).await.0, [format!("{head} 1")]);
+        // This node does not hear of it, so the first waits on.
+        fixture.cluster.lose_runs(1);
+        let two = fixture.cluster.publish("news", "2");
+        let published = async {
+            after(&fixture, 1).await;
+            fixture.cluster.publish("news", "3")
+        };
+        let ((items, _), three) = tokio::join!(wait(two), published);
+        assert_eq!(items, [format!("{three} 3")]);
+    };
+    let ((first, _), ()) = tokio::join!(wait(head), others);
+    assert_eq!(first[0], format!("{} 2", head.next()));
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_are_answered_when_their_node_leaves() {
+    let (fixture, head) = opened().await;
+    let wait = |begins| poll(&fixture, begins, format!("from={head}&wait=25"));
+    let leaves = async {
+        after(&fixture, 3).await;
+        fixture.edge.drain(Duration::ZERO).await;
+    };
+    let (first, other, ()) = tokio::join!(wait(0), wait(1), leaves);
+    assert_eq!((first, other), ((vec![], 3_000), (vec![], 2_000)));
     fixture.close().await;
 }
