@@ -32,6 +32,7 @@ mod testing;
 pub mod token;
 pub mod topics;
 mod transport;
+mod waits;
 
 pub use audit::Operator;
 pub use cut::Cut;

@@ -32,7 +32,7 @@ use crate::session::fetch::Fetch;
 use crate::session::messages::{Lost, Msg};
 use crate::session::wire::Wire;
 use crate::state::EdgeState;
-use crate::transport::poll::Waits;
+use crate::waits::Waits;
 
 pub(crate) use admission::Admission;
 use admission::Crowd;

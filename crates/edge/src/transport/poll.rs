@@ -4,7 +4,6 @@
 mod again;
 mod answer;
 mod polled;
-mod together;
 mod wire;
 
 use std::convert::Infallible;
@@ -35,13 +34,12 @@ use crate::session::fetch::Fetch;
 use crate::session::sink::Source;
 use crate::sessions::Sessions;
 use crate::state::EdgeState;
-use together::{Role, Wait};
+use crate::waits::{self, Role, Wait};
 use wire::PollWire;
 
 pub use again::Again;
 pub(crate) use answer::{Poller, refused};
 pub(crate) use polled::Polled;
-pub(crate) use together::Waits;
 
 /// What is there already may be read for so long, though the wait be over.
 const LEAST: Duration = Duration::from_secs(1);
@@ -116,7 +114,7 @@ async fn follow(
             if let Some(found) = join(sessions, &bearer.rights, &wait, until).await? {
                 return Ok(found);
             }
-            together::part(&mut attached);
+            waits::part(&mut attached);
         }
     }
     // On the heap, so that those who join need no room for it.

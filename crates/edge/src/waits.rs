@@ -26,14 +26,14 @@ impl Default for Waits {
 }
 
 /// The wait of a first poll.
-pub(super) struct Wait {
+pub(crate) struct Wait {
     heads: Vec<(TopicName, Position)>,
     limit: usize,
     found: SetOnce<Option<Arc<Found>>>,
 }
 
 /// What a poll does about the others.
-pub(super) enum Role {
+pub(crate) enum Role {
     /// It need not wait, or not at a place that another can have.
     Alone,
     First(First),
@@ -41,11 +41,11 @@ pub(super) enum Role {
 }
 
 /// Held by the poll that follows the topics. However that ends, the others hear of it.
-pub(super) struct First(Arc<Wait>);
+pub(crate) struct First(Arc<Wait>);
 
 impl Waits {
     /// Of a poll for at most `limit` items.
-    pub(super) fn role(&self, attached: &[Attached], limit: usize) -> Role {
+    pub(crate) fn role(&self, attached: &[Attached], limit: usize) -> Role {
         if attached.is_empty() || !attached.iter().all(is_up_to_date) {
             return Role::Alone;
         }
@@ -83,7 +83,7 @@ fn is_up_to_date(attached: &Attached) -> bool {
 }
 
 /// A poll that has joined goes on alone. Its relays have told it of no change of rules.
-pub(super) fn part(attached: &mut [Attached]) {
+pub(crate) fn part(attached: &mut [Attached]) {
     for Attached {
         source, resumed, ..
     } in attached
@@ -96,13 +96,13 @@ pub(super) fn part(attached: &mut [Attached]) {
 
 impl Wait {
     /// What the first poll has found. `None`: it has ended without messages.
-    pub(super) async fn found(&self) -> Option<Arc<Found>> {
+    pub(crate) async fn found(&self) -> Option<Arc<Found>> {
         self.found.wait().await.clone()
     }
 }
 
 impl First {
-    pub(super) fn share(self, found: &Arc<Found>) {
+    pub(crate) fn share(self, found: &Arc<Found>) {
         let is_message = |(item, _): &(Item, _)| matches!(item, Item::Message(..));
         if !found.items.is_empty() && found.items.iter().all(is_message) {
             self.0.found.set(Some(Arc::clone(found))).ok();
