@@ -143,7 +143,7 @@ fn s68_what_people_send_is_nowhere_but_with_readers() -> Result<()> {
         node.signal("TERM")?;
         let log = until("its last line", SOON, || async {
             let log = std::fs::read_to_string(node.log())?;
-            ensure!(log.contains("stopped"), "it runs");
+            ensure!(log.contains(": stopped\n"), "it runs");
             Ok::<_, anyhow::Error>(log)
         })
         .await?;
@@ -224,7 +224,7 @@ fn s69_nobody_writes_lines_into_the_log() -> Result<()> {
         node.signal("TERM")?;
         let log = until("its last line", SOON, || async {
             let log = std::fs::read_to_string(node.log())?;
-            ensure!(log.contains("stopped"), "it runs");
+            ensure!(log.contains(": stopped\n"), "it runs");
             Ok::<_, anyhow::Error>(log)
         })
         .await?;
