@@ -73,6 +73,12 @@ impl Book {
         self.acks.load(Ordering::Relaxed)
     }
 
+    /// True if a follower was told that a member has left.
+    pub fn saw_a_departure(&self) -> bool {
+        let says_so = |line: &Line| matches!(&line.event, Event::Change { roll, .. } if !roll.left.is_empty());
+        self.lines.lock().iter().any(says_so)
+    }
+
     /// The highest acked position of a topic.
     pub fn acked(&self, topic: &str) -> Option<Position> {
         self.acked.lock().get(topic).copied()

@@ -66,6 +66,11 @@ pub fn run(plan: Plan) -> Result<Outcome> {
     unrest::unrest(&mut world)?;
     let calm = world.plan.calm;
     world.pass(calm)?;
+    // A list that settles until the end reports no departure, and a run must judge that, too.
+    let end = world.now() + SETTLE;
+    while world.plan.people > 0 && !world.book.saw_a_departure() && world.now() < end {
+        world.pass(Duration::from_secs(1))?;
+    }
     load.judge(world)
 }
 
