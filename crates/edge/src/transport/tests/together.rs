@@ -105,7 +105,8 @@ async fn another_limit_or_other_topics_are_another_wait() {
         after(&fixture, 1).await;
         fixture.cluster.publish_all("news", &["2", "3"]);
     };
-    let polls = [wait(0, &both), wait(1, ""), wait(2, "&limit=1")];
+    // These two limits have the same slot.
+    let polls = [wait(0, &both), wait(1, "&limit=65"), wait(2, "&limit=1")];
     let (answers, ()) = tokio::join!(join_all(polls), published);
     let (a, two, three) = (chat.next(), head.next(), head.next().next());
     assert_eq!(answers[0].0, [format!("{a} a")]);
