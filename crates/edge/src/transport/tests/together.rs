@@ -81,8 +81,9 @@ async fn the_others_receive_though_the_first_has_gone() {
         fixture.cluster.publish("news", "2")
     };
     let (at, one, another) = tokio::join!(goes, wait(1), wait(1));
-    for (items, _) in [one, another] {
+    for (items, took) in [one, another] {
         assert_eq!(items, [format!("{at} 2")]);
+        assert!(took < 5_000, "only at the end of its wait: {took} ms");
     }
     fixture.close().await;
 }
