@@ -8,11 +8,17 @@ check:
     cargo clippy --workspace --all-targets -- -D warnings
     cargo test --workspace
     -cargo deny check bans licenses sources
+    .ci/lint
+
+# Run eslint and ruff on all JavaScript and Python, or on the paths that are named.
+lint *PATHS:
+    .ci/lint {{PATHS}}
 
 # Mend what can be mended by a tool.
 fix:
     cargo fmt --all
     cargo clippy --workspace --all-targets --fix --allow-dirty
+    .ci/lint --fix
 
 # All tests, quick.
 test *ARGS:

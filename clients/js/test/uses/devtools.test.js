@@ -1,4 +1,5 @@
 // The panel for development: what it shows, and the trouble that it makes.
+/* global client, server */
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";

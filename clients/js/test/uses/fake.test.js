@@ -1,4 +1,5 @@
 // The fake node answers as a real one does.
+/* global talk */
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,4 +1,5 @@
 // The React hooks in a page, in StrictMode: what they show, and how little they send.
+/* global client, go, renders, server */
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";

@@ -6,6 +6,7 @@
 <p id="answer"></p>
 --> */
 // The four uses without a framework: a bell, a chat, a live score, the tokens of a model.
+/* global answer, badge, form, input, list, score */
 
 import { connect } from "fanfare-client";
 import { feed } from "fanfare-client/feed";

@@ -1,5 +1,6 @@
 /* <!--<ul id="list"></ul>--> */
 // One of several tabs that share a connection.
+/* global list */
 
 import { connect } from "fanfare-client";
 import { tabs } from "fanfare-client/tabs";

@@ -1,4 +1,5 @@
 // Tabs that share a connection: one socket for all, and nothing lost when the tab that has it goes, hangs or is cut.
+/* global client */
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -87,6 +88,7 @@ test("a tab that hangs loses the connection to another one", async () => {
   const devtools = await context.newCDPSession(page);
   const paused = new Promise((done) => devtools.on("Debugger.paused", done));
   await devtools.send("Debugger.enable");
+  // eslint-disable-next-line no-debugger -- This is how the test makes the tab hang.
   await page.evaluate(() => void setTimeout(() => { debugger; }));
   await paused;
   // It is asked for an answer, and found to give none.
