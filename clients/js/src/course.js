@@ -3,9 +3,10 @@
 
 /**
  * Why a connection or request ended: what a node or proxy said, with the status of HTTP or the close code. The code is
- * `unreachable` if nothing was sent, and missing if it was cut without a word.
+ * `unreachable` if nothing was sent, and missing if it was cut without a word. `cause` is the platform's error, and
+ * `local` means that this machine has no network. `moved`: a shared connection asks for another one at once.
  * @typedef {{ code?: string, advice?: string, outcome?: string, status?: number, retry_after_ms?: number, detail?: string,
- *   field?: string, topic?: string, head?: string }} End
+ *   field?: string, topic?: string, head?: string, cause?: unknown, local?: boolean, moved?: boolean }} End
  */
 
 /** A random time below min(30 s, 0.5 s × 2^tries). @param {number} tries @param {number} chance An integer. */
@@ -20,21 +21,25 @@ export const asked = (end) => Math.min(Math.max(end?.retry_after_ms || 0, 0), 30
  */
 export const advice = ({ advice: said, status }) =>
   /^(give_up|re)/.test(said) ? said
-  : /^(4(?!08|25|29)..|100[02378-9]|1010|4[6-9]..)$/.test(status) ? "give_up"
+  : /^(4(?!08|14|25|29|31)..|100[02378-9]|1010|4[6-9]..)$/.test(status) ? "give_up"
   : /^45..$/.test(status) ? "reauthenticate"
   : /^41..$/.test(status) ? "reroute" : "";
 
-/** Whether a refusal ends a request: a new token helps once. @param {{ renewed?: boolean }} request @param {string} what */
-export const isFinal = (request, what) => what === "give_up" || (what === "reauthenticate" && (request.renewed || !(request.renewed = true)));
+/** Whether a proxy, and not a node, refused a request for good. @param {End} end */
+export const blockedByProxy = (end) => !end.advice && /^4..$/.test(String(end.status)) && advice(end) === "give_up";
 
 /** How a client that knows so many addresses fares. @param {number} addresses */
 export function newCourse(addresses) {
-  let tries = 0, unreached = 0;
-  /** What was followed: some advice helps only once. */
-  const followed = new Set();
+  let tries = 0, unreached = 0, rerouted = false;
   /** @type {number | undefined} */
   let since;
+  /** Forgets the back-off. */
+  const reset = () => {
+    tries = unreached = 0;
+    rerouted = false;
+  };
   return {
+    reset,
     /** The node has answered: from now on the session is good. @param {number} now */
     good(now) {
       since ??= now;
@@ -44,19 +49,18 @@ export function newCourse(addresses) {
      * @param {End} end @param {number} now @param {number} chance
      */
     end(end, now, chance) {
-      if (since && now - since >= 30e3) {
-        tries = unreached = 0;
-        followed.clear();
-      }
+      if (since && now - since >= 30e3) reset();
       since = undefined;
       const gone = end.code === "unreachable", lost = gone || !end.code, what = lost ? "" : advice(end);
-      const renew = what === "reauthenticate", reroute = what === "reroute", again = followed.has(what);
-      if (what === "give_up" || (renew && again)) return undefined;
-      followed.add(what);
+      if (what === "give_up") return undefined;
+      // credentials.js paces the new tokens, and decides when to give up on them.
+      if (what === "reauthenticate") return { after: backOff(0, chance) + asked(end), elsewhere: false, renew: true };
+      const reroute = what === "reroute", first = reroute && !rerouted;
+      rerouted ||= reroute;
       unreached = gone ? (unreached + 1) % addresses : 0;
-      // Another address may be alive: whoever waited longer after each would hardly find it.
-      const after = unreached || (reroute && !again) ? 0 : backOff(tries++, chance) + asked(end);
-      return { after, elsewhere: lost || reroute, renew };
+      // Another address may be alive, so all are tried before the wait. Attempts without a network load no node.
+      const after = unreached || first ? 0 : end.local ? 500 + backOff(0, chance) : backOff(tries++, chance) + asked(end);
+      return { after, elsewhere: lost || reroute, renew: false };
     },
   };
 }

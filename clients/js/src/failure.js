@@ -1,29 +1,53 @@
-// The one type of error, and how errors of handlers are told.
+// The one type of error, and how errors of handlers are reported.
 
 /** @typedef {import("./course.js").End} End */
 
-const SAID = /** @type {Record<string, string>} */ ({
+const DETAILS = /** @type {Record<string, string>} */ ({
   cut: "the connection broke",
   unreachable: "no node answers",
   outcome_unknown: "it may have been sent",
-  too_many: "await publish()",
+  too_many: "too many messages are waiting: await publish(), or use stream() or publishMany()",
+  earlier_failed: "it was not sent, because an earlier message failed",
   closed: "the client is closed",
   signed_out: "sign in again",
+  user_changed: "the token is for another user: create a new client",
+  token_failed: "the token function failed",
+  bad_response: "the response is not valid",
 });
 
 export class Failure extends Error {
   /** @param {string} [message] @param {Partial<import("../types/index.js").Failure>} [members] */
-  constructor(message, members) {
+  constructor(message, { cause, ...members } = {}) {
     super(message);
     Object.assign(this, members);
+    // Like the built-in `cause` it is not enumerable, so that the error can be serialized.
+    if (cause !== undefined) Object.defineProperty(this, "cause", { value: cause, writable: true, configurable: true });
   }
 }
 
-/** @param {End} end @param {"not_placed" | "unknown" | "none"} [outcome] */
-export const failure = ({ code = "cut", detail, field, topic, head }, outcome = "none") =>
-  new Failure(`${code}: ${detail || SAID[code] }`, { code, outcome, field, topic, head });
+/** An error and its chain of causes, since `fetch` wraps the reason. @param {any} error @returns {any[]} */
+export function causes(error, depth = 4) {
+  return error && depth ? [error, ...causes(error.cause ?? error.errors?.[0], depth - 1)] : [];
+}
 
-/** An error that is nobody's to catch. @param {unknown} error */
+/** @param {any} cause */
+function describe(cause) {
+  const chain = cause instanceof Failure ? [cause] : causes(cause);
+  return chain.map((error) => (typeof error === "string" ? error : error.message || error.code)).filter(Boolean).join(": ");
+}
+
+/**
+ * The error for the application. Given a `Failure`, it makes a copy with this outcome.
+ * @param {End} end @param {"not_placed" | "unknown" | "none"} [outcome]
+ */
+export function failure(end, outcome = "none") {
+  const { code = "cut", detail, field, topic, head, cause } = end, reason = describe(cause);
+  const text = `${code}: ${detail || DETAILS[code] || "no reason was given"}${reason && ` (${reason})`}`;
+  const error = new Failure(end instanceof Failure ? end.message : text, { code, outcome, field, topic, head, cause });
+  return /** @type {import("../types/index.js").Failure} */ (error);
+}
+
+/** Reports an error that no caller can catch. @param {unknown} error */
 export const report = (error) => (globalThis.reportError ?? console.error)(error);
 
 /** Calls a function of the application: what it throws is reported, and stops nothing. @param {() => unknown} call */

@@ -1,6 +1,6 @@
 // Who is here: to join a topic, to follow its members, and to ask for them (docs/presence.md).
 
-import { defer } from "./failure.js";
+import { defer, failure } from "./failure.js";
 import { above } from "./position.js";
 import { newJoins, unsupported } from "./presence/joins.js";
 import { newRoster } from "./presence/roster.js";
@@ -9,6 +9,12 @@ import { newRoster } from "./presence/roster.js";
 
 /** @param {Fanfare} client @returns {import("./presence/joins.js").Joins} */
 const joinsOf = (client) => /** @type {any} */ (client)._presence(newJoins);
+
+/** Whether a list or a change is a JSON object. @param {import("../types/index.js").Message} message */
+const readable = ({ event, data }) => (event !== "$members" && event !== "$change") || (typeof data === "object" && data !== null && !ArrayBuffer.isView(data));
+
+/** @param {import("../types/index.js").Message} message */
+const unreadable = ({ topic }) => failure({ code: "bad_response", topic, detail: "the member list is not JSON: a member's data may be nested too deeply" });
 
 /** @type {typeof import("../types/presence.js").join} */
 export function join(client, topic, me = {}) {
@@ -25,7 +31,14 @@ export function members(client, topic, on) {
   const joins = joinsOf(client), roster = newRoster(), ready = defer(), done = defer();
   let live = false;
   // `earliest` is the last list, also where another listener or tab has the topic and is past that list already.
+  /** @type {import("../types/index.js").Subscription} */
   const subscription = client.subscribe(`$members.${topic}`, (message) => {
+    if (!readable(message)) {
+      const error = unreadable(message);
+      console.error(error);
+      for (const { no } of [ready, done]) no(error);
+      return subscription.close();
+    }
     const here = roster(message, !live);
     // What the list was on its way to the head is not shown.
     if (!here || (!live && message.backlog && above(subscription.head ?? "0-0", message.position))) return;
@@ -44,6 +57,7 @@ export function members(client, topic, on) {
 export function foldMembers(on) {
   const roster = newRoster();
   return (message) => {
+    if (!readable(message)) throw unreadable(message);
     const here = roster(message, message.backlog);
     return here && on(here);
   };
@@ -56,7 +70,7 @@ export async function who(client, topic, { limit = 100, after, members: ids } = 
   const query = new URLSearchParams({ format: "json", limit: String(none ? 0 : limit), ...(after !== undefined && { after }) });
   for (const id of ids ?? []) query.append("member", id);
   try {
-    const answer = await joinsOf(client).get("members", topic, String(query));
+    const answer = await joinsOf(client).get("members", topic, () => String(query));
     return none ? { ...answer, more: false } : answer;
   } catch (/** @type {any} */ error) {
     throw error.code === "no_route" ? unsupported(topic) : error;

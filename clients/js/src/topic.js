@@ -1,15 +1,13 @@
-// The listeners of topics: their queues, what each has processed, and where that is kept.
+// A listener of a topic: its queue, and what it has processed.
 
-import { defer, failure, guard } from "./failure.js";
-import { above, place, receive, valid } from "./position.js";
-import { clock } from "./wake.js";
-
-/** @typedef {import("../types/index.js").Position} Position @typedef {import("../types/index.js").Start} Start */
+import { backOff } from "./course.js";
+import { defer, report } from "./failure.js";
+import { keeper } from "./keep.js";
+import { above, distance, place, receive, valid } from "./position.js";
+import { chance, clock, sleep } from "./wake.js";
 
 /**
- * A topic as the connection knows it. `from`: where it begins; `position`: the last one received; `at`: when to ask for
- * it; `full`: a listener has too much to do.
- * @typedef {{ name: string, from: string, position?: Position, head?: Position, at: number, full?: boolean, renewed?: boolean }} Topic
+ * @typedef {import("../types/index.js").Position} Position @typedef {import("../types/index.js").Start} Start
  * @typedef {ReturnType<typeof newListener>} Listener
  */
 
@@ -17,31 +15,51 @@ import { clock } from "./wake.js";
 export const show = ({ data_base64: raw, ...item }, backlog) =>
   item.type === "gap" ? item : { ...item, ...(raw !== undefined && { data: Uint8Array.from(atob(raw), (byte) => byte.charCodeAt(0)) }), backlog };
 
+/** The part of a gap that concerns a listener, since the stream that it shares may be at another position. @param {Position} seen @param {any} gap */
+function gapAfter(seen, gap) {
+  if (gap.reason === "position_ahead") return above(seen, gap.to) ? gap : undefined;
+  if (!above(seen, gap.from)) return gap;
+  return above(gap.to, seen) ? { ...gap, from: seen, missed: gap.missed === null ? null : distance(seen, gap.to) } : undefined;
+}
+
 /**
  * @param {string} name @param {Start} start
- * @param {{ join(me: any, from: string): Promise<void>, leave(me: any): void, soon(): void, insist(get: () => any): Promise<any> }} client
+ * @param {{ attach(me: any, from: string): void, leave(me: any): void, soon(): void }} client
  */
-export function newListener(name, { from = "latest", keep, store }, { join, leave, soon, insist }) {
-  const load = typeof from === "function" && from, ready = defer();
+export function newListener(name, { from = "latest", keep, store }, { attach, leave, soon }) {
+  const ready = defer();
   /** @type {any[]} */
   let queue = [];
-  let over = false, wake = () => {};
+  let wake = () => {};
   /** Why it ended. @type {unknown} */
   let why;
-  /** The last one that was queued, or is part of what the application loaded. @type {Position} */
-  let seen = "0-0";
   /** The head when it began. @type {any} */
-  let first;
-  /** @type {any} */
+  let firstHead;
+  /** @type {Position | undefined} */
   let processed;
+  /** @type {ReturnType<typeof keeper> | undefined} */
+  let kept;
   /** @type {any} */
   let timer;
 
   /** @param {Position} position */
   const mark = (position) => {
     processed = position;
-    if (keep) timer ||= setTimeout(me.save, 1e3);
+    if (kept) timer ||= setTimeout(me.save, 1e3);
   };
+
+  /** Calls the application's function until it returns a position, or the listener ends. @param {() => Promise<Position>} get */
+  async function load(get) {
+    for (let tries = 0; !me.over; tries++) {
+      try {
+        return await get();
+      } catch (error) {
+        report(error);
+        await sleep(backOff(tries, chance()));
+      }
+    }
+    return undefined;
+  }
 
   async function* read() {
     try {
@@ -49,81 +67,89 @@ export function newListener(name, { from = "latest", keep, store }, { join, leav
         const item = queue.shift();
         if (!item) {
           if (why) throw why;
-          if (over) return;
+          if (me.over) return;
           await new Promise((go) => (wake = /** @type {any} */ (go)));
           continue;
         }
         soon();
-        yield show(item, !above(place(item), first));
+        yield show(item, !above(place(item), firstHead));
         mark(place(item));
-        if (item.type === "gap" && load) {
-          seen = await insist(load);
-          me.push(...queue.splice(0));
-        }
+        if (item.type !== "gap" || typeof from !== "function") continue;
+        // A function that hangs must not keep a closed subscription from ending.
+        const loaded = await Promise.race([load(from), ended.promise]);
+        if (!valid(loaded)) continue;
+        const { seen } = me;
+        me.seen = loaded;
+        me.push(queue.splice(0));
+        if (above(seen, me.seen)) me.seen = seen;
       }
     } finally {
       me.end();
     }
   }
-  const items = read(), back = items.return.bind(items);
+  const items = read(), back = items.return.bind(items), ended = defer();
   // While the next item is awaited, a generator would put off its end.
   items.return = (value) => (me.end(), back(value));
 
-  /** `late`: what comes while older messages are read. */
   const me = {
-    /** @type {any} */
-    late: undefined,
-    /** @type {any} */
-    topic: undefined,
-    /** Where it began. @type {any} */
-    start: undefined,
     name, items, ready,
-    /** Since when it waits for the first answer, or did. */
+    /** Where it wants to begin, once that is known. */
+    from: "",
+    /** Where it began. @type {Position | undefined} */
+    start: undefined,
+    /** The last position that was queued, or is part of what the application loaded. @type {Position} */
+    seen: "0-0",
+    /** While it reads older messages: what the shared stream has brought meanwhile. @type {any[] | undefined} */
+    late: undefined,
+    /** @type {import("./subscriptions.js").Topic | undefined} */
+    topic: undefined,
+    /** When the application subscribed, and the number of token calls until then. */
     asked: clock(),
+    after: 0,
+    over: false,
     /** How many items wait. */
-    size: () => queue.length + (me.late?.length ?? 0),
+    size: () => queue.length,
     save() {
       clearTimeout(timer);
       timer = 0;
-      if (keep && processed) guard(() => store?.setItem(keep, processed));
+      if (processed) kept?.save(processed);
     },
     /** @param {any[]} items What was seen is left out. */
-    push(...items) {
-      for (const item of items) {
-        const position = receive(seen, item);
+    push(items) {
+      for (const given of me.over && !why ? [] : items) {
+        const item = given.type === "gap" ? gapAfter(me.seen, given) : given, position = item && receive(me.seen, item);
         if (position) queue.push(item);
-        seen = position ?? seen;
+        me.seen = position ?? me.seen;
       }
       wake();
     },
-    /** A node has answered. @param {Position} start @param {Position} head */
+    /** A node has responded. @param {Position} start @param {Position} head */
     begin(start, head) {
-      if (first) return;
-      me.start = start;
-      first = head;
+      if (me.start || me.over) return;
+      me.start = me.seen = start;
+      firstHead = head;
       mark(start);
       ready.yes();
     },
     /** @param {unknown} [reason] */
     end(reason) {
-      if (over) return;
-      over = true;
+      if (me.over) return;
+      me.over = true;
       why = reason;
       if (!why) queue = [];
       me.save();
       leave(me);
       if (why) ready.no(why);
       ready.yes();
+      ended.yes();
       wake();
     },
   };
 
   (async () => {
-    if (keep) store ??= globalThis.document && localStorage;
-    if (keep && !store) throw failure({ code: "invalid_argument", field: "store", detail: "`keep` needs one" });
-    const kept = await (keep && store?.getItem(keep));
-    const start = valid(kept) ? kept : load ? await insist(load) : from;
-    if (!over) join(me, start).catch(me.end);
-  })().catch(me.end);
+    if (keep) kept = keeper(keep, name, store);
+    const start = (await kept?.load()) ?? (typeof from === "function" ? await load(from) : from);
+    if (!me.over) attach(me, start ?? "latest");
+  })().catch((error) => queueMicrotask(() => me.end(error)));
   return me;
 }

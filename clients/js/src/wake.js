@@ -16,14 +16,15 @@ export const chance = () => Math.floor(Math.random() * 2 ** 53);
 export const sleep = (time) => new Promise((done) => setTimeout(done, time));
 
 /**
- * Calls `back` when a person or the network returns, and `away` when the page goes. The result ends that.
- * @param {(event: Event) => void} back @param {() => void} away
+ * Calls `back` when the network or the user returns, and `away` when the page goes. The result removes the listeners.
+ * @param {(reason: "online" | "shown") => void} back @param {() => void} away
  */
 export function onWake(back, away) {
-  const stop = new AbortController(), until = { signal: stop.signal, capture: true };
-  if (globalThis.document) {
-    for (const name of ["pageshow", "online", "resume", "visibilitychange"]) addEventListener(name, (event) => document.hidden || back(event), until);
-    addEventListener("pagehide", away, until);
-  }
-  return () => stop.abort();
+  const target = [globalThis, globalThis.window].find((one) => typeof one?.addEventListener === "function");
+  const shown = () => globalThis.document?.hidden || back("shown");
+  const handlers = Object.entries({ online: () => back("online"), pageshow: shown, resume: shown, visibilitychange: shown, pagehide: away });
+  for (const [name, handler] of handlers) target?.addEventListener(name, handler, true);
+  return () => {
+    for (const [name, handler] of handlers) target?.removeEventListener?.(name, handler, true);
+  };
 }

@@ -1,9 +1,13 @@
 // The adapter for WebSockets. Its frames are those of docs/protocol.md, section 4.
 
+import { unreachable } from "./request.js";
+
 /** @type {import("../types/index.js").Open} */
 export function ws({ url, WebSocket, onFrame, onEnd }) {
-  /** Until it is open. @type {any} */
+  /** The frames to send once it is open. @type {string[] | undefined} */
   let waiting = [];
+  /** @type {unknown} */
+  let cause;
   const socket = new WebSocket(url.replace("http", "ws") + "/v1/ws", "fanfare.v1");
   const close = () => {
     socket.onmessage = socket.onclose = null;
@@ -11,22 +15,32 @@ export function ws({ url, WebSocket, onFrame, onEnd }) {
   };
   /** @param {import("./course.js").End} why */
   const end = (why) => {
+    if (!socket.onclose) return;
     close();
     onEnd(why);
   };
-  // What went wrong is told by `close`, but some libraries throw what nobody listens to.
-  socket.onerror = () => {};
+  socket.onerror = (/** @type {ErrorEvent | undefined} */ event) => {
+    // Browsers give no reason.
+    cause = event?.error ?? (event?.message || undefined);
+    // Some platforms do not close a socket that has never opened.
+    if (waiting) end(unreachable(cause));
+  };
   socket.onopen = () => {
-    for (const text of waiting) socket.send(text);
+    for (const text of waiting ?? []) socket.send(text);
     waiting = undefined;
   };
   socket.onmessage = (/** @type {MessageEvent} */ { data }) => {
-    const frame = JSON.parse(data);
-    if (frame.type === "disconnect") end(frame);
+    let frame;
+    try {
+      frame = JSON.parse(data);
+    } catch (cause) {
+      return end({ code: "bad_response", cause });
+    }
+    if (frame?.type === "disconnect") end(frame);
     else onFrame(frame);
   };
   socket.onclose = (/** @type {CloseEvent} */ { code, reason }) =>
-    end(waiting ? { code: "unreachable" } : /100[56]/.test(/** @type {any} */ (code)) ? {} : { code: reason || `close_${code}`, status: code });
+    end(waiting ? unreachable(cause) : code === 1005 || code === 1006 ? { cause } : { code: reason || `close_${code}`, status: code });
   return {
     send(frame) {
       const text = JSON.stringify(frame);

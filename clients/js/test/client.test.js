@@ -241,12 +241,14 @@ test("B12: a token is asked for, renewed in place, and asked for again after a r
   sockets[0].open();
   assert.equal(sockets[0].take("hello")[0].token, "t1");
   await sockets[0].accept("7-0", { expires_in_ms: 100_000 });
-  for (let n = 0; n < 86; n++) {
+  const refreshed = [];
+  for (let n = 0; n < 87; n++) {
     await pass(1_000);
+    refreshed.push(...(await sockets[0].refresh()));
     await sockets[0].say({ type: "heartbeat" });
   }
   assert.deepEqual(reasons, ["first", "expiring"]);
-  assert.equal(sockets[0].take("refresh")[0].token, "t2");
+  assert.deepEqual(refreshed, ["t2"]);
   await sockets[0].say({ type: "disconnect", code: "unauthenticated", advice: "reauthenticate" });
   await pass(600);
   assert.deepEqual(reasons, ["first", "expiring", "refused"]);
@@ -254,28 +256,18 @@ test("B12: a token is asked for, renewed in place, and asked for again after a r
   assert.equal(sockets[1].take("hello")[0].token, "t3");
 });
 
-for (const token of [undefined, "t", async () => (await new Promise((done) => setTimeout(done, 5_000)), "t")]) {
-  test(`B12: a topic that a new token does not open either ends, with a token that is ${typeof token}`, async () => {
+for (const token of [undefined, "t"]) {
+  test(`B12: a topic that a fixed token (${token}) does not open ends at once`, async () => {
     mock.method(console, "error", () => {});
     const { client, sockets } = scripted({ token });
     const open = client.subscribe("news", () => {}), secret = client.subscribe("secret", () => {});
-    const ended = assert.rejects(secret.done, { code: "unauthenticated", topic: "secret" });
-    while (!sockets.length) await pass(100);
-    const [socket] = sockets, refusal = { type: "error", code: "unauthenticated", advice: "reauthenticate" };
+    await settle();
+    const [socket] = sockets;
     socket.open();
     const [first, second] = socket.take("subscribe");
     await socket.say({ type: "subscribed", id: first.id, topic: "news", from: "7-0", head: "7-0" });
-    await socket.say({ ...refusal, id: second.id });
-    const heard = [];
-    for (let n = 0; n < 80 && !heard.includes("subscribe"); n++) {
-      for (const { type, id } of [...socket.take("refresh"), ...socket.take("subscribe")]) {
-        heard.push(type);
-        await socket.say({ ...refusal, id });
-      }
-      await pass(100);
-    }
-    await ended;
-    assert.deepEqual(heard, ["refresh", "subscribe"]);
+    await socket.say({ type: "error", code: "unauthenticated", advice: "reauthenticate", id: second.id });
+    await assert.rejects(secret.done, { code: "unauthenticated", topic: "secret" });
     await open.ready;
     assert.equal(client.status.state, "live");
   });
@@ -342,7 +334,7 @@ test("a second listener reads what is older, and both share one stream", async (
   const late = client.subscribe("news", ({ position, backlog }) => second.push(`${position}${backlog ? " old" : ""}`), { from: "last:2" });
   await settle();
   await socket.say({ type: "items", items: [message("7-5")] });
-  assert.equal(requests[0].url.href, "http://node/v1/poll?topic=news&from=last:2&limit=1000&min_position=7-4&wait=5");
+  assert.equal(requests[0].url.href, "http://node/v1/poll?topic=news&from=last:2&limit=1000&min_position=7-4");
   await requests[0].json({ topics: { news: { answer: "recovered", from: "7-3", head: "7-5" } }, items: [message("7-4"), message("7-5")], more: false });
   await late.ready;
   await socket.say({ type: "items", items: [message("7-6")] });
@@ -419,5 +411,23 @@ test("with nothing to do for 10 s the connection closes", async () => {
 
 test("an address that is none is refused at once", () => {
   assert.throws(() => connect("push.example"), { code: "invalid_argument", field: "url" });
-  assert.throws(() => connect(), { code: "invalid_argument" }, "outside a page there is no default");
+});
+
+test("without a page, a missing or relative address is an error only when a connection is needed", async () => {
+  for (const url of [undefined, "/push"]) {
+    const client = connect(url);
+    await settle();
+    assert.equal(client.status.state, "idle");
+    await assert.rejects(client.page("news"), { code: "invalid_argument", field: "url" });
+    await assert.rejects(client.subscribe("news", () => {}).ready, { code: "invalid_argument", field: "url" });
+  }
+});
+
+test("a relative address is resolved against the page", async (t) => {
+  globalThis.location = new URL("https://shop.example/cart/7");
+  t.after(() => delete globalThis.location);
+  const { client, sockets } = scripted({ urls: "/push/" });
+  client.subscribe("news", () => {});
+  await settle();
+  assert.equal(sockets[0].url, "wss://shop.example/push/v1/ws");
 });

@@ -208,9 +208,10 @@ test("a refused page is told, a busy node is asked again", async () => {
   const { client, requests } = scripted();
   const page = client.page("news", { last: 2, atLeast: "7-9" });
   await settle();
-  assert.equal(path(requests[0]), "/v1/poll?topic=news&from=last:2&limit=2&min_position=7-9&wait=5");
+  assert.equal(path(requests[0]), "/v1/poll?topic=news&from=last:2&limit=2&min_position=7-9");
   await requests[0].json({ code: "not_ready", outcome: "none", advice: "reroute" }, 503);
   await pass(600);
+  assert.equal(requests[1].url.searchParams.get("wait"), "1");
   const gap = { type: "gap", topic: "news", reason: "trimmed", from: "7-0", to: "7-8", missed: 8 };
   await requests[1].json({ topics: { news: { head: "7-9" } }, items: [gap, { ...message("7-9"), data: undefined, data_base64: "AP8=" }], more: false });
   const { items, more } = await page;

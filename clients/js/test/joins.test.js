@@ -141,7 +141,7 @@ test("a cluster without presence is named as the reason", async () => {
   await refused;
 });
 
-test("a join that a new token does not open either ends", async () => {
+test("a join that needs a token ends if there is none", async () => {
   mock.method(console, "error", () => {});
   const { client, sockets } = scripted();
   const ended = assert.rejects(join(client, "chat", { member: 17 }).ready, { code: "unauthenticated" });
@@ -149,12 +149,9 @@ test("a join that a new token does not open either ends", async () => {
   const [socket] = sockets;
   socket.open();
   await socket.say({ type: "welcome", features: ["presence"] });
-  for (let n = 0; n < 2; n++) {
-    const [{ id, member }] = socket.take("join");
-    assert.equal(member, "17");
-    await socket.say({ type: "error", id, code: "unauthenticated", advice: "reauthenticate" });
-    await pass(2_500);
-  }
+  const [{ id, member }] = socket.take("join");
+  assert.equal(member, "17");
+  await socket.say({ type: "error", id, code: "unauthenticated", advice: "reauthenticate" });
   await ended;
   for (const me of ["anna", { id: "anna" }]) assert.throws(() => join(client, "chat", me), /member: "anna"/);
 });

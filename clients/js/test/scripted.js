@@ -26,12 +26,15 @@ export async function pass(time) {
   }
 }
 
+/** An unsigned JSON Web Token. */
+export const jwt = (claims) => `e30.${Buffer.from(JSON.stringify(claims)).toString("base64url")}.c2ln`;
+
 export const message = (position, data = position, more = {}) =>
   ({ type: "message", topic: "news", position, time: "2026-03-01T10:15:30.123Z", content_type: "application/json", data, ...more });
 
 /** A client whose connections are `sockets`, and whose requests are `requests`. */
 export function scripted({ urls = "http://node", ...options } = {}) {
-  const sockets = [], requests = [], clients = [];
+  const sockets = [], requests = [];
   class Socket {
     constructor(url) {
       Object.assign(this, { url, sent: [], closed: false });
@@ -67,6 +70,12 @@ export function scripted({ urls = "http://node", ...options } = {}) {
       await this.say({ type: "welcome", node: "n1", heartbeat_ms: 15_000, features: ["in_order"], ...more });
       await this.answer(head);
     }
+    /** Accepts the new tokens that were sent, and returns them. */
+    async refresh() {
+      const frames = this.take("refresh");
+      for (const { id } of frames) await this.say({ type: "refreshed", id });
+      return frames.map(({ token }) => token);
+    }
     async answer(head) {
       for (const { id, topic, from } of this.take("subscribe")) {
         const at = /^\d/.test(from) ? from : undefined;
@@ -98,6 +107,5 @@ export function scripted({ urls = "http://node", ...options } = {}) {
     requests.push(request);
   });
   const client = connect(urls, { WebSocket: Socket, fetch, ...options });
-  clients.push(client);
   return { client, sockets, requests };
 }

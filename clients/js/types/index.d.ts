@@ -42,6 +42,8 @@ export type Open = (to: {
   /** The transport. `post`: it only publishes. */
   via: "ws" | "sse" | "poll" | "post";
   heartbeat: number;
+  /** The client's `name`. */
+  name?: string;
   fetch: typeof fetch;
   WebSocket: any;
   onFrame(frame: any): void;
@@ -73,7 +75,7 @@ export interface Fanfare {
    * fails, it rejects with the code `some_failed`, and `results` has the ack or error of each message.
    */
   publishMany(messages: Iterable<Outgoing> | AsyncIterable<Outgoing>): Promise<Ack[]>;
-  /** A writer for messages that belong together, such as the words of a response: readers get all of them, or a prefix. */
+  /** A writer for messages that belong together, such as the words of a response: the last one is sent only if all others were saved. */
   stream(topic: string): Writer;
   /** Reads messages that exist: the last ones, or those before a position. */
   page<T = any>(topic: string, options?: { last?: number; before?: Position; atLeast?: Position }): Promise<Page<T>>;
@@ -97,6 +99,8 @@ export interface Fanfare {
   _onNewToken(topic: string, retry: () => void): () => void;
   /** @internal For the hooks and feeds. Calls `fn` at each logout, before waiting publishes fail. The result ends that. */
   _onSignOut(fn: () => void): () => void;
+  /** @internal For the hooks. The token's `sub`: `""` if anonymous, `undefined` without a token yet or if it is not a JWT. */
+  _user(): string | undefined;
 }
 
 /** A message for `publishMany`. */

@@ -1,22 +1,25 @@
 // The joins of one client: what the application wants, what each connection has sent, and the frames that make
 // the two the same. The client calls `tend` at each of its turns, so a new connection joins again by itself.
 
-import { advice, asked, isFinal } from "../course.js";
+import { advice, asked } from "../course.js";
 import { defer, failure } from "../failure.js";
 import { clock } from "../wake.js";
 import { withJoins } from "./requests.js";
 
 /**
- * @typedef {import("../index.js").Line} Line @typedef {import("../course.js").End} End
+ * @typedef {import("../connection.js").Line} Line @typedef {import("../course.js").End} End
  * @typedef {ReturnType<typeof defer>} Deferred @typedef {ReturnType<typeof newJoins>} Joins
  *
  * A topic that the application is in. `text`: its data as JSON; `version` counts the changes of that; `accepted`: the
- * last that a node took; `waiting`: who waits for which version; `handles`: the end of each; `at`: when to ask again.
+ * last that a node took; `waiting`: who waits for which version; `handles`: the end of each; `at`: when to ask again;
+ * `changed`: when the application set the data; `sentVersion`: the last version that was sent on any connection.
  * @typedef {{ topic: string, member?: string, guest?: boolean, text?: string, version: number, accepted?: { text?: string },
- *   waiting: Map<Deferred, number>, handles: Set<(why?: unknown) => void>, at: number, renewed?: boolean }} Join
+ *   waiting: Map<Deferred, number>, handles: Set<(why?: unknown) => void>, at: number, changed: number, sentVersion?: number,
+ *   access: import("../credentials.js").Access }} Join
  *
  * What was last sent about a topic on a connection, and when. `id`: the frame has no answer yet; `joined`: the node has the member.
- * @typedef {{ join: Join, version: number, text?: string, id: number, sent: number, joined?: boolean, leaving?: boolean }} SentJoin
+ * @typedef {{ join: Join, version: number, text?: string, id: number, sent: number, joined?: boolean, leaving?: boolean,
+ *   token: import("../credentials.js").Token }} SentJoin
  *
  * `free`: when the node's allowance of frames will be full again.
  * @typedef {{ byTopic: Map<string, SentJoin>, free: number }} SentJoins
@@ -32,8 +35,11 @@ export const unsupported = (topic) =>
 /** Whether the node has said that it has no presence. Over HTTP it says nothing. @param {Line} [line] */
 const lacks = (line) => Boolean(line?.welcome) && !line?.welcome.features?.includes("presence");
 
-/** @param {{ soon(): void, id(): number, closing(): unknown, get(route: string, topic: string, query: string): Promise<any> }} client */
-export function newJoins({ soon, id: nextId, closing, get }) {
+/**
+ * @param {import("../scheduler.js").Scheduler} scheduler @param {import("../credentials.js").Tokens} tokens
+ * @param {{ closing(): unknown, get: import("../reading.js").Reading["get"] }} client
+ */
+export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
   /** @type {Map<string, Join>} */
   const joins = new Map();
   /** @type {WeakMap<Line, SentJoins>} */
@@ -41,11 +47,11 @@ export function newJoins({ soon, id: nextId, closing, get }) {
   /** What the last node that was greeted has said. */
   let lacking = false;
 
-  /** Ends all joins of a topic. @param {Join} join @param {unknown} [why] */
-  function drop(join, why) {
+  /** Ends all joins of a topic. @param {Join} join @param {unknown} [why] @param {boolean} [expected] */
+  function drop(join, why, expected) {
     if (joins.get(join.topic) !== join) return;
     joins.delete(join.topic);
-    if (why) console.error(why);
+    if (why && !expected) console.error(why);
     answer(join, Infinity, why);
     for (const end of join.handles) end(why);
   }
@@ -66,6 +72,7 @@ export function newJoins({ soon, id: nextId, closing, get }) {
     if (text !== undefined && text !== join.text) {
       join.text = text;
       join.version++;
+      join.changed = clock();
     }
     if (join.accepted && join.accepted.text === join.text && !join.waiting.size) waiter.yes();
     else join.waiting.set(waiter, join.version);
@@ -77,11 +84,12 @@ export function newJoins({ soon, id: nextId, closing, get }) {
   function refused(line, { byTopic: all }, request, end) {
     const { join } = request, { topic, accepted } = join;
     // A node that has just started may not know yet what its cluster can do.
-    const final = isFinal(join, advice(end)) && !(accepted && lacks(line));
+    const final = tokens.isFinal(join.access, request.token, end) && !(accepted && lacks(line));
     if (!request.joined || (request.leaving && final)) all.delete(topic);
     if (!final) {
       request.version = -1;
-      join.at = clock() + PACE + Math.random() * 2e3 + asked(end);
+      // The wait for a new token replaces the back-off.
+      if (end.code !== "forbidden" && advice(end) !== "reauthenticate") join.at = clock() + PACE + Math.random() * 2e3 + asked(end);
       return;
     }
     // This is how a node says that it does not know the parameter or the frame.
@@ -94,12 +102,19 @@ export function newJoins({ soon, id: nextId, closing, get }) {
     if (join.version === request.version) join.text = accepted.text;
   }
 
-  /** @param {Line} line @param {(time: number) => boolean} due @param {string | null | undefined} token */
-  function tendLine(line, due, token) {
+  /** The age of a join's data, so that a rejoin does not override newer data of another device. @param {Join} join @param {Line} line */
+  function dataAge({ text, changed, version, sentVersion }, { via, welcome }) {
+    const age = Math.floor(clock() - changed), understood = via !== "ws" || welcome.features?.includes("data_age");
+    return understood && text !== undefined && (sentVersion === version || age >= 1e3) && { data_age_ms: age };
+  }
+
+  /** @param {Line} line */
+  function tendLine(line) {
+    const { token } = line;
     let requests = byLine.get(line);
     if (!requests) {
       byLine.set(line, (requests = { byTopic: new Map(), free: 0 }));
-      line.wire = withJoins(line.wire, line.to, () => !line.subs.size, token);
+      line.wire = withJoins(line.wire, line.to, () => !line.subs.size, (line.offer?.token ?? token).text);
     }
     const { byTopic: all } = requests;
     /** Sends a frame, if the node will take it now. Its id, or 0. @param {Join} join @param {object} frame */
@@ -121,16 +136,18 @@ export function newJoins({ soon, id: nextId, closing, get }) {
     for (const join of [...joins.values()].sort((a, b) => sent(a) - sent(b))) {
       const { topic, member, guest, text, version } = join, request = all.get(topic);
       // Whatever `welcome` has said: the cluster may have been upgraded since.
-      if (!request || (request.join === join && !request.id && request.version !== version)) {
-        const id = send(join, { type: "join", member, guest, data: text && JSON.parse(text) });
-        if (id) all.set(topic, { join, version, text, id, sent: clock(), joined: request?.joined });
-      }
+      if (request && (request.join !== join || request.id || request.version === version)) continue;
+      const id = tokens.allows(join.access, token) && send(join, { type: "join", member, guest, data: text && JSON.parse(text), ...dataAge(join, line) });
+      if (!id) continue;
+      all.set(topic, { join, version, text, id, token, sent: clock(), joined: request?.joined });
+      join.sentVersion = version;
     }
   }
 
   return {
     get,
     size: () => joins.size,
+    topics: () => [...joins.keys()],
     lacking: () => lacking,
 
     /** The longest wait before the next attempt to connect: a member has 15 s to be back. @param {End} end */
@@ -141,7 +158,7 @@ export function newJoins({ soon, id: nextId, closing, get }) {
       const member = id?.toString(), text = JSON.stringify(data), ready = defer(), done = defer();
       guest ||= undefined;
       /** @type {Join} */
-      const join = joins.get(topic) ?? { topic, member, guest, version: 0, waiting: new Map(), handles: new Set(), at: 0 };
+      const join = joins.get(topic) ?? { topic, member, guest, version: 0, waiting: new Map(), handles: new Set(), at: 0, changed: 0, access: tokens.access(topic, true) };
       /** @param {unknown} [why] */
       const end = (why) => {
         for (const one of [ready, done]) why ? one.no(why) : one.yes();
@@ -156,6 +173,7 @@ export function newJoins({ soon, id: nextId, closing, get }) {
       } else {
         joins.set(topic, join);
         join.handles.add(end);
+        join.access.after = Math.max(join.access.after, tokens.mark());
         change(join, text).then(ready.yes, end);
       }
       return {
@@ -166,11 +184,10 @@ export function newJoins({ soon, id: nextId, closing, get }) {
       };
     },
 
-    /** @param {(Line | undefined)[]} lines @param {(time: number) => boolean} due @param {string | null | undefined} token */
-    tend(lines, due, token) {
+    /** @param {Line[]} lines */
+    tend(lines) {
       if (lines[0]?.welcome) lacking = lacks(lines[0]);
-      // While there is no token, a new one is on its way.
-      for (const line of lines) if (line && token !== undefined && (line.via === "ws" ? line.welcome : line.via !== "post")) tendLine(line, due, token);
+      for (const line of lines) if (line.via === "ws" ? line.welcome : line.via !== "post") tendLine(line);
     },
 
     /** Takes a frame if it is about a join. @param {Line} line @param {any} frame */
@@ -182,19 +199,18 @@ export function newJoins({ soon, id: nextId, closing, get }) {
       request.id = 0;
       if (type === "joined") {
         request.joined = true;
-        request.join.renewed = false;
         request.join.accepted = { text: request.text };
         answer(request.join, request.version);
       } else if (type === "left") {
         requests.byTopic.delete(request.join.topic);
-        if (!id) refused(line, requests, request, frame);
+        if (!id) refused(line, requests, { ...request, token: line.offer?.token ?? line.token }, frame);
       } else refused(line, requests, request, frame);
       return true;
     },
 
-    /** The client is closed. @param {unknown} [why] */
-    end(why) {
-      for (const join of joins.values()) drop(join, why);
+    /** The client is closed, or its user has logged out. @param {unknown} [why] @param {boolean} [expected] It is not logged. */
+    end(why, expected) {
+      for (const join of joins.values()) drop(join, why, expected);
     },
   };
 }

@@ -1,0 +1,25 @@
+// The addresses of the nodes.
+
+import { failure } from "./failure.js";
+
+/** @param {string} detail */
+const invalid = (detail) => failure({ code: "invalid_argument", field: "url", detail });
+
+/**
+ * Absolute addresses without a slash at the end. A relative one needs a page. A server that renders pages has none, and may
+ * create a client all the same, so that error is returned for the time when a connection is needed.
+ * @param {string | URL | (string | URL)[] | undefined} given @returns {{ urls: string[], error?: import("../types/index.js").Failure }}
+ */
+export function addresses(given = "") {
+  const page = globalThis.location?.href ?? globalThis.location?.origin, urls = [];
+  for (const one of [given].flat()) {
+    let url = String(one).trim();
+    if (/^(\.*\/|$)/.test(url)) {
+      if (!/^https?:/.test(page)) return { urls: [], error: invalid('outside a page, connect() needs a full address such as "https://push.example"') };
+      url = new URL(url || "/", page).href;
+    }
+    if (!/^https?:/i.test(url)) throw invalid(`${url} is not http(s)://`);
+    urls.push(url.replace(/^https?/i, (scheme) => scheme.toLowerCase()).replace(/\/+$/, ""));
+  }
+  return urls.length ? { urls } : { urls, error: invalid("the list of addresses is empty") };
+}

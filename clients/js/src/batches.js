@@ -1,0 +1,80 @@
+// Publishing over HTTP: one batch request at a time, so that the messages of a topic keep their order.
+
+import { byteLength } from "./content.js";
+import { advice } from "./course.js";
+import { ending, request } from "./request.js";
+
+/** @typedef {{ id: number, topic: string, text: string, size: number }} BatchLine */
+
+/** Many proxies take bodies of up to 1 MB, and a node takes 1,000 lines. */
+const MAX_BYTES = 900e3, MAX_LINES = 1000;
+
+/**
+ * A function that takes `publish` frames. Each gets a response, unless the connection ends.
+ * @param {Parameters<import("../types/index.js").Open>[0]} to @param {() => string | undefined} token @param {AbortSignal} signal
+ * @returns {(frame: any) => void}
+ */
+export function newBatches({ url, fetch: ask, onFrame, onEnd }, token, signal) {
+  /** @type {BatchLine[]} */
+  let queue = [];
+  let maxBytes = MAX_BYTES, running = false;
+
+  /** Reports an error. If the message may be sent again, the queued ones of its topic must not overtake it. @param {BatchLine} line @param {any} why */
+  function refuse({ id, topic }, why) {
+    onFrame({ ...why, type: "error", id });
+    if (why.advice === "give_up" && why.code !== "forbidden") return;
+    const behind = queue.filter((line) => line.topic === topic);
+    queue = queue.filter((line) => line.topic !== topic);
+    for (const { id } of behind) onFrame({ ...why, outcome: "not_placed", type: "error", id });
+  }
+
+  /** @param {BatchLine[]} lines */
+  async function post(lines) {
+    const unanswered = new Set(lines), used = token();
+    const body = new Blob([lines.map(({ text }) => text).join("\n")], { type: "application/x-ndjson" });
+    // A request of at most 64 KiB may outlive its page.
+    const init = { method: "POST", body, keepalive: body.size <= 65536, signal };
+    try {
+      const response = await request(ask, `${url}/v1/publish/batch`, used, init);
+      for (const text of (await response.text()).trim().split("\n")) {
+        const { index, ack, error } = JSON.parse(text), line = lines[index];
+        unanswered.delete(line);
+        if (ack) onFrame({ ...ack, type: "ack", id: line.id });
+        else refuse(line, { ...error });
+      }
+      for (const line of unanswered) refuse(line, {});
+    } catch (error) {
+      if (signal.aborted) return;
+      const why = ending(error), what = advice(why);
+      if (why.status === 413 && lines.length > 1) {
+        maxBytes = body.size / 2;
+        queue.unshift(...lines);
+        return;
+      }
+      // A proxy that responds with a client error has not passed the request on.
+      const known = !why.advice && why.status < 500 && why.status !== 408 && { outcome: "not_placed" };
+      // If the connection broke, its end says it all.
+      if (why.status) for (const line of unanswered) refuse(line, { ...why, ...known });
+      // Subscriptions go on if only publishing needs a token, or if a newer token is in use.
+      if (what === "give_up" || (what === "reauthenticate" && (!used || used !== token()))) return;
+      queue = [];
+      onEnd(why);
+    }
+  }
+
+  async function run() {
+    while (queue.length && !signal.aborted) {
+      let count = 1;
+      for (let bytes = queue[0].size; count < Math.min(queue.length, MAX_LINES) && (bytes += queue[count].size) <= maxBytes; ) count++;
+      await post(queue.splice(0, count));
+    }
+    running = false;
+  }
+
+  return ({ type, id, in_order, ...message }) => {
+    const text = JSON.stringify(message);
+    queue.push({ id, topic: message.topic, text, size: byteLength(text) + 1 });
+    if (!running) queueMicrotask(() => run().catch((cause) => onEnd({ cause })));
+    running = true;
+  };
+}

@@ -1,0 +1,64 @@
+// What the application publishes, as the members of a `publish` frame.
+
+import { failure } from "./failure.js";
+
+/** The node's limits for a payload, and for a frame or the line of a batch. */
+const MAX_PAYLOAD = 65536, MAX_FRAME = 262144 - 128;
+
+/** @param {string} text */
+export const byteLength = (text) => new TextEncoder().encode(text).length;
+
+/** Unlike `instanceof`, this works for values of another realm, such as an iframe or Jest. @param {unknown} value */
+const kindOf = (value) => Object.prototype.toString.call(value).slice(8, -1);
+
+/** Whether it is published as bytes. @param {unknown} data */
+export const isBinary = (data) => ArrayBuffer.isView(data) || /^((Shared)?ArrayBuffer|Blob|File)$/.test(kindOf(data));
+
+/** A random idempotency key. React Native has no `crypto`. */
+export function newKey() {
+  const words = globalThis.crypto?.getRandomValues?.(new Uint32Array(4)) ?? [1, 2, 3, 4].map(() => Math.floor(Math.random() * 2 ** 32));
+  return Array.from(words, (word) => word.toString(16).padStart(8, "0")).join("");
+}
+
+/** @param {any} data An `ArrayBuffer` or a view of one. */
+function base64(data) {
+  const bytes = ArrayBuffer.isView(data) ? new Uint8Array(data.buffer, data.byteOffset, data.byteLength) : new Uint8Array(data);
+  return btoa(bytes.reduce((text, byte) => text + String.fromCharCode(byte), ""));
+}
+
+/** A replacer that refuses what JSON would turn into `{}` or a list of numbered members. @param {string} _ @param {unknown} value */
+function refuseLossy(_, value) {
+  if (typeof value === "object" && (isBinary(value) || /^((Weak)?(Map|Set)|Promise)$/.test(kindOf(value)))) {
+    throw new TypeError(`convert the ${kindOf(value)} first`);
+  }
+  return value;
+}
+
+/**
+ * Copies a message, so that later changes by the application are not published. It throws if no node would take it.
+ * `size` is that of the frame. The bytes of a `Blob` cannot be read at once: the frame is complete when `loading` resolves.
+ * @param {string} topic @param {any} data @param {import("../types/index.js").Draft} [options]
+ * @returns {{ frame: any, size: number, loading?: Promise<unknown> }}
+ */
+export function toFrame(topic, data, options) {
+  /** @param {import("./course.js").End} why */
+  const refused = (why) => failure({ ...why, topic }, "not_placed");
+  const { type, key = newKey(), ...rest } = options ?? {}, binary = isBinary(data), blob = binary && data.byteLength === undefined;
+  let json, text;
+  try {
+    json = binary ? "" : JSON.stringify(data, refuseLossy);
+    text = JSON.stringify({ topic, key, ...rest, content_type: type ?? ((blob && data.type) || undefined) }, refuseLossy);
+  } catch (cause) {
+    throw refused({ code: "invalid_payload", detail: "the message cannot be written as JSON", cause });
+  }
+  if (json === undefined) throw refused({ code: "invalid_argument", field: "data", detail: "a message needs data: JSON, a string or bytes" });
+
+  const payload = binary ? data.byteLength ?? data.size : byteLength(typeof data === "string" ? data : json);
+  if (payload > MAX_PAYLOAD) throw refused({ code: "payload_too_large", detail: `a payload can have at most 64 KiB (${MAX_PAYLOAD} bytes), and this one has ${payload} bytes` });
+  const size = byteLength(text) + (binary ? Math.ceil((payload * 4) / 3) : byteLength(json));
+  if (size > MAX_FRAME) throw refused({ code: "payload_too_large", detail: "a message can have at most 256 KiB as JSON, with its tags, and its payload 64 KiB" });
+
+  const frame = JSON.parse(text);
+  if (blob) return { frame, size, loading: (data.arrayBuffer ? data : new Response(data)).arrayBuffer().then((/** @type {ArrayBuffer} */ bytes) => (frame.data_base64 = base64(bytes))) };
+  return { frame: Object.assign(frame, binary ? { data_base64: base64(data) } : { data: JSON.parse(json) }), size };
+}

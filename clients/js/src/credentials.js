@@ -1,0 +1,239 @@
+// The client's token: when the application's function is called, which refusals a new token may fix, and when to give up.
+// Requests ask at each turn whether they may go out (`allows`). If they may not, that is what causes the next call.
+
+import { advice, backOff } from "./course.js";
+import { failure, guard } from "./failure.js";
+import { claimsOf, credential, timeLeft } from "./jwt.js";
+import { chance, clock } from "./wake.js";
+
+/**
+ * @typedef {import("./course.js").End} End @typedef {import("../types/index.js").Failure} Failure
+ * @typedef {ReturnType<typeof newTokens>} Tokens
+ *
+ * A call of the token function, and the topics that it was told.
+ * @typedef {{ number: number, began: number, named: Set<string> }} Call
+ *
+ * The result of a call; its text is empty for an anonymous client. `stale`: a refusal says nothing about the issuer.
+ * `final`: it was refused, and another one is not worth trying.
+ * @typedef {{ text: string, call: Call, claims: import("./jwt.js").Claims, fetched: number, expires: number, renewAt: number,
+ *   accepted?: boolean, stale?: boolean, refused?: boolean, final?: boolean }} Token
+ *
+ * A request's need for a topic. `after`: the number of calls when it began; `denied`: a token did not allow it;
+ * `lasting`: it is a subscription or a join.
+ * @typedef {{ topic: string, after: number, lasting?: boolean, denied?: boolean }} Access
+ */
+
+const CALL_TIMEOUT = 15e3;
+/** The pause between calls that refusals cause, and the longest back-off. */
+const PAUSE = 1e3, MAX_PAUSE = 5e3;
+/** So many new tokens in a row may be refused. A token is new for so many milliseconds. */
+const STRIKES = 3, NEW_FOR = 10e3;
+/** How many topics of publishes and pages a call names. */
+const MAX_NAMED = 100;
+
+/** The topic for which a token must have a grant. @param {string} topic */
+const granted = (topic) => String(topic).replace(/^\$members\./, "");
+
+/** Sets when a token expires and when it is renewed. @param {Token} token @param {number} left */
+export function expiresIn(token, left) {
+  token.expires = clock() + left;
+  token.renewAt = clock() + Math.max(left * (0.75 + Math.random() / 10), PAUSE);
+}
+
+/**
+ * @param {import("../types/index.js").Options["token"]} source
+ * @param {import("./scheduler.js").Scheduler} scheduler
+ * @param {{ held(): string[], waiting(): string[], onLogin(): void, onLogout(): void, onEnd(why: Failure): void }} client
+ *   `held`: the topics of subscriptions and joins; `waiting`: those of other requests.
+ */
+export function newTokens(source, { due, soon }, client) {
+  const fixed = typeof source !== "function";
+  /** The topics of requests that were refused, the newest last. @type {Set<string>} */
+  const refusedTopics = new Set();
+  /** Refused topics of hooks, which wait for a token other than `text`. @type {Set<{ topic: string, text?: string, retry(): void }>} */
+  const parked = new Set();
+  /** @type {Token | undefined} */
+  let current;
+  /** @type {Call | undefined} */
+  let pending;
+  /** Why there is no good token. @type {Failure | undefined} */
+  let problem;
+  /** The `sub` of the last token since the login. @type {string | undefined} */
+  let user;
+  /** @type {string | undefined} */
+  let refusedText;
+  let calls = 0, notBefore = 0, failures = 0, refusals = 0, repeats = 0, strikes = 0, nextStrike = 0, lastForDenial = -Infinity;
+  let required = false, denied = false, retrying = false, ended = false;
+
+  if (typeof source === "string") {
+    const text = credential(source);
+    if (text === undefined) throw failure({ code: "invalid_argument", field: "token", detail: "a token has only printable ASCII characters, and no spaces" });
+    install(text, { number: 0, began: 0, named: new Set() });
+  }
+
+  /** @param {Call} call @param {End} end */
+  function fail(call, end) {
+    if (pending !== call) return;
+    pending = undefined;
+    problem = failure({ code: "token_failed", ...end });
+    // After a timeout it has waited long enough.
+    notBefore = Math.min(clock() + Math.min(100 + backOff(failures++, chance()), MAX_PAUSE), call.began + CALL_TIMEOUT);
+  }
+
+  async function fetchToken() {
+    const why = !current ? "first" : current.refused || denied ? "refused" : "expiring";
+    const others = [...new Set([...[...refusedTopics].reverse(), ...client.waiting().map(granted)])].slice(0, MAX_NAMED);
+    const named = new Set([...[...client.held(), ...[...parked].map(({ topic }) => topic)].map(granted), ...others]);
+    const call = (pending = { number: ++calls, began: clock(), named });
+    if (denied) lastForDenial = call.began;
+    try {
+      deliver(await (typeof source === "function" ? source(why, { topics: [...named] }) : source), call);
+    } catch (cause) {
+      fail(call, { cause });
+    }
+    soon();
+  }
+
+  /** Takes the result of a call, which may have been abandoned. @param {unknown} result @param {Call} call */
+  function deliver(result, call) {
+    if (ended || (current && current.call.number > call.number)) return;
+    if (result === null || result === undefined) return client.onEnd(failure({ code: "signed_out" }));
+    const text = credential(result);
+    if (text === undefined) return fail(call, { detail: "the token function must return a string of printable ASCII characters without spaces" });
+    if (pending === call) pending = undefined;
+    if (problem?.code === "token_failed") problem = undefined;
+    failures = 0;
+    install(text, call);
+  }
+
+  /** @param {string} text @param {Call} call */
+  function install(text, call) {
+    const previous = current, claims = claimsOf(text), now = clock(), same = previous?.text === text;
+    if (user !== undefined && claims.sub !== undefined && claims.sub !== user) return client.onEnd(failure({ code: "user_changed" }));
+    user = text ? claims.sub ?? user : undefined;
+    current = { text, call, claims, fetched: now, expires: Infinity, renewAt: Infinity, stale: same };
+    if (!fixed) expiresIn(current, same && previous.expires > now ? previous.expires - now : timeLeft(claims, now, previous));
+    if (!previous || Boolean(previous.text) === Boolean(text)) return;
+    if (text) return client.onLogin();
+    refusedTopics.clear();
+    client.onLogout();
+  }
+
+  /** The token to use now. If there is none, one is fetched. */
+  function get() {
+    if (current && !current.refused && !due(current.expires)) return current;
+    required = true;
+    return undefined;
+  }
+
+  /** Whether the application had the chance to grant the topic in this token. @param {Access} access @param {Token | undefined} token */
+  const covers = ({ topic, after }, token) => token && token.text === current?.text && token.call.number > after && token.call.named.has(topic);
+
+  /** A node has refused the token itself. Returns whether to give up. @param {Token} token @param {End} end */
+  function refuse(token, end) {
+    if (fixed) return true;
+    if (token.refused) return Boolean(token.final);
+    token.refused = true;
+    if (token !== current) return false;
+    const now = clock(), repeated = token.text === refusedText;
+    if (!repeated) repeats = 0;
+    const pause = repeated ? Math.min(PAUSE * 2 ** repeats++, MAX_PAUSE) : refusals++ ? PAUSE : 0;
+    notBefore = Math.max(now + pause, token.accepted ? token.call.began + PAUSE : 0);
+    refusedText = token.text;
+    problem = failure(end);
+    const isNew = token.text && !repeated && !token.accepted && !token.stale && now - token.fetched < NEW_FOR;
+    // A revocation covers all tokens of its second, so those that `retry()` fetched during the pause do not count.
+    if (isNew && token.call.began >= nextStrike) {
+      nextStrike = notBefore;
+      token.final = ++strikes >= STRIKES;
+    }
+    return Boolean(token.final);
+  }
+
+  /** The number of calls that are too old for a request that begins now. */
+  const mark = () => (retrying && current ? current.call.number - 1 : calls);
+
+  return {
+    get,
+    refuse,
+    mark,
+    fixed,
+    problem: () => problem,
+    user: () => current?.text && current.claims.sub,
+
+    /** For a request that begins now. @param {string} topic @param {boolean} [lasting] @returns {Access} */
+    access: (topic, lasting) => ({ topic: granted(topic), after: mark(), lasting }),
+
+    /** The token to use now, if it is from a call after the mark. If not, one is fetched. @param {number} after */
+    newerThan(after) {
+      required ||= !current || current.call.number <= after;
+      return current && current.call.number > after ? get() : undefined;
+    },
+
+    /** Whether a request may be sent with this token. If it needs a newer one, that is fetched. @param {Access} access @param {Token} token */
+    allows(access, token) {
+      if (token.refused) return false;
+      if (!access.denied || covers(access, token)) return true;
+      if (covers(access, current)) return false;
+      denied = true;
+      if (!access.lasting) {
+        refusedTopics.delete(access.topic);
+        refusedTopics.add(access.topic);
+        if (refusedTopics.size > MAX_NAMED) refusedTopics.delete([...refusedTopics][0]);
+      }
+      return false;
+    },
+
+    /** Whether an error ends a request that was sent with this token. @param {Access} access @param {Token} token @param {End} end */
+    isFinal(access, token, end) {
+      const what = advice(end);
+      if (what === "reauthenticate" && token.text) return refuse(token, end);
+      if (what !== "reauthenticate" && end.code !== "forbidden") return what === "give_up";
+      access.denied = true;
+      return fixed || Boolean(covers(access, token));
+    },
+
+    /** A node has accepted the token. @param {Token} token */
+    accept(token) {
+      if (token.accepted || token.refused) return;
+      token.accepted = true;
+      strikes = refusals = nextStrike = 0;
+      if (problem?.code !== "token_failed") problem = undefined;
+    },
+
+    /** Ends the wait for a pending call, and for the time of the next one. */
+    hurry() {
+      pending = undefined;
+      notBefore = failures = 0;
+    },
+
+    /** @param {string} topic @param {() => void} retry */
+    onNewToken(topic, retry) {
+      const entry = { topic, retry, text: current?.text };
+      parked.add(entry);
+      return () => void parked.delete(entry);
+    },
+
+    /** Calls the function if anything in this turn needed that. @param {boolean} connected */
+    tend(connected) {
+      const urgent = required || (connected && current && due(current.renewAt));
+      if (pending && due(pending.began + CALL_TIMEOUT)) fail(pending, { detail: "the token function did not return within 15 s" });
+      if (!urgent && !denied && !pending && problem?.code === "token_failed") problem = undefined;
+      if (!ended && !pending && (urgent || (denied && due(lastForDenial + PAUSE))) && due(notBefore)) {
+        fetchToken();
+        due(clock() + CALL_TIMEOUT);
+      }
+      required = denied = false;
+      retrying = true;
+      for (const entry of [...parked]) if (current && entry.text !== current.text && parked.delete(entry)) guard(entry.retry);
+      retrying = false;
+    },
+
+    /** The client has ended. After an error its token must not be used any more. @param {Failure} [why] */
+    end(why) {
+      ended = true;
+      parked.clear();
+      if (why) current = undefined;
+    },
+  };
+}

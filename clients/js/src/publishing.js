@@ -1,0 +1,255 @@
+// Publishing: the queue in front of the outbox, what is sent when, and what the application learns of each message.
+
+import { toFrame } from "./content.js";
+import { advice } from "./course.js";
+import { failure } from "./failure.js";
+import { newOutbox } from "./outbox.js";
+import { chance, clock } from "./wake.js";
+
+/**
+ * @typedef {import("./course.js").End} End @typedef {import("./outbox.js").Row} Row @typedef {import("./connection.js").Line} Line
+ * @typedef {import("../types/index.js").Ack} Ack @typedef {import("../types/index.js").Failure} Failure
+ * @typedef {import("../types/index.js").Draft} Draft @typedef {ReturnType<typeof newPublishing>} Publishing
+ *
+ * The messages of one writer or `publishMany`. `login`: the user's session in which it began; `sticky`: any failure stops
+ * the later messages; `stopped`: the failure because of which no more messages may go to a topic.
+ * @typedef {{ login: number, sticky?: boolean, stopped(topic: string): Failure | undefined }} Group
+ *
+ * Takes the result of a message. `hole`: it failed through no fault of its own.
+ * @typedef {(result: Ack | Failure, hole?: boolean) => void} Done
+ *
+ * `token`: the one that it was last sent with; `queued`: called when it stops waiting for room.
+ * @typedef {ReturnType<typeof toFrame> & { access: import("./credentials.js").Access, since: number, done: Done, group?: Group,
+ *   queued?(): void, token?: import("./credentials.js").Token, error?: Failure }} Message
+ *
+ * A failure that left a hole in a topic, and whether the application has seen it.
+ * @typedef {{ error: Failure, until: number, seen?: boolean }} Hole
+ */
+
+/** How many messages the outbox holds, and how many it may hold before writers and `publishMany` wait. */
+const MAX_QUEUED = 1000, MAX_BULK = 500;
+/** How many messages may wait for room. There are that many only if `write` is not awaited. */
+const MAX_WAITING = 10e3;
+/** The limits for what is in flight. */
+const WINDOW_WS = 64, WINDOW_HTTP = 256, WINDOW_BYTES = 512e3;
+/** How long a failure that nobody has looked at blocks its topic, and for how many topics that is remembered. */
+const HOLE_TIME = 60e3, MAX_HOLES = 1000;
+
+/** A promise that knows whether it was awaited or handled. @template T @extends {Promise<T>} */
+class Observed extends Promise {
+  observed = false;
+  /** @type {Hole | undefined} */
+  hole;
+
+  static get [Symbol.species]() {
+    return Promise;
+  }
+
+  /** @param {any} [onAck] @param {any} [onError] @returns {Promise<any>} */
+  then(onAck, onError) {
+    this.observed = true;
+    if (this.hole) this.hole.seen = true;
+    return super.then(onAck, onError);
+  }
+}
+
+/**
+ * @param {number} patience @param {import("./scheduler.js").Scheduler} scheduler @param {import("./credentials.js").Tokens} tokens
+ * @param {{ connectionError(): Failure | undefined, onAck(ack: Ack): void }} client
+ */
+export function newPublishing(patience, { due, soon, id }, tokens, client) {
+  const outbox = newOutbox(patience);
+  /** The messages of groups that wait for room, in order. @type {Set<Message>} */
+  const waiting = new Set();
+  /** @type {Map<string, Hole>} */
+  const holes = new Map();
+  let login = 0, lastAck = 0, closed = false;
+
+  /** Why a message ran out of time. @param {End} [last] The last error of the message itself. @returns {End} */
+  function timeoutReason(last) {
+    const problem = tokens.problem(), lost = client.connectionError();
+    const needsToken = !last || last.code === "forbidden" || advice(last) === "reauthenticate";
+    return (needsToken && problem) || last || { code: "unreachable", cause: lost?.code === "unreachable" ? lost.cause : lost };
+  }
+
+  /** Reports the failure of a row. @param {Row} row @param {End} [reason] */
+  function fail(row, reason) {
+    /** @type {Message} */
+    const message = row.message;
+    const why = reason ?? (row.why?.code === "earlier_failed" ? { ...row.why, cause: row.behind?.message.error } : row.hole ? timeoutReason(row.why) : row.why);
+    const error = failure(why ?? {}, "not_placed");
+    message.error = row.unknown ? failure({ code: "outcome_unknown", cause: error }, "unknown") : error;
+    message.error.topic ??= row.frame.topic;
+    if (message.group?.sticky && !row.behind) outbox.cancelBehind(row, (other) => other.message.group === message.group);
+    message.done(message.error, row.hole);
+  }
+
+  /** @param {Message} message @param {number} since When its timeout began. */
+  function push(message, since) {
+    const number = id();
+    outbox.push(number, message.frame, since, message);
+    message.loading?.then(() => (message.loading = undefined), (cause) => {
+      const row = outbox.rows.get(number);
+      if (row) fail(outbox.end(row), { code: "invalid_payload", detail: "the Blob could not be read", cause });
+    }).then(soon);
+    soon();
+  }
+
+  /** The hole in a topic that the application has not seen yet. @param {string} topic */
+  function unseenHole(topic) {
+    const hole = holes.get(topic);
+    if (hole && !hole.seen && clock() < hole.until) return hole;
+    holes.delete(topic);
+    return undefined;
+  }
+
+  /** @param {string} topic @param {Failure} cause */
+  const earlierFailed = (topic, cause) => failure({ code: "earlier_failed", topic, cause }, "not_placed");
+
+  /** @param {string} topic @param {unknown} data @param {Draft | undefined} options @param {Done} done @param {Group} [group] @returns {Message} */
+  function prepare(topic, data, options, done, group) {
+    if (closed || (group && group.login !== login)) throw failure({ code: closed ? "closed" : "signed_out", topic }, "not_placed");
+    const message = { ...toFrame(topic, data, options), access: tokens.access(topic), since: clock(), done, group };
+    // It may be refused before `push` handles this.
+    message.loading?.catch(() => {});
+    return message;
+  }
+
+  /** Moves waiting messages to the outbox, and fails those that have no chance any more. */
+  function admit() {
+    for (const message of waiting) {
+      const { topic } = message.frame, hole = unseenHole(topic), cause = hole?.error ?? message.group?.stopped(topic);
+      // The wait for room counts as time without a node only while nothing is acked.
+      const since = Math.max(message.since, lastAck);
+      if (hole) hole.seen = true;
+      if (cause) message.done(earlierFailed(topic, cause), true);
+      else if (outbox.rows.size < MAX_BULK) push(message, since);
+      else if (due(since + patience) && due(since + patience + outbox.longestAsked())) message.done(failure(timeoutReason(), "not_placed"), true);
+      else return;
+      waiting.delete(message);
+      message.queued?.();
+    }
+  }
+
+  /** @param {Line} line @param {number} before Later messages wait. @param {number} bytes The limit for what is in flight. */
+  function send(line, before, bytes) {
+    const sent = outbox.sent(), ws = line.via === "ws";
+    // A message that the old token does not allow must not be overtaken by one that the new token allows.
+    if (sent.length && (!ws || line.offer || sent[0].message.token !== line.token)) return;
+    let room = sent.reduce((left, { message }) => left - message.size, bytes);
+    /** @param {Row} row */
+    const ready = ({ message }) => message.since < before && !message.loading && message.size <= room && tokens.allows(message.access, line.token);
+    for (let count = sent.length, frame; count < (ws ? WINDOW_WS : WINDOW_HTTP) && (frame = outbox.next(clock(), ready)); count++) {
+      const { message } = /** @type {Row} */ (outbox.rows.get(frame.id));
+      message.token = line.token;
+      room -= message.size;
+      if (!line.welcome?.features?.includes("in_order")) delete frame.in_order;
+      line.wire.send(frame);
+    }
+  }
+
+  return {
+    size: () => outbox.rows.size + waiting.size,
+    topics: outbox.topics,
+    /** When the oldest message in flight left. */
+    oldestSent: () => outbox.sent()[0]?.at ?? Infinity,
+    /** Whether nothing has been acked for half the timeout. */
+    stalled: () => clock() - lastAck >= patience / 2,
+    login: () => login,
+
+    /** @param {string} topic @param {unknown} data @param {Draft} [options] @returns {Promise<Ack>} */
+    publish(topic, data, options) {
+      /** @type {{ resolve(ack: Ack): void, reject(error: unknown): void }} */
+      let settle;
+      const promise = new Observed((resolve, reject) => (settle = { resolve, reject }));
+      /** @type {Done} */
+      const done = (result, hole) => {
+        if (!(result instanceof Error)) return settle.resolve(result);
+        if (hole) {
+          promise.hole = holes.get(topic) ?? { error: result, until: clock() + HOLE_TIME };
+          promise.hole.seen ||= promise.observed;
+          holes.set(topic, promise.hole);
+          if (holes.size > MAX_HOLES) holes.delete(/** @type {string} */ (holes.keys().next().value));
+        }
+        settle.reject(result);
+      };
+      try {
+        const message = prepare(topic, data, options, done), hole = unseenHole(topic);
+        if (outbox.rows.size >= MAX_QUEUED) done(failure({ code: "too_many", topic }, "not_placed"), true);
+        else if (hole) done(earlierFailed(topic, hole.error), true);
+        else push(message, message.since);
+      } catch (error) {
+        done(/** @type {Failure} */ (error));
+      }
+      return promise;
+    },
+
+    /**
+     * Queues a message of a group. It resolves once the message has found room or has failed.
+     * @param {Group} group @param {string} topic @param {unknown} data @param {Draft | undefined} options @param {Done} done @returns {Promise<void>}
+     */
+    enqueue: (group, topic, data, options, done) => new Promise((queued) => {
+      try {
+        if (waiting.size >= MAX_WAITING) throw failure({ code: "too_many", topic, detail: "too many messages are waiting: await write()" }, "not_placed");
+        waiting.add(Object.assign(prepare(topic, data, options, done, group), { queued }));
+        admit();
+        soon();
+      } catch (error) {
+        done(/** @type {Failure} */ (error), /** @type {Failure} */ (error).code === "too_many");
+        queued();
+      }
+    }),
+
+    /** Fails what has timed out, and fills the room. */
+    expire() {
+      for (const row of outbox.expire(clock())) fail(row);
+      admit();
+      // Ten looks a second cost less than knowing which message is next.
+      if (outbox.rows.size) due(clock() + 100);
+    },
+
+    /** @param {Line} line @param {number} before Messages from this time on wait. */
+    send: (line, before) => send(line, before, WINDOW_BYTES),
+    /** Sends as much as a request may have that outlives its page. @param {Line} line */
+    sendLast: (line) => send(line, Infinity, 55e3),
+
+    /** Takes a frame if it is the response to a message. @param {any} frame */
+    hear(frame) {
+      /** @type {Message | undefined} */
+      const message = outbox.rows.get(frame.id)?.message;
+      if (!message) return false;
+      const isFinal = (/** @type {End} */ why) => tokens.isFinal(message.access, /** @type {any} */ (message.token), why);
+      const row = outbox.answer(frame.id, frame.type === "ack" ? undefined : frame, clock(), chance(), isFinal);
+      if (row?.why) fail(row);
+      else if (row) {
+        const { topic, position, reached, duplicate } = frame, ack = { topic, position, reached, duplicate };
+        lastAck = clock();
+        client.onAck(ack);
+        message.done(ack);
+      }
+      return true;
+    },
+
+    /** The connection is gone. @param {End} end */
+    broken(end) {
+      for (const row of outbox.broken(clock(), end)) fail(row);
+    },
+
+    /** Accepts no more messages. */
+    close() {
+      closed = true;
+    },
+
+    /** Fails all messages, and the later ones of existing groups: the client has ended, or the user has logged out. @param {End} why */
+    failAll(why) {
+      login++;
+      for (const row of [...outbox.rows.values()]) fail({ ...outbox.end(row), unknown: row.unknown || row.out, hole: false }, why);
+      for (const message of waiting) {
+        message.done(failure(why, "not_placed"));
+        message.queued?.();
+      }
+      waiting.clear();
+      holes.clear();
+    },
+  };
+}
