@@ -19,8 +19,10 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// Longest text of a cursor, in characters.
+    /// Longest text that nodes of every release accept, in characters. It holds any 100 topics.
     pub const MAX_TEXT: usize = 4096;
+    /// Longest text that this release accepts. It holds any 1,000 topics.
+    pub const MAX_ACCEPTED: usize = 10 * Self::MAX_TEXT;
 
     /// The text of a cursor of one topic, by the hash of its name.
     pub fn text_of_one(hash: u64, position: Position) -> String {
@@ -85,7 +87,7 @@ impl FromStr for Cursor {
     type Err = BadCursor;
 
     fn from_str(text: &str) -> Result<Self, BadCursor> {
-        if text.len() > Self::MAX_TEXT {
+        if text.len() > Self::MAX_ACCEPTED {
             return Err(BadCursor::TooLong(text.len()));
         }
         let bytes = URL_SAFE_NO_PAD
@@ -158,7 +160,7 @@ fn take_leb128(body: &mut &[u8]) -> Result<u64, BadCursor> {
 /// Why a text is no cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadCursor {
-    #[error("a cursor has at most 4096 characters, but this one has {0}")]
+    #[error("a cursor has at most 40960 characters, but this one has {0}")]
     TooLong(usize),
     #[error("the cursor is not complete")]
     Encoding,
@@ -209,9 +211,18 @@ mod tests {
         assert!("AQHOpqnAjq0BJAcqENr2Tx".parse::<Cursor>().is_err());
         assert!("AQHOpqnAjq0BJAcrENr2Tw".parse::<Cursor>().is_err());
         assert_eq!(
-            "A".repeat(4097).parse::<Cursor>(),
-            Err(BadCursor::TooLong(4097))
+            "A".repeat(40_961).parse::<Cursor>(),
+            Err(BadCursor::TooLong(40_961))
         );
+    }
+
+    #[test]
+    fn a_cursor_holds_any_thousand_topics() {
+        let mut cursor = Cursor::default();
+        for hash in 0..1_000 {
+            cursor.set(hash, Position::new(u64::MAX, u64::MAX));
+        }
+        assert_eq!(cursor.to_string().parse(), Ok(cursor));
     }
 
     #[test]

@@ -21,7 +21,7 @@ pub enum Since {
     Earliest,
     /// The last so many messages, 1–1000.
     Last(u32),
-    /// What follows a position already processed.
+    /// What follows a position already processed. `0-0` is [`Since::FIRST`].
     After(Position),
 }
 
@@ -30,6 +30,7 @@ impl fmt::Display for Since {
         match self {
             Self::Latest => f.write_str("latest"),
             Self::Earliest => f.write_str("earliest"),
+            Self::After(Position::NONE) => f.write_str("first"),
             Self::Last(count) => write!(f, "last:{count}"),
             Self::After(position) => fmt::Display::fmt(position, f),
         }
@@ -43,6 +44,7 @@ impl FromStr for Since {
         match text {
             "latest" => Ok(Self::Latest),
             "earliest" => Ok(Self::Earliest),
+            "first" => Ok(Self::FIRST),
             _ => match text.strip_prefix("last:") {
                 // A sign and leading zeros are read by `parse`, and are no count.
                 Some(count) if count.starts_with(|c: char| matches!(c, '1'..='9')) => {
@@ -63,11 +65,25 @@ impl FromStr for Since {
 impl Since {
     /// Most messages of `last:N`.
     pub const MOST_LAST: u32 = 1_000;
+
+    /// The topic's first message, or a gap if that is no longer retained. It is written `first`. No stream has epoch 0,
+    /// so the value cannot be confused with a real position.
+    pub const FIRST: Self = Self::After(Position::NONE);
+
+    /// The position to resume from. [`Since::FIRST`] has none.
+    pub fn position(self) -> Option<Position> {
+        match self {
+            Self::After(Position::NONE) | Self::Latest | Self::Earliest | Self::Last(_) => None,
+            Self::After(position) => Some(position),
+        }
+    }
 }
 
 /// A text that says no place to begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("must be `latest`, `earliest`, `last:1` to `last:1000`, or a position such as 7-42")]
+#[error(
+    "must be `latest`, `first`, `earliest`, `last:1` to `last:1000`, or a position such as 7-42"
+)]
 pub struct BadSince;
 
 /// Why slots are left out. The order is the order of precedence if several hold.
@@ -146,6 +162,15 @@ impl Resumed {
             Answer::Latest => self.head,
         }
     }
+
+    /// For a response to [`Since::Earliest`]: the start of the stream, if messages after it are no longer retained.
+    /// Resuming from there returns the gap that a subscriber of [`Since::FIRST`] must receive.
+    pub fn trimmed_start(&self) -> Option<Position> {
+        match self.answer {
+            Answer::Recovered(from) => Some(from.stream_start()).filter(|start| *start != from),
+            Answer::Gap(_) | Answer::Latest => None,
+        }
+    }
 }
 
 /// What an edge must know of a topic's rules.
@@ -183,7 +208,15 @@ mod tests {
 
     #[test]
     fn a_place_to_begin_is_read_as_it_is_written() {
-        let places = ["latest", "earliest", "last:1", "last:1000", "7-42", "7-0"];
+        let places = [
+            "latest",
+            "first",
+            "earliest",
+            "last:1",
+            "last:1000",
+            "7-42",
+            "7-0",
+        ];
         for text in places {
             assert_eq!(text.parse::<Since>().unwrap().to_string(), text);
         }

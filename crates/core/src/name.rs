@@ -83,6 +83,11 @@ impl TopicName {
         self.0.strip_prefix(MEMBERS).map(|rest| Self(rest.into()))
     }
 
+    /// Text that was sent as a name and is not a valid one. It is only ever written back in an error.
+    pub(crate) fn invalid(raw: &str) -> Self {
+        Self(raw.into())
+    }
+
     /// The first of all names.
     pub(crate) fn least() -> Self {
         Self("!".into())
@@ -125,11 +130,23 @@ pub enum BadTopicName {
     #[error("a topic must have 1 to 255 bytes, but this one has {0}")]
     Length(usize),
     #[error(
-        "the character at byte {at} is not allowed: topics are printable ASCII without spaces, `*` and `>`"
+        "the character at byte {at} is not allowed: topics are printable ASCII without spaces, `*` and `>`, and patterns are not supported in place of a topic"
     )]
     Character { at: usize },
     #[error("the segments of a topic, separated by `.`, must not be empty")]
     EmptySegment,
+}
+
+impl BadTopicName {
+    /// The error text for `raw`, which was given as a topic name. A pattern is reported as such.
+    pub fn explain(&self, raw: &str) -> String {
+        match self {
+            Self::Character { at } if matches!(raw.as_bytes().get(*at), Some(b'*' | b'>')) => {
+                "patterns are not supported here: name each topic, without `*` or `>`".to_owned()
+            }
+            Self::Character { .. } | Self::Length(_) | Self::EmptySegment => self.to_string(),
+        }
+    }
 }
 
 /// A pattern over topic names: `*` is one whole segment, a last `>` is one or more. Neither
@@ -240,6 +257,15 @@ mod tests {
             "x".repeat(256).parse::<TopicName>(),
             Err(BadTopicName::Length(256))
         );
+    }
+
+    #[test]
+    fn a_pattern_in_place_of_a_topic_is_reported_as_one() {
+        let error = |raw: &str| raw.parse::<TopicName>().unwrap_err().explain(raw);
+        for raw in ["order.*", "user.2.>", "*"] {
+            assert!(error(raw).starts_with("patterns are not supported here"));
+        }
+        assert!(error("a b").starts_with("the character at byte 1"));
     }
 
     #[test]

@@ -99,6 +99,14 @@ pub struct Join<D = MemberData> {
     pub member: Option<MemberId>,
     pub guest: bool,
     pub data: Option<D>,
+    /// How long ago the application set `data`. A rejoin with old data does not replace newer data of the member.
+    pub data_age_ms: u64,
+}
+
+/// When data of this age was set. Ages beyond any real one are all the same, so that nothing overflows.
+fn set_at(now: u64, age_ms: u64) -> i64 {
+    const OLDEST_MS: u64 = 1 << 53;
+    now.checked_signed_diff(age_ms.min(OLDEST_MS)).unwrap_or(0)
 }
 
 /// The topic that tells who is in `topic`, or why nobody can be.

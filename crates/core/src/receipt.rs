@@ -39,6 +39,7 @@ pub struct Refusal {
     pub detail: String,
     /// The field as the client sent it, if one is wrong.
     pub field: Option<String>,
+    /// With `invalid_topic` this may be the text that the client sent, which is not a valid name.
     pub topic: Option<TopicName>,
     /// `expectation_failed`: the head.
     pub head: Option<Position>,
@@ -79,6 +80,12 @@ impl Refusal {
     pub fn topic(mut self, topic: TopicName) -> Self {
         self.topic = Some(topic);
         self
+    }
+
+    /// Names the topic as the client sent it, valid or not, so that the client can tell which of its topics was refused.
+    #[must_use]
+    pub fn topic_as_sent(self, raw: &str) -> Self {
+        self.topic(TopicName::invalid(raw))
     }
 
     /// Says when to come back, in ms.

@@ -184,7 +184,10 @@ impl Session {
             );
         }
         if self.topics.len() >= self.limits.topics {
-            let detail = format!("a session can have at most {} topics", self.limits.topics);
+            let detail = format!(
+                "a session can have at most {} topics (`edge.max_topics`)",
+                self.limits.topics
+            );
             return Err(Refusal::new(Code::LimitExceeded, detail).topic(topic.clone()));
         }
         if !self.hashes.insert(topic.hash64()) {

@@ -16,6 +16,8 @@ pub(crate) struct Client {
     /// The address may stand for many: no limit by address holds for it.
     shared: bool,
     pub(crate) agent: Option<Arc<str>>,
+    /// The name that the application gave its session.
+    pub(crate) name: Option<Arc<str>>,
 }
 
 impl Client {
@@ -26,6 +28,7 @@ impl Client {
             address: address.map(|address| address.to_canonical()),
             shared,
             agent: agent.and_then(|value| agent_of(value.as_bytes())),
+            name: None,
         }
     }
 
@@ -38,6 +41,7 @@ impl Client {
                 .agent
                 .as_deref()
                 .and_then(|text| agent_of(text.as_bytes())),
+            name: None,
         }
     }
 
@@ -47,7 +51,8 @@ impl Client {
     }
 }
 
-fn agent_of(raw: &[u8]) -> Option<Arc<str>> {
+/// The part of a `User-Agent` or of a client's name that is kept.
+pub(crate) fn agent_of(raw: &[u8]) -> Option<Arc<str>> {
     let text = String::from_utf8_lossy(raw);
     let text = text.trim();
     let end = text.floor_char_boundary(AGENT);

@@ -1,20 +1,24 @@
 //! What an operator may set of an edge, already validated, and what a node hands it at the start.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::grant::Grants;
 use fanfare_core::id::NodeId;
+use fanfare_core::name::TopicPattern;
 use fanfare_core::pause::Backlog;
 use fanfare_core::readiness::Reason;
 use fanfare_core::view::View;
 use fanfare_host::{Clock, Rng, Tasks};
 use fanfare_protocol::secret::Secret;
 use fanfare_rpc::peer::Peers;
+use fanfare_rpc::public::Reply;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::audit::Operator;
 use crate::limits::{Network, Pressure, Rate};
 use crate::metrics::Metrics;
 use crate::token::{Issuer, Keys, TokenRules};
@@ -94,6 +98,15 @@ pub struct AuthConfig {
     pub tokens: Option<Tokens>,
     /// Messages say who published them.
     pub author: bool,
+    /// Carries out `POST /v1/revoke`. An edge without a cluster has none.
+    pub revoker: Option<Arc<dyn Revoker>>,
+}
+
+/// Revokes tokens for the whole cluster.
+pub trait Revoker: fmt::Debug + Send + Sync + 'static {
+    /// Invalidates the tokens that a subject has now, and writes the audit line, which names `topics`. Returns the wall
+    /// clock in ms; tokens issued up to that second are refused.
+    fn revoke(&self, operator: Operator, subject: String, topics: Vec<TopicPattern>) -> Reply<u64>;
 }
 
 impl Default for AuthConfig {
@@ -103,6 +116,7 @@ impl Default for AuthConfig {
             anonymous: Grants::default(),
             tokens: None,
             author: true,
+            revoker: None,
         }
     }
 }
@@ -174,7 +188,7 @@ pub struct SessionLimits {
     pub per_address: u32,
     /// The same of one subject.
     pub per_subject: u32,
-    /// Topics of one session.
+    /// Topics of one session or poll, at most [`MAX_TOPICS`](Self::MAX_TOPICS).
     pub topics: usize,
     /// Largest message from a WebSocket, in bytes.
     pub ws_frame: usize,
@@ -190,13 +204,27 @@ pub struct SessionLimits {
     pub waiting_bytes: u64,
 }
 
+impl SessionLimits {
+    /// Default of `topics`.
+    pub const DEFAULT_TOPICS: usize = 100;
+    /// Largest `topics`.
+    pub const MAX_TOPICS: usize = fanfare_protocol::limit::MAX_TOPICS;
+
+    /// Most bytes of a request head or of a `hello` frame, where a session may have this many topics. With the default,
+    /// there is room for a token of 16 KiB, a cursor of 4 KiB and 12 KiB of names and headers.
+    pub fn head_bytes(topics: usize) -> usize {
+        const PER_TOPIC: usize = 100;
+        (32 << 10) + PER_TOPIC * topics.saturating_sub(Self::DEFAULT_TOPICS)
+    }
+}
+
 impl Default for SessionLimits {
     fn default() -> Self {
         Self {
             sessions: 100_000,
             per_address: 10_000,
             per_subject: 0,
-            topics: 100,
+            topics: Self::DEFAULT_TOPICS,
             ws_frame: 256 << 10,
             ws_in_flight: 64,
             write_stall: Duration::from_secs(60),

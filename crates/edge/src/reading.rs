@@ -53,6 +53,10 @@ impl Reading {
         request: ResumeRequest,
         wait: Duration,
     ) -> Read<Resumed> {
+        if request.since == Since::FIRST {
+            // Boxed, so that other requests do not carry its state.
+            return Box::pin(self.resume_first(request, wait)).await;
+        }
         if request.since != Since::Latest || request.min_position.is_some() {
             return self.resume_alone(&request, wait).await;
         }
@@ -76,6 +80,19 @@ impl Reading {
         }
     }
 
+    /// Resolves `first` with requests that leaders of every release understand.
+    async fn resume_first(&self, mut request: ResumeRequest, wait: Duration) -> Read<Resumed> {
+        request.since = Since::Earliest;
+        let earliest = self.resume_alone(&request, wait).await?;
+        // A `$members` topic starts at its last list, which replaces everything before it.
+        let trimmed = earliest.trimmed_start();
+        let Some(start) = trimmed.filter(|_| !request.topic.is_members()) else {
+            return Ok(earliest);
+        };
+        request.since = Since::After(start);
+        self.resume_alone(&request, Duration::ZERO).await
+    }
+
     async fn resume_alone(&self, request: &ResumeRequest, wait: Duration) -> Read<Resumed> {
         let topic = &request.topic;
         // Anything else is answered at once, by whoever can.
@@ -90,7 +107,8 @@ impl Reading {
             async move { answers.await.pop() }
         };
         let within = READY_WITHIN.max(wait);
-        self.ask(topic, true, within, wait, call).await
+        let resumed = self.ask(topic, true, within, wait, call).await;
+        resumed.map_err(|refusal| refusal.topic(topic.clone()))
     }
 
     /// A page of what follows `after`: of the leader if `leader`, else of any replica, this node's first.

@@ -316,7 +316,7 @@ impl Sessions {
     }
 }
 
-fn leaving() -> Refusal {
+pub(crate) fn leaving() -> Refusal {
     Refusal::new(Code::Draining, "this node is leaving: try another one")
 }
 
@@ -382,7 +382,8 @@ impl Drop for Guard {
             .saturating_sub(self.row.vitals.opened);
         tracing::info!(
             target: "fanfare::session",
-            session = self.id,
+            session = %self.sessions.name(self.id),
+            client = self.row.vitals.name().as_deref(),
             transport = self.row.vitals.transport,
             code = self.row.output.ended_by().map_or("client", Code::as_str),
             delivered = self.row.output.delivered(),

@@ -24,7 +24,7 @@ pub(crate) fn read_cursor(text: &str, field: &str) -> Result<Option<Cursor>, Ref
 
 /// Reads the name of a topic that is to be read.
 pub(crate) fn reader_topic(text: &str) -> Result<TopicName, Refusal> {
-    let invalid = |why: BadTopicName| Refusal::new(Code::InvalidTopic, why.to_string());
+    let invalid = |why: BadTopicName| Refusal::new(Code::InvalidTopic, why.explain(text));
     let topic = text.parse::<TopicName>();
     topic.map_err(|why| invalid(why).field("topic"))
 }

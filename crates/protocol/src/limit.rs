@@ -31,6 +31,8 @@ impl Default for Limits {
     }
 }
 
+/// Largest [`Limits::topics`]. A cursor holds that many, and a WebSocket may replace all of them in one burst of frames.
+pub const MAX_TOPICS: usize = 1_000;
 /// Most bytes of an `items` frame's JSON, unless it holds one item: WebSocket libraries take so much
 /// without being told.
 pub const FRAME_BYTES: usize = 8 << 10;

@@ -9,6 +9,7 @@ use crate::json::{
     Malformed, Members, Received, Wrong, put_item, put_list, put_number, put_plain, put_string,
     put_text,
 };
+use crate::limit::MAX_TOPICS;
 use crate::query::{BodyFormat, ReadQuery, put_encoded};
 
 /// Appends a poll's answer. `more`: cut by limit or size.
@@ -53,7 +54,9 @@ impl PollBody {
     pub fn read(json: &[u8]) -> Result<Self, Malformed> {
         let mut members = Members::read(json).ok_or(Malformed::NotAnObject)?;
         let mut topics = Vec::new();
-        if let Some(rows) = members.object("topics")? {
+        if let Some(raw) = members.raw("topics") {
+            let rows = Members::read_up_to(raw.as_bytes(), MAX_TOPICS);
+            let rows = rows.ok_or_else(|| Wrong::new("topics", "must be an object"))?;
             for (name, raw) in rows.into_rows() {
                 topics.push(read_topic(&name, raw)?);
             }
@@ -86,12 +89,15 @@ pub fn etag(format: BodyFormat, cursor: &str) -> String {
     format!("W/\"{letter}-{:016x}\"", xxh3_64(cursor.as_bytes()))
 }
 
-/// True if `If-None-Match` names `etag`, compared weakly. `*` names nothing: an answer to it could
-/// hide items. A proxy that compresses may have put a word such as `-gzip` to its end.
+/// True if `If-None-Match` names `etag`, compared weakly. `*` matches every tag (RFC 9110, 13.1.2).
+/// A proxy that compresses may have put a word such as `-gzip` to its end.
 pub fn etag_matches(if_none_match: &str, etag: &str) -> bool {
     fn opaque(tag: &str) -> Option<&str> {
         let quoted = tag.strip_prefix("W/").unwrap_or(tag);
         quoted.strip_prefix('"')?.strip_suffix('"')
+    }
+    if if_none_match.trim() == "*" {
+        return true;
     }
     let wanted = opaque(etag).unwrap_or(etag);
     let mut tags = if_none_match

@@ -8,7 +8,9 @@ use serde_json::Value;
 
 use crate::field::refused;
 use crate::html::{put_attribute, put_escaped};
-use crate::json::{Malformed, Members, Wrong, mend_halves, put_minified, put_plain, read_string};
+use crate::json::{
+    Malformed, Members, Wrong, depth_exceeded, mend_halves, put_minified, put_plain, read_string,
+};
 
 /// Most levels of a member's data. It stands deep in lists, and must not make them too deep for any reader.
 const DEPTH: usize = 32;
@@ -18,13 +20,14 @@ const DEPTH: usize = 32;
 pub fn member_data(json: &str) -> Result<MemberData, Refusal> {
     let mut whole = json.as_bytes().to_vec();
     mend_halves(&mut whole);
-    let value: Value = serde_json::from_slice(&whole).map_err(|why| {
+    serde_json::from_slice::<Value>(&whole).map_err(|why| {
         refused(
             "data",
             format_args!("must be JSON, such as {{\"name\":\"Anna\"}}: {why}"),
         )
     })?;
-    if depth(&value) > DEPTH {
+    // The text is what is stored. The parsed value can be shallower, because a repeated key replaces the earlier one.
+    if depth_exceeded(&whole, DEPTH).is_some() {
         return Err(refused(
             "data",
             format_args!("can have at most {DEPTH} levels"),
@@ -33,14 +36,6 @@ pub fn member_data(json: &str) -> Result<MemberData, Refusal> {
     let mut compact = Vec::with_capacity(whole.len());
     put_minified(&mut compact, &whole);
     MemberData::of_compact(&String::from_utf8_lossy(&compact)).map_err(|why| refused("data", why))
-}
-
-fn depth(value: &Value) -> usize {
-    match value {
-        Value::Array(rows) => 1 + rows.iter().map(depth).max().unwrap_or(0),
-        Value::Object(rows) => 1 + rows.values().map(depth).max().unwrap_or(0),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => 0,
-    }
 }
 
 pub(crate) fn member_id(text: &str, field: &str) -> Result<MemberId, Refusal> {

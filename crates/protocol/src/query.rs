@@ -40,6 +40,46 @@ pub enum ReadRoute {
     Poll,
 }
 
+impl ReadRoute {
+    /// The parameters that it supports in addition to [`READ`].
+    fn parameters(self) -> &'static [&'static str] {
+        match self {
+            Self::Ws => &["heartbeat", "cursors", "token"],
+            Self::Sse => &[
+                "heartbeat",
+                "heartbeats",
+                "format",
+                "token",
+                "join",
+                "member",
+                "guest",
+                "data",
+                "data_age_ms",
+            ],
+            Self::Tail => &[
+                "heartbeat",
+                "join",
+                "member",
+                "guest",
+                "data",
+                "data_age_ms",
+            ],
+            Self::Poll => &[
+                "format",
+                "limit",
+                "wait",
+                "follow",
+                "join",
+                "member",
+                "guest",
+                "data",
+                "data_age_ms",
+                "stay",
+            ],
+        }
+    }
+}
+
 /// How messages are shown on SSE and in polls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum BodyFormat {
@@ -77,6 +117,8 @@ pub struct ReadQuery {
     pub token: Option<Secret>,
     /// Not on a WebSocket, which has frames for that.
     pub joins: UrlJoins,
+    /// The client's name (`_client`), which operators see. A poll is not a session, and has none.
+    pub client: Option<String>,
 }
 
 impl ReadQuery {
@@ -102,23 +144,7 @@ impl ReadQuery {
         accept: Option<&str>,
         limits: &Limits,
     ) -> Result<Self, Refusal> {
-        let known: &[&str] = match route {
-            ReadRoute::Ws => &["heartbeat", "cursors", "token"],
-            ReadRoute::Sse => &[
-                "heartbeat",
-                "heartbeats",
-                "format",
-                "token",
-                "join",
-                "member",
-                "guest",
-                "data",
-            ],
-            ReadRoute::Tail => &["heartbeat", "join", "member", "guest", "data"],
-            ReadRoute::Poll => &[
-                "format", "limit", "wait", "follow", "join", "member", "guest", "data", "stay",
-            ],
-        };
+        let known = route.parameters();
         let mut topics: Vec<TopicName> = Vec::new();
         let (mut from, mut joins) = (Vec::new(), Vec::new());
         let mut given = Given::default();
@@ -126,7 +152,7 @@ impl ReadQuery {
         for pair in pairs(query) {
             let (name, value) = pair?;
             if name == "topic" {
-                add_topic(&mut topics, &value, limits)?;
+                add_topic(&mut topics, &value, limits).map_err(|why| why.topic_as_sent(&value))?;
             } else if name == "from" {
                 from.push(read_since(&value)?);
             } else if name == "join" && route != ReadRoute::Ws {
@@ -145,12 +171,15 @@ impl ReadQuery {
             return Err(refused("topic", "this parameter is required"));
         }
         start::check(&topics, &from)?;
-        let mut query = Self::of(route, topics, from, &given, accept)?;
-        query.joins = UrlJoins::read(&joins, &given)?;
-        if let Some(newer) = last_event_id {
-            query.go_on(&newer);
+        let mut read = Self::of(route, topics, from, &given, accept)?;
+        read.joins = UrlJoins::read(&joins, &given, query)?;
+        if route != ReadRoute::Poll {
+            read.client = extra::optional(query, "_client");
         }
-        Ok(query)
+        if let Some(newer) = last_event_id {
+            read.go_on(&newer);
+        }
+        Ok(read)
     }
 
     /// Goes on where `newer` says; `cursor` holds for topics of which it says nothing.
@@ -203,6 +232,7 @@ impl ReadQuery {
             cursors: given.flag("cursors")?,
             token,
             joins: UrlJoins::default(),
+            client: None,
         })
     }
 }
@@ -357,7 +387,10 @@ fn whole_number(text: &str) -> Option<u64> {
 fn add_topic(topics: &mut Vec<TopicName>, text: &str, limits: &Limits) -> Result<(), Refusal> {
     let topic = reader_topic(text)?;
     if topics.len() == limits.topics {
-        let why = format!("there can be at most {} topics", limits.topics);
+        let why = format!(
+            "there can be at most {} topics (`edge.max_topics`)",
+            limits.topics
+        );
         return Err(Refusal::new(Code::LimitExceeded, why).field("topic"));
     }
     if topics.iter().any(|have| have.hash64() == topic.hash64()) {

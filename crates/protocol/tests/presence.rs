@@ -39,6 +39,7 @@ fn data_is_taken_only_if_everybody_can_read_a_list_with_it() {
         "1},{\"id\":\"ben\"",
         "1e999",
         &nested(33),
+        &format!(r#"{{"a":{},"a":1}}"#, nested(32)),
         &long(1_025),
     ] {
         assert_eq!(taken(bad), None, "{bad}");
@@ -50,6 +51,22 @@ fn the_next_poll_joins_as_this_one_did() {
     let asked = "join=a&join=b&member=J%C3%BCrgen&data=%7B%22n%22%3A1%7D&stay=20";
     let query = read(ReadRoute::Poll, asked).unwrap();
     assert_eq!(next_url("", &query, Some("")), format!("/v1/poll?{asked}"));
+}
+
+#[test]
+fn the_next_poll_says_how_old_its_data_is_unless_the_data_is_replaced() {
+    let dated = |query: &str, wall_ms| {
+        let mut query = read(ReadRoute::Poll, query).unwrap();
+        query.joins.date_data(wall_ms);
+        let next = next_url("", &query, Some("")).replace("/v1/poll?", "");
+        (query.joins.joins[0].data_age_ms, next)
+    };
+    let (age_ms, next) = dated("join=a&data=1&data_age_ms=500", 10_000);
+    assert_eq!(age_ms, 500);
+    // Older nodes would refuse that parameter.
+    assert!(!next.contains("data_age_ms"), "{next}");
+    assert_eq!(dated(&next, 70_000), (60_500, next.clone()));
+    assert_eq!(dated(&next.replace("data=1", "data=2"), 70_000).0, 0);
 }
 
 #[test]
@@ -105,6 +122,7 @@ fn frames_are_written_as_they_are_read() {
     for json in [
         r#"{"type":"join","id":1,"topic":"chat.7","member":"anna","data":{"name":"Anna"}}"#,
         r#"{"type":"join","id":1,"topic":"chat.7","guest":true}"#,
+        r#"{"type":"join","id":1,"topic":"chat.7","data":1,"data_age_ms":5}"#,
         r#"{"type":"leave","id":2,"topic":"chat.7"}"#,
     ] {
         let frame = ClientFrame::read(json.as_bytes(), &Limits::default()).unwrap();

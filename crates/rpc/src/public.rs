@@ -22,7 +22,7 @@ use fanfare_core::shard::{RuleChange, Toll};
 use fanfare_core::view::View;
 use tokio::sync::mpsc;
 
-pub use crate::caller::{Caller, Remote, Reply};
+pub use crate::caller::{Caller, Gate, Purpose, Remote, Reply};
 use crate::keys::KeyAdmin;
 use crate::roster::{
     ClientOrder, ClientsPage, NodeCounts, SessionInfo, SessionsAsked, SessionsPage, Target,
@@ -98,6 +98,8 @@ pub struct SubscribeRequest {
     pub cursors: bool,
     /// Topics to be a member of while it lasts. Whether their data is JSON is the edge's to say.
     pub joins: Vec<Join<String>>,
+    /// The client's name, which operators see.
+    pub client: Option<String>,
 }
 
 /// From where one topic is wanted.
@@ -163,7 +165,7 @@ pub trait History: Send + Sync + 'static {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistoryRequest {
     pub topic: TopicName,
-    /// `None`: from the start.
+    /// `None`: from the oldest retained message. [`Position::NONE`]: as [`Since::FIRST`].
     pub after: Option<Position>,
     /// Most items, 1–1000.
     pub limit: u32,

@@ -32,7 +32,7 @@ pub struct Whom {
     /// Who follows it.
     pub topic: Option<TopicName>,
     pub address: Option<Network>,
-    /// Part of what the client calls itself (`User-Agent`), in any case.
+    /// Part of what the client calls itself (its `User-Agent` or its name), in any case.
     pub agent: Option<String>,
 }
 
@@ -135,6 +135,10 @@ pub struct SessionInfo {
     pub address: Option<IpAddr>,
     /// The beginning of its `User-Agent`.
     pub agent: Option<String>,
+    /// The name that the application gave its client.
+    pub name: Option<String>,
+    /// The topics that it has joined.
+    pub joins: Vec<TopicName>,
     /// For how long nothing came from it, heartbeats included; `None`: its transport only takes.
     pub quiet: Option<Duration>,
 }
@@ -153,6 +157,8 @@ impl From<SessionRow> for SessionInfo {
             row,
             address: None,
             agent: None,
+            name: None,
+            joins: Vec::new(),
             quiet: None,
         }
     }
@@ -269,6 +275,8 @@ pub struct ClientRow {
     /// `None` without the others: publishers that a node does not tell apart.
     pub address: Option<IpAddr>,
     pub agent: Option<String>,
+    /// The name that the application gave its sessions.
+    pub name: Option<String>,
     pub subject: Option<String>,
     /// Sessions that are open.
     pub sessions: u64,

@@ -12,7 +12,8 @@ use bytes::Bytes;
 use fanfare_host::{Listener, Seldom, Stream};
 use fanfare_rpc::client::ClientSettings;
 use futures_util::future::{BoxFuture, FutureExt as _};
-use http::{Request, Response};
+use http::header::TRANSFER_ENCODING;
+use http::{HeaderMap, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -356,10 +357,26 @@ where
     if let Some(cut) = streams::cut() {
         extensions.insert(cut);
     }
+    let respond = |request: Request<Body>| {
+        if has_unsupported_coding(request.headers()) {
+            let mut response = Response::new(Body::empty());
+            *response.status_mut() = StatusCode::NOT_IMPLEMENTED;
+            return std::future::ready(Ok(response)).left_future();
+        }
+        service.oneshot(request).right_future()
+    };
     match &connection.remains {
-        Some(remains) => rest::answered(remains, request, |body| service.oneshot(body)).await,
-        None => service.oneshot(request.map(Body::new)).await,
+        Some(remains) => rest::answered(remains, request, respond).await,
+        None => respond(request.map(Body::new)).await,
     }
+}
+
+/// True for a transfer coding other than a single `chunked`. hyper removes only that one, so the service would take the
+/// encoded bytes for the content (RFC 9112, 6.1).
+fn has_unsupported_coding(headers: &HeaderMap) -> bool {
+    let mut codings = headers.get_all(TRANSFER_ENCODING).iter();
+    let first = codings.next().map(|value| value.as_bytes().trim_ascii());
+    first.is_some_and(|first| !first.eq_ignore_ascii_case(b"chunked")) || codings.next().is_some()
 }
 
 #[cfg(test)]

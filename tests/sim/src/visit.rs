@@ -112,6 +112,7 @@ impl<'a> Visit<'a> {
             member: member.as_ref().map(|id| id.parse().expect("an id")),
             guest: person.is_guest,
             data: data.as_ref().map(|json| member_data(json).expect("JSON")),
+            data_age_ms: 0,
         };
         let node = self.node.to_owned();
         self.note(|session, topic| Event::Join {

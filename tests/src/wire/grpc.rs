@@ -47,6 +47,7 @@ impl Subscription {
             topic: (*topic).to_owned(),
             at,
             min_position: None,
+            ..pb::Start::default()
         };
         let request = pb::SubscribeRequest {
             topics: topics.iter().map(start).collect(),
@@ -54,6 +55,7 @@ impl Subscription {
             heartbeat_ms: 0,
             cursors: true,
             joins: Vec::new(),
+            ..pb::SubscribeRequest::default()
         };
         let stream = client.subscribe(request).await?.into_inner();
         Ok(Self { stream })

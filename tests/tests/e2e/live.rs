@@ -160,6 +160,7 @@ fn one_grpc_channel_carries_a_session_a_user_and_what_they_publish() -> Result<(
             topic: "news".to_owned(),
             at: Some(pb::start::At::Latest(true)),
             min_position: None,
+            ..pb::Start::default()
         };
         let mut subscriber = SubscriberClient::new(channel.clone());
         let mut users = Vec::new();

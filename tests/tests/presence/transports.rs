@@ -21,6 +21,7 @@ fn grpc_join(data: &str) -> pb::SubscribeRequest {
             member: "grpc".to_owned(),
             guest: false,
             data: data.to_owned(),
+            ..pb::Join::default()
         }],
         ..pb::SubscribeRequest::default()
     }
@@ -95,6 +96,7 @@ fn every_transport_joins_and_every_one_is_told_the_same_list() -> Result<()> {
             "sse?format=html",
             "tail?from=last:1",
             "poll?wait=5",
+            "poll?from=first",
             "poll?format=html",
         ] {
             let mut body = stream(2, format!("/v1/{path}&topic={MEMBERS}"))
@@ -178,6 +180,32 @@ fn a_websocket_changes_its_data_and_leaves_at_once() -> Result<()> {
         );
         ensure!(follower.until_count(0).await?.gone() == ["anna"]);
         ensure!(ask(&mut anna, leave).await?["code"] == "invalid_argument");
+        Ok(())
+    })
+}
+
+#[test]
+fn a_reconnect_or_a_repeated_poll_keeps_the_data_that_another_device_has_set() -> Result<()> {
+    Cluster::run(3, async |cluster| {
+        let edge = |at: usize| cluster.node(at).edge.as_str();
+        let follower = Follower::start(&[edge(0).to_owned()]).await?;
+        let poll = format!("/v1/poll?join={TOPIC}&member=anna&data=1&data_age_ms=60000");
+        let next = http::get(edge(0), &poll).await?.next().context("no link")?;
+        follower.until_count(1).await?;
+        let frame = |data, age_ms| json!({"type": "join", "id": 2, "topic": TOPIC, "member": "anna", "data": data, "data_age_ms": age_ms});
+        let mut phone = session(edge(1)).await?;
+        ensure!(ask(&mut phone, frame(2, 0)).await?["type"] == "joined");
+
+        // A node reports its members in order, so Anna's joins there are known once a later member is.
+        let mut sockets = Vec::new();
+        for at in 0..3 {
+            ensure!(http::get(edge(at), &next).await?.status == 200);
+            let mut laptop = session(edge(at)).await?;
+            ensure!(ask(&mut laptop, frame(1, 60_000)).await?["type"] == "joined");
+            sockets.extend([laptop, join(edge(at), &format!("later{at}")).await?]);
+        }
+        let seen = follower.until_count(4).await?;
+        ensure!(seen.here["anna"] == 2, "{seen:?}");
         Ok(())
     })
 }

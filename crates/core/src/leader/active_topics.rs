@@ -82,6 +82,11 @@ impl Unserved {
             Self::Durable => {
                 Refusal::new(Code::NotReady, "the class of the topic has just changed")
             }
+            Self::NoRoom if topic.is_members() => Refusal {
+                detail: "the leader has no memory for more member lists: raise `presence.bytes`"
+                    .to_owned(),
+                ..refusals::no_room_for_topics()
+            },
             Self::NoRoom => refusals::no_room_for_topics(),
         }
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
 use super::link::{Claim, Claimant, Claims, MemberClaim};
-use super::{GRACE_MS, MemberData, Who};
+use super::{GRACE_MS, MemberData, Who, set_at};
 use crate::id::{NodeId, ShardId};
 use crate::name::TopicName;
 
@@ -53,7 +53,8 @@ pub struct Local {
 struct Row {
     connections: u32,
     data: Option<MemberData>,
-    data_ms: u64,
+    /// When the data was set. It is negative if that was before this node's clock began.
+    data_ms: i64,
     grace_until: u64,
     stays_until: u64,
 }
@@ -105,20 +106,25 @@ impl Local {
         self.bytes
     }
 
-    /// A connection begins a visit. That of a poll holds for `stay_ms`, even if this node dies.
+    /// A connection begins a visit. That of a poll holds for `stay_ms`, even if this node dies. `data` comes with its
+    /// age in ms, and is ignored if the member has newer data.
     pub fn join(
         &mut self,
         visit: &Visit,
-        data: Option<MemberData>,
+        data: Option<(MemberData, u64)>,
         stay_ms: u64,
         now: u64,
     ) -> Result<(), Full> {
+        let data_ms = set_at(now, data.as_ref().map_or(0, |(_, age_ms)| *age_ms));
+        let known = self.rows.get(visit);
+        let is_outdated = known.is_some_and(|row| row.data.is_some() && row.data_ms > data_ms);
+        let data = data.map(|(data, _)| data).filter(|_| !is_outdated);
         self.check_room(visit, data.as_ref())?;
         self.change(visit, now, |row| {
             row.connections += 1;
             row.stays_until = row.stays_until.max(now + stay_ms);
             if data.is_some() {
-                (row.data, row.data_ms) = (data, now);
+                (row.data, row.data_ms) = (data, data_ms);
             }
         });
         Ok(())
@@ -128,7 +134,7 @@ impl Local {
     pub fn update(&mut self, visit: &Visit, data: MemberData, now: u64) -> Result<(), Full> {
         self.check_room(visit, Some(&data))?;
         self.change(visit, now, |row| {
-            (row.data, row.data_ms) = (Some(data), now);
+            (row.data, row.data_ms) = (Some(data), set_at(now, 0));
         });
         Ok(())
     }
@@ -291,7 +297,7 @@ fn claim(visit: &Visit, row: &Row, least_grace_ms: u64, now: u64) -> Claim {
         grace_ms: row.grace_until.saturating_sub(now).max(least_grace_ms),
         stays_ms: row.stays_until.saturating_sub(now),
         data: row.data.clone(),
-        data_age_ms: now.saturating_sub(row.data_ms),
+        data_age_ms: now.saturating_add_signed(row.data_ms.saturating_neg()),
     };
     Claim::Member(topic, member)
 }

@@ -7,7 +7,9 @@ use std::ops::Bound;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::link::{Claimant, MemberClaim};
-use super::{Counts, Full, GRACE_MS, Member, MemberData, MemberId, MemberList, MemberQuery};
+use super::{
+    Counts, Full, GRACE_MS, Member, MemberData, MemberId, MemberList, MemberQuery, set_at,
+};
 use crate::injected::bug;
 
 /// What a room takes that is not empty, beside its members.
@@ -56,8 +58,9 @@ struct Present {
     data: Option<MemberData>,
     /// Below 0 for what was said before the shard had run so long.
     data_ms: i64,
-    /// Who said it. Its later word is newer, whatever the link has added to the ages.
-    data_by: Option<Claimant>,
+    /// The node that reported it, and until when that node remembers the member. Until then the node compares the ages
+    /// itself, so its later claims win, whatever delay the link has added.
+    data_by: Option<(Claimant, u64)>,
     claimants: Vec<Claimant>,
     grace_until: u64,
     stays_until: u64,
@@ -104,9 +107,19 @@ impl Room {
             }
             return Ok(());
         }
-        let said_ms = now.checked_signed_diff(claim.data_age_ms).unwrap_or(0);
-        let is_newer =
-            present.data_by.is_none_or(|known| known == by) || said_ms >= present.data_ms;
+        let said_ms = set_at(now, claim.data_age_ms);
+        let remembers_until = match claim.connected {
+            true => u64::MAX,
+            false => now.saturating_add(claim.grace_ms.max(claim.stays_ms)),
+        };
+        let is_newer = match &mut present.data_by {
+            None => true,
+            Some((known, until)) if *known == by && now < *until => {
+                *until = remembers_until;
+                true
+            }
+            Some(_) => said_ms >= present.data_ms,
+        };
         let data = claim.data.filter(|_| is_newer);
         let had = texts(&key, present.data.as_ref());
         let more = match is_new {
@@ -123,7 +136,8 @@ impl Room {
             self.news = News::Members;
         }
         if data.is_some() {
-            (present.data, present.data_ms, present.data_by) = (data, said_ms, Some(by));
+            (present.data, present.data_ms) = (data, said_ms);
+            present.data_by = Some((by, remembers_until));
         }
         self.put(key, present);
         Ok(())
@@ -283,6 +297,11 @@ impl Room {
             .extend(present.end().map(|end| (end, key.clone())));
         self.members.insert(key, present);
     }
+}
+
+/// Bytes of a member in a list, without escapes.
+pub(super) fn listed_bytes(key: &Key, data: Option<&MemberData>) -> u64 {
+    texts(key, data) + LISTED
 }
 
 fn texts(key: &Key, data: Option<&MemberData>) -> u64 {

@@ -63,6 +63,10 @@ pub struct Rooms {
     /// Claims that were left out since the nodes were last asked.
     left_out: u64,
     round: u64,
+    /// Streams that would take less memory as a single list.
+    shrinkable: usize,
+    /// When to check again whether they must shrink. Other shards use up the node's budget without notice.
+    shrink_ms: u64,
 }
 
 #[derive(Debug, Default)]
@@ -79,6 +83,12 @@ impl Row {
             members: self.room.bytes(),
             streams: self.stream.as_ref().map_or(0, |stream| stream.bytes()),
         }
+    }
+
+    fn can_shrink(&self) -> bool {
+        self.stream
+            .as_ref()
+            .is_some_and(|stream| stream.can_shrink())
     }
 
     fn next_due(&self, settling: bool) -> Option<u64> {
@@ -106,6 +116,8 @@ impl Rooms {
             shortage: Shortage::None,
             left_out: 0,
             round: 0,
+            shrinkable: 0,
+            shrink_ms: 0,
         }
     }
 
@@ -211,7 +223,8 @@ impl Rooms {
             Shortage::LeftOut(at) | Shortage::AskedAgain(at) => Some(at),
         };
         let room = self.due.first().map(|(at, _)| *at);
-        [self.settling.due_ms(), shortage, room]
+        let shrink = (self.shrinkable > 0).then_some(self.shrink_ms);
+        [self.settling.due_ms(), shortage, room, shrink]
             .into_iter()
             .flatten()
             .min()
@@ -223,6 +236,7 @@ impl Rooms {
             self.change_all(|_| {});
         }
         self.mend_shortage(now);
+        self.shrink_streams(now);
         let at = self.moment(now, wall_ms);
         let frugal = self.used.streams > self.allowed.streams / 2;
         let due = self.due.iter().take_while(|(due, _)| *due <= now);
@@ -238,6 +252,22 @@ impl Rooms {
             sent.extend(notices.map(|notices| (topic, notices)));
         }
         sent
+    }
+
+    /// Compacts the streams that can shrink, if the budget for streams is used up.
+    fn shrink_streams(&mut self, now: u64) {
+        if now < self.shrink_ms {
+            return;
+        }
+        self.shrink_ms = now + LOOK_MS;
+        if self.shrinkable == 0 || self.used.streams < self.allowed.streams {
+            return;
+        }
+        let shrinkable = self.rows.iter().filter(|(_, row)| row.can_shrink());
+        let topics: Vec<TopicName> = shrinkable.map(|(topic, _)| topic.clone()).collect();
+        for topic in &topics {
+            self.change(topic, |row| row.stream.as_deref_mut().map(Stream::compact));
+        }
     }
 
     fn mend_shortage(&mut self, now: u64) {
@@ -346,6 +376,7 @@ impl Rooms {
                 self.used.members -= row.memory().members;
                 self.used.streams -= row.memory().streams;
                 self.members -= row.room.len() as u64;
+                self.shrinkable -= usize::from(row.can_shrink());
                 row
             }
             None => Box::new(self.new_row()),
@@ -363,6 +394,7 @@ impl Rooms {
             self.used.members += row.memory().members;
             self.used.streams += row.memory().streams;
             self.members += row.room.len() as u64;
+            self.shrinkable += usize::from(row.can_shrink());
             self.rows.insert(topic.clone(), row);
         }
         result

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::json::{self, Change};
-use super::room::{Key, News, Room};
+use super::room::{Key, News, Room, listed_bytes};
 use super::{Counts, MemberData};
 use crate::attach::{Listener, Listeners, Notice};
 use crate::gap::{Answer, Gap, GapReason, Page, Policy, Resumed, Since, TrimmedBy};
@@ -27,6 +27,9 @@ const LINGER_MS: u64 = 300_000;
 /// What a stream takes beside its messages, and for each member that it has shown.
 const STREAM: u64 = 1 << 10;
 const SHOWN: u64 = 40;
+
+/// History beyond one and a half lists and this many bytes is dropped when memory is short.
+const SLACK: u64 = 512;
 
 /// Between two turns, in ms.
 fn pause(present: u64) -> u64 {
@@ -55,6 +58,8 @@ struct Shown {
     /// Only some are named.
     sample: bool,
     partial: bool,
+    /// About the bytes of its list.
+    bytes: u64,
 }
 
 impl Shown {
@@ -67,10 +72,14 @@ impl Shown {
         let named = room
             .members()
             .take(if sample { SAMPLE } else { room.len() });
+        let named = named.map(|(key, data)| (key.clone(), data.cloned()));
+        let members: Vec<_> = named.collect();
         Self {
-            members: named
-                .map(|(key, data)| (key.clone(), data.cloned()))
-                .collect(),
+            bytes: members
+                .iter()
+                .map(|(key, data)| listed_bytes(key, data.as_ref()))
+                .sum(),
+            members,
             counts: (!settling).then(|| room.counts()),
             sample,
             partial: sample || room.lacks(),
@@ -120,6 +129,8 @@ pub struct Stream {
     change_bytes: u64,
     written_ms: u64,
     used_ms: u64,
+    /// Memory is short: the next turn writes a list and drops everything before it.
+    compacting: bool,
 }
 
 impl Stream {
@@ -136,6 +147,7 @@ impl Stream {
             change_bytes: 0,
             written_ms: 0,
             used_ms: at.now,
+            compacting: false,
         };
         room.told();
         stream.write_list(at);
@@ -145,6 +157,16 @@ impl Stream {
     /// Bytes that it takes.
     pub(super) fn bytes(&self) -> u64 {
         STREAM + self.history.bytes() + self.shown.members.len() as u64 * SHOWN
+    }
+
+    /// True if a single list would take much less memory than its history does.
+    pub(super) fn can_shrink(&self) -> bool {
+        self.history.len() > 1 && self.history.bytes() > self.shown.bytes * 3 / 2 + SLACK
+    }
+
+    /// Replaces the history with a single list in the next turn. Readers that are behind get a gap, and then that list.
+    pub(super) fn compact(&mut self) {
+        self.compacting = true;
     }
 
     /// When the next message is due, if there may be something to say.
@@ -157,6 +179,7 @@ impl Stream {
         let present = match room.news() {
             _ if settling != self.shown.counts.is_none() => room.len() as u64,
             News::Members => room.len() as u64,
+            News::None if self.compacting => room.counts().count,
             // A few members among many guests still join within a second (C29).
             News::Guests => room.counts().count,
             News::None => return None,
@@ -185,7 +208,8 @@ impl Stream {
         let change = self.shown.change_to(&next);
         let is_news = !change.is_empty() || next.counts != self.shown.counts;
         let few = if frugal { 0 } else { FEW_CHANGES };
-        let wants_list = is_news && self.change_bytes > self.list_bytes.max(few);
+        let wants_list =
+            self.compacting || (is_news && self.change_bytes > self.list_bytes.max(few));
         // Injected: changes that are under way are forgotten when a list is written.
         if next.kind() != self.shown.kind() || (wants_list && bug("B21")) {
             self.shown = next;
@@ -199,10 +223,8 @@ impl Stream {
         let json = is_news.then(|| change.json(next.counts, next.partial));
         self.shown = next;
         room.told();
-        let Some(json) = json else {
-            return Vec::new();
-        };
-        let (bytes, mut notices) = self.append(EventName::change(), json, at);
+        let change = json.map(|json| self.append(EventName::change(), json, at));
+        let (bytes, mut notices) = change.unwrap_or_default();
         self.change_bytes += bytes;
         if wants_list {
             notices.append(&mut self.write_list(at));
@@ -214,6 +236,9 @@ impl Stream {
     fn write_list(&mut self, at: Moment) -> Vec<Notice> {
         self.history.cut(self.beginning.offset);
         self.beginning = self.history.head();
+        if std::mem::take(&mut self.compacting) {
+            self.history.cut(self.beginning.offset);
+        }
         let members = self.shown.members.iter();
         let members = members.map(|(key, data)| (&key.1, data.as_ref()));
         let json = json::list(self.shown.counts, self.shown.partial, members);

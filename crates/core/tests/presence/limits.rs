@@ -1,5 +1,6 @@
 //! Large topics (C32), and what happens when memory is used up.
 
+use fanfare_core::gap::{Answer, Since};
 use fanfare_core::position::Epoch;
 use fanfare_core::presence::{End, Full, GRACE_MS, Local, NoStream};
 use serde_json::Value;
@@ -133,6 +134,40 @@ fn a_stream_that_nobody_reads_gives_its_room_to_another() {
     world.pass(1);
     assert_eq!(world.rooms.memory(), followed);
     assert_eq!(read(&mut world, "other"), Ok(()));
+}
+
+#[test]
+fn a_room_that_has_emptied_gives_up_its_history_once_the_budget_is_used_up() {
+    let mut world = World::new();
+    let empty = world.rooms.memory().streams;
+    let behind = world.stream(|stream| stream.resume_from(Since::Latest).head);
+    crowd(
+        &mut world,
+        0..150,
+        Some(&format!("\"{}\"", "x".repeat(900))),
+    );
+    seen(&mut world);
+    go(&mut world, 0..150);
+    assert_eq!(seen(&mut world), (0, 0, false));
+    assert!(world.rooms.memory().streams > 100_000);
+
+    // Other shards take the rest of the node's budget while nothing happens here.
+    world.allow(1 << 20, 50_000);
+    assert_eq!(seen(&mut world), (0, 0, false));
+    assert_eq!(world.rooms.memory().streams, empty);
+    let resumed = world.stream(|stream| stream.resume_from(Since::After(behind)));
+    assert!(matches!(resumed.answer, Answer::Gap(gap) if gap.to.next() == resumed.head));
+}
+
+#[test]
+fn a_list_that_exceeds_the_budget_by_itself_is_not_written_again_and_again() {
+    let mut world = World::new();
+    world.allow(1 << 20, 2_000);
+    crowd(&mut world, 0..500, Some("1"));
+    assert_eq!(seen(&mut world), (500, 500, false));
+    world.subscriber.take();
+    world.pass(60_000);
+    assert!(world.subscriber.take().is_empty());
 }
 
 #[test]

@@ -5,5 +5,6 @@
 
 mod limits;
 mod random;
+mod rejoin;
 mod stories;
 mod world;

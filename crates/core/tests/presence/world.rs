@@ -95,7 +95,7 @@ impl World {
     pub(crate) fn join(&mut self, node: usize, name: &str, json: Option<&str>) {
         let local = &mut self.nodes[node].local;
         local
-            .join(&visit(name), json.map(data), 0, self.now)
+            .join(&visit(name), json.map(|json| (data(json), 0)), 0, self.now)
             .unwrap();
     }
 

@@ -16,6 +16,7 @@ use crate::auth::Bearer;
 use crate::grpc_publish::{bearer, counted};
 use crate::sessions::Sessions;
 use crate::transport::grpc::GrpcReader;
+use crate::transport::wait::{OnDrain, guarded};
 
 async fn list(
     sessions: &Sessions,
@@ -29,7 +30,8 @@ async fn list(
     state
         .access
         .check(&bearer.rights, &bearer.client, Act::Presence, &query.topic)?;
-    sessions.reading().members(&members, query).await
+    let listing = sessions.reading().members(&members, query);
+    guarded(state, &bearer.rights, OnDrain::Continue, listing).await
 }
 
 /// Answers `GET /v1/members`.

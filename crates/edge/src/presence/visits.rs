@@ -125,6 +125,9 @@ impl Visits {
             (None, _) if self.rows.len() >= MAX_JOINS => return Err(too_many(topic)),
             (None, data) => {
                 let stay_ms = self.stay_ms;
+                // Data from the token is as new as the token.
+                let age_ms = join.data.as_ref().map_or(0, |_| join.data_age_ms);
+                let data = data.map(|data| (data, age_ms));
                 let joined = self
                     .presence
                     .change(|local, now| local.join(&visit, data, stay_ms, now));
@@ -161,6 +164,7 @@ impl Visits {
                 member: visit.who.id().cloned(),
                 guest: visit.who == Who::Guest,
                 data: None,
+                data_age_ms: 0,
             };
             match rights
                 .check(Act::Presence, topic)

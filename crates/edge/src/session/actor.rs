@@ -20,8 +20,9 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::session::{Due, Limits, Session};
 use fanfare_protocol::json::client_frame::{BadFrame, ClientFrame, Subscribe};
 use fanfare_protocol::json::server_frame::{
-    IN_ORDER, PRESENCE, ServerFrame, Unsubscribed, Welcome, WelcomeLimits,
+    DATA_AGE, IN_ORDER, PRESENCE, ServerFrame, Unsubscribed, Welcome, WelcomeLimits,
 };
+use tokio::sync::oneshot;
 
 use super::attach::{AttachRequest, Attached, attach};
 use super::common::Common;
@@ -63,6 +64,8 @@ pub(crate) struct State {
     stream: Option<Arc<PublishStream>>,
     /// Each with its `id`, and whether it is `in_order`.
     drafts: VecDeque<(u64, Draft, bool)>,
+    /// Held while a connection that has ended waits for `drafts` to become empty.
+    closing: Option<oneshot::Sender<()>>,
     /// Topics that it has joined; most sessions have none.
     visits: Option<Box<Visits>>,
     over: bool,
@@ -104,6 +107,7 @@ impl Hear for State {
             } => self.attached(serial, id, &topic, result),
             Msg::Room(room) => self.room(myself, room),
             Msg::Published { id, result } => self.published(id, result),
+            Msg::Closing(done) => self.closing = Some(done).filter(|_| !self.drafts.is_empty()),
             Msg::Lost(sub, why) => self.lost(sub, why),
             Msg::Tick => self.tick(),
             Msg::End(why) => self.end(why),
@@ -154,10 +158,11 @@ impl State {
             serial: 0,
             stream: None,
             drafts: VecDeque::new(),
+            closing: None,
             visits: opening.visits,
             over: false,
         };
-        state.is_let_in_to_join();
+        state.on_joins_changed();
         for one in opening.attached {
             state.control.on_subscribe(&one.topic).ok();
             state.is_let_in_to(&one.topic);
@@ -248,7 +253,11 @@ impl State {
 
     fn welcome(&mut self, id: Option<u64>) {
         // Nodes of older releases know nothing of them.
-        let features = [(IN_ORDER, level::KEEPS_ORDER), (PRESENCE, level::PRESENCE)];
+        let features = [
+            (IN_ORDER, level::KEEPS_ORDER),
+            (PRESENCE, level::PRESENCE),
+            (DATA_AGE, level::PRESENCE),
+        ];
         let now = self.common.state.deps.view.borrow().level;
         let features = features.into_iter().filter(|(_, from)| now >= *from);
         self.vitals.open.store(true, Ordering::Relaxed);
@@ -284,7 +293,7 @@ impl State {
             Err(refusal) => self.refuse(Some(id), refusal),
             // Other topics may be answered before, and the last cursor is what a client comes back with.
             Ok(()) => {
-                if let Since::After(at) = since {
+                if let Some(at) = since.position() {
                     self.output.present(&topic, at);
                 }
             }
@@ -465,6 +474,7 @@ impl State {
     fn end(&mut self, why: Refusal) {
         self.over = true;
         self.visits = None;
+        self.closing = None;
         let cursor = self.output.cursor();
         self.output.say(&SessionEvent::Disconnect { why, cursor });
         self.vitals.ended.notify_one();

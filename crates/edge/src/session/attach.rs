@@ -58,7 +58,7 @@ pub(crate) struct Attached {
 pub(crate) async fn attach(common: &Common, request: AttachRequest) -> Result<Attached, Refusal> {
     let relay = common.relays.lease(&request.topic);
     let known = match (request.since, request.min_position) {
-        (Since::After(at), None) => relay.resume_from(at),
+        (Since::After(at), None) if request.since != Since::FIRST => relay.resume_from(at),
         // Injected: the head is what this node has heard of.
         (Since::Latest, None) if bug("B13") => relay.resume_latest(),
         _ => None,

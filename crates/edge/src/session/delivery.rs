@@ -20,7 +20,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::fetch::{Fetch, Want};
 use super::held::Held;
 pub(crate) use super::locked::Whereabouts;
-use super::locked::{AHEAD, DrainResult, State, Sub};
+use super::locked::{AHEAD, DrainResult, SPARE_PLACES, State, Sub};
 use super::sink::{Counts, Source};
 use super::wire::{Flush, SessionEvent, Wire};
 use crate::relay::{Block, EdgeRun, LiveReader};
@@ -117,6 +117,7 @@ impl<W: Wire> Delivery<W> {
             subs: Vec::new(),
             wire,
             cursor,
+            places: config.sessions.topics + SPARE_PLACES,
             waker: None,
             news: false,
             over: false,
@@ -339,17 +340,15 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         state.next_sub += 1;
         let hash = topic.hash64();
         state.cursor.set(hash, at);
-        let cursor = state.cursor.to_string();
-        let (topic, resumed) = (topic.clone(), resumed.clone());
-        self.put(
-            &mut state,
-            &SessionEvent::Subscribed {
+        if W::ANNOUNCES_TOPICS {
+            let subscribed = SessionEvent::Subscribed {
                 id,
                 topic: topic.clone(),
-                resumed,
-                cursor,
-            },
-        );
+                resumed: resumed.clone(),
+                cursor: state.cursor.to_string(),
+            };
+            self.put(&mut state, &subscribed);
+        }
         // From here on runs are offered; what came before is in the tail, where the pump looks.
         let reader: Weak<dyn LiveReader> = Arc::downgrade(&(self.clone() as Arc<dyn LiveReader>));
         let (place, refused) = match &source {
@@ -365,7 +364,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         let row = Sub {
             id: sub,
             place,
-            topic,
+            topic: topic.clone(),
             hash,
             source,
             core,

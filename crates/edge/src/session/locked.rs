@@ -95,14 +95,16 @@ pub(crate) struct Whereabouts {
     pub(crate) waiting: usize,
 }
 
-/// Most topics in a cursor: those that a session may follow, and some that it has left. More would be no cursor any more.
-const PLACES: usize = 150;
+/// How many topics a cursor holds beyond the session's limit, for those that the session has left temporarily.
+pub(super) const SPARE_PLACES: usize = 50;
 
 /// All that whoever drains may touch.
 pub(super) struct State<W> {
     pub(super) subs: Vec<Sub>,
     pub(super) wire: W,
     pub(super) cursor: Cursor,
+    /// Most topics in the cursor.
+    pub(super) places: usize,
     pub(super) waker: Option<Waker>,
     /// The pump was woken and has not looked yet.
     pub(super) news: bool,
@@ -166,7 +168,7 @@ impl<W: Wire> State<W> {
     /// Forgets a topic, but for its place.
     pub(super) fn leave(&mut self, topic: &TopicName) {
         self.subs.retain(|sub| sub.topic != *topic);
-        if self.cursor.rows().len() > PLACES {
+        if self.cursor.rows().len() > self.places {
             self.cursor.remove(topic.hash64());
         }
     }

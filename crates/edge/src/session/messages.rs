@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_protocol::json::client_frame::{BadFrame, ClientFrame};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::attach::Attached;
 use crate::publish::Room;
@@ -30,6 +30,8 @@ pub(crate) enum Msg {
         id: u64,
         result: Result<Receipt, Refusal>,
     },
+    /// The client has ended the connection. The sender is dropped once all drafts read so far are submitted or refused.
+    Closing(oneshot::Sender<()>),
     /// A relay lost the topic of this subscription.
     Lost(u64, Refusal),
     /// Something may be due.

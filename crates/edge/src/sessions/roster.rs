@@ -78,6 +78,8 @@ impl Roster {
         });
         info.address = *address;
         info.agent = agent.as_deref().map(ToOwned::to_owned);
+        info.name = row.vitals.name().as_deref().map(ToOwned::to_owned);
+        info.joins = row.vitals.joins();
         info.quiet = row.vitals.quiet(now);
         Some(info)
     }
@@ -105,6 +107,7 @@ impl Roster {
             let text = |text: Arc<str>| text.as_ref().to_owned();
             let agent = client.agent.map(text);
             let mut row = ClientRow::named(client.address, agent, subject.map(text));
+            row.name = client.name.map(text);
             (row.sessions, row.delivered) = (sum.sessions, sum.delivered);
             (row.waiting_bytes, row.published) = (sum.waiting_bytes, sum.published);
             row
@@ -135,8 +138,10 @@ impl Row {
     /// True if it is meant, whatever it follows.
     fn is_of(&self, whom: &Whom) -> bool {
         let Vitals { client, .. } = &*self.vitals;
-        let agent = client.agent.as_deref();
-        whom.means(self.vitals.subject().as_deref(), client.address, agent)
+        let subject = self.vitals.subject();
+        let means = |program| whom.means(subject.as_deref(), client.address, program);
+        let name = self.vitals.name();
+        means(client.agent.as_deref()) || means(name.as_deref())
     }
 
     fn follows(&self, topic: Option<&TopicName>) -> bool {

@@ -5,13 +5,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use fanfare_core::grant::Rights;
+use fanfare_core::name::TopicName;
 use fanfare_core::session::Pulse;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::admission::OfSubject;
 use super::opening::{Opening, millis};
-use crate::client::Client;
+use crate::client::{Client, agent_of};
 use crate::config::EdgeDeps;
 use crate::cut::Cut;
 use crate::metrics::Metrics;
@@ -44,6 +45,7 @@ pub(crate) struct Vitals {
     /// Who it is, once that is known, and its place if it became known later.
     subject: Mutex<Option<Arc<str>>>,
     place: Mutex<OfSubject>,
+    labels: Mutex<Labels>,
     heartbeat_ms: AtomicU64,
     /// ms of the clock when the client was last heard.
     heard_ms: AtomicU64,
@@ -52,6 +54,13 @@ pub(crate) struct Vitals {
     /// It is let in only because the node is open.
     uninvited: Uninvited,
     cut: Option<Cut>,
+}
+
+/// What operators see of a session, and nothing else depends on.
+#[derive(Default)]
+struct Labels {
+    name: Option<Arc<str>>,
+    joins: Box<[TopicName]>,
 }
 
 impl Vitals {
@@ -77,6 +86,7 @@ impl Vitals {
             opened: now,
             subject: Mutex::new(rights.subject.clone()),
             place: Mutex::default(),
+            labels: Mutex::default(),
         }
     }
 
@@ -113,10 +123,33 @@ impl Vitals {
 
     /// Whose session it is, as far as it is known.
     pub(crate) fn who(&self) -> Who {
+        let mut client = self.client.clone();
+        client.name = self.name();
         Who {
-            client: self.client.clone(),
+            client,
             subject: self.subject(),
         }
+    }
+
+    /// The name that the application gave it.
+    pub(super) fn name(&self) -> Option<Arc<str>> {
+        self.labels.lock().name.clone()
+    }
+
+    /// Sets the name, if one is given.
+    pub(crate) fn set_name(&self, name: Option<&str>) {
+        if let Some(name) = name {
+            self.labels.lock().name = agent_of(name.as_bytes());
+        }
+    }
+
+    /// The topics that it has joined.
+    pub(super) fn joins(&self) -> Vec<TopicName> {
+        self.labels.lock().joins.to_vec()
+    }
+
+    pub(crate) fn set_joins(&self, joins: Box<[TopicName]>) {
+        self.labels.lock().joins = joins;
     }
 
     pub(crate) fn subject(&self) -> Option<Arc<str>> {

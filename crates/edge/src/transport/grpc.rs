@@ -24,6 +24,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
 use super::poll::{gather, short};
+use super::wait::{OnDrain, guarded};
 use crate::auth::Bearer;
 use crate::grpc_publish::{bearer, counted};
 use crate::presence::Visits;
@@ -169,9 +170,10 @@ async fn subscribe(
 ) -> Result<mpsc::Receiver<Event>, Refusal> {
     let admission = sessions.admit(&bearer)?;
     let most = sessions.state.config.sessions.topics;
-    if request.topics.len() > most {
-        let detail = format!("a session can have at most {most} topics");
-        return Err(Refusal::new(fanfare_core::code::Code::LimitExceeded, detail).field("topics"));
+    if let Some(beyond) = request.topics.get(most) {
+        let detail = format!("a session can have at most {most} topics (`edge.max_topics`)");
+        let refusal = Refusal::new(fanfare_core::code::Code::LimitExceeded, detail);
+        return Err(refusal.field("topics").topic(beyond.topic.clone()));
     }
     let mut cursor = Cursor::default();
     let mut requests = Vec::new();
@@ -198,7 +200,8 @@ async fn subscribe(
     let joins = joins.collect::<Result<Vec<_>, _>>()?;
     Visits::check(&sessions.state, &bearer, &joins, None)?;
     let visits = Visits::of_request(&sessions.state, &bearer, &joins, None)?;
-    let attached = attach_all(sessions.common(), requests).await?;
+    let attaching = attach_all(sessions.common(), requests);
+    let attached = guarded(&sessions.state, &bearer.rights, OnDrain::Refuse, attaching).await?;
     let opening = Opening {
         transport: "grpc",
         bearer,
@@ -211,6 +214,7 @@ async fn subscribe(
         visits,
     };
     let vitals = sessions.vitals(&opening, false);
+    vitals.set_name(request.client.as_deref());
     let wire = GrpcWire {
         cursors: request.cursors,
         events: VecDeque::new(),
@@ -235,6 +239,7 @@ fn checked(join: Join<String>) -> Result<Join, Refusal> {
         topic: join.topic,
         member: join.member,
         guest: join.guest,
+        data_age_ms: join.data_age_ms,
     })
 }
 
@@ -334,14 +339,16 @@ async fn history(
     let attached = if long {
         // The leader is asked in any case: a relay knows only where the topic began when it attached.
         let relay = sessions.relays().lease(&wanted.topic);
-        let resumed = resume_from(sessions.common(), &wanted).await?;
+        let resuming = resume_from(sessions.common(), &wanted);
+        let resumed = guarded(&sessions.state, &bearer.rights, OnDrain::Refuse, resuming).await?;
         Attached {
             topic: wanted.topic,
             source: Source::Relay(relay),
             resumed,
         }
     } else {
-        short(sessions, wanted).await?
+        let resuming = short(sessions, wanted);
+        guarded(&sessions.state, &bearer.rights, OnDrain::Continue, resuming).await?
     };
     let (start, begin) = (attached.resumed.start, attached.resumed.begin());
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);

@@ -7,6 +7,7 @@ pub(crate) mod grpc;
 pub(crate) mod poll;
 pub(crate) mod sse;
 pub(crate) mod tail;
+pub(crate) mod wait;
 pub(crate) mod ws;
 
 #[cfg(test)]

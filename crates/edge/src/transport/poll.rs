@@ -24,6 +24,7 @@ use fanfare_protocol::query::{ReadQuery, UrlJoins};
 use tokio::sync::Notify;
 
 use super::presented;
+use super::wait::{OnDrain, guarded};
 use crate::answers::{Found, Topic};
 use crate::auth::{Bearer, Seen};
 use crate::presence::Visits;
@@ -48,7 +49,7 @@ const LEAST: Duration = Duration::from_secs(1);
 /// `judged` is by what the bearer was judged, `seen` is `If-None-Match`; `head` is true for HEAD.
 pub(crate) async fn serve(
     sessions: &Sessions,
-    query: ReadQuery,
+    mut query: ReadQuery,
     bearer: Bearer,
     judged: Seen,
     seen: Option<&str>,
@@ -57,7 +58,8 @@ pub(crate) async fn serve(
     for topic in &query.topics {
         sessions.state.access.may_read(&bearer, topic)?;
     }
-    let UrlJoins { joins, stay } = &query.joins;
+    date_data(sessions, &mut query);
+    let UrlJoins { joins, stay, .. } = &query.joins;
     Visits::check(&sessions.state, &bearer, joins, Some(*stay))?;
     if !query.wait.is_zero() && !head {
         let found = follow(sessions, &query, &bearer).await?;
@@ -82,7 +84,8 @@ pub(crate) async fn serve(
         false => requests.iter().map(AttachRequest::resume).collect(),
     };
     let stands = requests.into_iter().map(|request| short(sessions, request));
-    let attached = futures_util::future::try_join_all(stands).await?;
+    let resumed = futures_util::future::try_join_all(stands);
+    let attached = guarded(&sessions.state, &bearer.rights, OnDrain::Continue, resumed).await?;
     let found = gather(sessions, &bearer.rights, attached, query.limit, None).await?;
     let again = match asks.is_empty() {
         true => None,
@@ -105,7 +108,8 @@ async fn follow(
     let _visits = visit(sessions, query, bearer)?;
     // Spent once: what the answers of the topics took is not waited for again.
     let until = sessions.state.deps.clock.now() + patience(sessions, query);
-    let mut attached = attach_all(sessions.common(), requests(query)).await?;
+    let attaching = attach_all(sessions.common(), requests(query));
+    let mut attached = guarded(&sessions.state, &bearer.rights, OnDrain::Refuse, attaching).await?;
     let mut first = None;
     match sessions.waits().role(&attached, query.limit) {
         Role::Alone => {}
@@ -150,13 +154,20 @@ async fn join(
     Ok(found)
 }
 
+/// Each poll joins again, but its member data keeps the time at which it was first sent.
+fn date_data(sessions: &Sessions, query: &mut ReadQuery) {
+    if !query.joins.joins.is_empty() {
+        query.joins.date_data(sessions.state.deps.clock.wall_ms());
+    }
+}
+
 /// A poll is a connection until its answer, and its member stays for a while after that.
 fn visit(
     sessions: &Sessions,
     query: &ReadQuery,
     bearer: &Bearer,
 ) -> Result<Option<Box<Visits>>, Refusal> {
-    let UrlJoins { joins, stay } = &query.joins;
+    let UrlJoins { joins, stay, .. } = &query.joins;
     Visits::of_request(&sessions.state, bearer, joins, Some(*stay))
 }
 

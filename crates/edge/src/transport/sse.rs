@@ -11,6 +11,7 @@ use fanfare_protocol::sse;
 use http::HeaderName;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 
+use super::wait::{OnDrain, guarded};
 use super::{presented, wanted};
 use crate::auth::Bearer;
 use crate::direct::WayOut;
@@ -92,7 +93,8 @@ pub(super) async fn stream(
     // Before the topics, which may wait for a leader: a client that comes back must be in time for its grace.
     let visits = Visits::of_request(&sessions.state, &bearer, joins, None)?;
     let (cursor, requests) = wanted(&query);
-    let attached = attach_all(sessions.common(), requests).await?;
+    let attaching = attach_all(sessions.common(), requests);
+    let attached = guarded(&sessions.state, &bearer.rights, OnDrain::Refuse, attaching).await?;
     let opening = Opening {
         transport: wire.transport(),
         bearer,
@@ -105,6 +107,7 @@ pub(super) async fn stream(
         visits,
     };
     let vitals = sessions.vitals(&opening, false);
+    vitals.set_name(query.client.as_deref());
     let opened = sessions.open(admission, opening, vitals, cursor, wire);
     let body = SessionBody::new(opened);
     let Some(direct) = direct else {

@@ -204,6 +204,7 @@ impl ClientFrame {
                     member: members.parsed("member")?,
                     guest: members.flag("guest")?,
                     data: members.raw("data").map(member_data).transpose()?,
+                    data_age_ms: members.number("data_age_ms")?.unwrap_or(0),
                 },
             },
             "leave" => Self::Leave {
@@ -260,6 +261,11 @@ impl<C: Display> ClientFrame<C> {
                 put_text_if(out, "member", join.member.as_ref().map(MemberId::as_str));
                 put_number_if(out, "guest", join.guest.then_some(true));
                 put_number_if(out, "data", join.data.as_ref());
+                put_number_if(
+                    out,
+                    "data_age_ms",
+                    Some(join.data_age_ms).filter(|ms| *ms > 0),
+                );
             }
             Self::Leave { id, topic } => {
                 put_begin(out, "leave", Some(*id));

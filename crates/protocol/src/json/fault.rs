@@ -29,7 +29,7 @@ pub fn unmarked(text: &[u8]) -> &[u8] {
 /// What is wrong with bytes that are to be one JSON value; `None` if nothing is.
 pub(crate) fn fault(json: &[u8]) -> Option<String> {
     match serde_json::from_slice::<&RawValue>(json) {
-        Ok(_) => depth_exceeded(json).map(|at| {
+        Ok(_) => depth_exceeded(json, JSON_DEPTH).map(|at| {
             let why = format!("more than {JSON_DEPTH} levels of lists and objects");
             placed(json, at, &why)
         }),

@@ -13,7 +13,7 @@ use super::fault::unmarked;
 use crate::field::{clip, refused};
 use crate::spelling::{Named, Spelled};
 
-/// Most members of an object; real ones have a dozen, a poll's `topics` a hundred.
+/// Most members of an object; real ones have a dozen.
 const MAX_MEMBERS: usize = 512;
 
 /// What is wrong with a member.
@@ -52,15 +52,24 @@ pub(crate) struct Members<'a> {
 impl<'a> Members<'a> {
     /// Reads an object; `None` if the bytes are not one JSON object, or one beyond all bounds.
     pub(crate) fn read(json: &'a [u8]) -> Option<Self> {
-        let (members, whole) = Self::begun(json);
+        Self::read_up_to(json, MAX_MEMBERS)
+    }
+
+    /// Reads an object that may have up to `limit` members. The cost grows with the square of their number.
+    pub(crate) fn read_up_to(json: &'a [u8], limit: usize) -> Option<Self> {
+        let (members, whole) = Self::parse(json, limit);
         whole.then_some(members)
     }
 
     /// The members that stand whole in the beginning of an object, and whether that is all there is.
     pub(crate) fn begun(json: &'a [u8]) -> (Self, bool) {
+        Self::parse(json, MAX_MEMBERS)
+    }
+
+    fn parse(json: &'a [u8], limit: usize) -> (Self, bool) {
         let mut members = Self::default();
         let mut source = serde_json::Deserializer::from_slice(unmarked(json));
-        let read = Object(&mut members).deserialize(&mut source);
+        let read = Object(&mut members, limit).deserialize(&mut source);
         let whole = read.and_then(|()| source.end()).is_ok();
         (members, whole)
     }
@@ -233,8 +242,8 @@ impl<'de> Deserialize<'de> for Halves {
     }
 }
 
-/// Fills in the members of an object, one by one.
-struct Object<'m, 'a>(&'m mut Members<'a>);
+/// Fills in the members of an object, one by one, up to a limit.
+struct Object<'m, 'a>(&'m mut Members<'a>, usize);
 
 impl<'de> DeserializeSeed<'de> for Object<'_, 'de> {
     type Value = ();
@@ -252,14 +261,14 @@ impl<'de> Visitor<'de> for Object<'_, 'de> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        let Self(members) = self;
+        let Self(members, limit) = self;
         while let Some(name) = map.next_key::<BorrowedText<'de>>()? {
             let value: &'de RawValue = map.next_value()?;
             if members.rows.iter().any(|(have, _)| *have == name.0) {
                 members.repeated.get_or_insert(name.0.into_owned());
                 continue;
             }
-            if members.rows.len() == MAX_MEMBERS {
+            if members.rows.len() == limit {
                 return Err(serde::de::Error::custom("too many members"));
             }
             members.rows.push((name.0, value.get()));

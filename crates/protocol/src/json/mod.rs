@@ -20,6 +20,6 @@ pub(crate) use charset::utf8;
 pub(crate) use item::{put_item, put_message};
 pub(crate) use members::{Members, Wrong, read_string};
 pub(crate) use write::{
-    mend_halves, put_list, put_minified, put_name, put_number, put_plain, put_string, put_text,
-    put_time,
+    depth_exceeded, mend_halves, put_list, put_minified, put_name, put_number, put_plain,
+    put_string, put_text, put_time,
 };

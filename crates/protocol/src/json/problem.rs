@@ -70,7 +70,8 @@ impl Problem {
             advice: members.named("advice")?,
             detail: members.string("detail")?.unwrap_or_default(),
             field: members.string("field")?,
-            topic: members.parsed("topic")?,
+            // `invalid_topic` repeats a name that is not valid.
+            topic: members.text("topic")?.and_then(|name| name.parse().ok()),
             head: members.parsed("head")?,
             retry_after_ms: members.number("retry_after_ms")?,
             request_id: members.string("request_id")?,

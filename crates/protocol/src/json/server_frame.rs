@@ -61,6 +61,8 @@ pub enum ServerFrame {
 pub const IN_ORDER: &str = "in_order";
 /// Among `features`: `join` and `leave`, and all else of presence.
 pub const PRESENCE: &str = "presence";
+/// Among `features`: a join may have `data_age_ms`.
+pub const DATA_AGE: &str = "data_age";
 
 /// The answer to `hello`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

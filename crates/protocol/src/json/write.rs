@@ -164,13 +164,14 @@ pub(crate) fn read_base64(text: &str) -> Option<Vec<u8>> {
 
 /// True if `payload` is one JSON value in UTF-8, of no more than [`JSON_DEPTH`] levels.
 pub fn is_json(payload: &[u8]) -> bool {
-    serde_json::from_slice::<&RawValue>(payload).is_ok() && depth_exceeded(payload).is_none()
+    serde_json::from_slice::<&RawValue>(payload).is_ok()
+        && depth_exceeded(payload, JSON_DEPTH).is_none()
 }
 
-/// The place in a valid JSON value at which it is deeper than [`JSON_DEPTH`] levels.
-pub(super) fn depth_exceeded(json: &[u8]) -> Option<usize> {
+/// The place in a valid JSON value at which it is deeper than `limit` levels.
+pub(crate) fn depth_exceeded(json: &[u8], limit: usize) -> Option<usize> {
     let opens = |byte: &u8| matches!(byte, b'[' | b'{');
-    if json.len() < 2 * JSON_DEPTH || json.iter().filter(|byte| opens(byte)).count() <= JSON_DEPTH {
+    if json.len() < 2 * limit || json.iter().filter(|byte| opens(byte)).count() <= limit {
         return None;
     }
     let (mut at, mut depth) = (0, 0);
@@ -180,7 +181,7 @@ pub(super) fn depth_exceeded(json: &[u8]) -> Option<usize> {
                 at = end_of_string(json, at);
                 continue;
             }
-            b'[' | b'{' if depth == JSON_DEPTH => return Some(at),
+            b'[' | b'{' if depth == limit => return Some(at),
             b'[' | b'{' => depth += 1,
             b']' | b'}' => depth -= 1,
             _ => {}

@@ -98,7 +98,8 @@ fn a_tag_stands_for_format_and_cursor() {
         &format!("\"x\", {}", tag.trim_start_matches("W/")),
         &tag
     ));
-    for other in ["", "*", "\"x\"", "j-b413015db9753c8f"] {
+    assert!(etag_matches("*", &tag));
+    for other in ["", "\"*\"", "\"x\"", "j-b413015db9753c8f"] {
         assert!(!etag_matches(other, &tag), "{other}");
     }
 }

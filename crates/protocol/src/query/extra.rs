@@ -55,6 +55,13 @@ pub(super) fn is_extra(name: &str, value: &str) -> bool {
         || (value.is_empty() && number(&name))
 }
 
+/// The value of one of our own parameters that begin with `_`. Older nodes ignore them, so a malformed one is ignored too.
+pub(super) fn optional(query: &str, name: &str) -> Option<String> {
+    let mut pairs = query.split('&');
+    let value = pairs.find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))?;
+    super::decode(value)
+}
+
 /// True for `lastEventId` in any of its spellings.
 pub(super) fn is_last_event_id(name: &str) -> bool {
     let name = name.strip_prefix("evs_").unwrap_or(name);

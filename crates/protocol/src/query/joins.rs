@@ -3,15 +3,20 @@
 use std::time::Duration;
 
 use fanfare_core::code::Code;
-use fanfare_core::presence::{Join, MAX_JOINS};
+use fanfare_core::presence::{Join, MAX_JOINS, MemberData};
 use fanfare_core::receipt::Refusal;
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::Given;
+use super::{Given, extra, whole_number};
 use crate::field::{reader_topic, refused};
+use crate::limit::MAX_ID;
 use crate::presence::{member_data, member_id};
 
 /// Default of `stay`: timers of hidden tabs run once a minute.
 const STAY: u64 = 75;
+/// The parameter by which the URL of the next poll says when its `data` was set: `TIME-HASH`. An age would be out of date
+/// by the time the URL is used. The hash makes it void if the client replaces the data. Older nodes ignore it.
+const DATA_SET: &str = "_data_set";
 
 /// What the URL of a stream or poll joins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,36 +25,52 @@ pub struct UrlJoins {
     pub joins: Vec<Join>,
     /// For how long a poll's member stays after the answer.
     pub stay: Duration,
+    /// When the application set the data, in ms of the wall clock, if a node has recorded that.
+    data_set_ms: Option<u64>,
 }
 
 impl UrlJoins {
-    pub(super) fn read(topics: &[String], given: &Given) -> Result<Self, Refusal> {
+    pub(super) fn read(topics: &[String], given: &Given, query: &str) -> Result<Self, Refusal> {
         if topics.is_empty() {
-            let mut names = ["member", "guest", "data", "stay"].into_iter();
+            let mut names = ["member", "guest", "data", "data_age_ms", "stay"].into_iter();
             return match names.find(|name| given.get(name).is_some()) {
                 Some(name) => Err(refused(name, "can only be used with `join`")),
                 None => Ok(Self::default()),
             };
         }
-        if topics.len() > MAX_JOINS {
+        if let Some(beyond) = topics.get(MAX_JOINS) {
             let why = format!("there can be at most {MAX_JOINS} joins");
-            return Err(Refusal::new(Code::LimitExceeded, why).field("join"));
+            let refusal = Refusal::new(Code::LimitExceeded, why);
+            return Err(refusal.field("join").topic_as_sent(beyond));
         }
         let member = given.get("member").map(|id| member_id(id, "member"));
         let (member, guest) = (member.transpose()?, given.flag("guest")?);
         let data = given.get("data").map(member_data).transpose()?;
+        let age_ms = given.number("data_age_ms", 0, MAX_ID)?;
+        let undated = data.as_ref().filter(|_| age_ms.is_none());
+        let data_set_ms = undated.and_then(|data| read_data_set(query, data));
         let join = |topic: &String| {
             Ok(Join {
-                topic: reader_topic(topic).map_err(|why| why.field("join"))?,
+                topic: reader_topic(topic).map_err(|why| why.field("join").topic_as_sent(topic))?,
                 member: member.clone(),
                 guest,
                 data: data.clone(),
+                data_age_ms: age_ms.unwrap_or(0),
             })
         };
         Ok(Self {
             joins: topics.iter().map(join).collect::<Result<_, Refusal>>()?,
             stay: Duration::from_secs(given.seconds("stay", 0, 300)?.unwrap_or(STAY)),
+            data_set_ms,
         })
+    }
+
+    /// Records when the data was set and updates its age, so that the polls that follow do not present it as new.
+    pub fn date_data(&mut self, wall_ms: u64) {
+        for join in self.joins.iter_mut().filter(|join| join.data.is_some()) {
+            let set_ms = wall_ms.saturating_sub(join.data_age_ms);
+            join.data_age_ms = wall_ms.saturating_sub(*self.data_set_ms.get_or_insert(set_ms));
+        }
     }
 
     /// Gives each parameter that says the same.
@@ -68,9 +89,25 @@ impl UrlJoins {
         }
         if let Some(data) = &first.data {
             put("data", data.as_str());
+            match (self.data_set_ms, first.data_age_ms) {
+                (Some(set_ms), _) => put(DATA_SET, &format!("{set_ms}-{}", short_hash(data))),
+                (None, 0) => {}
+                (None, age_ms) => put("data_age_ms", &age_ms.to_string()),
+            }
         }
         if self.stay.as_secs() != STAY {
             put("stay", &self.stay.as_secs().to_string());
         }
     }
+}
+
+/// The time in [`DATA_SET`], if it belongs to this data.
+fn read_data_set(query: &str, data: &MemberData) -> Option<u64> {
+    let value = extra::optional(query, DATA_SET)?;
+    let (set_ms, hash) = value.split_once('-')?;
+    whole_number(set_ms).filter(|_| hash == short_hash(data))
+}
+
+fn short_hash(data: &MemberData) -> String {
+    format!("{:08x}", xxh3_64(data.as_str().as_bytes()) >> 32)
 }

@@ -24,7 +24,7 @@ impl ReadQuery {
 pub(super) fn check(topics: &[TopicName], from: &[Since]) -> Result<(), Refusal> {
     let why = match (topics.len(), from) {
         (0, [_, ..]) => "can only be used with `topic`: each `subscribe` has its own",
-        (2.., [Since::After(_)]) => {
+        (2.., [one]) if one.position().is_some() => {
             "a position belongs to one topic: give `from` once for each `topic`, in the same order"
         }
         (_, [] | [_]) => return Ok(()),

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use fanfare_core::gap::Page;
 use fanfare_core::name::TopicName;
+use fanfare_core::position::Position;
 
 use super::message::{gap_to_pb, message_to_pb, real};
+use super::session::after_or_first;
 use super::{Malformed, topic};
 use crate::pb::v1 as pb;
 use crate::public::{HistoryPage, HistoryRequest};
@@ -24,13 +26,17 @@ impl TryFrom<pb::PageRequest> for HistoryRequest {
             limit,
             min_position,
             wait_ms,
+            first,
         } = request;
         if wait_ms > MAX_WAIT_MS {
             return Err(Malformed::new("wait_ms", "must be at most 50000 ms"));
         }
         Ok(Self {
             topic: topic(&name, "topic")?,
-            after: after.map(|p| real(p, "after")).transpose()?,
+            after: match after {
+                Some(after) => Some(after_or_first(after, first)?),
+                None => first.then_some(Position::NONE),
+            },
             limit: limit_of(limit, "limit")?,
             min_position: min_position.map(|p| real(p, "min_position")).transpose()?,
             wait: Duration::from_millis(wait_ms.into()),
@@ -53,6 +59,7 @@ impl From<HistoryRequest> for pb::PageRequest {
             limit,
             min_position: min_position.map(Into::into),
             wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
+            first: after == Some(Position::NONE),
         }
     }
 }

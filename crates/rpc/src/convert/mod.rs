@@ -131,7 +131,7 @@ impl From<Malformed> for tonic::Status {
 pub(crate) fn topic(raw: &str, field: &'static str) -> Result<TopicName, Malformed> {
     raw.parse()
         .map_err(|bad: fanfare_core::name::BadTopicName| {
-            Malformed::new(field, bad.to_string()).code(Code::InvalidTopic)
+            Malformed::new(field, bad.explain(raw)).code(Code::InvalidTopic)
         })
 }
 

@@ -26,7 +26,7 @@ wire! {
     Counts = member_list::Counts { count, guests }
     Member = member_list::Member { id, data }
 
-    Join<String> = v1::Join { topic, member, guest, data }
+    Join<String> = v1::Join { topic, member, guest, data, data_age_ms }
     Member = v1::Member { id, data }
 }
 

@@ -19,17 +19,17 @@ wire! {
         row: SessionRow {
             session, node, transport, subject, topics, topic_count, lag, waiting_bytes, delivered, age: age_ms
         },
-        address, agent, quiet: quiet_ms
+        address, agent, quiet: quiet_ms, name, joins
     } = pb::Session {
         session, node, transport, subject, topics in Each, topic_count, lag, waiting_bytes, delivered, age_ms in Millis,
-        address, agent, quiet_ms in Millis
+        address, agent, quiet_ms in Millis, name, joins
     }
     SessionsPage<SessionInfo> as { sessions, next: next_page_token } = pb::ListSessionsResponse { sessions, next_page_token }
     // How many were told to end.
     u64 as sessions = pb::DisconnectResponse { sessions }
     SessionTopic = pb::SessionTopic { topic, position, lag }
     ClientsPage = pb::ListClientsResponse { clients, total }
-    ClientRow = pb::Client { address, agent, subject, sessions, delivered, waiting_bytes, published }
+    ClientRow = pb::Client { address, agent, subject, sessions, delivered, waiting_bytes, published, name }
     Pace as { messages, bytes, over: over_ms } = pb::Pace { messages, bytes, over_ms in Millis }
     NodeCounts as { node, at: at_ms, values } = pb::NodeMetrics { node, at_ms in Millis, values }
 }
@@ -195,6 +195,8 @@ mod tests {
         let mut info = SessionInfo::from(row);
         info.address = Some("192.0.2.7".parse().unwrap());
         info.agent = Some("curl/8.5.0".to_owned());
+        info.name = Some("shop".to_owned());
+        info.joins = vec!["chat.7".parse().unwrap()];
         info.quiet = Some(Duration::from_secs(45));
         let page = SessionsPage {
             sessions: vec![info],

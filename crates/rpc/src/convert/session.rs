@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fanfare_core::gap::{Answer, Since};
+use fanfare_core::position::Position;
 
 use super::message::real;
 use super::wire::{Wire, wire};
@@ -31,6 +32,7 @@ impl TryFrom<pb::SubscribeRequest> for SubscribeRequest {
             heartbeat_ms,
             cursors,
             joins,
+            client,
         } = request;
         if topics.is_empty() && joins.is_empty() {
             return Err(Malformed::missing("topics"));
@@ -68,6 +70,7 @@ impl TryFrom<pb::SubscribeRequest> for SubscribeRequest {
             },
             cursors,
             joins: Wire::of_field(joins, "joins")?,
+            client: Wire::of_field(client, "client")?,
         })
     }
 }
@@ -80,11 +83,13 @@ impl TryFrom<pb::Start> for Start {
             topic: name,
             at,
             min_position,
+            first,
         }: pb::Start,
     ) -> Result<Self, Malformed> {
         let since = match at {
-            None => None,
-            Some(pb::start::At::After(after)) => Some(Since::After(real(after, "after")?)),
+            None => first.then_some(Since::FIRST),
+            Some(pb::start::At::After(after)) => Some(Since::After(after_or_first(after, first)?)),
+            Some(_) if first => return Err(first_conflicts()),
             Some(pb::start::At::Latest(true)) => Some(Since::Latest),
             Some(pb::start::At::Earliest(true)) => Some(Since::Earliest),
             Some(pb::start::At::Last(count @ 1..=MAX_LAST)) => Some(Since::Last(count)),
@@ -100,6 +105,19 @@ impl TryFrom<pb::Start> for Start {
             min_position: min_position.map(|p| real(p, "min_position")).transpose()?,
         })
     }
+}
+
+/// Reads `after`. With `first` it must be 0-0, which clients send so that older nodes refuse the call.
+pub(super) fn after_or_first(after: pb::Position, first: bool) -> Result<Position, Malformed> {
+    match first {
+        false => real(after, "after"),
+        true if Position::from(after) == Position::NONE => Ok(Position::NONE),
+        true => Err(first_conflicts()),
+    }
+}
+
+fn first_conflicts() -> Malformed {
+    Malformed::new("first", "cannot be combined with another starting point")
 }
 
 fn only_true(field: &'static str) -> Malformed {
@@ -124,6 +142,7 @@ impl From<Start> for pb::Start {
             topic: topic.as_str().to_owned(),
             at,
             min_position: min_position.map(Into::into),
+            first: since == Some(Since::FIRST),
         }
     }
 }
@@ -136,6 +155,7 @@ impl From<SubscribeRequest> for pb::SubscribeRequest {
             heartbeat,
             cursors,
             joins,
+            client,
         } = request;
         let heartbeat = heartbeat.map_or(0, |time| time.as_millis());
         Self {
@@ -144,6 +164,7 @@ impl From<SubscribeRequest> for pb::SubscribeRequest {
             heartbeat_ms: u32::try_from(heartbeat).unwrap_or(u32::MAX),
             cursors,
             joins: joins.to_wire(),
+            client: client.to_wire(),
         }
     }
 }

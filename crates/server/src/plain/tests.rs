@@ -66,16 +66,67 @@ async fn a_connection_goes_on_whatever_comes_after_plain_requests() {
     let post = "POST /b HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nhi";
     client.send(post).await;
     client.read_to("/b hi true.").await;
-    // Two at once, then in pieces.
+    // Two at once.
     client.send(post.repeat(2)).await;
     client.read_to("/b hi false.").await;
-    client.send(&post[..20]).await;
-    client.send(&post[20..]).await;
+    client.send(post).await;
     client.read_to("/b hi false.").await;
     client
         .send("GET /c HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
         .await;
     assert!(client.end().await.ends_with("/c  false."));
+}
+
+#[tokio::test]
+async fn a_request_that_arrives_in_pieces_is_handed_over_with_its_first_piece() {
+    let endpoint = endpoint().await;
+    let post = "POST /b HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nhi";
+    let mut other = endpoint.connect().await;
+    // In the method, in a header, in the empty line and in the body.
+    for split in [1, 20, post.len() - 3, post.len() - 1] {
+        let mut client = endpoint.connect().await;
+        client.send(post).await;
+        client.read_to("/b hi true.").await;
+        client.send(&post[..split]).await;
+        // The endpoint has one thread, so it has read the first piece by the time it responds to a later request.
+        other.send(post).await;
+        other.read_to("/b hi true.").await;
+        client.send(&post[split..]).await;
+        let response = client.read_to(".").await;
+        assert!(response.ends_with("/b hi false."), "{split}: {response}");
+    }
+}
+
+#[tokio::test]
+async fn a_head_with_the_largest_token_and_cursor_is_accepted() {
+    let endpoint = endpoint().await;
+    let mut client = endpoint.connect().await;
+    let (query, token) = ("q".repeat(12_000), "t".repeat(16 << 10));
+    let head =
+        format!("GET /a?{query} HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {token}\r\n\r\n");
+    client.send(head).await;
+    client.read_to("/a  false.").await;
+}
+
+#[tokio::test]
+async fn a_transfer_coding_other_than_chunked_is_refused() {
+    let endpoint = endpoint().await;
+    for (coding, status) in [
+        ("Chunked", 200),
+        ("gzip, chunked", 501),
+        ("gzip\r\nTransfer-Encoding: chunked", 501),
+    ] {
+        let mut client = endpoint.connect().await;
+        let head = format!(
+            "POST / HTTP/1.1\r\nHost: a\r\nConnection: close\r\nTransfer-Encoding: {coding}"
+        );
+        client.send(head + "\r\n\r\n2\r\nhi\r\n0\r\n\r\n").await;
+        let response = client.end().await;
+        assert!(
+            response.starts_with(&format!("HTTP/1.1 {status}")),
+            "{coding}: {response}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -117,6 +117,7 @@ impl Connection {
             member: visit.member.clone().unwrap_or_default(),
             guest: visit.member.is_none(),
             data: visit.data.iter().map(Value::to_string).collect(),
+            ..pb::Join::default()
         };
         let request = pb::SubscribeRequest {
             joins: visit.topics.iter().map(join).collect(),

@@ -56,6 +56,7 @@ impl State {
             return self.end(Refusal::new(Code::Unauthenticated, why).field("token"));
         }
         self.vitals.set_rights(rights);
+        self.vitals.set_name(hello.client.as_deref());
         self.logged_in(place);
         if hello.cursor.is_some() {
             self.cursor.clone_from(&hello.cursor);

@@ -17,7 +17,7 @@ impl State {
         let admitted = visits.admit(state.deps.clock.now());
         match admitted.and_then(|()| visits.join(state, rights, client, &join)) {
             Ok(who) => {
-                self.is_let_in_to_join();
+                self.on_joins_changed();
                 let (topic, member) = (join.topic, who.id().cloned());
                 self.answer(Some(id), ServerFrame::Joined { id, topic, member });
             }
@@ -31,6 +31,7 @@ impl State {
         let admitted = visits.admit(state.deps.clock.now());
         match admitted.and_then(|()| visits.leave(&topic)) {
             Ok(()) => {
+                self.on_joins_changed();
                 let left = Unsubscribed::new(Some(id), topic, None);
                 self.answer(Some(id), ServerFrame::Left(left));
             }
@@ -42,6 +43,7 @@ impl State {
     pub(super) fn check_visits(&mut self) {
         let rights = self.control.rights();
         let over = self.visits.as_mut().map(|visits| visits.on_refresh(rights));
+        self.on_joins_changed();
         for topic in over.unwrap_or_default() {
             let detail = "the new credentials do not allow this member in this topic";
             let why = Refusal::new(Code::Forbidden, detail);
@@ -49,11 +51,15 @@ impl State {
         }
     }
 
-    /// Takes note of a session that only an open node has.
-    pub(super) fn is_let_in_to_join(&self) {
+    /// Updates what operators see: the session's joins, and whether only an open node would allow them.
+    pub(super) fn on_joins_changed(&self) {
+        let Some(visits) = &self.visits else { return };
+        self.vitals.set_joins(visits.topics().cloned().collect());
         let grants = &self.control.rights().grants;
-        let mut topics = self.visits.iter().flat_map(|visits| visits.topics());
-        if topics.any(|topic| grants.ends_for(Act::Presence, topic)) {
+        if visits
+            .topics()
+            .any(|topic| grants.ends_for(Act::Presence, topic))
+        {
             self.vitals.is_let_in();
         }
     }

@@ -15,6 +15,7 @@ const PUBLISH_WITHIN: Duration = Duration::from_secs(5);
 impl State {
     pub(super) fn make_room(&mut self, myself: &SessionRef) {
         let Some((_, draft, in_order)) = self.drafts.front().cloned() else {
+            self.closing = None;
             return;
         };
         let publisher = &self.common.state.publisher;

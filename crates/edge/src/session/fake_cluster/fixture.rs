@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use axum::Router;
 use fanfare_core::view::View;
-use fanfare_host::{RealClock, SeededRng, Tasks};
+use fanfare_host::{Clock, RealClock, SeededRng, Tasks};
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -15,6 +16,34 @@ use crate::config::{EdgeConfig, EdgeDeps};
 use crate::sessions::Sessions;
 use crate::testing::{NODES, view};
 
+/// A clock whose wall time follows tokio's paused time, so that tokens expire without waiting.
+struct PausedClock {
+    inner: RealClock,
+    origin_ms: u64,
+}
+
+impl PausedClock {
+    fn new() -> Self {
+        let inner = RealClock::new();
+        let origin_ms = inner.wall_ms();
+        Self { inner, origin_ms }
+    }
+}
+
+impl Clock for PausedClock {
+    fn now(&self) -> Duration {
+        self.inner.now()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        self.origin_ms + u64::try_from(self.now().as_millis()).unwrap()
+    }
+
+    fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {
+        self.inner.sleep_until(at)
+    }
+}
+
 /// An edge of a fake cluster, and what it was built with.
 pub(crate) struct Fixture {
     pub(crate) cluster: FakeCluster,
@@ -22,7 +51,7 @@ pub(crate) struct Fixture {
     pub(crate) router: Router,
     pub(crate) deps: EdgeDeps,
     pub(crate) patience: Arc<Patience>,
-    _view: watch::Sender<Arc<View>>,
+    pub(crate) view: watch::Sender<Arc<View>>,
 }
 
 impl Fixture {
@@ -31,7 +60,7 @@ impl Fixture {
         let cluster = FakeCluster::new();
         let (view, receiver) = watch::channel(Arc::new(view()));
         let deps = EdgeDeps {
-            clock: Arc::new(RealClock::new()),
+            clock: Arc::new(PausedClock::new()),
             rng: Arc::new(SeededRng::new(7)),
             node: NODES[0],
             view: receiver,
@@ -51,7 +80,7 @@ impl Fixture {
             router,
             patience: Patience::new(deps.clock.clone()),
             deps,
-            _view: view,
+            view,
         }
     }
 

@@ -148,6 +148,16 @@ impl Peer for FakeNode {
         }
     }
 
+    fn look(&self, shard: ShardId, request: &ResumeRequest) -> Option<Resumed> {
+        self.cluster.with(|inner| {
+            let state = inner.reads(self.node, shard).ok()?;
+            let (since, term) = (request.since, inner.lead.term);
+            state
+                .resume_from(&request.topic, since, request.poll, term)
+                .ok()
+        })
+    }
+
     fn page(&self, request: PageRequest) -> BoxFuture<'static, Result<Page, ReadError>> {
         let page = self.cluster.with(|inner| {
             inner.pages += 1;

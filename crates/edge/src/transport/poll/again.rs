@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use fanfare_core::gap::{Answer, Resumed};
+use fanfare_core::gap::{Answer, Resumed, Since};
 use fanfare_core::grant::Act;
 use fanfare_core::id::ShardId;
 use fanfare_core::link::ResumeRequest;
@@ -45,6 +45,10 @@ impl Again {
         for (request, row) in requests.into_iter().zip(&found.attached) {
             // What only an open node allows is counted each time.
             if bearer.rights.grants.ends_for(Act::Read, &request.topic) {
+                return None;
+            }
+            // Only the edge can resolve `first`, so the broker's response would not be comparable.
+            if request.since == Since::FIRST {
                 return None;
             }
             let shard = state.directory.shard_of(&request.topic)?;

@@ -5,7 +5,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_protocol::poll::etag;
 use fanfare_protocol::query::{BodyFormat, ReadQuery};
 
-use super::{answer, follow};
+use super::{answer, date_data, follow};
 use crate::answers::Found;
 use crate::auth::{Bearer, Seen};
 use crate::problem::{RequestId, problem};
@@ -66,6 +66,7 @@ impl Polled {
     ) -> Result<Response, Refusal> {
         let Self { query, bearer, .. } = self;
         query.cursor = self.cursor.parse().ok();
+        date_data(sessions, query);
         let found = follow(sessions, query, bearer).await?;
         // Whoever has moved on has another tag.
         let stays = found.cursor == self.cursor;

@@ -53,6 +53,8 @@ impl PollWire {
 }
 
 impl Wire for PollWire {
+    const ANNOUNCES_TOPICS: bool = false;
+
     fn has_room(&self) -> bool {
         !self.full
     }

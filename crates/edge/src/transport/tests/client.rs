@@ -16,6 +16,7 @@ use http_body_util::BodyExt as _;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
+use tokio::io::AsyncWriteExt as _;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tower::ServiceExt as _;
@@ -71,7 +72,7 @@ async fn respond(
     answered(fixture, request(method, uri, headers)).await
 }
 
-fn request(method: &str, uri: &str, headers: &[(&str, &str)]) -> http::request::Builder {
+pub(super) fn request(method: &str, uri: &str, headers: &[(&str, &str)]) -> http::request::Builder {
     let mut request = Request::builder()
         .method(method)
         .uri(uri)
@@ -82,7 +83,10 @@ fn request(method: &str, uri: &str, headers: &[(&str, &str)]) -> http::request::
     request
 }
 
-async fn answered(fixture: &Fixture, request: http::request::Builder) -> http::Response<Body> {
+pub(super) async fn answered(
+    fixture: &Fixture,
+    request: http::request::Builder,
+) -> http::Response<Body> {
     let request = request.body(Body::empty()).unwrap();
     let answer = fixture.router.clone().oneshot(request);
     fixture.patience.soon("an answer", answer).await.unwrap()
@@ -295,6 +299,16 @@ impl Socket {
         tokio::time::timeout(Duration::from_millis(500), sent)
             .await
             .is_ok()
+    }
+
+    /// Writes bytes as they are, with one write.
+    pub(super) async fn raw(&mut self, bytes: &[u8]) {
+        self.socket.get_mut().write_all(bytes).await.unwrap();
+    }
+
+    /// Ends the sending side of the connection without a Close.
+    pub(super) async fn half_close(&mut self) {
+        self.socket.get_mut().shutdown().await.unwrap();
     }
 
     pub(super) async fn close(mut self) {

@@ -21,7 +21,7 @@ use fanfare_protocol::run::Carrier;
 use fanfare_protocol::ws::put_close;
 use futures_util::{SinkExt as _, StreamExt as _};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::error::{Error, ProtocolError};
@@ -31,6 +31,7 @@ use super::pace::{Pace, PaceVerdict};
 use super::sieve::Sieve;
 use super::wire::WsWire;
 use crate::auth::Bearer;
+use crate::config::SessionLimits;
 use crate::session::delivery::{Delivery, Pumped, SessionOutput as _};
 use crate::session::fetch::Fetch;
 use crate::session::messages::Msg;
@@ -40,8 +41,8 @@ use crate::transport::wanted;
 
 /// How long the last word and the client's Close may take.
 const PARTING: Duration = Duration::from_secs(2);
-/// Most bytes of the first frame of a client that has not said yet who it is.
-const HELLO: usize = 16 << 10;
+/// How long a connection that has ended waits for its last publishes to be submitted.
+const LAST_PUBLISHES: Duration = Duration::from_secs(10);
 /// Bytes of reading that a connection keeps.
 const READ_BUFFER: usize = 512;
 
@@ -77,6 +78,8 @@ pub(super) struct Connection {
     gate: Arc<Semaphore>,
     /// Most bytes of the first frame, until it was read.
     first: Option<usize>,
+    /// A publish was read that the actor may not have submitted yet.
+    has_published: bool,
     limits: Limits,
     sessions: Sessions,
 }
@@ -112,12 +115,13 @@ impl Connection {
         };
         let vitals = sessions.vitals(&opening, true);
         vitals.cursors.store(query.cursors, Ordering::Relaxed);
+        vitals.set_name(query.client.as_deref());
         let wire = WsWire::new(stream.socket().clone(), vitals.clone());
         let opened = sessions.open(admission, opening, vitals.clone(), cursor, wire);
         let (delivery, fetch, guard) = opened;
         let limits = sessions.state.limits();
         let first = match query.topics.is_empty() {
-            true => limits.frame.min(HELLO),
+            true => limits.frame.min(SessionLimits::head_bytes(limits.topics)),
             false => limits.frame,
         };
         let mut sieve = Sieve::new(limits.frame).first(first);
@@ -148,6 +152,7 @@ impl Connection {
             guard,
             gate,
             first: Some(first),
+            has_published: false,
             limits,
             sessions,
         }))
@@ -182,8 +187,12 @@ impl Connection {
                 stopped = pump(delivery, fetch, &stream, clogged) => match stopped {
                     // Reading goes on.
                     Stopped::Eased => {}
-                    Stopped::Gone => return,
+                    Stopped::Gone => {
+                        drop(permit);
+                        return Box::pin(self.finish(reading)).await;
+                    }
                     Stopped::SessionEvent => {
+                        Box::pin(self.finish(false)).await;
                         let mut stream = stream;
                         let ended = Box::pin(part(&mut stream));
                         tokio::select! {
@@ -201,13 +210,44 @@ impl Connection {
                 message = socket.next(), if permit.is_some() && reading && !clogged => {
                     if let Some(permit) = permit.take() {
                         if matches!(message, Some(Ok(Message::Close(_)))) {
+                            // A client that sees its Close echoed knows that its publishes are on their way.
+                            Box::pin(self.finish(false)).await;
                             // tungstenite has its answer ready: onto the wire with it.
-                            socket.flush().await.ok();
+                            self.socket.flush().await.ok();
                         }
                         reading = self.take(message, permit);
                     }
                 }
             }
+        }
+    }
+
+    /// Waits until the publishes that the client sent before the end are submitted. `read_rest`: writing has failed, but
+    /// frames that arrived earlier may still be unread.
+    async fn finish(&mut self, read_rest: bool) {
+        let deps = &self.sessions.state.deps;
+        let (timeout, stop) = (deps.clock.sleep(LAST_PUBLISHES), deps.stop.clone());
+        let submitted = async {
+            if read_rest {
+                self.delivery.close();
+                while let Ok(permit) = self.gate.clone().acquire_owned().await {
+                    let message = self.socket.next().await;
+                    if !self.take(message, permit) {
+                        break;
+                    }
+                }
+            }
+            if std::mem::take(&mut self.has_published) {
+                let (done, dropped) = oneshot::channel();
+                self.guard.actor().tell(Msg::Closing(done));
+                dropped.await.ok();
+            }
+        };
+        tokio::select! {
+            biased;
+            () = submitted => {}
+            () = timeout => {}
+            () = stop.cancelled() => {}
         }
     }
 
@@ -230,7 +270,10 @@ impl Connection {
                 };
                 let frame = ClientFrame::read(&text, &limits);
                 let id = match &frame {
-                    Ok(ClientFrame::Publish { .. }) => None,
+                    Ok(ClientFrame::Publish { .. }) => {
+                        self.has_published = true;
+                        None
+                    }
                     Ok(frame) => Some(frame.id()),
                     Err(wrong) => Some(wrong.id),
                 };
@@ -246,6 +289,7 @@ impl Connection {
                 self.guard.actor().tell(Msg::End(too_many()));
                 return false;
             }
+            Some(Err(Error::Utf8(_))) => return self.fail(1007, "text that is not UTF-8"),
             Some(Err(Error::Capacity(_))) => return self.fail(1009, "far too large"),
             Some(Err(error)) if breaks_rules(&error) => {
                 return self.fail(1002, "not a valid WebSocket frame");

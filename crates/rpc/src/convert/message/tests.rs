@@ -72,6 +72,7 @@ proptest! {
             heartbeat: heartbeat.map(Duration::from_millis),
             cursors,
             joins: Vec::new(),
+            client: Some("shop".to_owned()),
         };
         let raw: pb::SubscribeRequest = over_the_wire(&sent.clone().into());
         prop_assert_eq!(SubscribeRequest::try_from(raw), Ok(sent));
@@ -109,4 +110,43 @@ proptest! {
             .collect();
         prop_assert_eq!(items, expected);
     }
+}
+
+#[test]
+fn first_is_sent_so_that_older_nodes_refuse_it() {
+    let start = Start {
+        topic: "news".parse().unwrap(),
+        since: Some(fanfare_core::gap::Since::FIRST),
+        min_position: None,
+    };
+    let sent = pb::Start::from(start.clone());
+    let with = |at, first| {
+        Start::try_from(pb::Start {
+            at,
+            first,
+            ..sent.clone()
+        })
+    };
+    assert_eq!(with(sent.at, true), Ok(start.clone()));
+    assert_eq!(with(None, true), Ok(start.clone()));
+    // This is what a node sees that does not know the field.
+    assert_eq!(with(sent.at, false).unwrap_err().field, "after");
+    assert_eq!(
+        with(Some(pb::start::At::Latest(true)), true)
+            .unwrap_err()
+            .field,
+        "first"
+    );
+
+    let page = pb::PageRequest {
+        topic: "news".to_owned(),
+        first: true,
+        ..pb::PageRequest::default()
+    };
+    let read = HistoryRequest::try_from(page).unwrap();
+    assert_eq!(read.after, Some(fanfare_core::position::Position::NONE));
+    assert_eq!(
+        HistoryRequest::try_from(pb::PageRequest::from(read.clone())),
+        Ok(read)
+    );
 }

@@ -1,0 +1,75 @@
+//! A closed edge and a user with a token, for tests of what happens when credentials end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fanfare_core::credential::{Revocations, Revoked};
+use tokio::sync::watch;
+
+use crate::config::{EdgeConfig, Tokens};
+use crate::session::fake_cluster::Fixture;
+use crate::token::{Claims, Keys, Templates, TokenRules};
+
+const SECRET: &str = "a secret of at least thirty-two bytes";
+/// How long the token is valid.
+pub(super) const LIFETIME: Duration = Duration::from_secs(10);
+
+/// Anna may read `news`.
+pub(super) struct SignedIn {
+    pub(super) fixture: Fixture,
+    /// The value of `Authorization`.
+    pub(super) bearer: String,
+    keys: watch::Sender<Arc<Keys>>,
+}
+
+impl SignedIn {
+    pub(super) async fn open(mut config: EdgeConfig) -> Self {
+        let keys = watch::Sender::new(Arc::new(Keys::secrets(SECRET).unwrap()));
+        let rules = TokenRules {
+            claim: "fanfare".to_owned(),
+            issuer: None,
+            audience: None,
+            max_lifetime: LIFETIME * 2,
+            user: Templates {
+                subscribe: vec!["news".to_owned()],
+                ..Templates::default()
+            },
+        };
+        config.auth.open = false;
+        config.auth.tokens = Some(Tokens {
+            keys: keys.subscribe(),
+            rules,
+            issuer: None,
+        });
+        let fixture = Fixture::open(config).await;
+        let claims = Claims {
+            subject: "anna".to_owned(),
+            grants: fanfare_core::grant::Grants::default(),
+            issued_ms: fixture.deps.clock.wall_ms(),
+            lifetime: LIFETIME,
+        };
+        let bearer = format!("Bearer {}", claims.sign(SECRET, "fanfare").unwrap());
+        Self {
+            fixture,
+            bearer,
+            keys,
+        }
+    }
+
+    pub(super) fn revoke(&self) {
+        let revoked = Revoked {
+            at_ms: self.fixture.deps.clock.wall_ms(),
+            until_ms: u64::MAX,
+        };
+        self.fixture.view.send_modify(|view| {
+            let credentials = Arc::make_mut(&mut Arc::make_mut(view).credentials);
+            credentials.version += 1;
+            credentials.revoked = Revocations::from_iter([("anna".into(), revoked)]);
+        });
+    }
+
+    pub(super) fn replace_secret(&self) {
+        let other = Keys::secrets(&SECRET.to_uppercase()).unwrap();
+        self.keys.send_replace(Arc::new(other));
+    }
+}
