@@ -87,7 +87,7 @@ export function inspect() {
     if (frame.type === "subscribed") topics.set(frame.topic, frame.from ?? frame.head);
     // Streams give their items one by one.
     for (const { topic, position, to } of frame.items ?? [frame]) if (position ?? to) topics.set(topic, position ?? to);
-    if (frame.type === "unsubscribe") topics.delete(frame.topic);
+    if (frame.type === "unsubscribe" || frame.type === "unsubscribed") topics.delete(frame.topic);
     title.textContent = `fanfare: ${[...lines].map(({ via }) => via).join(", ") || "not connected"}`;
     table.replaceChildren(...[...topics].map((row) => element("tr", {}, ...row.map((text) => element("td", {}, text)))));
   }
@@ -119,6 +119,7 @@ export function inspect() {
     const wire = blocked && to.via === "ws" ? undefined : open({ ...to, onFrame: hear, onEnd: end });
     if (!wire) setTimeout(() => end({ code: "unreachable", detail: "blocked by the panel" }));
     return {
+      ...wire,
       send(frame) {
         show("→", frame);
         note(frame);

@@ -2,7 +2,9 @@
 // before they are sent. A message carries the id of its row in the tag `echo`: so it takes the row's place, whether it
 // or its ack comes first.
 
-import { above, distance } from "./index.js";
+import { newReader } from "./access.js";
+import { isBinary, newKey } from "./content.js";
+import { above, distance } from "./position.js";
 
 /** @typedef {import("../types/index.js").Position} Position */
 /** @typedef {import("../types/index.js").Failure} Failure */
@@ -11,15 +13,19 @@ import { above, distance } from "./index.js";
 /** @typedef {import("../types/feed.js").View} View */
 
 /** How long a list that nobody listens to stays subscribed: a change of pages closes and opens it within that. */
-const LINGER = 1000;
+export const LINGER = 1000;
 
 /** @param {Row} row The last position that a row of the topic stands for. */
 const end = (row) => /** @type {Position} */ (row.type === "gap" ? row.to : row.position);
 
-const newKey = () => Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
-
 /** @param {unknown} data */
-const typeOf = (data) => (typeof data === "string" ? "text/plain; charset=utf-8" : data instanceof Uint8Array ? "application/octet-stream" : "application/json");
+const typeOf = (data) => (typeof data === "string" ? "text/plain; charset=utf-8" : isBinary(data) ? "application/octet-stream" : "application/json");
+
+/** A copy of bytes in the form that subscribers receive. A `Blob` cannot be read at once, so it stays as it is. @param {any} data */
+function asReceived(data) {
+  if (ArrayBuffer.isView(data)) return new Uint8Array(data.buffer, data.byteOffset, data.byteLength).slice();
+  return isBinary(data) && "byteLength" in data ? new Uint8Array(/** @type {ArrayBuffer} */ (data)).slice() : data;
+}
 
 /** A timer that does not keep a Node process alive. @param {() => void} fn @param {number} ms */
 export function later(fn, ms) {
@@ -62,8 +68,11 @@ class Feed {
   #state = "loading";
   /** @type {Failure | undefined} */
   #why;
-  /** @type {import("../types/index.js").Subscription | undefined} */
-  #subscription;
+  #reader;
+  /** After a logout the rows are hidden until a node accepts the topic again. */
+  #hidden = false;
+  /** Counts logouts, so that nothing that one user began is continued for the next. */
+  #logouts = 0;
   #ready = false;
   /** @type {Set<{ fn: (view: any) => void }>} */
   #listeners = new Set();
@@ -87,6 +96,13 @@ class Feed {
     this.most = Math.max(most, last);
     this.older = () => (this.#loading ??= this.#load().finally(() => (this.#loading = undefined)));
     this.send = this.send.bind(this);
+    this.#reader = newReader(client, topic, {
+      open: () => this.#open(),
+      ready: (subscription) => this.#accept(subscription),
+      failed: (why) => this.#fail(why),
+      hide: () => this.#hide(),
+      discard: () => this.#discard(),
+    });
     if (initial) {
       this.#received = this.#head = initial.head;
       this.#prepend(initial);
@@ -95,33 +111,41 @@ class Feed {
   }
 
   get() {
+    this.#reader.sync();
     return this.#view;
   }
 
   /** @param {(view: any) => void} fn */
   subscribe(fn) {
     const listener = { fn };
-    this.#listeners.add(listener);
     clearTimeout(this.#closing);
-    if (!this.#subscription) this.#open();
+    // Only the first listener repeats a refused request, since each attempt may fetch a token.
+    if (!this.#listeners.size) this.#start();
+    this.#listeners.add(listener);
     fn(this.#view);
     return () => {
-      if (this.#listeners.delete(listener) && !this.#listeners.size) this.#closing = later(() => this.#close(), LINGER);
+      if (this.#listeners.delete(listener) && !this.#listeners.size) this.#closing = later(this.#reader.stop, LINGER);
     };
   }
 
   /** @param {any} data @param {Draft} [options] */
   send(data, { key = newKey(), ...options } = {}) {
     if (data === undefined) return;
+    this.#reader.sync();
     const draft = { ...options, tags: { ...options.tags, echo: key } };
     const { event, tags, type: content_type = typeOf(data) } = draft;
-    const row = { id: key, type: "message", topic: this.topic, time: new Date().toISOString(), ...(event && { event }), tags, content_type, data, backlog: false };
+    const row = { id: key, type: "message", topic: this.topic, time: new Date().toISOString(), ...(event && { event }), tags, content_type, data: asReceived(data), backlog: false };
     this.#attempt(/** @type {Row} */ ({ ...row, state: "sending" }), key, draft);
   }
 
   /** Sends a row that shows meanwhile. @param {Row} row @param {string} key @param {Draft} draft */
   async #attempt(row, key, draft) {
-    const current = () => this.#unsent.find((one) => one.id === row.id);
+    const logouts = this.#logouts;
+    const sameUser = () => {
+      this.#reader.sync();
+      return logouts === this.#logouts;
+    };
+    const current = () => (sameUser() ? this.#unsent.find((one) => one.id === row.id) : undefined);
     const replace = (/** @type {Row[]} */ ...rows) => {
       const at = this.#unsent.findIndex((one) => one.id === row.id);
       this.#unsent.splice(at < 0 ? this.#unsent.length : at, at < 0 ? 0 : 1, ...rows);
@@ -137,46 +161,64 @@ class Feed {
     } catch (error) {
       if (!current()) return;
       const why = /** @type {Failure} */ (error);
-      const retry = () => void this.#attempt(row, newKey(), draft);
+      const retry = () => {
+        if (sameUser()) this.#attempt(row, newKey(), draft);
+      };
       replace(/** @type {Row} */ ({ ...row, state: why.outcome === "unknown" ? "unknown" : "failed", why, retry, discard: () => replace() }));
     }
   }
 
+  #start() {
+    this.#reader.start();
+    if (this.#state !== "refused") return;
+    this.#state = "loading";
+    this.#why = undefined;
+    this.#view = this.#look();
+  }
+
   #open() {
     this.#ready = false;
-    if (this.#state === "refused") {
-      this.#state = "loading";
-      this.#why = undefined;
-      this.#view = this.#look();
-    }
-    const subscription = this.client.subscribe(this.topic, (message) => this.#take(message), {
+    return this.client.subscribe(this.topic, (message) => this.#take(message), {
       from: this.#received ?? `last:${this.last}`,
       gap: (gap) => this.#skip(gap),
     });
-    this.#subscription = subscription;
-    subscription.ready.then(
-      () => {
-        this.#ready = true;
-        // If nothing is left of what came before, no item says how far the list has come.
-        this.#received ??= subscription.start;
-        this.#raise(subscription.head);
-        this.#changed();
-      },
-      () => {},
-    );
-    subscription.done.catch((why) => {
-      if (this.#subscription !== subscription) return;
-      this.#subscription = undefined;
-      this.#state = "refused";
-      this.#why = why;
-      this.#changed();
-    });
   }
 
-  #close() {
-    const subscription = this.#subscription;
-    this.#subscription = undefined;
-    subscription?.close();
+  /** @param {import("../types/index.js").Subscription} subscription */
+  #accept(subscription) {
+    this.#ready = true;
+    this.#hidden = false;
+    if (this.#state === "refused") {
+      this.#state = "loading";
+      this.#why = undefined;
+    }
+    // If nothing is left of what came before, no item says how far the list has come.
+    this.#received ??= subscription.start;
+    this.#raise(subscription.head);
+    this.#changed();
+  }
+
+  /** @param {Failure} why */
+  #fail(why) {
+    this.#state = "refused";
+    this.#why = why;
+    this.#changed();
+  }
+
+  #hide() {
+    this.#logouts += 1;
+    this.#hidden = true;
+    this.#ready = false;
+    this.#unsent = [];
+    if (this.#state === "live") this.#state = "loading";
+    this.#view = this.#look();
+    this.#changed();
+  }
+
+  #discard() {
+    this.#rows = [];
+    this.#hidden = false;
+    this.#more = this.#received = this.#head = undefined;
   }
 
   /** @param {Position} [position] */
@@ -222,10 +264,14 @@ class Feed {
   }
 
   async #load() {
-    if (!this.#view.more) return;
+    if (!this.get().more) return;
+    const logouts = this.#logouts;
     try {
-      this.#prepend(await this.client.page(this.topic, { last: this.last, before: end(this.#rows[0]) }));
-      this.#why = undefined;
+      const page = await this.client.page(this.topic, { last: this.last, before: end(this.#rows[0]) });
+      this.#reader.sync();
+      if (logouts !== this.#logouts) return;
+      this.#prepend(page);
+      if (this.#state !== "refused") this.#why = undefined;
     } catch (why) {
       this.#why = /** @type {Failure} */ (why);
     }
@@ -263,8 +309,9 @@ class Feed {
 
   /** @returns {View} */
   #look() {
-    const [rows, head, first] = [[...this.#rows, ...this.#unsent], this.#head, this.#rows[0]];
-    const sent = this.#rows.filter((row) => row.state === "sent");
+    const [placed, head] = this.#hidden ? [[], undefined] : [this.#rows, this.#head];
+    const [rows, first] = [[...placed, ...this.#unsent], placed[0]];
+    const sent = placed.filter((row) => row.state === "sent");
     const count = (/** @type {Position | undefined} */ seen) => sent.filter((row) => !seen || above(end(row), seen)).length;
     return {
       rows,

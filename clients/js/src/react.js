@@ -3,17 +3,16 @@
 // a server, and what is rendered and thrown away leaves nothing behind.
 
 import { createContext, createElement, useCallback, useContext, useEffect, useInsertionEffect, useMemo, useRef, useSyncExternalStore } from "react";
-import { feed, gathered, later } from "./feed.js";
-import { join, members } from "./presence.js";
+import { feed, later, LINGER } from "./feed.js";
+import { foldStore, presenceStore, NOBODY } from "./stores.js";
 
 /** @typedef {import("../types/index.js").Fanfare} Fanfare */
 /** @typedef {import("../types/index.js").Status} Status */
 /** @typedef {import("../types/feed.js").Feed} Feed */
 /** @typedef {import("../types/feed.js").View} View */
 
-/** How long trouble lasts before it shows, and how long a topic stays subscribed that no component uses. */
+/** How long trouble lasts before it shows. */
 const PATIENCE = 3000;
-const LINGER = 1000;
 
 const Client = createContext(/** @type {Fanfare | null} */ (null));
 
@@ -81,129 +80,34 @@ export function useTopic(topic, options) {
   return useSyncExternalStore(list.subscribe, list.get, list.start);
 }
 
-/** @param {Fanfare} client @param {string} topic @param {{ current: (result: any, item: any) => any }} fold @param {any} start */
-function resultOf(client, topic, fold, start) {
-  let result = start;
-  /** @type {import("../types/index.js").Subscription | undefined} */
-  let subscription;
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
-  let closing;
-  /** @type {import("../types/index.js").Position | undefined} */
-  let received;
-  /** @type {() => void} */
-  let changed = () => {};
-  const take = (/** @type {import("../types/index.js").Message | import("../types/index.js").Gap} */ item) => {
-    received = item.type === "gap" ? item.to : item.position;
-    result = fold.current(result, item);
-    changed();
-  };
-  return {
-    get: () => result,
-    start: () => start,
-    /** @param {() => void} fn */
-    subscribe(fn) {
-      clearTimeout(closing);
-      changed = gathered(fn);
-      subscription ??= client.subscribe(topic, take, { from: received ?? "earliest", gap: take });
-      subscription.done.catch(() => (subscription = undefined));
-      return () => {
-        changed = () => {};
-        closing = later(() => {
-          subscription?.close();
-          subscription = undefined;
-        }, LINGER);
-      };
-    },
-  };
-}
-
 /** @type {typeof import("../types/react.js").useFold} */
-export function useFold(topic, fold, start) {
+export function useFold(topic, fold, start, { from = "first" } = {}) {
   const client = useFanfare();
   // The newest function is used, and never a reason to subscribe again.
   const newest = useRef(fold);
   useInsertionEffect(() => void (newest.current = fold));
-  const result = useMemo(() => (topic ? resultOf(client, topic, newest, start) : { ...none, get: () => start, start: () => start }), [client, topic]);
+  const result = useMemo(
+    () => (topic ? foldStore(client, topic, from, newest, start) : { ...none, get: () => start, start: () => start }),
+    [client, topic, from],
+  );
   return useSyncExternalStore(result.subscribe, result.get, result.start);
 }
 
-/** @type {import("../types/react.js").PresenceView} */
-const NOBODY = { members: [], count: 0, guests: 0, settling: false, partial: false, state: "loading" };
-
-/** @param {Fanfare} client @param {string | null | undefined} topic */
-function membersOf(client, topic) {
-  let view = NOBODY, changed = () => {};
-  /** @type {import("../types/presence.js").Following | undefined} */
-  let following;
-  /** @type {ReturnType<typeof setTimeout> | undefined} */
-  let closing;
-  /** @param {Partial<typeof view>} news */
-  const show = (news) => {
-    view = { ...view, ...news };
-    changed();
-  };
-  return {
-    get: () => view,
-    show,
-    /** @param {() => void} fn */
-    subscribe(fn) {
-      clearTimeout(closing);
-      changed = gathered(fn);
-      if (topic && !following) {
-        following = members(client, topic, ({ joined, updated, left, ...list }) => show({ ...list, state: "live" }));
-        following.done.catch((error) => show({ state: "failed", error }));
-      }
-      return () => {
-        changed = () => {};
-        closing = later(() => {
-          following?.close();
-          following = undefined;
-        }, LINGER);
-      };
-    },
-  };
-}
-
-/** Joins whose component is gone, of each client. @type {WeakMap<Fanfare, Set<{ topic: string, who: string, leave(): void }>>} */
-const lingering = new WeakMap();
+const nobody = () => NOBODY;
 
 /** @type {typeof import("../types/react.js").usePresence} */
 export function usePresence(topic, { join: me = false } = {}) {
   const client = useFanfare();
-  const list = useMemo(() => membersOf(client, topic), [client, topic]);
+  const list = useMemo(() => (topic ? presenceStore(client, topic) : undefined), [client, topic]);
   const { member, guest, data } = typeof me === "object" ? me : /** @type {import("../types/presence.js").Me} */ ({});
   const who = me ? JSON.stringify([member, Boolean(guest)]) : "";
-  /** The join, and the data that it has been given. */
-  const mine = useRef(/** @type {{ handle: import("../types/presence.js").Membership, text?: string } | undefined} */ (undefined));
   // A new object with the same content is no news.
   const text = JSON.stringify(data);
 
-  useEffect(() => {
-    if (!topic || !who) return;
-    const gone = lingering.get(client) ?? new Set();
-    lingering.set(client, gone);
-    // A connection is in a topic as one member only.
-    for (const old of gone) if (old.topic === topic && old.who !== who) old.leave();
-    const handle = join(client, topic, { member, guest, data });
-    mine.current = { handle, text };
-    handle.done.catch((error) => mine.current?.handle === handle && list.show({ error }));
-    if (list.get().error && list.get().state !== "failed") list.show({ error: undefined });
-    return () => {
-      mine.current = undefined;
-      const old = { topic, who, leave: () => (gone.delete(old), handle.leave()) };
-      gone.add(old);
-      later(old.leave, LINGER);
-    };
-  }, [list, who]);
+  useEffect(() => (who ? list?.join(who, { member, guest, data }) : undefined), [list, who]);
+  useEffect(() => list?.update(data), [text]);
 
-  useEffect(() => {
-    const now = mine.current;
-    if (!now || now.text === text || text === undefined) return;
-    now.text = text;
-    now.handle.update(data).then(() => list.get().state === "failed" || list.show({ error: undefined }), (error) => list.show({ error }));
-  }, [text]);
-
-  return useSyncExternalStore(list.subscribe, list.get, () => NOBODY);
+  return useSyncExternalStore(list?.subscribe ?? none.subscribe, list?.get ?? nobody, nobody);
 }
 
 /** @type {typeof import("../types/react.js").usePublish} */

@@ -1,11 +1,15 @@
 // One connection for all tabs of a browser. The tab that holds a Web Lock has it, and hands frames to and fro over a
 // BroadcastChannel. To each client this is a connection like any other: if the tab with the lock goes, the others are
 // cut, come back, and one of them connects. Nothing here repeats or resumes; that is the client's work.
+//
+// A connection has one token, so tabs share it only if they have the same cluster, user and permissions.
 
-import { ending, request } from "./http.js";
-import { above } from "./index.js";
+import { newKey } from "./content.js";
+import { advice } from "./course.js";
+import { above } from "./position.js";
 import { withJoins } from "./presence/requests.js";
 import { sharedJoins } from "./presence/shared.js";
+import { ending, request } from "./request.js";
 
 /** @typedef {import("../types/index.js").Open} Open @typedef {Parameters<Open>[0]} To @typedef {Record<string, any>} Json */
 
@@ -13,16 +17,58 @@ import { sharedJoins } from "./presence/shared.js";
 const PATIENCE = 2000;
 /** How long a tab keeps the lock when no client is left. */
 const LINGER = 5000;
+/** How long a request for older messages may take. */
+const READ_TIMEOUT = 15_000;
+const RIGHTS = ["subscribe", "publish", "history", "presence", "admin", "member_data"];
+
+/** The permissions in a token, as text to compare. The name of their claim is a setting of the nodes. @param {string} [token] */
+function permissions(token = "") {
+  /** @type {unknown[]} */
+  const found = [];
+  try {
+    JSON.parse(atob(token.split(".")[1].replaceAll("-", "+").replaceAll("_", "/")), (name, value) => {
+      if (RIGHTS.includes(name)) found.push(JSON.stringify([name, Array.isArray(value) ? [...value].sort() : value]));
+      return value;
+    });
+  } catch {
+    // It is not a JWT.
+  }
+  return found.sort().join();
+}
+
+/** A frame or an end that can be sent to another tab, which the cause of an error may not be. @param {Json} frame @returns {Json} */
+const cloneable = (frame) => (frame.cause ? { ...frame, cause: String(frame.cause.message ?? frame.cause) } : frame);
 
 /** @type {typeof import("../types/tabs.js").tabs} */
 export function tabs(user) {
   if (user === undefined || user === null || user === "") throw new TypeError("tabs() needs the id of the user: tabs of different users never share a connection");
-  return (open) => (to) => (globalThis.navigator?.locks && globalThis.BroadcastChannel && to.via !== "post" ? member(open, to, `fanfare ${to.via} ${user}`) : open(to));
+  let alone = false;
+  return (open) => (to) => {
+    if (alone || !globalThis.navigator?.locks || !globalThis.BroadcastChannel || to.via === "post") return open(to);
+    /** @type {ReturnType<typeof member> | undefined} */
+    let wire;
+    /** @type {string | undefined} */
+    let rights;
+    return {
+      // The first frame is `hello`, which has the token.
+      send(frame) {
+        rights ??= permissions(frame.token);
+        wire ??= member(open, to, `fanfare ${JSON.stringify([to.via, [...to.urls].sort(), String(user), to.user, rights])}`, () => (alone = true));
+        if (frame.type === "refresh" && permissions(frame.token) !== rights) wire.move("the token has other permissions");
+        else wire.send(frame);
+      },
+      close: () => wire?.close(),
+      joins: true,
+    };
+  };
 }
 
-/** The connection as one client sees it. @param {Open} open @param {To} to @param {string} name */
-function member(open, to, name) {
-  const [me, channel, gone] = [crypto.randomUUID(), new BroadcastChannel(name), new AbortController()];
+/**
+ * The connection as one client sees it.
+ * @param {Open} open @param {To} to @param {string} name @param {() => void} stopSharing From then on the client connects by itself.
+ */
+function member(open, to, name, stopSharing) {
+  const [me, channel, gone] = [newKey(), new BroadcastChannel(name), new AbortController()];
   /** Frames that wait for the tab with the connection. @type {Json[] | undefined} */
   let waiting = [];
   /** Topics asked for, and what comes while older messages are read. @type {Map<string, { id: number, late?: Json[] }>} */
@@ -31,7 +77,8 @@ function member(open, to, name) {
   let leader;
   /** @type {string | undefined} */
   let token;
-  const tell = (/** @type {Json} */ said) => channel.postMessage({ from: me, hub: leader, ...said });
+  let moving = false;
+  const tell = (/** @type {Json} */ said) => gone.signal.aborted || channel.postMessage({ from: me, hub: leader, ...said });
 
   const close = () => {
     if (gone.signal.aborted) return;
@@ -44,9 +91,19 @@ function member(open, to, name) {
     close();
     to.onEnd(why);
   };
+  /** Makes the client connect again. It may be sending right now, so it is told afterwards. @param {string} detail */
+  const move = (detail) => {
+    moving = true;
+    queueMicrotask(() => end({ code: "cut", moved: true, detail }));
+  };
 
   /** Hands over what is for this client. @param {Json} frame */
   function hear(frame) {
+    if (frame.code === "limit_exceeded") {
+      // The topics of all tabs count toward the limits of the connection.
+      stopSharing();
+      return move("the shared connection is full");
+    }
     if (frame.type !== "items") {
       // The error of a draft names its topic, too, which goes on.
       for (const [topic, { id }] of topics) {
@@ -63,14 +120,29 @@ function member(open, to, name) {
     to.onFrame(items.length ? { type: "items", items } : { type: "heartbeat" });
   }
 
+  /** @param {string} topic @param {string} from @param {string} position The node must have reached it. */
+  async function read(topic, from, position) {
+    const url = `${to.url}/v1/poll?${new URLSearchParams({ topic, from, limit: "1000", min_position: position })}`;
+    const stop = new AbortController();
+    const timer = setTimeout(() => stop.abort(), READ_TIMEOUT);
+    gone.signal.addEventListener("abort", () => stop.abort(), { signal: stop.signal });
+    const get = async (/** @type {string} */ wait) => (await request(to.fetch, url + wait, token, { signal: stop.signal })).json();
+    try {
+      // `wait` also delays an empty page, so it is used only for a node that is behind.
+      return await get("").catch((error) => (error.code === "not_ready" ? get("&wait=5") : Promise.reject(error)));
+    } finally {
+      clearTimeout(timer);
+      stop.abort();
+    }
+  }
+
   /** Others have this topic already: what is older than their position is read apart. @param {Json} asked @param {string} position */
   async function join({ id, topic, from }, position) {
     const mine = /** @type {{ id: number, late?: Json[] }} */ ({ id, late: [] });
     topics.set(topic, mine);
     try {
       for (let [more, first] = [true, true]; more; first = false) {
-        const query = new URLSearchParams({ topic, from, limit: "1000", min_position: position, wait: "5" });
-        const page = await (await request(to.fetch, `${to.url}/v1/poll?${query}`, token, { signal: gone.signal })).json();
+        const page = await read(topic, from, position);
         if (topics.get(topic) !== mine) return;
         if (first) to.onFrame({ ...page.topics[topic], type: "subscribed", id, topic });
         if (page.items.length) to.onFrame({ type: "items", items: page.items });
@@ -85,11 +157,12 @@ function member(open, to, name) {
     } catch (error) {
       if (gone.signal.aborted || topics.get(topic) !== mine) return;
       topics.delete(topic);
+      tell({ frame: { type: "unsubscribe", topic } });
       to.onFrame({ advice: "retry_later", ...ending(error), type: "error", id });
     }
   }
 
-  channel.onmessage = ({ data: { hub, to: whom, here, over, join: asked, position, frame } }) => {
+  channel.onmessage = ({ data: { hub, to: whom, here, over, refused, join: asked, position, frame } }) => {
     if (whom && whom !== me) return;
     if (here && waiting) {
       leader = hub;
@@ -98,7 +171,8 @@ function member(open, to, name) {
       clearTimeout(timer);
     } else if (here && hub !== leader) end({ code: "cut", detail: "another tab has the connection now" });
     else if (hub !== leader || waiting) return;
-    else if (over) end(over);
+    // That another tab's token was refused says nothing about this one's.
+    else if (over) end(refused !== undefined && refused !== (token ?? "") ? { code: "cut", detail: "the token of another tab was refused" } : over);
     else if (asked) join(asked, position);
     else if (frame) hear(frame);
   };
@@ -108,6 +182,9 @@ function member(open, to, name) {
     if (gone.signal.aborted) return;
     tell({ asks: true });
     return new Promise((done) => gone.signal.addEventListener("abort", done));
+  }).catch(() => {
+    stopSharing();
+    move("this page may not use Web Locks");
   });
   lead(open, to, name, { signal: gone.signal });
   const timer = setTimeout(() => lead(open, to, name, { steal: true }), PATIENCE);
@@ -116,6 +193,7 @@ function member(open, to, name) {
   return {
     /** @param {Json} frame */
     send(frame) {
+      if (moving) return;
       token = frame.token ?? token;
       if (frame.type === "subscribe") topics.set(frame.topic, { id: frame.id });
       if (frame.type === "unsubscribe") topics.delete(frame.topic);
@@ -123,7 +201,7 @@ function member(open, to, name) {
       else tell({ frame: { ...frame } });
     },
     close,
-    joins: true,
+    move,
   };
 }
 
@@ -141,17 +219,19 @@ function lead(open, to, name, how) {
  * @param {Open} open @param {To} to @param {string} name
  */
 function hub(open, to, name) {
-  const [me, channel, over] = [crypto.randomUUID(), new BroadcastChannel(name), new AbortController()];
+  const [me, channel, over] = [newKey(), new BroadcastChannel(name), new AbortController()];
   /** @type {Set<string>} */
   const members = new Set();
   /** Who waits for an answer, and under which number. @type {Map<number, { from: string, id: number }>} */
   const asked = new Map();
-  /** Of each topic: its `subscribe`, what each member asked, and the position reached. @type {Map<string, { id: number, start: string, asked: Map<string, Json>, live: boolean, position?: string }>} */
+  /** Of each topic: its `subscribe`, what each member asked, the position reached, and the head. @type {Map<string, { id: number, start: string, asked: Map<string, Json>, live: boolean, position?: string, head?: string }>} */
   const topics = new Map();
   /** @type {ReturnType<Open> | undefined} */
   let wire;
   /** @type {Json | undefined} */
   let welcome;
+  /** The token of the connection, until a node has accepted it. @type {string | undefined} */
+  let unproven;
   /** Members that greeted before the node answered the first one. @type {[string, Json][]} */
   const early = [];
   let [ids, met] = [0, 0];
@@ -168,7 +248,7 @@ function hub(open, to, name) {
 
   const finish = (/** @type {Json} */ why) => {
     if (over.signal.aborted) return;
-    tell({ over: why });
+    tell({ over: cloneable(why), refused: advice(why) === "reauthenticate" ? unproven : undefined });
     over.abort();
     joins.close();
     wire?.close();
@@ -201,9 +281,9 @@ function hub(open, to, name) {
   /** Answers a member whose topic is there already. @param {string} from @param {Json} frame */
   function attach(from, frame) {
     const { id, topic, from: start = "latest" } = frame;
-    const { position } = /** @type {{ position: string }} */ (topics.get(topic));
+    const { position, head } = /** @type {{ position: string, head: string }} */ (topics.get(topic));
     if (start !== "latest" && start !== position) return tell({ to: from, join: { id, topic, from: start }, position });
-    tell({ to: from, frame: { type: "subscribed", id, topic, answer: start === "latest" ? start : "recovered", ...(start === position && { from: start }), head: position } });
+    tell({ to: from, frame: { type: "subscribed", id, topic, answer: start === "latest" ? start : "recovered", ...(start === position && { from: start }), head } });
   }
 
   /** @param {string} from @param {Json} frame */
@@ -230,6 +310,8 @@ function hub(open, to, name) {
     }
     asked.set(ids, { from, id });
     const mine = { ...to, onFrame: spread, onEnd: finish };
+    // Over HTTP no node responds to a `refresh`: the next request shows whether the token is good.
+    if (!wire || (type === "refresh" && to.via !== "ws")) unproven = frame.token ?? "";
     wire ??= withJoins(open(mine), mine, () => !topics.size);
     wire.send({ ...frame, id: ids });
   }
@@ -237,8 +319,9 @@ function hub(open, to, name) {
   /** Hands on what the node says. @param {Json} said */
   function spread(said) {
     // Streams give their items one by one.
-    const frame = said.type === "message" || said.type === "gap" ? { type: "items", items: [said] } : said;
+    const frame = said.type === "message" || said.type === "gap" ? { type: "items", items: [said] } : cloneable(said);
     const { type, id, items = [] } = frame;
+    if (type !== "error" && type !== "refreshed") unproven = undefined;
     if (type === "welcome") {
       [welcome, met] = [frame, Date.now()];
       for (const [from, hello] of early.splice(0)) hear(from, hello);
@@ -251,6 +334,7 @@ function hub(open, to, name) {
     if (topic && name && type === "subscribed" && !topic.live) {
       topic.live = true;
       topic.position = frame.from ?? frame.head;
+      topic.head = frame.head;
       for (const [from, wanted] of topic.asked) {
         if (wanted.from === topic.start) tell({ to: from, frame: { ...frame, id: wanted.id } });
         else attach(from, wanted);
@@ -265,7 +349,9 @@ function hub(open, to, name) {
       for (const item of items) {
         const topic = topics.get(item.topic);
         // Else they belong to a subscription that was given up just before.
-        if (topic?.live) topic.position = item.position ?? item.to;
+        if (!topic?.live) continue;
+        topic.position = item.position ?? item.to;
+        if (item.reason === "position_ahead" || above(item.position ?? item.to, /** @type {string} */ (topic.head))) topic.head = topic.position;
       }
       tell({ frame });
     }

@@ -1,6 +1,7 @@
 // A node in memory for the tests of applications. It speaks the protocol (docs/protocol.md), with real positions,
 // keys and gaps, and refuses what a real node refuses.
 
+import { isBinary } from "./content.js";
 import { fetchFrom } from "./testing/http.js";
 import { Node } from "./testing/node.js";
 import { Seats } from "./testing/room.js";
@@ -13,13 +14,20 @@ function sent({ data_base64: raw, ...message }) {
   return raw === undefined ? structuredClone(message) : { ...message, data: Uint8Array.from(atob(raw), (one) => one.charCodeAt(0)) };
 }
 
+/** @param {any} data */
+function base64(data) {
+  if (!("byteLength" in data)) throw new TypeError("the fake node publishes at once, so it cannot read a Blob: pass `await blob.arrayBuffer()`");
+  const bytes = ArrayBuffer.isView(data) ? new Uint8Array(data.buffer, data.byteOffset, data.byteLength) : new Uint8Array(data);
+  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
+}
+
 /** @type {typeof import("../types/testing.js").fakeServer} */
-export function fakeServer({ keep = 1000 } = {}) {
-  const node = new Node(keep);
+export function fakeServer({ keep = 1000, auth } = {}) {
+  const node = new Node(keep, auth);
   return {
     options: { WebSocket: socketTo(node), fetch: fetchFrom(node) },
     publish(topic, data, { by, type, ...draft } = {}) {
-      const payload = data instanceof Uint8Array ? { data_base64: btoa(String.fromCharCode(...data)) } : { data: structuredClone(data) };
+      const payload = isBinary(data) ? { data_base64: base64(data) } : { data: structuredClone(data) };
       return sent(node.publish({ topic, ...payload, ...draft, ...(type && { content_type: type }) }, by).message);
     },
     messages: (topic) => node.log(topic).kept.map(sent),

@@ -5,6 +5,11 @@
 
 const utf8 = new TextEncoder();
 
+/** The limits of the nodes: patterns in one list, and bytes of a token. */
+const MAX_PATTERNS = 100;
+const MAX_BYTES = 16_384;
+const LISTS = ["subscribe", "publish", "history", "presence"];
+
 /** @type {typeof import("../types/token.js").grant} */
 export async function grant(secret, user, rights, seconds = 900) {
   const [key, sub] = [utf8.encode(secretText(secret)), subject(user)];
@@ -13,7 +18,9 @@ export async function grant(secret, user, rights, seconds = 900) {
   const claims = { sub, iat: now, exp: now + Math.ceil(seconds), ...(rights && { fanfare: checked(rights) }) };
   const body = [{ alg: "HS256", typ: "JWT" }, claims].map((part) => base64url(utf8.encode(JSON.stringify(part)))).join(".");
   const signer = await crypto.subtle.importKey("raw", key, { name: "HMAC", hash: "SHA-256" }, false, ["sign"]);
-  return `${body}.${base64url(new Uint8Array(await crypto.subtle.sign("HMAC", signer, utf8.encode(body))))}`;
+  const token = `${body}.${base64url(new Uint8Array(await crypto.subtle.sign("HMAC", signer, utf8.encode(body))))}`;
+  if (token.length > MAX_BYTES) throw new RangeError(`the token has ${token.length} bytes, and nodes accept ${MAX_BYTES}: grant fewer topics, or use patterns`);
+  return token;
 }
 
 /** @type {typeof import("../types/token.js").segment} */
@@ -37,6 +44,8 @@ function secretText(secret) {
  */
 function named(user) {
   if (!["string", "number", "bigint"].includes(typeof user) || user === "" || Number.isNaN(user)) throw new TypeError(`a user has an id that is a text or a number, not ${String(user) || '""'}`);
+  // Encoding would replace it, so different ids would become the same.
+  if (/\p{Cs}/u.test(String(user))) throw new RangeError("the id of a user is not valid Unicode: it has half of a surrogate pair");
   return String(user);
 }
 
@@ -53,13 +62,31 @@ function subject(user) {
  * @param {Rights} rights
  */
 function checked(rights) {
+  if (typeof rights !== "object" || Symbol.iterator in rights) throw new TypeError('the rights are an object, such as { subscribe: ["chat.*"] }');
   for (const [name, value] of Object.entries(rights)) {
-    if (name === "member_data") continue;
+    if (value === undefined || name === "member_data") continue;
     if (name === "memberData") throw new TypeError("`memberData` is called `member_data`");
-    const list = Array.isArray(value) && value.length <= 64 && value.every((one) => typeof one === "string");
-    if (!list && typeof value !== "boolean" && value !== undefined) throw new TypeError(`\`${name}\` is a list of up to 64 patterns, such as ["chat.*"]`);
+    if (LISTS.includes(name)) checkList(name, value);
+    else if (name !== "admin") throw new TypeError(`\`${name}\` is not a right: use ${LISTS.join(", ")}, admin or member_data`);
+    else if (typeof value !== "boolean") throw new TypeError("`admin` is true or false");
   }
   return rights;
+}
+
+/** @param {string} name @param {unknown} list */
+function checkList(name, list) {
+  if (!Array.isArray(list) || list.length > MAX_PATTERNS || list.some((pattern) => typeof pattern !== "string")) {
+    throw new TypeError(`\`${name}\` is a list of up to ${MAX_PATTERNS} patterns, such as ["chat.*"]`);
+  }
+  const invalid = list.find((pattern) => !isPattern(pattern));
+  if (invalid !== undefined) throw new RangeError(`\`${name}\` has ${JSON.stringify(invalid)}, which is not a pattern: put ids through segment()`);
+}
+
+/** @param {string} text */
+function isPattern(text) {
+  const segments = text.split(".");
+  const valid = (/** @type {string} */ part, /** @type {number} */ index) => /^(\*|[^*>]+)$/.test(part) || (part === ">" && index === segments.length - 1);
+  return /^[!-~]{1,255}$/.test(text) && segments.every(valid);
 }
 
 /** @param {Uint8Array} bytes */

@@ -81,6 +81,20 @@ test("a failure is a state of the row: it can be sent again or discarded", async
   assert.deepEqual(rows(), ["ho", "hi"]);
 });
 
+test("every binary type shows and arrives as bytes, also without `crypto`", async (t) => {
+  const { server, list } = await open(t);
+  const crypto = Object.getOwnPropertyDescriptor(globalThis, "crypto");
+  delete globalThis.crypto;
+  t.after(() => Object.defineProperty(globalThis, "crypto", crypto));
+  const bytes = new Uint8Array([0, 1, 2]);
+  for (const data of [bytes.buffer.slice(1), new DataView(bytes.buffer, 1), new Int8Array([1, 2])]) list.get().send(data);
+  const shown = () => list.get().rows.map(({ state, content_type, data }) => [state, content_type, data]);
+  const expected = (state) => Array(3).fill([state, "application/octet-stream", new Uint8Array([1, 2])]);
+  assert.deepEqual(shown(), expected("sending"));
+  await server.settled();
+  assert.deepEqual(shown(), expected("sent"));
+});
+
 test("nobody can take the place of a line that is there", async (t) => {
   const { server, list, rows } = await open(t);
   list.get().send("mine");

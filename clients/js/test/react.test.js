@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { createElement } from "react";
 import { renderToString } from "react-dom/server";
 import { connect } from "../src/index.js";
-import { FanfareProvider, useFold, useStatus, useTopic } from "../src/react.js";
+import { FanfareProvider, useFold, usePresence, useStatus, useTopic } from "../src/react.js";
 import { fakeServer } from "../src/testing.js";
 
 test("a server renders the page that a loader fetched, and connects for nothing else", async (t) => {
@@ -26,6 +26,13 @@ test("a server renders the page that a loader fetched, and connects for nothing 
   assert.equal(asked.mock.callCount(), 0);
   assert.equal(client.status.state, "idle");
   await client.close();
+});
+
+test("a server renders with a client that has no address, or a relative one", () => {
+  for (const client of [connect(), connect("/push")]) {
+    const Chat = () => `${useTopic("chat").state} ${usePresence("chat", { join: true }).state}`;
+    assert.equal(renderToString(createElement(FanfareProvider, { client }, createElement(Chat))), "loading loading");
+  }
 });
 
 test("a component outside of the provider is told what to do", () => {

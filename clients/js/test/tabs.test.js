@@ -6,6 +6,7 @@ import { connect } from "../src/index.js";
 import { tabs } from "../src/tabs.js";
 import { fakeServer } from "../src/testing.js";
 import "./locks.js";
+import { eventually, session } from "./users.js";
 
 let users = 0;
 /** Tabs of one user, and a count of their open sockets. */
@@ -121,6 +122,75 @@ test("a topic that is left and wanted again before a slow node answers misses no
   server.release();
   await until("both messages", () => second.seen.length === 2);
   assert.deepEqual([first.seen, second.seen], [[], [1, 2]]);
+});
+
+/** Tabs with tokens, which all pass the same name to `tabs`. */
+function signedIn(t, server, name, options) {
+  const tab = session(t, server, { share: tabs(name), ...options });
+  tab.seen = [];
+  tab.listen = (topic, from) => tab.client.subscribe(topic, ({ data }) => tab.seen.push(data), { from }).ready;
+  return tab;
+}
+
+test("clients of different clusters do not share a connection", async (t) => {
+  const servers = [fakeServer(), fakeServer()];
+  const all = servers.map((server, index) => signedIn(t, server, "clusters", { user: "anna", rooms: ["chat"], url: `http://cluster${index}` }));
+  for (const tab of all) await tab.listen("chat");
+  for (const [index, { client }] of all.entries()) await client.publish("chat", index);
+  assert.deepEqual(servers.map((server) => server.messages("chat").map(({ data }) => data)), [[0], [1]]);
+});
+
+for (const via of ["ws", "sse", "poll"]) {
+  test(`${via}: after a logout and a login a tab does not use the previous user's connection`, async (t) => {
+    t.mock.method(console, "error", () => {});
+    const server = fakeServer({ auth: { anonymous: { subscribe: ["news"] } } });
+    const [one, two] = [1, 2].map(() => signedIn(t, server, `switch ${via}`, { user: "anna", rooms: ["chat"], transports: [via] }));
+    for (const tab of [one, two]) await tab.listen("news");
+    await two.change({ user: "" });
+    await assert.rejects(two.listen("chat"), { code: "unauthenticated" });
+    await two.change({ user: "ben" });
+    for (const { client } of [one, two]) await client.publish("chat", "hi");
+    assert.deepEqual(server.messages("chat").map(({ by }) => by), ["anna", "ben"]);
+  });
+
+  test(`${via}: the token of one tab does not take a topic from another`, async (t) => {
+    const server = fakeServer({ auth: {} });
+    const [one, two] = [1, 2].map(() => signedIn(t, server, `rights ${via}`, { user: "anna", rooms: ["a"], transports: [via] }));
+    await one.listen("a");
+    await two.listen("news");
+    await two.change({});
+    two.rooms = ["b"];
+    await two.listen("b");
+    for (const topic of ["a", "b", "news"]) server.publish(topic, topic);
+    await eventually(() => [one.seen, two.seen.sort()], [["a"], ["b", "news"]]);
+    assert.equal(one.calls, 1);
+  });
+}
+
+test("the topics of several tabs may exceed the limit of one connection", async (t) => {
+  const { tab } = browser(t);
+  for (const name of ["a", "b"]) {
+    const { client } = await tab();
+    await Promise.all(Array.from({ length: 60 }, (_, n) => client.subscribe(`${name}.${n}`, () => {}).ready));
+  }
+});
+
+test("a tab that begins at `latest` gets nothing of another tab's backlog", async (t) => {
+  const { server, tab } = browser(t);
+  for (const n of [1, 2, 3]) server.publish("news", n);
+  server.hold("items");
+  const [one, two] = [await tab("earliest"), await tab("latest")];
+  server.release();
+  server.publish("news", 4);
+  await eventually(() => [one.seen, two.seen], [[1, 2, 3, 4], [4]]);
+});
+
+test("a tab with no older messages to read does not wait for new ones", async (t) => {
+  const { server, tab } = browser(t);
+  const requests = t.mock.method(server.options, "fetch");
+  await tab("earliest");
+  await tab("last:5");
+  assert.deepEqual(requests.mock.calls.map(({ arguments: [url] }) => new URL(url).searchParams.has("wait")), [false]);
 });
 
 test("the user must be named", () => {

@@ -28,7 +28,7 @@ test("a subscriber receives what exists, then what comes, in order", async () =>
   server.publish("news", "four", { event: "score", tags: { lang: "en" }, by: "anna" });
   await server.settled();
   const [welcome, subscribed, ...items] = heard;
-  assert.deepEqual([welcome.type, welcome.id, welcome.features], ["welcome", 1, ["in_order", "presence"]]);
+  assert.deepEqual([welcome.type, welcome.id, welcome.features], ["welcome", 1, ["in_order", "presence", "data_age"]]);
   assert.deepEqual([subscribed.answer, subscribed.from, subscribed.head], ["recovered", "7-1", "7-3"]);
   assert.deepEqual(places(items.flatMap((frame) => frame.items)), ["7-2", "7-3", "7-4"]);
   const { time, ...last } = items.at(-1).items[0];
@@ -166,4 +166,23 @@ test("a batch answers line by line", async () => {
   assert.deepEqual(lines.map(({ ack, error }) => ack?.position ?? error.code), ["7-1", "invalid_topic", "invalid_argument"]);
   assert.deepEqual(server.messages("news").map(({ data, by }) => [data, by]), [["a", "anna"]]);
   assert.equal((await get(server, "/v1/nothing")).status, 404);
+});
+
+test("a refused request names its topic", async () => {
+  const { options } = fakeServer({ auth: { anonymous: { subscribe: ["news.*"] } } });
+  const refusal = async (topics) => {
+    const response = await options.fetch(`http://fake/v1/poll?${new URLSearchParams(topics.map((topic) => ["topic", topic]))}`);
+    const { code, topic } = await response.json();
+    return `${code} ${topic}`;
+  };
+  assert.equal(await refusal(["news.1", "news.ü"]), "invalid_topic news.ü");
+  assert.equal(await refusal(["news.1", "chat"]), "unauthenticated chat");
+  assert.equal(await refusal(Array.from({ length: 102 }, (_, n) => `news.${n}`)), "limit_exceeded news.100");
+});
+
+test("a rejoin with old data does not replace newer data", async () => {
+  const server = fakeServer();
+  server.join("chat", { member: "anna", data: "busy" });
+  await server.options.fetch('http://fake/v1/poll?join=chat&member=anna&data="free"&data_age_ms=60000');
+  assert.deepEqual(server.members("chat").members, [{ id: "anna", data: "busy" }]);
 });

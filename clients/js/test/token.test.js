@@ -34,10 +34,24 @@ test("what nodes would refuse, or all users would share, is refused at once", as
     [[SECRET, "a\nb"], /control characters/],
     [[SECRET, "ü".repeat(65)], /128 bytes/],
     [[SECRET, 1, { subscribe: "chat.*" }], /`subscribe` is a list/],
+    [[SECRET, 1, { subscribe: true }], /`subscribe` is a list/],
+    [[SECRET, 1, { subscribe: Array(101).fill("a") }], /up to 100 patterns/],
+    [[SECRET, 1, { subscribe: ["user.Jürgen.>"] }], /not a pattern/],
+    [[SECRET, 1, { subscribe: ["a.>.b"] }], /not a pattern/],
+    [[SECRET, 1, { subscribe: Array(100).fill("a".repeat(200)) }], /nodes accept 16384/],
+    [[SECRET, 1, { subcribe: ["a"] }], /not a right/],
+    [[SECRET, 1, { admin: ["a"] }], /true or false/],
+    [[SECRET, 1, ["chat.*"]], /rights are an object/],
+    [[SECRET, "\ud83d"], /not valid Unicode/],
     [[SECRET, 1, {}, 0], /seconds above 0/],
   ]) {
     await assert.rejects(grant(...args), why);
   }
+});
+
+test("a list may have 100 patterns, and `admin` is a flag", async () => {
+  const rights = { subscribe: Array.from({ length: 100 }, (_, n) => `chat.${n}.*.>`), admin: true };
+  assert.deepEqual(read((await grant(SECRET, 1, rights)).split(".")[1]).fanfare, rights);
 });
 
 test("a segment is one part of a topic, whatever users call themselves", () => {

@@ -29,6 +29,7 @@ export interface View<T = any> {
   latest?: T;
   /** The topic's last position, as far as it is known. */
   head?: Position;
+  /** `refused`: the list tries again with each new token, and continues where it was. A logout removes the rows of a private topic. */
   state: "loading" | "live" | "refused";
   /** Why the topic was refused, or why older messages could not be loaded. */
   why?: Failure;

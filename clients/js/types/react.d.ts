@@ -1,5 +1,6 @@
 // Topics in React, 18 or later. Components may mount twice, move and unmount as they like: a topic stays subscribed for a
-// second after its last component left.
+// second after its last component left. A hook that is refused tries again with each new token, and continues from its
+// position. After a logout it shows nothing until a node has accepted the topic for the new identity.
 
 import type { ReactElement, ReactNode } from "react";
 import type { Ack, Draft, Failure, Fanfare, Gap, Message, Status } from "./index.js";
@@ -19,14 +20,21 @@ export function useFanfare(): Fanfare;
 export function useTopic<T = any>(topic: string | null | undefined, options?: FeedOptions<T>): View<T>;
 
 /**
- * What `fold` makes of all messages and gaps of a topic, from the earliest on, beginning with `start`.
+ * What `fold` makes of all messages and gaps of a topic, beginning with `start`. If the topic's first messages are gone, the
+ * first item is a gap. With `from: "earliest"` it begins with the oldest message retained, without that gap.
  * `fold` must not change what it is given.
  */
-export function useFold<A, T = any>(topic: string | null | undefined, fold: (result: A, item: Message<T> | Gap) => A, start: A): A;
+export function useFold<A, T = any>(
+  topic: string | null | undefined,
+  fold: (result: A, item: Message<T> | Gap) => A,
+  start: A,
+  options?: { from?: "first" | "earliest" },
+): A;
 
 /**
  * Who is in a topic (see `fanfare-client/presence`). With `join` this client is too, while the component is mounted:
  * `true` joins as the `sub` of the token. A change of `join.data` is sent. `null`: no topic yet.
+ * A logout ends the join. It resumes with the next token, but another user does not get the previous user's `member` or `data`.
  */
 export function usePresence<D = any>(topic: string | null | undefined, options?: { join?: boolean | Me<D> }): PresenceView<D>;
 

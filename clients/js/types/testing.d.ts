@@ -2,12 +2,15 @@
 
 import type { Message, Options, Position } from "./index.js";
 import type { Me, Member } from "./presence.js";
+import type { Rights } from "./token.js";
 
 /**
  * Makes a node for `connect("http://fake", server.options)`. All clients with the same options share it.
  * `keep`: how many messages of a topic it retains (default: 1,000, as a real node).
+ * `auth`: enforce the rights in tokens from `grant`; `anonymous` has the rights of a client without a token. Signatures and
+ * expiry are not checked, and a token without rights allows everything. Without `auth`, everything is allowed.
  */
-export function fakeServer(options?: { keep?: number }): FakeServer;
+export function fakeServer(options?: { keep?: number; auth?: { anonymous?: Rights } }): FakeServer;
 
 export interface FakeServer {
   /** What `connect` needs to reach this node instead of a real one. */

@@ -1,6 +1,6 @@
 // Tokens for the users of your application. For backends: whoever has the secret can be anybody.
 
-/** What a token allows: lists of patterns, up to 64 each. */
+/** What a token allows: lists of patterns, up to 100 each. */
 export interface Rights {
   /** Subscribe, poll and read history. */
   subscribe?: string[];

@@ -2,10 +2,10 @@
 
 import { Refusal, invalid, refusal } from "./refusal.js";
 import { Seats } from "./room.js";
-import { Lane, Session, cursorAfter, positions, subject } from "./session.js";
+import { Lane, MAX_TOPICS, Session, cursorAfter, tooManyTopics } from "./session.js";
 
 /** @typedef {import("./node.js").Node} Node */
-/** @typedef {{ url: URL, by?: string, body: string, headers: Headers, signal?: AbortSignal | null }} Asked */
+/** @typedef {{ url: URL, access: import("./access.js").Access, body: string, headers: Headers, signal?: AbortSignal | null }} Asked */
 /** @typedef {Record<string, any>} Json */
 
 const JSON_TYPE = { "Content-Type": "application/json" };
@@ -17,8 +17,8 @@ function problem(why, publish) {
 }
 
 /** @param {Node} node @param {Asked} asked */
-function batch(node, { by, body }) {
-  const lane = new Lane(node, by);
+function batch(node, { access, body }) {
+  const lane = new Lane(node, access);
   const answers = body.split("\n").filter(Boolean).map((line, index) => {
     try {
       return { index, ack: lane.publish({ in_order: true, ...JSON.parse(line) }) };
@@ -35,34 +35,37 @@ function batch(node, { by, body }) {
 function wanted({ searchParams }, otherwise) {
   const [topics, froms] = [searchParams.getAll("topic"), searchParams.getAll("from")];
   if (!topics.length && !searchParams.has("join")) throw invalid("topic", "this parameter is required");
+  if (topics.length > MAX_TOPICS) throw tooManyTopics(topics[MAX_TOPICS]);
   if (froms.length > 1 && froms.length !== topics.length) throw invalid("from", "once, or once for each topic");
   const [cursor, min_position] = [searchParams.get("cursor"), searchParams.get("min_position") ?? undefined];
   return topics.map((topic, index) => ({ topic, cursor, min_position, from: froms[index] ?? froms[0] ?? otherwise }));
 }
 
 /** Joins all that a request names, or nothing. @param {Node} node @param {Asked} asked @param {boolean} polls */
-function seated(node, { url: { searchParams }, by }, polls) {
+function seated(node, { url: { searchParams }, access }, polls) {
   const seats = new Seats(node), text = searchParams.get("data");
   /** @type {Json} */
   const me = { member: searchParams.get("member") ?? undefined, guest: searchParams.get("guest") === "true" };
+  me.data_age_ms = Number(searchParams.get("data_age_ms"));
   try {
     if (text !== null) me.data = JSON.parse(text);
   } catch {
     throw invalid("data", "this is not JSON");
   }
-  const joins = searchParams.getAll("join").map((topic) => seats.check({ ...me, topic }, by));
+  const joins = searchParams.getAll("join").map((topic) => seats.check({ ...me, topic }, access));
   if (polls && joins.some(({ id }) => id === undefined)) throw invalid("member", "a poll can only join with an id");
   for (const one of joins) seats.take(one);
   return seats;
 }
 
 /** @param {Node} node @param {Asked} asked */
-function members(node, { url: { searchParams } }) {
+function members(node, { url: { searchParams }, access }) {
   const [topic, only, after] = [searchParams.get("topic") ?? "", searchParams.getAll("member"), searchParams.get("after")];
   const limit = Number(searchParams.get("limit") ?? 100);
   if (!(limit >= 0 && limit <= 1000)) throw invalid("limit", "0 to 1000");
   if (only.length > 100 || (only.length && after !== null)) throw invalid("member", "up to 100 times, and not with `after`");
   const list = node.room(topic).list();
+  access.require("presence", topic);
   const all = list.members.filter(({ id }) => (only.length ? only.includes(id) : id > (after ?? "")));
   return new Response(`${JSON.stringify({ topic, ...list, members: all.slice(0, limit), more: all.length > limit })}\n`, { headers: JSON_TYPE });
 }
@@ -76,10 +79,12 @@ function next(node, asked, ms, signal) {
     /** @param {(value: any) => void} then @param {unknown} value */
     function finish(then, value) {
       clearTimeout(timer);
+      signal?.removeEventListener("abort", abort);
       then(value);
       node.sessions.delete(session);
     }
-    signal?.addEventListener("abort", () => finish(fail, signal.reason));
+    const abort = () => finish(fail, signal?.reason);
+    signal?.addEventListener("abort", abort);
     for (const { topic } of asked) session.topics.add(topic);
   });
 }
@@ -97,11 +102,11 @@ async function poll(node, asked) {
 }
 
 /** @param {Node} node @param {Asked} asked */
-async function page(node, { url, headers, signal }) {
+async function page(node, { url, access, headers, signal }) {
   const wait = Number(url.searchParams.get("wait") ?? 0);
   const limit = Number(url.searchParams.get("limit") ?? 100);
   const asked = wanted(url, wait ? "latest" : "last:20");
-  const read = asked.map((one) => node.attach(one));
+  const read = asked.map((one) => node.attach(one, access, "history"));
   const answers = read.map(({ said }) => said);
   const all = read.flatMap(({ items }) => items);
   const items = all.length || !wait ? all.slice(0, limit) : await next(node, asked, wait * 1000, signal);
@@ -119,10 +124,10 @@ async function page(node, { url, headers, signal }) {
 
 /** @param {Node} node @param {Asked} request */
 function stream(node, request) {
-  const { url, signal } = request;
+  const { url, access, signal } = request;
   const asked = wanted(url, "latest");
   // What is refused has its status, so it is tried before the stream begins.
-  for (const one of asked) node.attach(one);
+  for (const one of asked) node.attach(one, access, "subscribe");
   const seats = seated(node, request, false);
   const utf8 = new TextEncoder();
   /** @type {Session} */
@@ -140,6 +145,7 @@ function stream(node, request) {
         (code) => (code === 1006 ? out.error(new TypeError("the connection was cut")) : out.close()),
       );
       session.seats = seats;
+      session.lane.access = access;
       write("retry: 1000\n\n");
       for (const one of asked) session.subscribe(one);
       session.beat(Number(url.searchParams.get("heartbeat") ?? 15) * 1000);
@@ -178,14 +184,18 @@ export const fetchFrom = (node) => async (input, { method = "GET", headers: give
     const route = ROUTES[`${method} ${url.pathname}`];
     if (!route) throw new Refusal("no_route", `this node does not know ${method} ${url.pathname}`);
     node.check("connect");
-    const by = subject(headers.get("Authorization")?.replace(/^Bearer /, ""));
+    const access = node.access(headers.get("Authorization")?.replace(/^Bearer /, ""));
     const text = typeof body === "string" ? body : await new Response(body).text();
-    answer = await route(node, { url, by, headers, signal, body: text });
+    answer = await route(node, { url, access, headers, signal, body: text });
   } catch (error) {
     answer = problem(refusal(error), publish);
   }
   return new Promise((done, fail) => {
-    signal?.addEventListener("abort", () => fail(signal.reason));
-    node.pass(publish ? "ack" : "answer", () => done(answer));
+    const abort = () => fail(signal?.reason);
+    signal?.addEventListener("abort", abort);
+    node.pass(publish ? "ack" : "answer", () => {
+      signal?.removeEventListener("abort", abort);
+      done(answer);
+    });
   });
 };

@@ -18,7 +18,7 @@ export function parsed(position) {
 /** @param {unknown} name */
 export function checkTopic(name) {
   const good = typeof name === "string" && /^[!-~]{1,255}$/.test(name) && !/[*>]|^\.|\.\.|\.$|^\$/.test(name);
-  if (!good) throw new Refusal("invalid_topic", `${name} is not a topic: printable ASCII in segments divided by dots`, { field: "topic" });
+  if (!good) throw new Refusal("invalid_topic", `${name} is not a topic: printable ASCII in segments divided by dots`, { field: "topic", topic: name });
   return /** @type {string} */ (name);
 }
 
@@ -84,7 +84,8 @@ export class Log {
       return { said: { topic, class: "durable", answer: kind, ...(start && { from: start }), head }, items };
     };
     const last = /^last:([1-9]\d{0,2}|1000)$/.exec(from)?.[1];
-    if (from === "latest" || (this.head === 0 && (last || from === "earliest"))) return answer("latest", undefined, []);
+    if (from === "latest" || (this.head === 0 && (last || from === "earliest" || from === "first"))) return answer("latest", undefined, []);
+    if (from === "first") from = this.at(0);
     if (last || from === "earliest") {
       const offset = Math.max(this.trimmed, last ? this.head - Number(last) : 0);
       return answer("recovered", this.at(offset), this.after(offset));

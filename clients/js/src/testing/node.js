@@ -1,5 +1,6 @@
 // A fake node: its topics, the connections to them, and what a test does to them.
 
+import { Access } from "./access.js";
 import { Log, checkTopic, parsed } from "./log.js";
 import { CODES, Refusal } from "./refusal.js";
 import { PREFIX, Room } from "./room.js";
@@ -13,9 +14,10 @@ const realTimeout = globalThis.setTimeout;
 
 /** The topics and the connections to them. */
 export class Node {
-  /** @param {number} keep */
-  constructor(keep) {
+  /** @param {number} keep @param {{ anonymous?: Json }} [auth] */
+  constructor(keep, auth) {
     this.keep = keep;
+    this.auth = auth;
     this.up = true;
     /** Counts what is said and heard. */
     this.moves = 0;
@@ -57,7 +59,7 @@ export class Node {
 
   /** The members of a topic. @param {string} topic */
   room(topic) {
-    if (checkTopic(topic).length > 246) throw new Refusal("invalid_topic", "a topic with members has at most 246 bytes", { field: "topic" });
+    if (checkTopic(topic).length > 246) throw new Refusal("invalid_topic", "a topic with members has at most 246 bytes", { field: "topic", topic });
     const room = this.rooms.get(topic) ?? new Room(topic, (message) => this.spread(message));
     this.rooms.set(topic, room);
     return room;
@@ -93,9 +95,15 @@ export class Node {
     return placed;
   }
 
-  /** @param {Json} asked */
-  attach({ topic, cursor, from = "latest", min_position: least = "0-0" }) {
+  /** What a token allows. @param {string | null | undefined} token */
+  access(token) {
+    return new Access(token, this.auth);
+  }
+
+  /** @param {Json} asked @param {Access} access @param {"subscribe" | "history"} right */
+  attach({ topic, cursor, from = "latest", min_position: least = "0-0" }, access, right) {
     const log = String(topic).startsWith(PREFIX) ? this.room(topic.slice(PREFIX.length)).log : this.log(topic);
+    access.require(right, topic);
     this.check("subscribe", topic);
     const [epoch, offset] = parsed(least);
     if (epoch > log.epoch || (epoch === BigInt(log.epoch) && offset > log.head)) throw new Refusal("not_ready", `the head is below ${least}`, { topic });

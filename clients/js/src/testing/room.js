@@ -4,8 +4,9 @@ import { Log } from "./log.js";
 import { Refusal, invalid } from "./refusal.js";
 
 /** @typedef {import("./node.js").Node} Node */
+/** @typedef {import("./access.js").Access} Access */
 /** @typedef {Record<string, any>} Json */
-/** A join that was checked. Without `id` it is a guest. @typedef {{ room: Room, id?: string, data?: unknown }} Join */
+/** A join that was checked. Without `id` it is a guest. `age`: of its data. @typedef {{ room: Room, id?: string, data?: unknown, age: number }} Join */
 
 export const PREFIX = "$members.";
 const GRACE = 15_000;
@@ -30,7 +31,7 @@ export class Room {
     this.spread = spread;
     this.log = new MembersLog(PREFIX + topic);
     this.guests = 0;
-    /** `grace`: runs while it has no connection. @type {Map<string, { data?: unknown, connections: number, grace?: any }>} */
+    /** `grace`: runs while it has no connection; `set`: when its data was set. @type {Map<string, { data?: unknown, set?: number, connections: number, grace?: any }>} */
     this.members = new Map();
     this.write("$members", this.list());
   }
@@ -67,14 +68,16 @@ export class Room {
   }
 
   /** @param {Join} join @param {boolean} again The connection is here already. */
-  enter({ id, data }, again) {
+  enter({ id, data, age }, again) {
     if (id === undefined) {
       if (again) return;
       this.guests += 1;
       return this.change();
     }
     const known = this.members.get(id), member = known ?? { connections: 0 };
-    const differs = data !== undefined && JSON.stringify(data) !== JSON.stringify(member.data);
+    const set = Date.now() - age, newest = data !== undefined && (!age || set >= (member.set ?? -Infinity));
+    if (newest) member.set = set;
+    const differs = newest && JSON.stringify(data) !== JSON.stringify(member.data);
     this.members.set(id, member);
     clearTimeout(member.grace);
     if (!again) member.connections += 1;
@@ -116,9 +119,11 @@ export class Seats {
     this.joins = new Map();
   }
 
-  /** @param {Json} asked @param {string} [by] The `sub` of the token. @returns {Join} */
-  check({ topic, member, guest, data }, by) {
+  /** @param {Json} asked @param {Access} [access] @returns {Join} */
+  check({ topic, member, guest, data, data_age_ms: age = 0 }, access) {
+    const by = access?.user;
     const room = this.node.room(topic), id = guest ? undefined : by ?? member;
+    access?.require("presence", topic);
     this.node.check("join", topic);
     if (member !== undefined && (typeof member !== "string" || !/^\P{Cc}+$/u.test(member) || utf8.encode(member).length > 128)) {
       throw invalid("member", "an id has 1 to 128 bytes, without control characters");
@@ -128,7 +133,7 @@ export class Seats {
     const known = this.joins.get(topic);
     if (known && known.id !== id) throw invalid("member", "this connection is in the topic as somebody else");
     if (!known && this.joins.size >= 100) throw new Refusal("limit_exceeded", "a connection has at most 100 joins", { topic });
-    return { room, id, data };
+    return { room, id, data, age };
   }
 
   /** @param {Join} join */
@@ -138,9 +143,9 @@ export class Seats {
     join.room.enter(join, again);
   }
 
-  /** The id of the member. @param {Json} asked @param {string} [by] */
-  join(asked, by) {
-    const join = this.check(asked, by);
+  /** The id of the member. @param {Json} asked @param {Access} [access] */
+  join(asked, access) {
+    const join = this.check(asked, access);
     this.take(join);
     return join.id;
   }

@@ -5,7 +5,13 @@ import { Refusal, invalid, refusal } from "./refusal.js";
 import { Seats } from "./room.js";
 
 /** @typedef {import("./node.js").Node} Node */
+/** @typedef {import("./access.js").Access} Access */
 /** @typedef {Record<string, any>} Json */
+
+export const MAX_TOPICS = 100;
+
+/** @param {string} topic */
+export const tooManyTopics = (topic) => new Refusal("limit_exceeded", `a connection has at most ${MAX_TOPICS} topics`, { topic });
 
 /** The members that the frames of a client may have. */
 const FRAMES = /** @type {Record<string, string[]>} */ ({
@@ -13,7 +19,7 @@ const FRAMES = /** @type {Record<string, string[]>} */ ({
   subscribe: ["topic", "cursor", "from", "min_position"],
   unsubscribe: ["topic"],
   publish: ["topic", "data", "data_base64", "content_type", "event", "tags", "key", "key_age_ms", "ack", "expect", "in_order"],
-  join: ["topic", "member", "guest", "data"],
+  join: ["topic", "member", "guest", "data", "data_age_ms"],
   leave: ["topic"],
   refresh: ["token"],
   ping: [],
@@ -34,22 +40,12 @@ export function positions(cursor) {
   }
 }
 
-/** The `sub` of a token, unchecked. @param {string | undefined | null} token */
-export function subject(token) {
-  try {
-    const [, claims] = /** @type {string} */ (token).split(".");
-    return JSON.parse(atob(claims.replaceAll("-", "+").replaceAll("_", "/"))).sub;
-  } catch {
-    return undefined;
-  }
-}
-
 /** The drafts of one connection or batch: in order, even if one is refused for now. */
 export class Lane {
-  /** @param {Node} node @param {string} [by] */
-  constructor(node, by) {
+  /** @param {Node} node @param {Access} access */
+  constructor(node, access) {
     this.node = node;
-    this.by = by;
+    this.access = access;
     /** @type {Map<string, Refusal>} */
     this.blocked = new Map();
   }
@@ -60,8 +56,9 @@ export class Lane {
     if (in_order && before) throw before;
     this.blocked.delete(draft.topic);
     try {
-      this.node.check("publish", checkTopic(draft.topic));
-      return this.node.publish(draft, this.by).ack;
+      this.access.require("publish", checkTopic(draft.topic));
+      this.node.check("publish", draft.topic);
+      return this.node.publish(draft, this.access.user).ack;
     } catch (error) {
       const why = refusal(error);
       if (why.advice !== "give_up") this.blocked.set(draft.topic, why);
@@ -83,7 +80,7 @@ export class Session {
     this.timer = undefined;
     /** @type {Set<string>} */
     this.topics = new Set();
-    this.lane = new Lane(node);
+    this.lane = new Lane(node, node.access(undefined));
     this.seats = new Seats(node);
     node.sessions.add(this);
     if (node.away > 0) node.away -= 1;
@@ -104,7 +101,8 @@ export class Session {
   /** @param {Json} asked */
   subscribe({ id, ...asked }) {
     if (this.topics.has(asked.topic)) throw new Refusal("invalid_argument", "this topic is subscribed already", { field: "topic", topic: asked.topic });
-    const { said, items } = this.node.attach(asked);
+    if (this.topics.size >= MAX_TOPICS) throw tooManyTopics(asked.topic);
+    const { said, items } = this.node.attach(asked, this.lane.access, "subscribe");
     this.topics.add(said.topic);
     this.say({ type: "subscribed", ...(id && { id }), ...said, cursor: cursorAfter([said]) });
     for (let at = 0; at < items.length; at += 50) this.give(items.slice(at, at + 50));
@@ -114,7 +112,7 @@ export class Session {
   hear(text) {
     if (text === "ping") return this.say({ type: "pong" });
     /** @type {Json} */
-    let frame = {};
+    let frame;
     try {
       frame = JSON.parse(text);
     } catch {
@@ -141,8 +139,8 @@ export class Session {
     if (!id) throw invalid("id", "this member is required");
     if (type === "subscribe") return this.subscribe({ id, ...members });
     if (type === "publish") return this.say({ type: "ack", id, ...this.lane.publish(members) });
-    if (type === "refresh") return this.say({ type: "refreshed", id });
-    if (type === "join") return this.say({ type: "joined", id, topic: members.topic, member: this.seats.join(members, this.lane.by) });
+    if (type === "refresh") return this.refresh(id, members.token);
+    if (type === "join") return this.say({ type: "joined", id, topic: members.topic, member: this.seats.join(members, this.lane.access) });
     if (type === "leave") {
       this.seats.leave(members.topic);
       return this.say({ type: "left", id, topic: members.topic });
@@ -151,14 +149,33 @@ export class Session {
     this.say({ type: "unsubscribed", id, topic: members.topic });
   }
 
+  /** Ends the subscriptions and joins that a new token does not allow. @param {number} id @param {string} token */
+  refresh(id, token) {
+    const access = this.node.access(token);
+    if (this.node.auth && access.user !== this.lane.access.user) return this.disconnect(new Refusal("unauthenticated", "the token has another `sub`"));
+    this.lane.access = access;
+    const forbidden = { code: "forbidden", advice: "give_up", detail: "the new token does not allow this topic" };
+    for (const topic of this.topics) {
+      if (access.allows("subscribe", topic)) continue;
+      this.topics.delete(topic);
+      this.say({ type: "unsubscribed", topic, ...forbidden });
+    }
+    for (const topic of this.seats.joins.keys()) {
+      if (access.allows("presence", topic)) continue;
+      this.seats.leave(topic);
+      this.say({ type: "left", topic, ...forbidden });
+    }
+    this.say({ type: "refreshed", id });
+  }
+
   /** @param {number | undefined} id @param {Json} hello */
   greet(id, { token, heartbeat_ms = 15_000 }) {
     if (this.greeted) throw invalid("type", "`hello` came before");
     this.node.check("connect");
     this.greeted = true;
-    this.lane.by = subject(token);
-    const limits = { max_topics: 100, max_frame: 262_144, max_payload: LARGEST, in_flight: 64 };
-    this.say({ type: "welcome", ...(id && { id }), session: "s-1", node: "fake", heartbeat_ms, limits, features: ["in_order", "presence"] });
+    this.lane.access = this.node.access(token);
+    const limits = { max_topics: MAX_TOPICS, max_frame: 262_144, max_payload: LARGEST, in_flight: 64 };
+    this.say({ type: "welcome", ...(id && { id }), session: "s-1", node: "fake", heartbeat_ms, limits, features: ["in_order", "presence", "data_age"] });
     this.beat(heartbeat_ms);
   }
 

@@ -1,0 +1,201 @@
+// The stores behind `useFold` and `usePresence`. They know nothing of React, and do nothing until they have a listener.
+
+import { needsNewToken, newReader } from "./access.js";
+import { gathered, later, LINGER } from "./feed.js";
+import { join, members } from "./presence.js";
+
+/**
+ * @typedef {import("../types/index.js").Fanfare} Fanfare @typedef {import("../types/index.js").Failure} Failure
+ * @typedef {import("../types/presence.js").Me} Me @typedef {import("../types/react.js").PresenceView} PresenceView
+ */
+
+/** Runs a reader while a store has its one listener, and for a moment after that. @param {{ start(): void, stop(): void }} reader */
+function listening(reader) {
+  let notify = () => {};
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  let closing;
+  return {
+    changed: () => notify(),
+    /** @param {() => void} fn */
+    subscribe(fn) {
+      clearTimeout(closing);
+      notify = gathered(fn);
+      reader.start();
+      return () => {
+        notify = () => {};
+        closing = later(reader.stop, LINGER);
+      };
+    },
+  };
+}
+
+/**
+ * @param {Fanfare} client @param {string} topic @param {"first" | "earliest"} from
+ * @param {{ current: (result: any, item: any) => any }} fold @param {any} start
+ */
+export function foldStore(client, topic, from, fold, start) {
+  let result = start;
+  let hidden = false;
+  /** @type {import("../types/index.js").Position | undefined} */
+  let received;
+  const take = (/** @type {import("../types/index.js").Message | import("../types/index.js").Gap} */ item) => {
+    received = item.type === "gap" ? item.to : item.position;
+    result = fold.current(result, item);
+    changed();
+  };
+  const setHidden = (/** @type {boolean} */ value) => {
+    hidden = value;
+    changed();
+  };
+  const reader = newReader(client, topic, {
+    open: () => client.subscribe(topic, take, { from: received ?? from, gap: take }),
+    ready: () => setHidden(false),
+    failed({ field }) {
+      if (field !== "from" || from !== "first") return;
+      // The node is of a release that does not know `first`.
+      from = "earliest";
+      reader.start();
+    },
+    hide: () => setHidden(true),
+    discard() {
+      result = start;
+      received = undefined;
+    },
+  });
+  const { changed, subscribe } = listening(reader);
+  return {
+    get() {
+      reader.sync();
+      return hidden ? start : result;
+    },
+    start: () => start,
+    subscribe,
+  };
+}
+
+/** @type {PresenceView} */
+export const NOBODY = { members: [], count: 0, guests: 0, settling: false, partial: false, state: "loading" };
+
+/** Joins whose component is gone, of each client. @type {WeakMap<Fanfare, Set<{ topic: string, who: string, leave(): void }>>} */
+const lingering = new WeakMap();
+
+/**
+ * A join that is repeated with each new token after a refusal or a logout.
+ * @param {Fanfare} client @param {string} topic @param {Me} me @param {(error?: Failure) => void} report
+ */
+function membership(client, topic, { member, guest, data }, report) {
+  /** @type {import("../types/presence.js").Membership | undefined} */
+  let current;
+  /** @type {(() => void) | undefined} */
+  let cancelRetry;
+  /** The user who has logged out, for as long as `member` or `data` is theirs. @type {{ user?: string } | undefined} */
+  let previous;
+  let user = client._user?.();
+  const stopWatching = client._onSignOut?.(() => (previous ??= { user }));
+
+  const waitForToken = () => (cancelRetry = client._onNewToken?.(topic, open));
+
+  function open() {
+    cancelRetry = undefined;
+    user = client._user?.();
+    if (previous?.user && previous.user === user) previous = undefined;
+    // The component still names the user who has logged out.
+    if (previous && member !== undefined) return void waitForToken();
+    const handle = join(client, topic, { member, guest, data: previous ? undefined : data });
+    current = handle;
+    handle.ready.then(
+      () => {
+        if (current !== handle) return;
+        user = client._user?.();
+        report();
+      },
+      () => {},
+    );
+    handle.done.catch((error) => {
+      if (current !== handle) return;
+      current = undefined;
+      if (needsNewToken(client, error)) waitForToken();
+      report(error);
+    });
+  }
+  open();
+
+  return {
+    /** @param {unknown} next */
+    update(next) {
+      if (next === undefined || JSON.stringify(next) === JSON.stringify(data)) return;
+      data = next;
+      if (member === undefined) previous = undefined;
+      // The join may have failed because of its data.
+      if (!current && !cancelRetry && client.status.state !== "closed") return open();
+      const handle = current;
+      handle?.update(data).then(() => current === handle && report(), (error) => current === handle && report(error));
+    },
+    /** Stops reporting and retrying. The result leaves the topic. */
+    release() {
+      const handle = current;
+      current = undefined;
+      cancelRetry?.();
+      stopWatching?.();
+      return () => handle?.leave();
+    },
+  };
+}
+
+/** The members of a topic, and this client's join. @param {Fanfare} client @param {string} topic */
+export function presenceStore(client, topic) {
+  let [list, view] = [NOBODY, NOBODY];
+  /** @type {Failure | undefined} */
+  let joinError;
+  /** @type {ReturnType<typeof membership> | undefined} */
+  let mine;
+
+  /** @param {PresenceView} next */
+  function show(next) {
+    list = next;
+    view = joinError && !list.error ? { ...list, error: joinError } : list;
+    changed();
+  }
+  /** @param {Failure} [error] */
+  function report(error) {
+    if (error === joinError) return;
+    joinError = error;
+    show(list);
+  }
+
+  const reader = newReader(client, topic, {
+    open: () => members(client, topic, ({ joined, updated, left, ...here }) => show({ ...here, state: "live" })),
+    ready: () => {},
+    failed: (error) => show({ ...NOBODY, state: "failed", error }),
+    hide: () => list.state === "live" && show(NOBODY),
+    discard: () => {},
+  });
+  const { changed, subscribe } = listening(reader);
+
+  return {
+    get() {
+      reader.sync();
+      return view;
+    },
+    subscribe,
+    /** Joins until the result is called, and for a moment after that. @param {string} who @param {Me} me */
+    join(who, me) {
+      const gone = lingering.get(client) ?? new Set();
+      lingering.set(client, gone);
+      // A connection is in a topic as one member only.
+      for (const old of gone) if (old.topic === topic && old.who !== who) old.leave();
+      report();
+      const joined = membership(client, topic, me, report);
+      mine = joined;
+      return () => {
+        mine = undefined;
+        const leave = joined.release();
+        const old = { topic, who, leave: () => (gone.delete(old), leave()) };
+        gone.add(old);
+        later(old.leave, LINGER);
+      };
+    },
+    /** @param {unknown} data */
+    update: (data) => mine?.update(data),
+  };
+}

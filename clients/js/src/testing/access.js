@@ -1,0 +1,50 @@
+// What a token allows on a fake node. Its signature and expiry are not checked.
+
+import { Refusal } from "./refusal.js";
+import { PREFIX } from "./room.js";
+
+/** @typedef {Record<string, any>} Json @typedef {"subscribe" | "history" | "publish" | "presence"} Right */
+
+/** @param {string} token @returns {Json} */
+function claimsOf(token) {
+  try {
+    const bytes = atob(token.split(".")[1].replaceAll("-", "+").replaceAll("_", "/"));
+    return JSON.parse(new TextDecoder().decode(Uint8Array.from(bytes, (byte) => byte.charCodeAt(0)))) ?? {};
+  } catch {
+    return {};
+  }
+}
+
+/** @param {string} pattern @param {string} topic */
+function matches(pattern, topic) {
+  const [wanted, segments] = [pattern.split("."), topic.split(".")];
+  const fits = wanted.at(-1) === ">" ? segments.length >= wanted.length : segments.length === wanted.length;
+  return fits && wanted.every((part, index) => part === "*" || part === ">" || part === segments[index]);
+}
+
+export class Access {
+  /** @param {string | null | undefined} token @param {{ anonymous?: Json } | undefined} auth */
+  constructor(token, auth) {
+    const claims = token ? claimsOf(token) : { fanfare: auth?.anonymous ?? {} };
+    this.anonymous = !token;
+    /** @type {string | undefined} */
+    this.user = claims.sub;
+    /** Without rights, everything is allowed. @type {Json | undefined} */
+    this.rights = auth && claims.fanfare;
+  }
+
+  /** @param {Right} right @param {string} topic @returns {boolean} */
+  allows(right, topic) {
+    if (!this.rights) return true;
+    if (topic.startsWith(PREFIX)) return this.allows("presence", topic.slice(PREFIX.length));
+    if (right === "history" && this.allows("subscribe", topic)) return true;
+    return (this.rights[right] ?? []).some((/** @type {string} */ pattern) => matches(pattern, topic));
+  }
+
+  /** @param {Right} right @param {string} topic */
+  require(right, topic) {
+    if (this.allows(right, topic)) return;
+    if (this.anonymous) throw new Refusal("unauthenticated", `${topic} needs a token`, { topic });
+    throw new Refusal("forbidden", `the token does not have the right \`${right}\` for ${topic}`, { topic });
+  }
+}
