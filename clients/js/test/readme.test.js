@@ -31,7 +31,10 @@ process.exit();`;
 const prints = {
   'publish("news", "hello")': "hello\n",
   "await chat.ready": "hi\n",
-  "for await": "To be",
+  "score.1": "{ home: 2, away: 1 }\n",
+  "fanfare.stream": "To be",
+  "publishMany": "10000\n",
+  "refreshToken": "no gap\n",
   "const { position }": "",
   "fanfare.page": "",
   "feed(fanfare": /^\[\]\n\[ 'hi: sending' \]\n(\[ 'hi: sent' \]\n)+$/,
@@ -53,14 +56,16 @@ for (const { code } of examples.filter(({ language }) => language === "js")) {
   });
 }
 
-test("the examples in React render", async () => {
+test("the examples in React render, whatever users have published", async () => {
   const code = examples.filter(({ language }) => language === "jsx").map(({ code }) => code).join("");
   const built = await transform(code, { loader: "jsx", jsx: "automatic" });
   const script = `${before}${built.code}
 import { renderToString } from "react-dom/server";
 import { createElement } from "react";
 console.log(renderToString(createElement(App)));
-console.log(renderToString(createElement(FanfareProvider, { client: fanfare }, createElement(Online, { me: "anna" }))));`;
+console.log(renderToString(createElement(FanfareProvider, { client: fanfare }, createElement(Online, { me: "anna" }))));
+const rows = [null, 7, { text: {} }, { who: "ben", text: "hi" }].map((data) => ({ type: "message", state: "sent", by: "anna", data }));
+console.log(rows.map((row) => renderToString(createElement(Line, { row }))).join("").replaceAll("<!-- -->", ""));`;
   const { stdout } = await run(process.execPath, ["--input-type=module", "--eval", script], { cwd });
-  assert.equal(stdout, '<form><input name="text"/></form>\n<p>0 here: </p>\n');
+  assert.equal(stdout, '<form><input name="text"/></form>\n<p>0 here: </p>\n<p>anna: hi</p>\n');
 });

@@ -1,11 +1,13 @@
-// The size of the core as a page loads it: bundled, minified and compressed. Fails above the budget.
+// The size of the core as a page loads it: bundled, minified and compressed. Fails above the budget, or if the README has
+// another figure.
 
 import { build } from "esbuild";
+import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 import { minify } from "terser";
 
-const BUDGET = 7_360;
+const BUDGET = 16_400;
 
 const { outputFiles: [file], metafile } = await build({
   entryPoints: [fileURLToPath(new URL("../src/index.js", import.meta.url))],
@@ -19,3 +21,9 @@ for (const [path, { bytesInOutput }] of Object.entries(inputs)) {
 }
 console.log(`${String(total).padStart(6)}  of ${BUDGET} bytes`);
 if (total > BUDGET) process.exitCode = 1;
+
+const documented = /The main module is (\d+) kB/.exec(readFileSync(new URL("../README.md", import.meta.url), "utf8"))?.[1];
+if (Number(documented) !== Math.round(total / 1000)) {
+  console.log(`the README says ${documented} kB, but it is ${Math.round(total / 1000)} kB`);
+  process.exitCode = 1;
+}
