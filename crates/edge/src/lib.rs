@@ -11,6 +11,7 @@ mod cors;
 mod cut;
 mod direct;
 pub mod directory;
+mod grpc_gate;
 mod grpc_publish;
 mod http;
 pub mod limits;
@@ -173,6 +174,12 @@ impl Edge {
     pub fn grpc_presence(&self) -> Arc<dyn public::Presence> {
         let sessions = self.front.sessions.clone();
         Arc::new(GrpcReader { sessions })
+    }
+
+    /// Whether a gRPC caller may use a service at all.
+    pub fn grpc_gate(&self) -> public::Gate {
+        let state = self.front.state.clone();
+        Arc::new(move |caller, purpose| grpc_gate::check(&state, caller, purpose))
     }
 
     /// Who may call the node's own admin services: those with the grant `admin`.

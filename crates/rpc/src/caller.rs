@@ -2,12 +2,25 @@
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use fanfare_core::receipt::Refusal;
 use futures_util::future::BoxFuture;
 
 /// What a service answers, or why it refuses.
 pub type Reply<T> = BoxFuture<'static, Result<T, Refusal>>;
+
+/// What a service is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    Publish,
+    Read,
+    Administer,
+}
+
+/// Refuses a caller that may not use a service at all. It is asked only about malformed requests, which never reach
+/// the service and its own checks, so that a missing credential is reported before a wrong argument.
+pub type Gate = Arc<dyn Fn(&Caller, Purpose) -> Result<(), Refusal> + Send + Sync>;
 
 /// Who calls, as far as the transport knows.
 #[derive(Clone, Default)]

@@ -6,6 +6,7 @@ mod authors;
 mod closing;
 mod exhaustion;
 mod frames;
+mod grpc_port;
 mod http2;
 mod issuer;
 mod keys;

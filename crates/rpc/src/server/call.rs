@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status};
 
 use crate::convert::Malformed;
 use crate::convert::refusal::status;
-use crate::public::{Caller, Remote, Reply};
+use crate::public::{Caller, Gate, Purpose, Remote, Reply};
 
 /// The deadline of a call without one.
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
@@ -19,9 +19,12 @@ const LONGEST_DEADLINE: Duration = Duration::from_secs(30);
 /// What a method of a service answers.
 pub(super) type Rpc<T> = Result<Response<T>, Status>;
 
-/// Gives calls their ids.
-#[derive(Clone)]
-pub(super) struct Calls(pub(super) Arc<dyn Fn() -> String + Send + Sync>);
+/// Gives the calls of one service their ids, and refuses malformed ones.
+pub(super) struct Calls {
+    pub(super) request_ids: Arc<dyn Fn() -> String + Send + Sync>,
+    pub(super) gate: Gate,
+    pub(super) purpose: Purpose,
+}
 
 impl Calls {
     /// Who calls, and the message.
@@ -37,9 +40,20 @@ impl Calls {
                 (Ok(_) | Err(_), _) => String::new(),
             }),
             remote: request.extensions().get::<Remote>().map(|remote| remote.0),
-            request_id: (self.0)(),
+            request_id: (self.request_ids)(),
         };
         (caller, request.into_inner())
+    }
+
+    /// The status of a malformed request. An error of the caller's credential comes first.
+    pub(super) fn malformed(&self, bad: Malformed, caller: &Caller) -> Status {
+        let denied = (self.gate)(caller, self.purpose).err();
+        let refusal = denied.unwrap_or_else(|| bad.into());
+        let refusal = match self.purpose {
+            Purpose::Publish => refusal.as_publish(),
+            Purpose::Read | Purpose::Administer => refusal,
+        };
+        status(&refusal, &caller.request_id)
     }
 
     /// What a service tells that is `asked` what was `read` of a request.
@@ -51,7 +65,7 @@ impl Calls {
     ) -> Result<Told, Status> {
         let (caller, raw) = self.take(request);
         let id = caller.request_id.clone();
-        let wanted = read(raw).map_err(|bad| malformed(bad, &caller))?;
+        let wanted = read(raw).map_err(|bad| self.malformed(bad, &caller))?;
         asked(caller, wanted).await.map_err(refused(&id))
     }
 
@@ -99,11 +113,6 @@ fn parse_timeout(raw: &str) -> Option<Duration> {
     }
 }
 
-/// The status of a message that is not what it must be; of a publish, it says `not_placed`.
-pub(super) fn malformed(bad: Malformed, caller: &Caller) -> Status {
-    status(&bad.into(), &caller.request_id)
-}
-
 /// A refusal's status, with the call's id.
 pub(super) fn refused(id: &str) -> impl Fn(Refusal) -> Status {
     move |refusal| status(&refusal, id)
@@ -115,7 +124,11 @@ mod tests {
 
     #[test]
     fn of_two_credentials_none_is_taken() {
-        let calls = Calls(Arc::new(String::new));
+        let calls = Calls {
+            request_ids: Arc::new(String::new),
+            gate: Arc::new(|_, _| Ok(())),
+            purpose: Purpose::Read,
+        };
         let shown = |values: &[&str]| {
             let mut request = Request::new(());
             for value in values {

@@ -9,7 +9,7 @@ use crate::pb::v1 as pb;
 use crate::pb::v1::history_server::History as Service;
 use crate::public::{History, HistoryRequest};
 
-use super::call::{Calls, Rpc, malformed, refused};
+use super::call::{Calls, Rpc, refused};
 
 pub(super) struct HistoryService {
     pub(super) service: Arc<dyn History>,
@@ -21,7 +21,8 @@ impl Service for HistoryService {
     async fn page(&self, request: Request<pb::PageRequest>) -> Rpc<pb::PageResponse> {
         let (caller, raw) = self.calls.take(request);
         let id = caller.request_id.clone();
-        let request = HistoryRequest::try_from(raw).map_err(|bad| malformed(bad, &caller))?;
+        let request =
+            HistoryRequest::try_from(raw).map_err(|bad| self.calls.malformed(bad, &caller))?;
         let topic = request.topic.clone();
         let page = self
             .service

@@ -30,7 +30,9 @@ use crate::identity::Local;
 use crate::members::Members;
 use crate::pb;
 use crate::peer::Peer;
-use crate::public::{ClusterAdmin, History, Presence, Publisher, Subscriber, TopicAdmin};
+use crate::public::{
+    ClusterAdmin, Gate, History, Presence, Publisher, Purpose, Subscriber, TopicAdmin,
+};
 use crate::raft::RaftHandler;
 
 /// What is served to other nodes.
@@ -94,6 +96,7 @@ pub struct PublicServices {
     pub presence: Arc<dyn Presence>,
     pub topics: Arc<dyn TopicAdmin>,
     pub cluster: Arc<dyn ClusterAdmin>,
+    pub gate: Gate,
     /// Gives each call its id, for logs and errors.
     pub request_ids: Arc<dyn Fn() -> String + Send + Sync>,
     /// Publish streams' tasks run here.
@@ -113,35 +116,40 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
         presence,
         topics,
         cluster,
+        gate,
         request_ids,
         tasks,
         max_message,
     } = services;
-    let calls = call::Calls(request_ids);
+    let calls = |purpose| call::Calls {
+        request_ids: Arc::clone(&request_ids),
+        gate: Arc::clone(&gate),
+        purpose,
+    };
     let publisher = publisher::PublisherService {
         service: publisher,
-        calls: calls.clone(),
+        calls: calls(Purpose::Publish),
         tasks,
     };
     let subscriber = subscriber::SubscriberService {
         service: subscriber,
-        calls: calls.clone(),
+        calls: calls(Purpose::Read),
     };
     let history = history::HistoryService {
         service: history,
-        calls: calls.clone(),
+        calls: calls(Purpose::Read),
     };
     let presence = presence::PresenceService {
         service: presence,
-        calls: calls.clone(),
+        calls: calls(Purpose::Read),
     };
     let topics = topics::TopicAdminService {
         service: topics,
-        calls: calls.clone(),
+        calls: calls(Purpose::Administer),
     };
     let cluster = cluster::ClusterAdminService {
         service: cluster,
-        calls,
+        calls: calls(Purpose::Administer),
     };
     let reflection = || {
         tonic_reflection::server::Builder::configure()

@@ -10,7 +10,7 @@ use crate::pb::v1 as pb;
 use crate::pb::v1::presence_server::Presence as Service;
 use crate::public::Presence;
 
-use super::call::{Calls, Rpc, malformed, refused};
+use super::call::{Calls, Rpc, refused};
 
 pub(super) struct PresenceService {
     pub(super) service: Arc<dyn Presence>,
@@ -22,7 +22,7 @@ impl Service for PresenceService {
     async fn list(&self, request: Request<pb::ListMembersRequest>) -> Rpc<pb::ListMembersResponse> {
         let (caller, raw) = self.calls.take(request);
         let id = caller.request_id.clone();
-        let query = MemberQuery::try_from(raw).map_err(|bad| malformed(bad, &caller))?;
+        let query = MemberQuery::try_from(raw).map_err(|bad| self.calls.malformed(bad, &caller))?;
         let topic = query.topic.clone();
         let list = self.service.list(caller, query).await;
         Ok(Response::new(list_to_pb(

@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::convert::message::draft;
-use crate::convert::refusal::{rpc_status, status};
+use crate::convert::refusal::rpc_status;
 use crate::convert::{Malformed, required};
 use crate::pb::v1 as pb;
 use crate::pb::v1::publisher_server::Publisher as Service;
@@ -43,7 +43,7 @@ impl Service for PublisherService {
         let (caller, pb::PublishRequest { draft: raw }) = self.calls.take(request);
         let id = caller.request_id.clone();
         let draft = read_draft(raw, self.service.payload_limit())
-            .map_err(|bad| status(&Refusal::from(bad).as_publish(), &id))?;
+            .map_err(|bad| self.calls.malformed(bad, &caller))?;
         let receipt = self
             .service
             .publish(caller, draft, within)

@@ -15,7 +15,7 @@ use crate::pb::subscriber::subscriber_server::Subscriber as Service;
 use crate::pb::v1 as pb;
 use crate::public::{Disconnect, Event, SubscribeRequest, Subscriber};
 
-use super::call::{Calls, Rpc, malformed, refused};
+use super::call::{Calls, Rpc, refused};
 
 pub(super) struct SubscriberService {
     pub(super) service: Arc<dyn Subscriber>,
@@ -32,7 +32,8 @@ impl Service for SubscriberService {
     ) -> Rpc<Self::SubscribeStream> {
         let (caller, raw) = self.calls.take(request);
         let id = caller.request_id.clone();
-        let request = SubscribeRequest::try_from(raw).map_err(|bad| malformed(bad, &caller))?;
+        let request =
+            SubscribeRequest::try_from(raw).map_err(|bad| self.calls.malformed(bad, &caller))?;
         let events = self
             .service
             .subscribe(caller, request)

@@ -439,6 +439,7 @@ async fn public() -> Public {
         presence: Arc::new(script.clone()),
         topics: Arc::new(script.clone()),
         cluster: Arc::new(script.clone()),
+        gate: Arc::new(|_, _| Ok(())),
         request_ids: Arc::new(|| "r-7".to_owned()),
         tasks: TaskTracker::new(),
         max_message: 1 << 20,

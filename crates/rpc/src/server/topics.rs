@@ -14,7 +14,7 @@ use crate::pb::v1 as pb;
 use crate::pb::v1::topic_admin_server::TopicAdmin as Service;
 use crate::public::{ListTopics, TopicAdmin};
 
-use super::call::{Calls, Rpc, malformed, refused};
+use super::call::{Calls, Rpc, refused};
 
 pub(super) struct TopicAdminService {
     pub(super) service: Arc<dyn TopicAdmin>,
@@ -78,7 +78,8 @@ impl Service for TopicAdminService {
     async fn list(&self, request: Request<pb::ListTopicsRequest>) -> Rpc<pb::ListTopicsResponse> {
         let (caller, raw) = self.calls.take(request);
         let id = caller.request_id.clone();
-        let request = ListTopics::try_from(raw).map_err(|bad| malformed(bad, &caller))?;
+        let request =
+            ListTopics::try_from(raw).map_err(|bad| self.calls.malformed(bad, &caller))?;
         let limit = request.limit;
         let topics = self.service.list(caller, request).await;
         Ok(Response::new(list_to_pb(

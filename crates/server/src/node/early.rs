@@ -13,6 +13,7 @@ use fanfare_rpc::server::refused;
 
 use super::base::Base;
 use super::behind::Behind;
+use super::grpc_guard::guarded;
 use super::{Mode, listeners, settings};
 use crate::accept::Limits;
 use crate::config::Config;
@@ -58,9 +59,11 @@ impl Public {
         let public = Self {
             edge: Behind::new(|_| edges),
             grpc: Behind::new(|_| {
-                Router::new().fallback(async move |request: Request| -> Response {
-                    refused(request.uri().path(), starting(&of_grpc))
-                })
+                guarded(
+                    Router::new().fallback(async move |request: Request| -> Response {
+                        refused(request.uri().path(), starting(&of_grpc))
+                    }),
+                )
             }),
         };
         let sessions = config.edge.max_sessions;

@@ -16,6 +16,7 @@ use std::net::SocketAddr;
 use tower::Service;
 
 use super::behind::Behind;
+use super::grpc_guard::guarded;
 use super::shared::Shared;
 use crate::accept::{Limits, accept};
 use crate::crowd::Room;
@@ -102,9 +103,7 @@ pub(crate) fn router(routes: Routes) -> Router {
         }
         request
     };
-    routes
-        .into_axum_router()
-        .layer(axum::middleware::map_request(remote))
+    guarded(routes.into_axum_router()).layer(axum::middleware::map_request(remote))
 }
 
 /// Runs an accept loop.

@@ -4,6 +4,7 @@
 mod base;
 mod behind;
 mod early;
+mod grpc_guard;
 mod leave;
 mod listeners;
 mod memory;
@@ -39,6 +40,7 @@ use crate::tls;
 use base::Base;
 use early::Public;
 pub use leave::Removed;
+pub use memory::Budgets;
 use shared::Shared;
 
 /// What a mode adds to a node (`dev`).

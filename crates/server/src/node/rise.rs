@@ -370,6 +370,7 @@ fn services(
         presence: edge.grpc_presence(),
         topics,
         cluster: Arc::new(admin),
+        gate: edge.grpc_gate(),
         request_ids: Arc::new(move || format!("r-{:016x}", rng.next_u64())),
         tasks: shared.tracker.unwatched(),
         max_message: MAX_MESSAGE,

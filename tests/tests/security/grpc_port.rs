@@ -1,0 +1,100 @@
+//! What the gRPC and peer ports refuse before they look at a call: web pages, and callers without a credential.
+
+use ::http::{Method, Request, StatusCode};
+use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
+use fanfare_server::config::Allowed;
+use fanfare_tests::cluster::Cluster;
+use fanfare_tests::wire::grpc::METHODS;
+use fanfare_tests::wire::http;
+use http_body_util::{BodyExt as _, Full};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::net::TcpStream;
+use tonic::Code;
+
+use super::alone::alone;
+use super::setup;
+
+const GRPC: (&str, &str) = ("content-type", "application/grpc");
+const TEXT: (&str, &str) = ("content-type", "text/plain");
+const PAGE: (&str, &str) = ("origin", "https://other.example");
+const DELETE: &str = "/fanfare.v1.TopicAdmin/Delete";
+/// A gRPC message whose first field is `news`.
+const NEWS: &[u8] = b"\0\0\0\0\x06\n\x04news";
+const EMPTY: &[u8] = b"\0\0\0\0\0";
+
+/// Sends a POST over HTTP/2, and returns its HTTP status and its gRPC status.
+async fn post(
+    address: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &'static [u8],
+) -> Result<(StatusCode, Code)> {
+    let io = TokioIo::new(TcpStream::connect(address).await?);
+    let (mut client, connection) =
+        hyper::client::conn::http2::handshake(TokioExecutor::new(), io).await?;
+    tokio::spawn(connection);
+    let mut request = Request::post(format!("http://{address}{path}"));
+    for (name, value) in headers {
+        request = request.header(*name, *value);
+    }
+    let request = request.body(Full::new(Bytes::from_static(body)))?;
+    let (head, body) = client.send_request(request).await?.into_parts();
+    let body = body.collect().await?;
+    let fields = body.trailers().unwrap_or(&head.headers);
+    let code = fields.get("grpc-status").context("no gRPC status")?;
+    Ok((head.status, Code::from_bytes(code.as_bytes())))
+}
+
+#[test]
+fn a_web_page_cannot_call_an_open_node() -> Result<()> {
+    alone(async |process| {
+        let node = &process.node;
+        http::publish(&node.edge, "news", "kept").await?;
+        let peer_call = "/fanfare.peer.v1.Members/Identify";
+        for (address, path) in [(&node.grpc, DELETE), (&process.peer, peer_call)] {
+            for (headers, over_http1, over_http2) in [
+                (&[PAGE, TEXT][..], 403, 403),
+                (&[PAGE, GRPC], 403, 403),
+                (&[TEXT], 505, 415),
+                (&[("content-type", "application/grpc-web")], 505, 415),
+                (&[], 505, 415),
+            ] {
+                let response = http::send(address, Method::POST, path, headers, NEWS).await?;
+                ensure!(response.status == over_http1, "{headers:?}: {response:?}");
+                let (status, _) = post(address, path, headers, NEWS).await?;
+                ensure!(status == over_http2, "{headers:?}: {status}");
+            }
+            let response = http::send(address, Method::POST, path, &[GRPC], NEWS).await?;
+            ensure!(response.status == 505, "{response:?}");
+        }
+        let response = http::send(&node.grpc, Method::GET, DELETE, &[GRPC], NEWS).await?;
+        ensure!(response.status == 200 && response.body.is_empty());
+        let news = || http::get(&node.edge, "/v1/poll?topic=news");
+        ensure!(news().await?.text().contains("kept"), "it was deleted");
+
+        let proto = ("content-type", "application/grpc+proto");
+        ensure!(post(&node.grpc, DELETE, &[proto], NEWS).await?.1 == Code::Ok);
+        ensure!(!news().await?.text().contains("kept"));
+        Ok(())
+    })
+}
+
+#[test]
+fn a_missing_credential_is_reported_before_a_wrong_argument() -> Result<()> {
+    let mut setup = setup(1);
+    setup.auth.anonymous = Allowed::default();
+    Cluster::run_with(setup, async |cluster| {
+        let address = &cluster.node(0).grpc;
+        for path in METHODS {
+            for headers in [&[GRPC][..], &[GRPC, ("authorization", "Bearer wrong")]] {
+                let (_, code) = post(address, path, headers, EMPTY).await?;
+                ensure!(code == Code::Unauthenticated, "{path}: {code:?}");
+            }
+        }
+        let bearer = format!("Bearer {}", cluster.operator().context("a token")?);
+        let (_, code) = post(address, DELETE, &[GRPC, ("authorization", &bearer)], EMPTY).await?;
+        ensure!(code == Code::InvalidArgument, "{code:?}");
+        Ok(())
+    })
+}
