@@ -10,14 +10,8 @@ impl Shared {
     pub(crate) fn unlike_access(&self) -> Option<String> {
         let own = (self.deps.access)();
         let differs = |told: u32| told != 0 && own != 0 && told != own;
-        let (now, view) = (self.deps.clock().now(), self.newest_view());
-        let (detector, heartbeats) = (self.detector.lock(), self.heartbeats.lock());
-        let unlike = heartbeats.iter().filter(|(node, said)| {
-            let same_version = said.version == self.config.version;
-            differs(said.access) && same_version && detector.is_alive(**node, now)
-        });
-        let rows = unlike.filter_map(|(node, _)| view.nodes.get(node));
-        let names: Vec<&str> = rows.map(|row| row.name.as_str()).collect();
+        let names = self.names_of_same_release(|beat| differs(beat.access));
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
         (!names.is_empty()).then(|| {
             format!(
                 "accepts other clients than {}: a secret, another key of `auth`, or `insecure_open` differs. \

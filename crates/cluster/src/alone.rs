@@ -53,7 +53,8 @@ impl Cluster {
         });
         let put_off = shared.put_off.borrow().clone().filter(|_| waits);
         let strangers = shared.strangers.borrow().clone();
-        let all = [full, put_off, strangers, shared.unlike_access()];
+        let (access, views) = (shared.unlike_access(), shared.differing_views());
+        let all = [full, put_off, strangers, access, views];
         all.into_iter().flatten().collect()
     }
 

@@ -156,7 +156,22 @@ impl Shared {
             wall_ms: self.deps.clock().wall_ms(),
             renewals: self.renewals.count(),
             access: (self.deps.access)(),
+            view_hash: self.view_hash(),
         }
+    }
+
+    /// The names of the running nodes of this node's release whose last heartbeat matches.
+    pub(crate) fn names_of_same_release(
+        &self,
+        matches: impl Fn(&Heartbeat) -> bool,
+    ) -> Vec<String> {
+        let (now, view) = (self.deps.clock().now(), self.newest_view());
+        let (detector, heartbeats) = (self.detector.lock(), self.heartbeats.lock());
+        let found = heartbeats.iter().filter(|(node, beat)| {
+            beat.version == self.config.version && matches(beat) && detector.is_alive(**node, now)
+        });
+        let rows = found.filter_map(|(node, _)| view.nodes.get(node));
+        rows.map(|row| row.name.clone()).collect()
     }
 
     fn sync(&self) -> Option<Duration> {

@@ -39,6 +39,7 @@ mod serve;
 mod settings;
 mod shared;
 mod strangers;
+mod view_hash;
 
 pub use admit::AdmitError;
 pub use cluster::Cluster;

@@ -3,6 +3,7 @@
 mod begin;
 mod change;
 mod comeback;
+mod differing;
 mod directories;
 mod levels;
 mod members;

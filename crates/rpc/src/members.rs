@@ -151,6 +151,15 @@ pub struct Heartbeat {
     pub renewals: u64,
     /// Equal on nodes that let in the same clients; 0 from a binary that tells none.
     pub access: u32,
+    /// `None` while its view is changing, and from a binary that sends none.
+    pub view_hash: Option<ViewHash>,
+}
+
+/// A checksum of one version of the view.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ViewHash {
+    pub version: u64,
+    pub crc: u32,
 }
 
 /// A leadership that should go to another replica.

@@ -6,19 +6,20 @@ use fanfare_core::readiness::Reach;
 
 use super::Malformed;
 use super::wire::{Micros, Wire, wire};
-use crate::members::{HandOver, Heartbeat, ReplicaStatus};
+use crate::members::{HandOver, Heartbeat, ReplicaStatus, ViewHash};
 use crate::pb::peer as pb;
 use crate::pb::peer::replica_status::{Behind, Mark as Marked, Voters};
 
 wire! {
     Heartbeat as {
         generation, view, leader, replicas, full, hand_over, sync: sync_us, reach, rules, store_gone, version, wall_ms, renewals,
-        access
+        access, view_hash
     } = pb::Beat {
         generation, view, leader, replicas in Bounded, full, hand_over, sync_us in Micros, reach, rules, store_gone, version,
-        wall_ms, renewals, access
+        wall_ms, renewals, access, view_hash
     }
     HandOver = pb::HandOver { shard, term, successor }
+    ViewHash = pb::ViewHash { version, crc }
     Reach = pb::Reach { led, informed }
     ReplicaStatus as {
         shard, replica, term, leads, applied, behind, likeness: Likeness { marks, unlike }, voters

@@ -198,6 +198,7 @@ fn heartbeats_say_all_of_each_replica_and_have_a_bound() {
         wall_ms: 1_800_000_000_000,
         renewals: 15,
         access: 7,
+        view_hash: Some(crate::members::ViewHash { version: 8, crc: 9 }),
     };
     let raw: pb::Beat = over_the_wire(&heartbeat(2).into());
     assert_eq!(raw.try_into(), Ok(heartbeat(2)));
