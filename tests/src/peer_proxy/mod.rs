@@ -4,6 +4,7 @@
 
 mod bytes;
 pub mod calls;
+pub mod partition;
 
 use std::io;
 use std::net::SocketAddr;

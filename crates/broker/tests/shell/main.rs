@@ -8,6 +8,7 @@ mod budget;
 mod cluster;
 mod ephemeral;
 mod handover;
+mod immediate;
 mod likeness;
 mod people;
 mod publish;

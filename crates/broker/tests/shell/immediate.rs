@@ -1,0 +1,68 @@
+//! When a leader must not place a message of an ephemeral topic at once, past the shard's actor.
+
+use std::time::Duration;
+
+use fanfare_broker::BrokerOptions;
+use fanfare_core::id::{NodeId, ReplicaId};
+use fanfare_core::position::Position;
+
+use crate::people::{Edge, Publisher, draft};
+use crate::world::{SHARD, World, eventually};
+
+fn place(world: &World, node: NodeId) -> Option<Position> {
+    let peer = &world.nodes[&node].peer;
+    peer.place(SHARD, &draft("live.a", "x"))?.position
+}
+
+/// Three nodes, and an edge that keeps the topic in use at their leader.
+async fn world_with_a_topic() -> (World, NodeId, Edge) {
+    let options = BrokerOptions {
+        // A busy machine must not make the leader miss a follower earlier than a test wants it to.
+        election: Duration::from_secs(2),
+        ..BrokerOptions::default()
+    };
+    let world = World::with(3, options).await;
+    let leader = world.leader().await;
+    let mut edge = Edge::of(&world.nodes[&leader].peer);
+    edge.attach("live.a", None).await;
+    eventually("a message is placed", || place(&world, leader).is_some()).await;
+    (world, leader, edge)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_without_a_majority_places_nothing() {
+    let (world, leader, _edge) = world_with_a_topic().await;
+    // Each follower is alone, too, so that nobody ends this leadership.
+    for node in world.nodes.keys() {
+        world.net.cut(*node);
+    }
+    let broker = &world.nodes[&leader].broker;
+    eventually("the majority is missed", || !broker.status()[0].leads).await;
+    assert_eq!(place(&world, leader), None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_places_nothing_during_a_handover_and_continues_if_that_fails() {
+    let (world, leader, _edge) = world_with_a_topic().await;
+    let successor = leader.0 % 3 + 1;
+    // The successor was heard a moment ago, so the handover begins, but it lacks an entry and is never asked to lead.
+    let mut alice = Publisher::of(&world.nodes[&leader].peer);
+    world.net.cut(NodeId(successor));
+    alice.place(draft("news", "a")).await;
+    let mut last = place(&world, leader).unwrap();
+    let broker = &world.nodes[&leader].broker;
+    eventually("messages are held back", || {
+        assert!(broker.transfer(SHARD, ReplicaId(successor)));
+        let placed = place(&world, leader);
+        last = placed.unwrap_or(last);
+        placed.is_none()
+    })
+    .await;
+    let mut next = None;
+    eventually("the leadership continues", || {
+        next = place(&world, leader);
+        next.is_some()
+    })
+    .await;
+    assert_eq!(next, Some(last.next()));
+}

@@ -1,0 +1,105 @@
+//! A whole node is cut off from the others while its clients still reach it.
+
+#![cfg(target_os = "linux")]
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use fanfare_core::name::TopicName;
+use fanfare_tests::load::{Plan, Traffic};
+use fanfare_tests::peer_proxy::partition::Network;
+use fanfare_tests::wait::{soon, until};
+use fanfare_tests::wire::http;
+use fanfare_tests::wire::session::{Begin, Node, Session, Transport};
+
+const SOON: Duration = Duration::from_secs(120);
+const SHARDS: u32 = 4;
+
+fn shard_of(topic: &str) -> Result<u32> {
+    Ok(topic.parse::<TopicName>()?.shard(SHARDS).0)
+}
+
+#[tokio::test]
+async fn a_leader_that_is_cut_off_under_load_loses_nothing() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let (network, cluster) = Network::start(3, dir.path(), SHARDS).await?;
+    let mut plan = Plan::story();
+    (plan.rate, plan.topics, plan.subscribers, plan.streams) = (100, 8, 18, 3);
+    let nodes: Vec<Node> = cluster.nodes.iter().map(|n| n.node.clone()).collect();
+    let traffic = Traffic::start(&plan, &nodes).await?;
+    traffic.acks(100, SOON).await?;
+
+    let leader = cluster.leader_of(shard_of("load.0")?).await?;
+    traffic.fault("partition", "leader");
+    network.isolate(leader, &cluster.nodes[leader])?;
+    let before = traffic.book().acked("load.0").context("nothing is acked")?;
+    until("acks of a new leader", SOON, || async {
+        let acked = traffic.book().acked("load.0").context("nothing is acked")?;
+        // No more than a full window of acks can have been on their way from the old leader.
+        ensure!(acked.offset.0 > before.offset.0 + u64::try_from(plan.in_flight)?);
+        Ok(())
+    })
+    .await?;
+    network.heal();
+    cluster.ready().await?;
+    traffic.acks(100, SOON).await?;
+
+    let (outcome, _) = traffic.finish().await?;
+    ensure!(outcome.is_clean() && outcome.report.gaps == 0, "{outcome}");
+    Ok(())
+}
+
+/// C8, C9 and C22.
+#[tokio::test]
+async fn a_leader_that_is_cut_off_delivers_nothing_false_and_gives_no_stale_head() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let (network, cluster) = Network::start(3, dir.path(), SHARDS).await?;
+    let leader = cluster.leader_of(shard_of("news")?).await?;
+    let (minority, majority) = (
+        &cluster.nodes[leader].node,
+        &cluster.nodes[(leader + 1) % 3].node,
+    );
+    http::publish(&minority.edge, "news", "before").await?;
+    let earliest = Begin::From("earliest".to_owned());
+    let mut witness = Session::open(Transport::Sse, minority, &["news"], &earliest).await?;
+    ensure!(soon("a message", SOON, witness.message()).await??.text() == "before");
+
+    // The leader appends the first messages to its log, and refuses later ones once it misses its majority.
+    network.isolate(leader, &cluster.nodes[leader])?;
+    let mut unknown = Vec::new();
+    loop {
+        let text = format!("minority {}", unknown.len());
+        let path = "/v1/publish?topic=news&timeout=1";
+        let response = http::post(&minority.edge, path, "text/plain", text.clone()).await?;
+        match response.json()?["outcome"].as_str() {
+            Some("unknown") if unknown.len() < 100 => unknown.push(text),
+            Some("not_placed") => break,
+            _ => anyhow::bail!("without a majority: {}", response.text()),
+        }
+    }
+    let publish = |text| {
+        until("an ack", SOON, move || {
+            http::publish(&majority.edge, "news", text)
+        })
+    };
+    publish("during").await?;
+    let stale = http::get(&minority.edge, "/v1/poll?topic=news&from=latest").await?;
+    ensure!(stale.json()?["code"] == "not_ready", "{}", stale.text());
+
+    network.heal();
+    cluster.ready().await?;
+    publish("after").await?;
+    let mut reader = Session::open(Transport::Sse, majority, &["news"], &earliest).await?;
+    ensure!(soon("a message", SOON, reader.message()).await??.text() == "before");
+    let mut texts = Vec::new();
+    while texts.last().is_none_or(|text| text != "after") {
+        let committed = soon("a message", SOON, reader.message()).await??;
+        let delivered = soon("a message", SOON, witness.message()).await??;
+        ensure!(delivered == committed, "{delivered:?}, not {committed:?}");
+        texts.push(committed.text());
+    }
+    texts.retain(|text| !unknown.contains(text));
+    texts.dedup();
+    ensure!(texts == ["during", "after"], "{texts:?}");
+    Ok(())
+}
