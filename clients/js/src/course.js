@@ -25,6 +25,9 @@ export const advice = ({ advice: said, status }) =>
   : /^45..$/.test(status) ? "reauthenticate"
   : /^41..$/.test(status) ? "reroute" : "";
 
+/** Whether a new token may fix it. The wait for that token replaces the back-off. @param {End} end */
+export const needsToken = (end) => end.code === "forbidden" || advice(end) === "reauthenticate";
+
 /** Whether a proxy, and not a node, refused a request for good. @param {End} end */
 export const blockedByProxy = (end) => !end.advice && /^4..$/.test(String(end.status)) && advice(end) === "give_up";
 

@@ -1,7 +1,7 @@
 // The client's token: when the application's function is called, which refusals a new token may fix, and when to give up.
 // Requests ask at each turn whether they may go out (`allows`). If they may not, that is what causes the next call.
 
-import { advice, backOff } from "./course.js";
+import { advice, backOff, needsToken } from "./course.js";
 import { failure, guard } from "./failure.js";
 import { claimsOf, credential, timeLeft } from "./jwt.js";
 import { chance, clock } from "./wake.js";
@@ -188,9 +188,16 @@ export function newTokens(source, { due, soon }, client) {
     isFinal(access, token, end) {
       const what = advice(end);
       if (what === "reauthenticate" && token.text) return refuse(token, end);
-      if (what !== "reauthenticate" && end.code !== "forbidden") return what === "give_up";
+      if (!needsToken(end)) return what === "give_up";
       access.denied = true;
       return fixed || Boolean(covers(access, token));
+    },
+
+    /** Why a request timed out, if it was waiting for a token. Otherwise its last error. @param {End} [last] @returns {End | undefined} */
+    explain(last) {
+      const unusable = !current || current.refused || current.expires <= clock();
+      if (!(last ? needsToken(last) : unusable)) return last;
+      return problem ?? (pending ? { code: "token_failed", detail: "the token function did not return in time" } : last);
     },
 
     /** A node has accepted the token. @param {Token} token */

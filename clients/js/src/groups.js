@@ -7,6 +7,14 @@
 const USUAL = 7500, LONGEST = 15e3, SHORTEST = 500;
 /** Rather than open more requests than this, longer URLs are tried. */
 const REQUESTS = 4;
+/** No request for one valid topic is longer, even with the data of a join. */
+const LONGEST_SINGLE = 4500;
+
+/** @param {End} why */
+const tooLong = ({ status }) => status === 414 || status === 431;
+
+/** Makes the refusal of a URL final if it has one topic that cannot be valid. @template {End} T @param {T} why @param {string} url @returns {T} */
+export const finalIfOversized = (why, url) => (tooLong(why) && url.length > LONGEST_SINGLE ? { ...why, advice: "give_up" } : why);
 
 export function newGroups() {
   /** Topics that a node has served with the current token. @type {Set<string>} */
@@ -46,8 +54,8 @@ export function newGroups() {
     },
 
     /** Whether the refusal is about the length of the URL, and shorter ones will be used. @param {End} why @param {string} url @param {number} count */
-    shorten({ status }, url, count) {
-      if ((status !== 414 && status !== 431) || count < 2 || url.length < 2 * SHORTEST) return false;
+    shorten(why, url, count) {
+      if (!tooLong(why) || count < 2 || url.length < 2 * SHORTEST) return false;
       limit = Math.min(limit, url.length > USUAL * 1.1 ? USUAL : url.length / 2);
       return true;
     },

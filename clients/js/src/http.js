@@ -2,7 +2,7 @@
 // takes and gives the frames of a WebSocket.
 
 import { newBatches } from "./batches.js";
-import { newGroups } from "./groups.js";
+import { finalIfOversized, newGroups } from "./groups.js";
 import { ending, nameParameter, readLines, request } from "./request.js";
 
 export { ending, request };
@@ -56,8 +56,8 @@ export function http(to) {
     let target = "";
     try {
       for (let wait = 0; !signal.aborted; ) {
-        const how = via === "sse" ? `heartbeat=${heartbeat / 1e3}` : `limit=1000&wait=${wait}`;
-        target = `${url}/v1/${via}?${names.map(parameters).join("&")}&${how}${nameParameter(name)}`;
+        const how = via === "sse" ? `heartbeat=${heartbeat / 1e3}${nameParameter(name)}` : `limit=1000&wait=${wait}`;
+        target = `${url}/v1/${via}?${names.map(parameters).join("&")}&${how}`;
         const response = await request(ask, target, token, { signal });
         if (via === "sse") await readLines(response, (lines) => lines.forEach(sayLine));
         const { topics: all, items, more } = await response.json();
@@ -71,9 +71,10 @@ export function http(to) {
     }
   }
 
-  /** @param {string[]} names @param {string} target @param {any} why */
-  function failed(names, target, why) {
-    if (groups.shorten(why, target, names.length)) return restart();
+  /** @param {string[]} names @param {string} target @param {any} end */
+  function failed(names, target, end) {
+    if (groups.shorten(end, target, names.length)) return restart();
+    const why = finalIfOversized(end, target);
     // Without a token, some topics may be public and others not.
     const isPrivate = why.code === "unauthenticated" && !token && (why.topic !== undefined || topics.size > 1);
     if (why.type === "disconnect" || (why.advice !== "give_up" && !isPrivate)) return onEnd(why);

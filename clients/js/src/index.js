@@ -67,7 +67,7 @@ export function connect(url, options = {}) {
     },
     onEnd: finish,
   });
-  const reading = newReading({ fetch, patience, name }, scheduler, tokens, connection, () => addressError ?? endReason());
+  const reading = newReading({ fetch, patience }, scheduler, tokens, connection, () => addressError ?? endReason());
   const subscriptions = newSubscriptions(scheduler, tokens, connection, reading);
   const publishing = newPublishing(patience, scheduler, tokens, { connectionError: connection.why, onAck: subscriptions.acked });
   const stopListening = onWake(wake, suspend);
@@ -155,6 +155,7 @@ export function connect(url, options = {}) {
   function listen(topic, start) {
     const me = subscriptions.listen(topic, start);
     if (closing) me.end(failure({ code: "closed" }));
+    else if (typeof topic !== "string") me.end(failure({ code: "invalid_topic", field: "topic", detail: `a topic is a string, not ${typeof topic}` }));
     return me;
   }
 

@@ -1,7 +1,7 @@
 // Drafts and what becomes of them: which is sent next and how old its key is, which is sent again, when it is given
 // up (docs/protocol.md, section 11, rule 4). Time and chance are arguments; times are in milliseconds.
 
-import { advice, asked, backOff } from "./course.js";
+import { advice, asked, backOff, needsToken } from "./course.js";
 
 /**
  * @typedef {import("./course.js").End} End
@@ -10,10 +10,10 @@ import { advice, asked, backOff } from "./course.js";
  * `moved`: when one was acked last; `asked`: how long nodes asked to wait since then.
  * @typedef {{ drafts: number, out: number, window: number, held?: boolean, moved: number, asked: number }} Lane
  *
- * `at`: when it is due, or was sent; `first`: since when it may be placed; `hole`: it failed through no fault of its own, so
- * later messages would leave a hole; `behind`: the failed row because of which it must not be sent; `message`: the caller's.
+ * `at`: when it is due, or was sent; `first`: since when it may be placed; `hole`: why it failed, if not through its own fault, so
+ * that later messages would leave a hole; `behind`: the failed row because of which it must not be sent; `message`: the caller's.
  * @typedef {{ id: number, frame: any, lane: Lane, taken: number, at: number, first?: number, out?: boolean, unknown?: boolean,
- *   tries: number, message: any, why?: End, hole?: boolean, behind?: Row }} Row
+ *   tries: number, message: any, why?: End, hole?: "timeout" | "other", behind?: Row }} Row
  */
 
 /** From so many at a time on there is no limit. */
@@ -63,7 +63,7 @@ export function newOutbox(patience) {
       if (row.out || !(late || row.behind)) continue;
       if (!late) row.why = { code: "earlier_failed" };
       else if (!failed.has(row.lane)) failed.set(row.lane, row);
-      row.hole = true;
+      row.hole = late ? "timeout" : "other";
       ended.push(end(row));
     }
     return ended;
@@ -136,14 +136,13 @@ export function newOutbox(patience) {
       // What is placed nowhere does not make its key older.
       if (!row.unknown) row.first = undefined;
       if (!unknown && isFinal(why)) {
-        row.hole = row.unknown || (why.advice !== "give_up" && why.status !== 413);
+        if (row.unknown || (why.advice !== "give_up" && why.status !== 413)) row.hole = "other";
         if (row.hole) cancelBehind(row);
         return end(row);
       }
       row.at = now;
-      // The wait for a new token replaces the back-off. Behind another one it fails for that one's sake.
-      const needsToken = !unknown && (why.code === "forbidden" || advice(why) === "reauthenticate");
-      if (!needsToken && ![...rows.values()].some((other) => other.lane === lane && !other.out && other.id < id)) {
+      // Behind another one it fails for that one's sake.
+      if ((unknown || !needsToken(why)) && ![...rows.values()].some((other) => other.lane === lane && !other.out && other.id < id)) {
         row.at += backOff(row.tries++, chance) + asked(why);
         if (why.code === "rate_limited") lane.asked += asked(why);
       }

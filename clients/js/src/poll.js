@@ -4,6 +4,8 @@
 const LONGEST = 60_000;
 /** After a failure a member asks again so soon, or as soon as it would have. */
 const SOON = 4000;
+/** A request without a response is given up after this time. */
+const TIMEOUT = 15_000;
 
 /** The parameters by which each poll joins. @param {string} topic @param {number} every @param {import("../types/poll.js").PollOptions["join"]} join */
 function joining(topic, every, join) {
@@ -26,6 +28,9 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refus
   let query = first;
   let failures = 0;
   let begun = false;
+  /** When the member's data was first sent. Later polls tell its age, so that they do not override another device's data. @type {number | undefined} */
+  let joinedAt;
+  let sendsAge = join?.data !== undefined;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   let timer;
 
@@ -45,11 +50,24 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refus
     return Math.max(Math.min(every * 2 ** failures, join ? Math.max(every, SOON) : LONGEST), asked);
   }
 
+  async function request() {
+    const age = sendsAge && joinedAt !== undefined ? `&data_age_ms=${Math.max(Date.now() - joinedAt, 0)}` : "";
+    joinedAt ??= Date.now();
+    const attempt = new AbortController(), abort = () => attempt.abort(), timeout = setTimeout(abort, TIMEOUT);
+    end.signal.addEventListener("abort", abort);
+    try {
+      const answer = await fetch(`${url.replace(/\/$/, "")}/v1/poll?${new URLSearchParams(query)}${joins}${age}`, { signal: attempt.signal });
+      return { answer, body: await answer.json().catch(() => ({})) };
+    } finally {
+      clearTimeout(timeout);
+      end.signal.removeEventListener("abort", abort);
+    }
+  }
+
   /** Asks once, and says how long to wait. */
   async function ask() {
-    const answer = await fetch(`${url.replace(/\/$/, "")}/v1/poll?${new URLSearchParams(query)}${joins}`, { signal: end.signal });
+    const { answer, body } = await request();
     const { status, ok } = answer;
-    const body = await answer.json().catch(() => ({}));
     if (ok && body.cursor) {
       for (const item of body.items) if (!end.signal.aborted) await hand(item);
       query = { topic, cursor: body.cursor };
@@ -61,6 +79,11 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refus
       // Another cluster answers now: its messages are new.
       query = first;
       return every;
+    }
+    if (body.field === "data_age_ms" && sendsAge) {
+      // This node is older than the parameter.
+      sendsAge = false;
+      return 0;
     }
     if (status >= 400 && status < 500 && ![408, 425, 429].includes(status)) {
       end.abort();
@@ -82,7 +105,7 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refus
     clearTimeout(timer);
     next();
   };
-  globalThis.document?.addEventListener("visibilitychange", shown, { signal: end.signal });
+  globalThis.document?.addEventListener?.("visibilitychange", shown, { signal: end.signal });
   next();
   return () => {
     clearTimeout(timer);

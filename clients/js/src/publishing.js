@@ -1,7 +1,6 @@
 // Publishing: the queue in front of the outbox, what is sent when, and what the application learns of each message.
 
 import { toFrame } from "./content.js";
-import { advice } from "./course.js";
 import { failure } from "./failure.js";
 import { newOutbox } from "./outbox.js";
 import { chance, clock } from "./wake.js";
@@ -15,8 +14,8 @@ import { chance, clock } from "./wake.js";
  * the later messages; `stopped`: the failure because of which no more messages may go to a topic.
  * @typedef {{ login: number, sticky?: boolean, stopped(topic: string): Failure | undefined }} Group
  *
- * Takes the result of a message. `hole`: it failed through no fault of its own.
- * @typedef {(result: Ack | Failure, hole?: boolean) => void} Done
+ * Takes the result of a message. `hole`: why it failed, if not through its own fault.
+ * @typedef {(result: Ack | Failure, hole?: Row["hole"]) => void} Done
  *
  * `token`: the one that it was last sent with; `queued`: called when it stops waiting for room.
  * @typedef {ReturnType<typeof toFrame> & { access: import("./credentials.js").Access, since: number, done: Done, group?: Group,
@@ -67,9 +66,8 @@ export function newPublishing(patience, { due, soon, id }, tokens, client) {
 
   /** Why a message ran out of time. @param {End} [last] The last error of the message itself. @returns {End} */
   function timeoutReason(last) {
-    const problem = tokens.problem(), lost = client.connectionError();
-    const needsToken = !last || last.code === "forbidden" || advice(last) === "reauthenticate";
-    return (needsToken && problem) || last || { code: "unreachable", cause: lost?.code === "unreachable" ? lost.cause : lost };
+    const lost = client.connectionError();
+    return tokens.explain(last) ?? { code: "unreachable", cause: lost?.code === "unreachable" ? lost.cause : lost };
   }
 
   /** Reports the failure of a row. @param {Row} row @param {End} [reason] */
@@ -122,9 +120,9 @@ export function newPublishing(patience, { due, soon, id }, tokens, client) {
       // The wait for room counts as time without a node only while nothing is acked.
       const since = Math.max(message.since, lastAck);
       if (hole) hole.seen = true;
-      if (cause) message.done(earlierFailed(topic, cause), true);
+      if (cause) message.done(earlierFailed(topic, cause), "other");
       else if (outbox.rows.size < MAX_BULK) push(message, since);
-      else if (due(since + patience) && due(since + patience + outbox.longestAsked())) message.done(failure(timeoutReason(), "not_placed"), true);
+      else if (due(since + patience) && due(since + patience + outbox.longestAsked())) message.done(failure(timeoutReason(), "not_placed"), "timeout");
       else return;
       waiting.delete(message);
       message.queued?.();
@@ -175,8 +173,8 @@ export function newPublishing(patience, { due, soon, id }, tokens, client) {
       };
       try {
         const message = prepare(topic, data, options, done), hole = unseenHole(topic);
-        if (outbox.rows.size >= MAX_QUEUED) done(failure({ code: "too_many", topic }, "not_placed"), true);
-        else if (hole) done(earlierFailed(topic, hole.error), true);
+        if (outbox.rows.size >= MAX_QUEUED) done(failure({ code: "too_many", topic }, "not_placed"), "other");
+        else if (hole) done(earlierFailed(topic, hole.error), "other");
         else push(message, message.since);
       } catch (error) {
         done(/** @type {Failure} */ (error));
@@ -195,7 +193,7 @@ export function newPublishing(patience, { due, soon, id }, tokens, client) {
         admit();
         soon();
       } catch (error) {
-        done(/** @type {Failure} */ (error), /** @type {Failure} */ (error).code === "too_many");
+        done(/** @type {Failure} */ (error), waiting.size >= MAX_WAITING ? "other" : undefined);
         queued();
       }
     }),
@@ -243,7 +241,7 @@ export function newPublishing(patience, { due, soon, id }, tokens, client) {
     /** Fails all messages, and the later ones of existing groups: the client has ended, or the user has logged out. @param {End} why */
     failAll(why) {
       login++;
-      for (const row of [...outbox.rows.values()]) fail({ ...outbox.end(row), unknown: row.unknown || row.out, hole: false }, why);
+      for (const row of [...outbox.rows.values()]) fail({ ...outbox.end(row), unknown: row.unknown || row.out, hole: undefined }, why);
       for (const message of waiting) {
         message.done(failure(why, "not_placed"));
         message.queued?.();

@@ -1,9 +1,9 @@
 // Requests that read once, from any node: pages of messages, and member lists.
 
-import { advice, asked, backOff } from "./course.js";
+import { asked, backOff, needsToken } from "./course.js";
 import { failure } from "./failure.js";
 import { above, place } from "./position.js";
-import { ending, nameParameter, request } from "./request.js";
+import { ending, request } from "./request.js";
 import { show } from "./topic.js";
 import { chance, clock } from "./wake.js";
 
@@ -18,11 +18,11 @@ import { chance, clock } from "./wake.js";
 const MIN_ATTEMPT = 1e3, MAX_ATTEMPT = 15e3;
 
 /**
- * @param {{ fetch: typeof fetch, patience: number, name?: string }} settings
+ * @param {{ fetch: typeof fetch, patience: number }} settings
  * @param {import("./scheduler.js").Scheduler} scheduler @param {import("./credentials.js").Tokens} tokens
  * @param {{ url(): string, rotate(): void }} nodes @param {() => End | undefined} ended Why the client cannot make requests.
  */
-export function newReading({ fetch: ask, patience, name }, { due, until }, tokens, nodes, ended) {
+export function newReading({ fetch: ask, patience }, { due, until }, tokens, nodes, ended) {
   /** The requests under way, and when each makes its next attempt. @type {Set<{ topic: string, at: number }>} */
   const pending = new Set();
 
@@ -68,15 +68,14 @@ export function newReading({ fetch: ask, patience, name }, { due, until }, token
         } catch (/** @type {any} */ error) {
           last = error;
           if (tokens.isFinal(access, used, error)) throw failure({ ...error, topic });
-          // The wait for a new token replaces the back-off.
-          if (error.code !== "forbidden" && advice(error) !== "reauthenticate") {
+          if (!needsToken(error)) {
             me.at = clock() + (error.local ? 1e3 : backOff(tries++, chance()) + asked(error));
             nodes.rotate();
           }
           if (clock() >= deadline) break;
         }
       }
-      const error = failure(ended() ?? tokens.problem() ?? last ?? { code: "token_failed", detail: "the token function did not return in time" });
+      const error = failure(ended() ?? tokens.explain(last) ?? { code: "token_failed" });
       throw Object.assign(error, { topic });
     } finally {
       pending.delete(me);
@@ -92,7 +91,7 @@ export function newReading({ fetch: ask, patience, name }, { due, until }, token
     const query = (last) => {
       const position = least(), wait = last?.code === "not_ready" ? "&wait=1" : "";
       // `wait` also holds back a page that is empty, so it is used only for a node that is behind.
-      return `from=${encodeURIComponent(from).replace("%3A", ":")}&limit=${limit}${position ? `&min_position=${position}${wait}` : ""}${nameParameter(name)}`;
+      return `from=${encodeURIComponent(from).replace("%3A", ":")}&limit=${limit}${position ? `&min_position=${position}${wait}` : ""}`;
     };
     const body = await get("poll", topic, query, limits);
     if (!body?.topics?.[topic] || !body.items) throw failure({ code: "bad_response", topic });

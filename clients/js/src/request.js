@@ -64,5 +64,5 @@ export async function readLines({ body }, onLines) {
   }
 }
 
-/** The parameter that tells operators the client's name. Older nodes ignore it. @param {string | undefined} name */
+/** The parameter of an event stream that tells operators the client's name. Older nodes ignore it. @param {string | undefined} name */
 export const nameParameter = (name) => (name ? `&${new URLSearchParams({ _client: name })}` : "");

@@ -1,7 +1,7 @@
 // The client's topics. The listeners of a topic share one stream; a listener that needs older messages than that stream
 // brings, or is too slow for it, reads pages until it has caught up.
 
-import { advice, asked } from "./course.js";
+import { advice, asked, needsToken } from "./course.js";
 import { failure } from "./failure.js";
 import { above, place, receive, valid } from "./position.js";
 import { newListener } from "./topic.js";
@@ -121,7 +121,8 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
     Object.assign(topic, { head, acked: undefined });
     for (const me of topic.listeners) {
       if (first && me.from === topic.from) me.begin(topic.position, head);
-      else if (!me.start && !me.late) start(me, topic, true);
+      else if (me.late) reading.hurry();
+      else if (!me.start) start(me, topic, true);
     }
   }
 
@@ -136,13 +137,11 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
   /** A node does not serve a topic. @param {Line} line @param {Topic} topic @param {import("./credentials.js").Token} token @param {End} end */
   function refused(line, topic, token, end) {
     line.subs.delete(topic);
-    const what = advice(end);
     if (tokens.isFinal(topic.access, token, end)) return reject(topic, end);
-    // The wait for a new token replaces the back-off.
-    if (end.code === "forbidden" || what === "reauthenticate") return;
+    if (needsToken(end)) return;
     topic.at = clock() + Math.random() * 2e3 + asked(end);
     // Another node may know more, and this one serves nothing else.
-    if (what === "reroute" && [...line.subs.values()].every((sub) => sub.id)) connection.ended(line, end);
+    if (advice(end) === "reroute" && [...line.subs.values()].every((sub) => sub.id)) connection.ended(line, end);
   }
 
   /** Makes a connection's topics those that are wanted. @param {Line} line */

@@ -59,7 +59,7 @@ export async function publishMany(publishing, { until }, messages) {
   const results = [];
   /** The first failure of each topic that later messages must not follow. @type {Map<string, Failed>} */
   const holes = new Map();
-  /** A failure while nothing at all was acked. Without this, each further chunk would wait for its own timeout. @type {Failed | undefined} */
+  /** A timeout while nothing at all was acked. Without this, each further chunk would wait for its own timeout. @type {Failed | undefined} */
   let outage;
   let count = 0, pending = 0;
   const group = { login: publishing.login(), stopped: (/** @type {string} */ topic) => holes.get(topic) ?? outage };
@@ -71,9 +71,9 @@ export async function publishMany(publishing, { until }, messages) {
       await publishing.enqueue(group, topic, data, options, (result, hole) => {
         pending--;
         results[index] = result;
-        if (!hole || !(result instanceof Error) || result.code === "earlier_failed" && (outage || holes.has(topic))) return;
-        holes.set(topic, result);
-        if (result.code !== "earlier_failed" && publishing.stalled()) outage ??= result;
+        if (!hole || !(result instanceof Error) || outage) return;
+        if (!holes.has(topic)) holes.set(topic, result);
+        if (hole === "timeout" && publishing.stalled()) outage = result;
       });
     }
   } finally {

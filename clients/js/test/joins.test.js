@@ -216,3 +216,26 @@ test("with nothing but a join it falls back to a stream, and leaves one that is 
   await pass(25_000);
   assert.ok(requests[0].ended && requests.length > 1);
 });
+
+test("a rejoin tells the age of its data to a node that understands it", async () => {
+  const { socket, sockets, handle } = await joined();
+  await pass(2000);
+  await socket.drop();
+  await pass(500);
+  await sockets[1].accept("7-0", { features: ["presence", "data_age"] });
+  const [rejoin] = await accept(sockets[1]);
+  handle.update(1);
+  await settle();
+  assert.deepEqual([rejoin.data_age_ms, sockets[1].take("join")[0].data_age_ms], [2500, undefined]);
+});
+
+test("a member list that is not JSON is an error, not an empty list", async () => {
+  mock.method(console, "error", () => {});
+  const { client, sockets } = scripted(), shown = mock.fn();
+  const list = members(client, "chat", shown);
+  await settle();
+  await sockets[0].accept("9-0");
+  await sockets[0].say({ type: "items", items: [{ ...message("9-1"), data: undefined, data_base64: "e30=", topic: "$members.chat", event: "$members" }] });
+  assert.equal(shown.mock.callCount(), 0);
+  await assert.rejects(list.done, { code: "bad_response" });
+});

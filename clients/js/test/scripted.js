@@ -35,6 +35,7 @@ export const message = (position, data = position, more = {}) =>
 /** A client whose connections are `sockets`, and whose requests are `requests`. */
 export function scripted({ urls = "http://node", ...options } = {}) {
   const sockets = [], requests = [];
+  let acked = 0;
   class Socket {
     constructor(url) {
       Object.assign(this, { url, sent: [], closed: false });
@@ -75,6 +76,19 @@ export function scripted({ urls = "http://node", ...options } = {}) {
       const frames = this.take("refresh");
       for (const { id } of frames) await this.say({ type: "refreshed", id });
       return frames.map(({ token }) => token);
+    }
+    /** Refuses the frames of one type that were sent, and returns them. */
+    async refuse(type, error) {
+      const frames = this.take(type);
+      for (const { id } of frames) await this.say({ type: "error", id, outcome: type === "publish" ? "not_placed" : "none", ...error });
+      return frames;
+    }
+    /** Acks the messages that were sent, and returns them. */
+    async ack() {
+      const frames = this.take("publish");
+      for (const { id, topic } of frames) this.onmessage({ data: JSON.stringify({ type: "ack", id, topic, position: `7-${++acked}`, reached: "durable", duplicate: false }) });
+      await settle();
+      return frames;
     }
     async answer(head) {
       for (const { id, topic, from } of this.take("subscribe")) {

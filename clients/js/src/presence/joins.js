@@ -1,7 +1,7 @@
 // The joins of one client: what the application wants, what each connection has sent, and the frames that make
 // the two the same. The client calls `tend` at each of its turns, so a new connection joins again by itself.
 
-import { advice, asked } from "../course.js";
+import { asked, needsToken } from "../course.js";
 import { defer, failure } from "../failure.js";
 import { clock } from "../wake.js";
 import { withJoins } from "./requests.js";
@@ -88,8 +88,7 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
     if (!request.joined || (request.leaving && final)) all.delete(topic);
     if (!final) {
       request.version = -1;
-      // The wait for a new token replaces the back-off.
-      if (end.code !== "forbidden" && advice(end) !== "reauthenticate") join.at = clock() + PACE + Math.random() * 2e3 + asked(end);
+      if (!needsToken(end)) join.at = clock() + PACE + Math.random() * 2e3 + asked(end);
       return;
     }
     // This is how a node says that it does not know the parameter or the frame.

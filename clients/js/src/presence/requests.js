@@ -2,7 +2,7 @@
 // long polls for them. These are apart from those of topics, since one request has one `member` and one `data`.
 
 import { advice } from "../course.js";
-import { newGroups } from "../groups.js";
+import { finalIfOversized, newGroups } from "../groups.js";
 import { ending, nameParameter, readLines, request } from "../request.js";
 import { clock, sleep } from "../wake.js";
 
@@ -65,7 +65,7 @@ export function withJoins(wire, { url, via, heartbeat, name, fetch: ask, onFrame
   function pathOf(group) {
     const [{ me, streams }] = group;
     const query = new URLSearchParams([...group.map(({ topic }) => ["join", topic]), ...Object.entries(me)]);
-    return (via === "sse" || streams ? `sse?${query}&heartbeat=${heartbeat / 1e3}` : `poll?${query}&stay=${STAY}`) + nameParameter(name);
+    return via === "sse" || streams ? `sse?${query}&heartbeat=${heartbeat / 1e3}${nameParameter(name)}` : `poll?${query}&stay=${STAY}`;
   }
 
   /** Each request joins again, and must not override newer data of another device. @param {Seat[]} group */
@@ -126,10 +126,10 @@ export function withJoins(wire, { url, via, heartbeat, name, fetch: ask, onFrame
     }
   }
 
-  /** @param {Seat[]} group @param {Json} why @param {string} path */
-  function failed(group, why, path) {
-    if (groups.shorten(why, url + path, group.length)) return arrange();
-    const what = advice(why), topics = group.map(({ topic }) => topic);
+  /** @param {Seat[]} group @param {Json} end @param {string} path */
+  function failed(group, end, path) {
+    if (groups.shorten(end, url + path, group.length)) return arrange();
+    const why = finalIfOversized(end, url + path), what = advice(why), topics = group.map(({ topic }) => topic);
     // The node or the way to it is at fault, not the join. But where streams are known to fail, the polls go on.
     const general = !why.advice ? what !== "give_up" || bare() : why.type === "disconnect" || what === "reroute" || (what === "reauthenticate" && token);
     if (general && !group[0].streams) return onEnd(why);

@@ -1,5 +1,7 @@
 // The client in Chromium, its files as they are, against a real cluster whose binary FANFARE_BIN names.
 
+/* global fanfare, got, states */
+
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";

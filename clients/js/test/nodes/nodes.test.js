@@ -62,6 +62,27 @@ for (const via of ["ws", "sse", "poll"]) {
   });
 }
 
+test("10,000 topics in one call, and 200 large messages at once", async () => {
+  const fanfare = connect(cluster.edges);
+  const acks = await fanfare.publishMany(Array.from({ length: 10_000 }, (_, n) => ({ topic: `user.${n}`, data: n })));
+  assert.deepEqual([acks.length, acks.at(-1).topic], [10_000, "user.9999"]);
+  await Promise.all(Array.from({ length: 200 }, (_, n) => fanfare.publish(`large.${n}`, "x".repeat(60_000))));
+  await fanfare.close();
+});
+
+test("a reader from the first message of a long stream is told that its beginning is gone", async () => {
+  const fanfare = connect(cluster.edges, { WebSocket }), writer = fanfare.stream("run"), words = [];
+  for (let n = 1; n <= 1500; n++) await writer.write(n);
+  await writer.end("", { event: "done" });
+  for await (const item of fanfare.items("run", { from: "first" })) {
+    if (item.event === "done") break;
+    words.push(item.type === "gap" ? { missed: item.missed } : item.data);
+  }
+  const [{ missed }, ...rest] = words;
+  assert.deepEqual(rest, Array.from({ length: 1500 - missed }, (_, n) => missed + n + 1));
+  await fanfare.close();
+});
+
 test("a silent connection is noticed, and nothing is lost", async () => {
   const way = await relay(cluster.edges[1]), publisher = connect(cluster.edges[0]);
   const fanfare = connect([way.url, cluster.edges[2]], { WebSocket, heartbeat: 5_000 }), got = [], states = [];

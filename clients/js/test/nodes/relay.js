@@ -7,7 +7,7 @@ const PROXY = "HTTP/1.1 502 Bad Gateway\r\ncontent-type: text/html\r\ncontent-le
 /** @param {string} url The node's. */
 export async function relay(url) {
   const { hostname, port } = new URL(url), open = new Set();
-  let blocked, silent = false;
+  let blocked;
   const server = createServer((near) => {
     const far = connect(Number(port), hostname), pair = { near, far };
     const end = () => {
@@ -22,7 +22,6 @@ export async function relay(url) {
     });
     far.on("data", (bytes) => pair.silent || near.write(bytes));
     for (const side of [near, far]) side.on("error", end).on("close", end);
-    pair.silent = silent;
   });
   await new Promise((done) => server.listen(0, "127.0.0.1", done));
   return {
