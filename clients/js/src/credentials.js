@@ -63,6 +63,7 @@ export function newTokens(source, { due, soon }, client) {
   /** @type {string | undefined} */
   let refusedText;
   let calls = 0, notBefore = 0, failures = 0, refusals = 0, repeats = 0, strikes = 0, nextStrike = 0, lastForDenial = -Infinity;
+  /** `retrying`: hooks subscribe again because of the current token, so a refusal needs no further call. */
   let required = false, denied = false, retrying = false, ended = false;
 
   if (typeof source === "string") {
@@ -116,7 +117,9 @@ export function newTokens(source, { due, soon }, client) {
     if (!previous || Boolean(previous.text) === Boolean(text)) return;
     if (text) return client.onLogin();
     refusedTopics.clear();
+    retrying = true;
     client.onLogout();
+    retrying = false;
   }
 
   /** The token to use now. If there is none, one is fetched. */

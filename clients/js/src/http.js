@@ -45,8 +45,9 @@ export function http(to) {
     const say = (frame) => {
       if (frame.type === "disconnect") throw frame;
       if (signal.aborted) return;
-      onFrame({ id: topics.get(frame.topic)?.id, ...frame });
-      if (frame.type === "subscribed" && groups.accept(frame.topic, topics.keys())) restart();
+      if (frame.type !== "subscribed") return onFrame(frame);
+      onFrame({ ...frame, id: topics.get(frame.topic)?.id });
+      if (groups.accept(frame.topic, topics.keys())) restart();
     };
     /** @param {string} line */
     const sayLine = (line) => {

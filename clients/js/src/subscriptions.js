@@ -85,6 +85,7 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
         from = page.items.length ? place(page.items.at(-1)) : page.from ?? page.head;
         more = page.more || me.late.length >= HIGH;
       }
+      me.base = me.seen;
       me.push(me.late);
       me.late = undefined;
     } catch (error) {

@@ -15,11 +15,14 @@ import { chance, clock, sleep } from "./wake.js";
 export const show = ({ data_base64: raw, ...item }, backlog) =>
   item.type === "gap" ? item : { ...item, ...(raw !== undefined && { data: Uint8Array.from(atob(raw), (byte) => byte.charCodeAt(0)) }), backlog };
 
-/** The part of a gap that concerns a listener, since the stream that it shares may be at another position. @param {Position} seen @param {any} gap */
-function gapAfter(seen, gap) {
+/**
+ * The part of a gap that concerns a listener, since the stream that it shares may be behind it.
+ * @param {{ base: Position, seen: Position }} listener @param {any} gap
+ */
+function partOf({ base, seen }, gap) {
   if (gap.reason === "position_ahead") return above(seen, gap.to) ? gap : undefined;
-  if (!above(seen, gap.from)) return gap;
-  return above(gap.to, seen) ? { ...gap, from: seen, missed: gap.missed === null ? null : distance(seen, gap.to) } : undefined;
+  if (!above(base, gap.from)) return gap;
+  return above(gap.to, base) ? { ...gap, from: base, missed: gap.missed === null ? null : distance(base, gap.to) } : undefined;
 }
 
 /**
@@ -79,7 +82,7 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
         const loaded = await Promise.race([load(from), ended.promise]);
         if (!valid(loaded)) continue;
         const { seen } = me;
-        me.seen = loaded;
+        me.base = me.seen = loaded;
         me.push(queue.splice(0));
         if (above(seen, me.seen)) me.seen = seen;
       }
@@ -99,6 +102,8 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
     start: undefined,
     /** The last position that was queued, or is part of what the application loaded. @type {Position} */
     seen: "0-0",
+    /** Up to here it does not depend on the shared stream: it began, loaded its data or caught up there. @type {Position} */
+    base: "0-0",
     /** While it reads older messages: what the shared stream has brought meanwhile. @type {any[] | undefined} */
     late: undefined,
     /** @type {import("./subscriptions.js").Topic | undefined} */
@@ -117,16 +122,17 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
     /** @param {any[]} items What was seen is left out. */
     push(items) {
       for (const given of me.over && !why ? [] : items) {
-        const item = given.type === "gap" ? gapAfter(me.seen, given) : given, position = item && receive(me.seen, item);
+        const item = given.type === "gap" ? partOf(me, given) : given, position = item && receive(me.seen, item);
         if (position) queue.push(item);
         me.seen = position ?? me.seen;
+        if (item?.reason === "position_ahead") me.base = me.seen;
       }
       wake();
     },
     /** A node has responded. @param {Position} start @param {Position} head */
     begin(start, head) {
       if (me.start || me.over) return;
-      me.start = me.seen = start;
+      me.start = me.base = me.seen = start;
       firstHead = head;
       mark(start);
       ready.yes();
