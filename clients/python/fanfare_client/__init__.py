@@ -9,7 +9,8 @@
 `Publisher` is the blocking one.
 """
 
-from ._sender import Pending
+from ._pending import Pending
+from .bulk import BulkFailure
 from .client import Fanfare, Subscription, connect
 from .failure import Failure
 from .join import Join
@@ -17,11 +18,14 @@ from .member import Change, Member, MemberPage
 from .members import Members
 from .message import Ack, Gap, Message, Page, Status
 from .position import above, distance
-from .publisher import Publisher
-from .token import grant
+from .publisher import BlockingWriter, Publisher
+from .stream import Writer
+from .token import grant, segment
 
 __all__ = [
     "Ack",
+    "BlockingWriter",
+    "BulkFailure",
     "Change",
     "Failure",
     "Fanfare",
@@ -36,8 +40,10 @@ __all__ = [
     "Publisher",
     "Status",
     "Subscription",
+    "Writer",
     "above",
     "connect",
     "distance",
     "grant",
+    "segment",
 ]

@@ -17,3 +17,8 @@ def now() -> int:
 
 def chance() -> int:
     return random.getrandbits(53)
+
+
+def wall() -> int:
+    """Milliseconds since 1970, by a clock that may be wrong."""
+    return int(time.time() * 1000)

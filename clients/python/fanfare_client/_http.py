@@ -5,15 +5,16 @@ from __future__ import annotations
 import json
 import os
 import ssl
+import threading
 import time
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from email.utils import parsedate_to_datetime
-from typing import Any
-from urllib.parse import urlsplit
+from typing import Any, TypeVar
+from urllib.parse import urlencode, urlsplit
 
 import httpx
 
-from .failure import Ending, Json, cut, not_connected, told
+from .failure import Ending, Json, causes, cut, not_connected, told
 
 AGENT = "fanfare-python/0.1.0"
 _CONNECT = 5.0
@@ -24,7 +25,11 @@ _UNREACHED = (
     httpx.ProxyError,
     httpx.UnsupportedProtocol,
 )
+NOT_A_NODE = "the answer is not that of a fanfare node"
+# Proxies commonly refuse a request line above 8 KiB. The rest is for the path and the fixed parameters.
+LONGEST_QUERY = 7_000
 Params = Sequence[tuple[str, str]]
+_T = TypeVar("_T")
 
 
 class Ended(Exception):
@@ -46,17 +51,37 @@ def read_urls(url: str | Sequence[str]) -> list[str]:
 
 def _read_url(url: str) -> str:
     parts = urlsplit(url.strip())
+    if "@" in url or parts.query or parts.fragment:
+        # The address is not repeated here, because these parts may hold a credential.
+        raise ValueError("write an address as 'http://HOST:PORT', without a user, a query or a fragment")
     if parts.scheme not in ("http", "https") or not parts.hostname:
         raise ValueError(f"{url!r} is not the address of a node: write 'http://HOST:PORT' or 'https://HOST'")
-    if parts.path not in ("", "/") or parts.query or parts.fragment or parts.username is not None:
-        raise ValueError(f"{url!r}: write only 'http://HOST:PORT', without a path, a query or a user")
+    if f"{parts.path}/".startswith("/v1/"):
+        raise ValueError(f"{url!r}: write 'http://HOST:PORT' without '/v1'; a path is for `edge.base_path`")
     try:
         valid = parts.port != 0
     except ValueError:
         valid = False
     if not valid:
         raise ValueError(f"{url!r}: a port is a number from 1 to 65535")
-    return f"{parts.scheme}://{parts.netloc}"
+    return f"{parts.scheme}://{parts.netloc}{parts.path.rstrip('/')}"
+
+
+def query_length(params: Params) -> int:
+    return len(urlencode(params)) + 1
+
+
+def split(items: Iterable[_T], length: Callable[[_T], int], most: int, longest: int) -> list[list[_T]]:
+    """Divides items among requests, by their number and by their length in the URL."""
+    groups: list[list[_T]] = []
+    used = 0
+    for item in items:
+        if not groups or len(groups[-1]) >= most or used + length(item) > longest:
+            groups.append([])
+            used = 0
+        groups[-1].append(item)
+        used += length(item)
+    return groups
 
 
 def authorization(token: str | None) -> dict[str, str]:
@@ -77,7 +102,7 @@ def unreached(url: str, error: BaseException) -> Ending:
     why = _reason(error)
     if "WRONG_VERSION_NUMBER" in why:
         why = "it does not speak TLS; write 'http://'"
-    return not_connected(f"{_origin(url)} cannot be reached: {why}")
+    return not_connected(f"{_origin(url)} cannot be reached: {why}", error)
 
 
 def _origin(url: str) -> str:
@@ -87,11 +112,9 @@ def _origin(url: str) -> str:
 
 def _reason(error: BaseException) -> str:
     """What the system said, which other errors may hide."""
-    cause: BaseException | None = error
-    while cause is not None:
+    for cause in causes(error):
         if isinstance(cause, OSError) and not isinstance(cause, ssl.SSLError) and (cause.errno or 0) > 0:
             return os.strerror(cause.errno or 0)
-        cause = cause.__cause__ or cause.__context__
     return str(error) or type(error).__name__
 
 
@@ -117,11 +140,24 @@ def _retry_after(headers: Mapping[str, str]) -> int | None:
     return max(0, int((until - since) * 1000))
 
 
-def _ended(url: str, error: httpx.HTTPError) -> Ended:
-    if isinstance(error, _UNREACHED):
-        return Ended(unreached(url, error))
-    why = "no answer in time" if isinstance(error, httpx.TimeoutException) else str(error)
-    return Ended(cut(f"{_origin(url)}: {why or type(error).__name__}"))
+class _Progress:
+    """Notes whether httpx has begun to send a request. Until then no error can have placed a message."""
+
+    def __init__(self) -> None:
+        self.has_begun = False
+
+    def note(self, event: str, _: object) -> None:
+        self.has_begun |= "send_request" in event
+
+    async def note_async(self, event: str, info: object) -> None:
+        self.note(event, info)
+
+    def ended(self, url: str, error: Exception) -> Ended:
+        """Translates any error, also one that httpx does not wrap, such as a missing package for a proxy."""
+        if isinstance(error, _UNREACHED) or not self.has_begun:
+            return Ended(unreached(url, error))
+        why = "no answer in time" if isinstance(error, httpx.TimeoutException) else str(error)
+        return Ended(cut(f"{_origin(url)}: {why or type(error).__name__}", error))
 
 
 def trusted(urls: Sequence[str], context: ssl.SSLContext | None) -> ssl.SSLContext | None:
@@ -136,23 +172,53 @@ def _options(context: ssl.SSLContext | None) -> dict[str, Any]:
     return {"verify": True if context is None else context, "headers": {"User-Agent": AGENT}}
 
 
-def _lines(body: Sequence[str]) -> dict[str, Any]:
-    content = "".join(f"{line}\n" for line in body).encode()
-    return {"content": content, "headers": {"Content-Type": "application/x-ndjson"}}
+def _request(
+    token: str | None,
+    within: float,
+    connect_within: float,
+    trace: Callable[[str, object], object],
+    lines: Sequence[str] | None = None,
+) -> dict[str, Any]:
+    request: dict[str, Any] = {
+        "headers": authorization(token),
+        "timeout": httpx.Timeout(within, connect=min(within, connect_within, _CONNECT)),
+        "extensions": {"trace": trace},
+    }
+    if lines is not None:
+        request["content"] = "".join(f"{line}\n" for line in lines).encode()
+        request["headers"]["Content-Type"] = "application/x-ndjson"
+    return request
 
 
-def _read_json(body: bytes | str) -> Json:
+def _read_json(body: bytes) -> Json:
     try:
         read = json.loads(body)
     except ValueError:
         read = None
     if not isinstance(read, dict):
-        raise Ended(cut("the answer is not that of a fanfare node"))
+        raise Ended(cut(NOT_A_NODE))
     return read
 
 
+def _read_response(url: str, response: httpx.Response) -> Json:
+    if response.status_code != 200:
+        raise Ended(refusal(url, response.status_code, response.headers, response.content))
+    return _read_json(response.content)
+
+
+class _Lines:
+    """Splits a body at line feeds only. `str.splitlines` would also split at characters that JSON allows."""
+
+    def __init__(self) -> None:
+        self._rest = b""
+
+    def feed(self, chunk: bytes) -> Iterator[Json]:
+        *lines, self._rest = (self._rest + chunk).split(b"\n")
+        return (_read_json(line) for line in lines if line.strip())
+
+
 class AsyncHttp:
-    """Requests of an event loop."""
+    """Requests of an event loop. They raise only `Ended`."""
 
     def __init__(self, context: ssl.SSLContext | None) -> None:
         self._context = context
@@ -166,33 +232,33 @@ class AsyncHttp:
         return self._client
 
     async def get(self, url: str, params: Params, token: str | None, within: float) -> Json:
-        timeout = httpx.Timeout(within, connect=_CONNECT)
+        progress = _Progress()
+        request = _request(token, within, within, progress.note_async)
         try:
-            answer = await self._open().get(
-                url, params=list(params), headers=authorization(token), timeout=timeout
-            )
-        except httpx.HTTPError as error:
-            raise _ended(url, error) from error
-        if answer.status_code != 200:
-            raise Ended(refusal(url, answer.status_code, answer.headers, answer.content))
-        return _read_json(answer.content)
+            response = await self._open().get(url, params=list(params), **request)
+        except Exception as error:
+            raise progress.ended(url, error) from error
+        return _read_response(url, response)
 
     async def post_lines(
-        self, url: str, lines: Sequence[str], token: str | None, within: float
+        self, url: str, lines: Sequence[str], token: str | None, within: float, connect_within: float
     ) -> AsyncIterator[Json]:
         """The answers to a batch, as they come."""
-        sent = _lines(lines)
-        sent["headers"] |= authorization(token)
-        timeout = httpx.Timeout(within, connect=_CONNECT)
+        progress, body = _Progress(), _Lines()
+        request = _request(token, within, connect_within, progress.note_async, lines)
         try:
-            async with self._open().stream("POST", url, timeout=timeout, **sent) as answer:
-                if answer.status_code != 200:
-                    raise Ended(refusal(url, answer.status_code, answer.headers, await answer.aread()))
-                async for line in answer.aiter_lines():
-                    if line.strip():
-                        yield _read_json(line)
-        except httpx.HTTPError as error:
-            raise _ended(url, error) from error
+            async with self._open().stream("POST", url, **request) as response:
+                if response.status_code != 200:
+                    raise Ended(refusal(url, response.status_code, response.headers, await response.aread()))
+                async for chunk in response.aiter_bytes():
+                    for line in body.feed(chunk):
+                        yield line
+            for line in body.feed(b"\n"):
+                yield line
+        except Ended:
+            raise
+        except Exception as error:
+            raise progress.ended(url, error) from error
 
     async def close(self) -> None:
         if self._client is not None:
@@ -203,29 +269,44 @@ class BlockingHttp:
     """The same for threads; those of one process share its connections."""
 
     def __init__(self, context: ssl.SSLContext | None) -> None:
-        self._client = httpx.Client(limits=httpx.Limits(max_connections=None), **_options(context))
+        self._context = context
+        self._client: httpx.Client | None = None
+        self._lock = threading.Lock()
+
+    def _open(self) -> httpx.Client:
+        with self._lock:
+            if self._client is None:
+                limits = httpx.Limits(max_connections=None)
+                self._client = httpx.Client(limits=limits, **_options(self._context))
+            return self._client
 
     def get(self, url: str, params: Params, token: str | None, within: float) -> Json:
-        timeout = httpx.Timeout(within, connect=min(within, _CONNECT))
+        progress = _Progress()
+        request = _request(token, within, within, progress.note)
         try:
-            answer = self._client.get(url, params=list(params), headers=authorization(token), timeout=timeout)
-        except httpx.HTTPError as error:
-            raise _ended(url, error) from error
-        if answer.status_code != 200:
-            raise Ended(refusal(url, answer.status_code, answer.headers, answer.content))
-        return _read_json(answer.content)
+            response = self._open().get(url, params=list(params), **request)
+        except Exception as error:
+            raise progress.ended(url, error) from error
+        return _read_response(url, response)
 
     def post_lines(self, url: str, lines: Sequence[str], token: str | None, within: float) -> Iterator[Json]:
-        sent = _lines(lines)
-        sent["headers"] |= authorization(token)
-        timeout = httpx.Timeout(within, connect=min(within, _CONNECT))
+        progress, body = _Progress(), _Lines()
+        request = _request(token, within, within, progress.note, lines)
         try:
-            answer = self._client.post(url, timeout=timeout, **sent)
-        except httpx.HTTPError as error:
-            raise _ended(url, error) from error
-        if answer.status_code != 200:
-            raise Ended(refusal(url, answer.status_code, answer.headers, answer.content))
-        yield from (_read_json(line) for line in answer.text.splitlines() if line.strip())
+            with self._open().stream("POST", url, **request) as response:
+                if response.status_code != 200:
+                    raise Ended(refusal(url, response.status_code, response.headers, response.read()))
+                for chunk in response.iter_bytes():
+                    yield from body.feed(chunk)
+            yield from body.feed(b"\n")
+        except Ended:
+            raise
+        except Exception as error:
+            raise progress.ended(url, error) from error
 
     def close(self) -> None:
-        self._client.close()
+        """Closes the connections. A later request opens new ones."""
+        with self._lock:
+            client, self._client = self._client, None
+        if client is not None:
+            client.close()

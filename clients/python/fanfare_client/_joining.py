@@ -6,16 +6,17 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
 from ._clock import chance
 from ._clock import now as present
+from ._credentials import Credentials, Need
 from ._session import Session
 from .course import WHILE_JOINED, back_off
 from .failure import Ending, Failure, Json, no_presence, told
-from .message import to_json
+from .message import Encoder, to_json
 
 _log = logging.getLogger("fanfare_client")
 # A node takes 100 `join` and `leave` frames at once, and one more every 500 ms. The rest is for jitter.
@@ -27,9 +28,9 @@ _LONGEST_ID = 128
 Answer = asyncio.Future[Failure | None]
 
 
-def checked_data(topic: str, data: Any) -> str:
+def checked_data(topic: str, data: Any, encoder: Encoder) -> str:
     """Data, written down now. Too much of it in the URL of a poll would end the whole client."""
-    text = to_json(data)
+    text = to_json(data, encoder)
     if len(text.encode()) > _LONGEST_DATA:
         raise Failure("invalid_argument", "a member has at most 1 KiB of data", field="data", topic=topic)
     return text
@@ -67,9 +68,12 @@ class Place:
         # The data that is wanted, as JSON, and a number that grows with each change.
         self.data: str | None = None
         self.version = 0
+        # When the application set it, so that a rejoin does not override newer data from another device.
+        self.data_at = 0
         # What a node has taken last.
         self.was_taken = False
         self.taken_data: str | None = None
+        self.taken_data_at = 0
         self.id: str | None = None
         self.is_over = False
         self.failure: Failure | None = None
@@ -80,7 +84,8 @@ class Place:
         # Refusals in a row, and when to ask again.
         self.tries = 0
         self.retry_at = 0
-        self.renewed = False
+        # The number of calls of the token function when the latest join began.
+        self.since = 0
         self.asked_at = 0
         self._waiting: list[tuple[int, Answer]] = []
 
@@ -98,7 +103,7 @@ class Place:
             answer.set_result(None)
         else:
             if data is not None:
-                self.data, self.version = data, self.version + 1
+                self.data, self.data_at, self.version = data, present(), self.version + 1
             self._waiting.append((self.version, answer))
         return answer
 
@@ -126,12 +131,14 @@ class _Said:
     place: Place
     version: int | None = None
     data: str | None = None
+    data_at: int = 0
 
 
 class Joins:
     """The joins of a client."""
 
-    def __init__(self, poke: Callable[[], None]) -> None:
+    def __init__(self, credentials: Credentials, poke: Callable[[], None]) -> None:
+        self._credentials = credentials
         self._poke = poke
         self._places: dict[str, Place] = {}
         # Of the present connection: the joins that it has, by topic, and unanswered requests, by number.
@@ -142,12 +149,24 @@ class Joins:
     def __len__(self) -> int:
         return len(self._places)
 
+    def names(self) -> Iterable[str]:
+        return self._places.keys()
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether a connection is needed."""
+        return not all(map(self._waits_for_token, self._places.values()))
+
+    def _waits_for_token(self, place: Place) -> bool:
+        return not place.is_over and self._credentials.is_waiting(("join", place.topic))
+
     def enter(self, wanted: Place) -> Place:
         """The place in its topic: this one, unless there is one already."""
         place = self._places.setdefault(wanted.topic, wanted)
         if (place.member, place.guest) != (wanted.member, wanted.guest):
             why = "this client has joined the topic as somebody else: leave first, or use another client"
             raise Failure("invalid_argument", why, field="member", topic=wanted.topic)
+        place.since = self._credentials.calls
         return place
 
     def say(self, place: Place, data: str | None) -> Answer:
@@ -195,7 +214,11 @@ class Joins:
             if place.is_over:
                 self._asked[session.ask("leave", topic=place.topic)] = _Said(place)
             else:
-                self._asked[session.ask("join", **_request(place))] = _Said(place, place.version, place.data)
+                request = _request(place)
+                if place.data is not None and session.takes_data_age:
+                    request["data_age_ms"] = max(0, now - place.data_at)
+                said = _Said(place, place.version, place.data, place.data_at)
+                self._asked[session.ask("join", **request)] = said
 
     def look_at(self, session: Session | None, now: int) -> int | None:
         """When the next request that waits may be sent."""
@@ -204,7 +227,7 @@ class Joins:
 
     def _due(self, session: Session) -> list[Place]:
         """The places about which something is to be said, the most urgent first."""
-        if session.leaves is not None or (session.via == "ws" and not session.is_welcome):
+        if not session.takes_requests or (session.via == "ws" and not session.is_welcome):
             return []
         # Leaves come first, since a session has room for only so many joins.
         leaves = [said.place for said in self._held.values() if said.place.is_over]
@@ -218,7 +241,8 @@ class Joins:
                 updates.append(place)
         updates.sort(key=lambda place: place.asked_at)
         busy = {said.place.topic for said in self._asked.values()}
-        return [place for place in (*leaves, *joins, *updates) if place.topic not in busy]
+        due = (place for place in (*leaves, *joins, *updates) if place.topic not in busy)
+        return [place for place in due if not self._waits_for_token(place)]
 
     def on_answer(self, frame: Json) -> None:
         """`joined`, or a `left` that was asked for."""
@@ -231,14 +255,14 @@ class Joins:
             return
         self._held[place.topic] = said
         place.was_taken, place.taken_data, place.id = True, said.data, frame.get("member")
-        place.tries, place.renewed = 0, False
+        place.tries, place.taken_data_at = 0, said.data_at
         place.answer(said.version, None)
 
     def is_about(self, frame: Json) -> bool:
         """Whether an `error` answers a `join` or a `leave`."""
         return frame.get("id") in self._asked
 
-    def on_refused(self, session: Session, frame: Json, renewable: bool) -> Ending | None:
+    def on_refused(self, session: Session, frame: Json) -> Ending | None:
         """A node refused a request, or ended a join by `left`. Why, if it will be asked again."""
         is_error = frame["type"] == "error"
         said = self._asked.pop(frame["id"]) if is_error else self._held.pop(frame["topic"], None)
@@ -252,12 +276,12 @@ class Joins:
         elif ending.code == "overloaded":
             # Each node has its own room for members.
             ending = told({**frame, "advice": "reroute"})
-        expired = ending.advice == "reauthenticate"
-        is_final = ending.advice == "give_up" or (expired and (place.renewed or not renewable))
+        used = session.credential_of(frame)
+        verdict = self._credentials.on_error_for(("join", place.topic), place.since, used, ending, present())
+        is_final = ending.advice == "give_up" if verdict is None else verdict != "retry"
         if place.is_over and (is_final or place.topic not in self._held):
             self._release(place)
         elif not is_final:
-            place.renewed |= expired
             place.retry_at = present() + back_off(place.tries, chance(), WHILE_JOINED) + ending.retry_after
             place.tries += 1
             return ending
@@ -265,12 +289,26 @@ class Joins:
             # Only the new data may be at fault: the member goes on with what it had.
             place.answer(said.version, ending.failure(topic=place.topic))
             if place.version == said.version:
-                place.data, place.version = place.taken_data, place.version + 1
+                place.data, place.data_at = place.taken_data, place.taken_data_at
+                place.version += 1
         else:
-            failure = ending.failure(topic=place.topic)
-            _log.error("the join of %s has ended: %s", place.topic, failure)
-            self._end(place, failure)
+            self._fail(place, ending)
         return None
+
+    def on_all_refused(self, session: Session, ending: Ending) -> None:
+        """A node has refused an anonymous connection, which is a refusal of each join."""
+        for place in [*self._places.values()]:
+            need: Need = ("join", place.topic)
+            if (
+                self._credentials.on_error_for(need, place.since, session.credential, ending, present())
+                != "retry"
+            ):
+                self._fail(place, ending)
+
+    def _fail(self, place: Place, ending: Ending) -> None:
+        failure = ending.failure(topic=place.topic)
+        _log.error("the join of %s has ended: %s", place.topic, failure)
+        self._end(place, failure)
 
     def _release(self, place: Place) -> None:
         self._held.pop(place.topic, None)

@@ -40,7 +40,7 @@ class Ladder:
 
     def on_failed(self, ending: Ending) -> None:
         """An attempt ended before it worked. One that reached nobody says nothing of its transport."""
-        if ending.kind == "not_connected" or _is_node(ending):
+        if ending.kind == "not_connected" or ending.is_from_node:
             return
         self._failures += 1
         if self._failures >= (_FAILURES if self._worked else self._first_tries):
@@ -49,7 +49,7 @@ class Ladder:
 
     def takes_refusal(self, via: Via, ending: Ending) -> bool:
         """Whether a final refusal is a proxy's, of this transport only, and another one is untried."""
-        if _is_node(ending):
+        if ending.is_from_node:
             return False
         self._refused.add(via)
         untried = [via for via in self._transports if via not in self._refused]
@@ -67,8 +67,3 @@ class Ladder:
         """It is tried now."""
         self._upgrades += 1
         return self._transports[0]
-
-
-def _is_node(ending: Ending) -> bool:
-    """Whether a fanfare node said it, and not something between."""
-    return ending.problem is not None and "code" in ending.problem

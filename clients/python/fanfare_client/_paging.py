@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Generator, Sequence
+from collections.abc import Generator
 
-from ._clock import chance, now
-from ._http import AsyncHttp, Ended, Params
-from ._tokens import SignedOut, Tokens
-from .course import Course
-from .failure import Failure, Json
+from ._credentials import Credential, Credentials, Need
+from ._http import Params
+from .course import Again, Course
+from .failure import Ending, Failure, Json
 from .message import Gap, Message, Page, read_item
 from .position import above, before
 
 # For a message that `at_least` names and that a node has not received yet, in s.
 _WAIT = 5
 # Beyond the time that the server has, an answer may take so long, in s.
-GRACE = 10
+_GRACE = 10
 
 
 def page_of(
@@ -61,28 +59,38 @@ def page_of(
     return Page(items, head, more and first != "latest")
 
 
-async def ask(
-    http: AsyncHttp, urls: Sequence[str], tokens: Tokens, path: str, params: Params, patience: int | None
-) -> Json:
-    """The answer to a GET. What may pass is repeated for so many ms, or until it has passed."""
-    course, began, url = Course(len(urls)), now(), 0
-    while True:
-        try:
-            token = await tokens.get()
-        except SignedOut:
-            raise Failure("signed_out", "there is no token any more: sign in again") from None
-        try:
-            return await http.get(f"{urls[url % len(urls)]}{path}", params, token, _WAIT + GRACE)
-        except Ended as ended:
-            ending = ended.ending
-        again = course.on_end(ending, now(), chance())
-        if (
-            again is None
-            or (patience is not None and now() + again.after - began > patience)
-            or (again.renew and not tokens.is_renewable)
-        ):
-            raise ending.failure(topic=dict(params)["topic"])
-        if again.renew:
-            tokens.renew(token)
-        url += again.elsewhere
-        await asyncio.sleep(again.after / 1000)
+class Request:
+    """The attempts of one GET. Times are milliseconds; without `patience` it is repeated until it works."""
+
+    def __init__(
+        self, credentials: Credentials, params: Params, addresses: int, patience: int | None, now: int
+    ) -> None:
+        self.topic = dict(params)["topic"]
+        self.need: Need = ("read", self.topic)
+        self.deadline = None if patience is None else now + patience
+        self._credentials = credentials
+        self._since = credentials.calls
+        self._course = Course(addresses)
+
+    def timeout(self, now: int) -> float:
+        """Returns the seconds that the next attempt may take."""
+        longest = _WAIT + _GRACE
+        return longest if self.deadline is None else min(longest, max(1, (self.deadline - now) / 1000))
+
+    def on_end(self, used: Credential, ending: Ending, now: int, chance: int) -> Again:
+        """Returns when and where to try again, or raises the failure."""
+        verdict = self._credentials.on_error_for(self.need, self._since, used, ending, now)
+        if ending.kind != "told":
+            self._credentials.on_offline()
+        again = None
+        if verdict is None:
+            again = self._course.on_end(ending, now, chance)
+        elif verdict == "retry":
+            # The next attempt waits for a new token.
+            again = Again(0)
+        if again is None or (self.deadline is not None and now + again.after > self.deadline):
+            raise ending.failure(topic=self.topic)
+        return again
+
+    def without_token(self) -> Failure:
+        return self._credentials.problem.failure(topic=self.topic)

@@ -1,7 +1,6 @@
 """Long polls that behave like a WebSocket for reading and joining: requests in, frames out.
 
-All topics share one request. Nodes of older releases take positions of one topic at a time: then each topic
-has its own.
+Topics share as few requests as the length of a URL allows. A topic that is refused fails alone.
 """
 
 from __future__ import annotations
@@ -10,19 +9,20 @@ import asyncio
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from ._http import AsyncHttp, Ended, Params
-from ._staying import Stays
-from ._tokens import subject
+from ._credentials import Credential
+from ._http import LONGEST_QUERY, NOT_A_NODE, AsyncHttp, Ended, Params, query_length, split
+from ._staying import Stays, is_about_topics, too_long
 from ._ws import OnEnd, OnFrame
-from .failure import Ending, Json, cut
+from .failure import Ending, Json, cut, unexpected
 from .message import Via, after
 
 # Below the timeouts of most proxies.
 WAIT = 25
 # What an answer may take beyond the wait asked for.
 GRACE = 10
-# So that the longest names fit into a URL.
 _MOST = 50
+# Room in the URL for `from`, which changes from one poll to the next.
+_POSITION = 48
 
 
 @dataclass
@@ -39,21 +39,23 @@ class PollLink:
     via: Via = "poll"
 
     def __init__(
-        self, http: AsyncHttp, url: str, token: str | None, on_frame: OnFrame, on_end: OnEnd
+        self, http: AsyncHttp, url: str, credential: Credential, on_frame: OnFrame, on_end: OnEnd
     ) -> None:
         self._http = http
         self._url = f"{url}/v1/poll"
-        self._token = token
+        self._token = credential.text
+        self._subject = credential.subject
         self._on_frame = on_frame
         self._on_end = on_end
         self._places: dict[str, _Place] = {}
         self._asking: dict[asyncio.Task[None], list[str]] = {}
         self._retired: set[asyncio.Task[None]] = set()
-        self._apart = False
+        self._most, self._longest = _MOST, LONGEST_QUERY
         self._quiet = False
         self._planned = False
+        # The responses to `ping` and `refresh`, which are due when the node has responded to a poll.
         self._pings: list[Json] = []
-        self._stays = Stays(self._get, self._hand, self._on_alive, self._end)
+        self._stays = Stays(self._get, self._hand, self._on_alive, self._end, self._token is None)
 
     def send(self, frame: Json | str) -> None:
         assert isinstance(frame, dict), "messages are published by POST"
@@ -64,17 +66,16 @@ class PollLink:
                 self._places.pop(frame["topic"], None)
                 self._later({"type": "unsubscribed", "id": frame["id"], "topic": frame["topic"]})
             case "join":
-                self._stays.join(frame, subject(self._token))
+                self._stays.join(frame, self._subject)
                 return
             case "leave":
                 self._stays.leave(frame["topic"])
                 self._later({"type": "left", "id": frame["id"], "topic": frame["topic"]})
                 return
             case "refresh":
-                # From the next request on.
                 self._token = frame["token"]
-                self._later({"type": "refreshed", "id": frame["id"]})
-                return
+                self._pings.append({"type": "refreshed", "id": frame["id"]})
+                self._stays.hurry()
             case "ping":
                 self._pings.append({"type": "pong", "id": frame["id"]})
                 self._stays.hurry()
@@ -122,10 +123,11 @@ class PollLink:
         if self._quiet:
             return
         self._retire(list(self._asking))
-        topics, size = list(self._places), 1 if self._apart else _MOST
-        for start in range(0, len(topics), size):
-            group = topics[start : start + size]
+        for group in split(self._places, _length, self._most, self._longest):
             self._asking[asyncio.create_task(self._repeat(group))] = group
+        if self._pings and not self._places and not self._stays:
+            # No request is left that could bring these responses.
+            self._on_alive()
 
     def _retire(self, tasks: Iterable[asyncio.Task[None]]) -> None:
         for task in tasks:
@@ -136,29 +138,36 @@ class PollLink:
 
     async def _repeat(self, group: list[str]) -> None:
         try:
-            while True:
-                body = await self._ask(group)
-                if self._planned:
-                    # Something else is wanted by now: nothing of this answer counts.
-                    return
-                frames = [self._read_topic(topic, body["topics"][topic]) for topic in group]
-                for item in body["items"]:
-                    place = self._places[item["topic"]]
-                    place.at = after(place.at, item) or place.at
-                frames += [{"type": "items", "items": body["items"]}] if body["items"] else []
-                for frame in frames:
-                    if frame is not None:
-                        self._hand(frame)
-                self._on_alive()
-        except Ended as ended:
-            self._on_refused(group, ended.ending)
-        except (KeyError, TypeError):
-            self._end(cut("the answer is not that of a fanfare node"))
+            try:
+                while not self._planned and not self._quiet:
+                    await self._poll(group, WAIT)
+            except Ended as ended:
+                await self._on_refused(group, ended.ending)
+        except (KeyError, TypeError) as error:
+            self._end(cut(NOT_A_NODE, error))
+        except Exception as error:
+            self._end(cut(str(unexpected(error)), error))
 
-    async def _ask(self, group: list[str]) -> Json:
+    async def _poll(self, group: list[str], wait: int) -> None:
+        body = await self._ask(group, wait)
+        if self._planned:
+            # Something else is wanted by now: nothing of this answer counts.
+            return
+        frames = [self._read_topic(topic, body["topics"][topic]) for topic in group]
+        for item in body["items"]:
+            place = self._places[item["topic"]]
+            place.at = after(place.at, item) or place.at
+        frames += [{"type": "items", "items": body["items"]}] if body["items"] else []
+        for frame in frames:
+            if frame is not None:
+                self._hand(frame)
+        self._on_alive()
+
+    async def _ask(self, group: list[str], wait: int) -> Json:
         places = [self._places[topic] for topic in group]
         # The first answer brings the positions, so that a cut before the first message loses nothing.
-        wait = 0 if self._pings or any(place.id is not None for place in places) else WAIT
+        if self._pings or any(place.id is not None for place in places):
+            wait = 0
         params = [("topic", topic) for topic in group] + [("from", place.at) for place in places]
         if len({place.at for place in places}) == 1 and "-" not in places[0].at:
             # One word for all is what every node takes.
@@ -167,7 +176,17 @@ class PollLink:
         return await self._get(params, wait + GRACE)
 
     async def _get(self, params: Params, within: float) -> Json:
-        return await self._http.get(self._url, params, self._token, within)
+        """Repeats a request if the token changes meanwhile, so that every result is about the current one."""
+        while True:
+            token = self._token
+            try:
+                body = await self._http.get(self._url, params, token, within)
+            except Ended:
+                if token == self._token:
+                    raise
+            else:
+                if token == self._token:
+                    return body
 
     def _read_topic(self, topic: str, answer: Json) -> Json | None:
         """The answer to the `subscribe` of a topic, once."""
@@ -178,26 +197,50 @@ class PollLink:
         place.id, place.at = None, answer.get("from") or answer["head"]
         return frame
 
-    def _on_refused(self, group: list[str], ending: Ending) -> None:
-        if (
-            self._quiet
-            or ending.advice != "give_up"
-            or ending.problem is None
-            or "code" not in ending.problem
-        ):
-            self._end(ending)
+    async def _on_refused(self, group: list[str], ending: Ending) -> None:
+        if self._quiet or self._planned:
             return
-        named = ending.problem.get("topic")
-        if len(group) > 1:
-            # The others are asked for again. Who names none takes positions of one topic only, maybe.
-            self._apart |= named not in group
+        named = (ending.problem or {}).get("topic")
+        has_others = len(self._places) > 1 or bool(self._stays)
+        is_final = is_about_topics(ending, self._token is None and (has_others or named in group))
+        if ending.is_url_too_long and len(group) > 1:
+            self._longest = sum(map(_length, group)) // 2
             self._plan()
-            if named not in group:
+        elif ending.is_url_too_long:
+            self._refuse(group[0], too_long(ending))
+        elif named in group and (is_final or (has_others and ending.advice != "reauthenticate")):
+            self._refuse(named, ending)
+        elif not is_final:
+            self._end(ending)
+        elif len(group) == 1:
+            self._refuse(group[0], ending)
+        else:
+            await self._search(group)
+
+    async def _search(self, group: list[str]) -> None:
+        """Finds the refused topic by halving the group, because an older node does not name it."""
+        middle = len(group) // 2
+        for half in (group[:middle], group[middle:]):
+            try:
+                await self._poll(half, 0)
+            except Ended as ended:
+                await self._on_refused(half, ended.ending)
                 return
-        topic = named if named in group else group[0]
+            if self._planned or self._quiet:
+                return
+        # Both halves work, so the node does not take this many topics in one request.
+        self._most = len(group) - middle
+        self._plan()
+
+    def _refuse(self, topic: str, ending: Ending) -> None:
         place = self._places.pop(topic)
-        frame = {**ending.problem, "topic": topic}
+        frame = {**(ending.problem or {}), "topic": topic}
+        self._plan()
         if place.id is None:
             self._hand({**frame, "type": "unsubscribed"})
         else:
             self._hand({**frame, "type": "error", "id": place.id})
+
+
+def _length(topic: str) -> int:
+    return query_length([("topic", topic)]) + _POSITION

@@ -2,34 +2,36 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 
 from ._clock import chance
 from ._clock import now as present
+from ._credentials import Credential, Credentials
 from ._http import Params
 from ._session import Session
 from ._topics import Reader, Topic
 from .course import back_off
-from .failure import Ending, Failure, Json
+from .failure import Ending, Failure, Json, unexpected
 from .message import read_item
 from .position import above
 
 _log = logging.getLogger("fanfare_client")
-Read = Callable[[Params, int | None], Awaitable[Json]]
+Read = Callable[[Params], Awaitable[Json]]
+Run = Callable[[Coroutine[None, None, None]], asyncio.Task[None]]
 
 
 class Topics:
     """The topics of a client."""
 
-    def __init__(
-        self, read: Read, run: Callable[[Coroutine[None, None, None]], object], poke: Callable[[], None]
-    ) -> None:
+    def __init__(self, credentials: Credentials, read: Read, run: Run, poke: Callable[[], None]) -> None:
+        self._credentials = credentials
         self._read = read
         self._run = run
         self._poke = poke
         self._topics: dict[str, Topic] = {}
-        self._catching: set[Reader] = set()
+        self._catching: dict[Reader, asyncio.Task[None]] = {}
 
     def __len__(self) -> int:
         return len(self._topics)
@@ -37,14 +39,25 @@ class Topics:
     @property
     def is_wanted(self) -> bool:
         """Whether a connection is needed."""
-        return any(topic.is_wanted for topic in self._topics.values())
+        return any(topic.is_wanted and not self._waits_for_token(topic) for topic in self._topics.values())
+
+    def names(self) -> Iterable[str]:
+        return self._topics.keys()
+
+    def _waits_for_token(self, topic: Topic) -> bool:
+        return self._credentials.is_waiting(("subscribe", topic.name))
 
     def join(self, reader: Reader) -> None:
-        self._topics.setdefault(reader.topic, Topic(reader.topic, reader.start)).join(reader)
+        topic = self._topics.setdefault(reader.topic, Topic(reader.topic, reader.start))
+        topic.since = self._credentials.calls
+        topic.join(reader)
         self._poke()
 
     def leave(self, reader: Reader) -> None:
         reader.end(None)
+        task = self._catching.pop(reader, None)
+        if task is not None and not task.get_loop().is_closed():
+            task.cancel()
         topic = self._topics.get(reader.topic)
         if topic is not None and reader in topic.readers:
             topic.readers.remove(reader)
@@ -82,20 +95,19 @@ class Topics:
                     and reader not in self._catching
                     and (topic.at or not topic.is_wanted)
                 ):
-                    self._catching.add(reader)
-                    self._run(self._catch_up(topic, reader))
-        if session is None or session.leaves is not None:
+                    self._catching[reader] = self._run(self._catch_up(topic, reader))
+        if session is None or not session.takes_requests:
             return
-        for topic in self._topics.values():
-            state = session.topics.get(topic.name)
-            if state in (None, "leaving") and topic.is_wanted and now >= topic.retry_at:
-                topic.is_stale = False
-                session.subscribe(topic.name, topic.from_)
-            elif state == "on" and (topic.is_stale or not topic.is_wanted):
-                session.unsubscribe(topic.name)
+        # Topics are left first, because a session has room for only so many.
         for name, state in list(session.topics.items()):
-            if state == "on" and name not in self._topics:
+            known = self._topics.get(name)
+            if state == "on" and (known is None or known.is_stale or not known.is_wanted):
                 session.unsubscribe(name)
+        for topic in self._topics.values():
+            is_due = topic.is_wanted and now >= topic.retry_at and not self._waits_for_token(topic)
+            if is_due and session.topics.get(topic.name) in (None, "leaving"):
+                topic.is_stale, topic.head = False, None
+                session.subscribe(topic.name, topic.from_)
 
     def subscribe_all(self, session: Session) -> None:
         """Asks for everything over a connection that may take over from the present one."""
@@ -114,28 +126,40 @@ class Topics:
         if topic is not None and not topic.is_stale:
             topic.on_subscribed(frame)
 
+    def on_dropped(self) -> None:
+        """The connection is gone, so the heads are no longer known."""
+        for topic in self._topics.values():
+            topic.head = None
+
+    def on_ack(self, name: str, position: str | None) -> None:
+        """The client's own message shows how far a topic has come."""
+        topic = self._topics.get(name)
+        if topic is not None and topic.head is not None and position and above(position, topic.head):
+            topic.head = position
+
     def on_items(self, session: Session, items: list[Json]) -> None:
         for item in items:
             topic = self._topics.get(item.get("topic", ""))
             if topic is not None and session.topics.get(topic.name) in ("on", "leaving"):
                 topic.on_item(item)
 
-    def on_refused(self, name: str, ending: Ending, renewable: bool) -> bool:
-        """A node refused a topic, or ended it. True: a new token is needed."""
+    def on_refused(self, name: str, ending: Ending, used: Credential) -> None:
+        """A node refused a topic, or ended it."""
         topic = self._topics.get(name)
         if topic is None:
-            return False
-        expired = ending.advice == "reauthenticate"
-        if ending.advice == "give_up" or (expired and (topic.renewed or not renewable)):
-            failure = ending.failure(topic=name)
-            _log.error("the subscription to %s has ended: %s", name, failure)
-            del self._topics[name]
-            topic.end(failure)
-            return False
-        topic.renewed |= expired
-        topic.retry_at = present() + back_off(topic.tries, chance()) + ending.retry_after
-        topic.tries += 1
-        return expired
+            return
+        topic.head = None
+        verdict = self._credentials.on_error_for(("subscribe", name), topic.since, used, ending, present())
+        if verdict == "retry" or (verdict is None and ending.advice != "give_up"):
+            # A topic that needs a new token waits for that, so its first retry has no delay of its own.
+            delay = 0 if verdict and not topic.tries else back_off(0 if verdict else topic.tries, chance())
+            topic.retry_at = present() + delay + ending.retry_after
+            topic.tries += 1
+            return
+        failure = ending.failure(topic=name)
+        _log.error("the subscription to %s has ended: %s", name, failure)
+        del self._topics[name]
+        topic.end(failure)
 
     def on_takeover(self, frame: Json) -> None:
         """A frame that came while another connection still delivered."""
@@ -165,7 +189,7 @@ class Topics:
                     ]
                     if least is not None:
                         params.append(("min_position", least))
-                    body = await self._read(params, None)
+                    body = await self._read(params)
                     answer = body["topics"][topic.name]
                     reader.attach(answer.get("from") or answer["head"], answer["head"])
                     for raw in body["items"]:
@@ -173,12 +197,15 @@ class Topics:
                         if item is not None:
                             reader.put(item)
                     more = body["more"]
+                if least is None and topic.is_wanted:
+                    # A stream has begun meanwhile, perhaps beyond this reader. `sync` starts this again.
+                    return
                 if reader.state == "behind":
                     topic.catch_up(reader)
-        except Failure as failure:
-            if reader in topic.readers:
-                topic.readers.remove(reader)
-            reader.end(failure)
+        except Exception as error:
+            reader.end(error if isinstance(error, Failure) else unexpected(error).failure(topic=topic.name))
+            self._catching.pop(reader, None)
+            self.leave(reader)
         finally:
-            self._catching.discard(reader)
+            self._catching.pop(reader, None)
             self._poke()

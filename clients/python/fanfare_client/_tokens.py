@@ -1,82 +1,76 @@
-"""Where the token comes from: a text, or a function that is asked at first, before the token expires, and
-after a refusal."""
+"""Runs the token function for the asyncio client, whenever `Credentials` asks for a call."""
 
 from __future__ import annotations
 
 import asyncio
-import base64
 import inspect
-import json
 import logging
-import random
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Iterable
 
-from ._clock import chance
-from .course import back_off
+from ._clock import chance, now, wall
+from ._credentials import Call, Credentials, Effect
+from ._token_function import TokenFunction
 
-Token = str | Callable[[], str | None] | Callable[[], Awaitable[str | None]] | None
 _log = logging.getLogger("fanfare_client")
-
-
-class SignedOut(Exception):
-    """The function for tokens returned `None`."""
+# Abandoned calls keep running, because a late result is better than none. The oldest one is cancelled.
+_MOST_CALLS = 8
 
 
 class Tokens:
-    """The present token of a client."""
+    """The running calls of the token function."""
 
-    def __init__(self, source: Token) -> None:
-        self._source = source
-        self._present = source if isinstance(source, str) else None
-        self._lock = asyncio.Lock()
+    def __init__(
+        self, credentials: Credentials, function: TokenFunction | None, on_result: Callable[[Effect], None]
+    ) -> None:
+        self._credentials = credentials
+        self._function = function
+        self._on_result = on_result
+        self._calls: dict[asyncio.Task[object], Call] = {}
 
-    @property
-    def is_renewable(self) -> bool:
-        return callable(self._source)
+    def fetch(self, at: int, in_use: Iterable[str], waiting: Iterable[str]) -> None:
+        """Begins a call if one is due. The topics are iterated only then."""
+        due = self._credentials.call_at(at)
+        if self._function is None or due is None or due > at:
+            return
+        if len(self._calls) >= _MOST_CALLS:
+            self._cancel(next(iter(self._calls)))
+        call = self._credentials.begin_call(at, in_use, waiting)
+        task = asyncio.create_task(_run(self._function, call))
+        self._calls[task] = call
+        task.add_done_callback(self._on_done)
 
-    async def get(self) -> str | None:
-        """The token; `None` if the client has none. One call of the function at a time, until it answers."""
-        if not callable(self._source):
-            return self._present
-        async with self._lock:
-            tries = 0
-            while self._present is None:
-                try:
-                    found = self._source()
-                    token = await found if inspect.isawaitable(found) else found
-                except Exception:
-                    wait = back_off(tries, chance())
-                    _log.warning(
-                        "no token: the function failed; asking it again in %.1f s", wait / 1000, exc_info=True
-                    )
-                    tries += 1
-                    await asyncio.sleep(wait / 1000)
-                    continue
-                if token is None:
-                    raise SignedOut
-                self._present = str(token)
-            return self._present
+    def stop(self) -> None:
+        for task in list(self._calls):
+            self._cancel(task)
 
-    def renew(self, refused: str | None) -> None:
-        """Forgets a token, unless there is a newer one: the next one who needs it asks the function."""
-        if self.is_renewable and refused == self._present:
-            self._present = None
+    def _cancel(self, task: asyncio.Task[object]) -> None:
+        del self._calls[task]
+        task.cancel()
 
-
-def renew_after(expires_in_ms: int) -> float:
-    """Seconds until a token is renewed: not at the same moment as everybody else's."""
-    return expires_in_ms / 1000 * random.uniform(0.75, 0.85)
-
-
-def subject(token: str | None) -> str | None:
-    """The `sub` of a token, unverified; an API key has none."""
-    try:
-        found = json.loads(base64.urlsafe_b64decode((token or "").split(".")[1] + "=="))["sub"]
-    except (LookupError, TypeError, ValueError):
-        return None
-    return str(found)
+    def _on_done(self, task: asyncio.Task[object]) -> None:
+        call = self._calls.pop(task, None)
+        error = asyncio.CancelledError() if task.cancelled() else task.exception()
+        if call is None:
+            return
+        failure = self._credentials.failure
+        effect: Effect = "none"
+        if error is None:
+            effect = self._credentials.on_result(call, task.result(), now(), wall(), chance())
+        else:
+            self._credentials.on_error(call, error, now(), chance())
+        if self._credentials.failure not in (None, failure) and not task.cancelled():
+            _log.warning("%s; calling it again", self._credentials.problem, exc_info=error)
+        self._on_result(effect)
 
 
-def in_hello(token: str | None) -> bool:
-    """API keys go into headers only."""
-    return token is not None and not token.startswith("ffk_")
+async def _run(function: TokenFunction, call: Call) -> object:
+    if function.runs_inline:
+        result = function.call(call)
+    else:
+        try:
+            result = await asyncio.wrap_future(function.start(call))
+        except Exception as error:
+            if not function.falls_back(error):
+                raise
+            result = function.call(call)
+    return await result if inspect.isawaitable(result) else result

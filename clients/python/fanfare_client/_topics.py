@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
+from dataclasses import replace
 from typing import Literal
 
 from .failure import Failure, Json
 from .message import Gap, Message, after, read_item
-from .position import above, after_gap, received
+from .position import above, after_gap, distance, received
 
 # So many items may wait for a reader, and at so many it takes more.
 _FULL = 1_000
@@ -47,13 +48,27 @@ class Reader:
     def put(self, item: Item) -> None:
         """Takes an item if it is new."""
         if isinstance(item, Gap):
-            self.position = after_gap(self.position, item.reason, item.to)
+            gap = self._own_part(item)
+            if gap is None:
+                return
+            item, self.position = gap, after_gap(self.position, gap.reason, gap.to)
         elif received(self.position, item.position):
             self.position = item.position
         else:
             return
         self._queue.append(item)
         self._news.set()
+
+    def _own_part(self, gap: Gap) -> Gap | None:
+        """Returns what this reader misses of a gap, which may have been meant for one that is elsewhere."""
+        at = self.position
+        if at is None or at == gap.from_:
+            return gap
+        if gap.reason == "position_ahead":
+            return gap if above(at, gap.to) else None
+        if not above(gap.to, at):
+            return None
+        return replace(gap, from_=at, missed=distance(at, gap.to)) if above(at, gap.from_) else gap
 
     @property
     def is_full(self) -> bool:
@@ -98,7 +113,7 @@ class Topic:
         self.start = start
         # Everything up to here was received.
         self.at: str | None = None
-        # The head when it was first answered.
+        # While a node sends the stream: the highest position that is known to exist.
         self.head: str | None = None
         self.readers: list[Reader] = []
         # The stream that a node may still send is not the one wanted: it must end first.
@@ -106,7 +121,8 @@ class Topic:
         # Refusals in a row, and when to ask again.
         self.tries = 0
         self.retry_at = 0
-        self.renewed = False
+        # The number of calls of the token function when the latest reader began.
+        self.since = 0
 
     @property
     def is_wanted(self) -> bool:
@@ -118,19 +134,24 @@ class Topic:
 
     def join(self, reader: Reader) -> None:
         """A new reader. One that begins elsewhere than the stream reads up to it first."""
-        if self.at is not None and reader.start == "latest" and self.is_wanted:
-            reader.attach(self.at, self.at)
-        elif self.readers and (self.at is not None or reader.start != self.start):
-            reader.state = "behind"
+        if reader.start != "latest":
+            if self.readers and (self.at is not None or reader.start != self.start):
+                reader.state = "behind"
+        elif self.at is not None and self.head is not None:
+            if self.is_wanted and not self.is_stale and not above(self.head, self.at):
+                reader.attach(self.at, self.at)
+            else:
+                # The stream lags, and subscribing again is the way to learn the real head.
+                self.is_stale = True
         self.readers.append(reader)
 
     def on_subscribed(self, frame: Json) -> None:
-        self.tries, self.renewed = 0, False
+        self.tries, self.head = 0, frame["head"]
         if self.at is None:
             self.at = frame.get("from") or frame["head"]
         for reader in self.readers:
             if reader.state == "joined":
-                reader.attach(self.at, frame["head"])
+                reader.attach(frame["head"] if reader.start == "latest" else self.at, frame["head"])
 
     def on_takeover(self, frame: Json) -> None:
         """Another connection brings the stream from now on. What it left out must be asked for again."""
@@ -173,6 +194,9 @@ class Topic:
         aside, reader.aside = reader.aside, None
         if reader.is_full:
             reader.state = "full"
+        elif not self.is_wanted:
+            # Nobody else reads, so the stream continues from this reader's position.
+            self.resume(reader)
         elif aside is not None:
             for item in aside:
                 reader.put(item)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Generator, Iterable
 
-from ._http import Params
+from ._http import LONGEST_QUERY, Params, query_length, split
 from .failure import Failure, Json, no_presence
 from .member import Member, MemberPage, read_members
 
-# So many ids fit into a request, and into its URL if each byte of them is escaped.
+# So many ids fit into a request.
 _MOST = 64
 
 
@@ -38,7 +38,7 @@ def _requests(limit: int, after: str | None, among: Iterable[str] | None) -> lis
         raise ValueError("after: an answer about `among` has no pages")
     ids = [("member", id_) for id_ in dict.fromkeys(among)]
     # A request that names nobody would be answered with everybody.
-    return [ids[at : at + _MOST] for at in range(0, len(ids), _MOST)] or [[("limit", "0")]]
+    return [*split(ids, lambda id_: query_length([id_]), _MOST, LONGEST_QUERY)] or [[("limit", "0")]]
 
 
 def explained(failure: Failure) -> Failure:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 import ssl
 from collections import deque
 from collections.abc import Callable
@@ -13,12 +14,15 @@ from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed, InvalidHandshake, InvalidStatus
 
 from ._http import AGENT, authorization, refusal, unreached
-from .failure import Ending, Json, cut, told
+from .failure import Ending, Json, cut, told, unexpected
 from .message import Via, to_json
 
 OnFrame = Callable[[Json], None]
 OnEnd = Callable[[Ending], None]
 _OPEN_TIMEOUT = 5.0
+# At the level DEBUG, `websockets` logs headers and frames, which contain the token.
+_socket_log = logging.getLogger("fanfare_client.websockets")
+_socket_log.setLevel(logging.INFO)
 
 
 class Link(Protocol):
@@ -67,12 +71,17 @@ class WsLink:
         await asyncio.wait([self._task])
 
     async def _run(self) -> None:
-        ending = await self._carry()
+        try:
+            ending = await self._carry()
+        except Exception as error:
+            ending = cut(f"{self._url}: {unexpected(error)}", error)
         if not self._quiet:
             self._on_end(ending)
 
     async def _carry(self) -> Ending:
-        options: dict[str, Any] = {} if self._context is None else {"ssl": self._context}
+        options: dict[str, Any] = {}
+        if self._context is not None and self._url.startswith("wss:"):
+            options["ssl"] = self._context
         try:
             socket = await connect(
                 self._url,
@@ -85,17 +94,18 @@ class WsLink:
                 ping_interval=None,
                 close_timeout=1,
                 max_size=2 << 20,
+                logger=_socket_log,
                 **options,
             )
         except InvalidStatus as error:
             response = error.response
             return refusal(self._origin, response.status_code, response.headers, bytes(response.body or b""))
-        except TimeoutError:
-            return cut(f"{self._url}: no answer in time")
+        except (TimeoutError, asyncio.TimeoutError) as error:
+            return cut(f"{self._url}: no answer in time", error)
         except OSError as error:
             return unreached(self._origin, error)
         except (InvalidHandshake, EOFError) as error:
-            return cut(f"{self._url}: {error}")
+            return cut(f"{self._url}: {error}", error)
         writer = asyncio.create_task(self._write(socket))
         try:
             return await self._read(socket)

@@ -4,23 +4,27 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Literal
 
+from ._binding import Binding
 from ._engine import Engine
-from ._http import read_urls
+from ._http import AGENT, read_urls
 from ._paging import page_of
-from ._sender import Pending
-from ._tokens import Token
+from ._pending import Pending
+from ._state import Settings, State
+from ._token_function import Token
 from ._topics import Reader
 from ._who import explained, who_of
+from .bulk import Outgoing
 from .failure import Failure
 from .join import Join
 from .member import MEMBERS, MemberPage
 from .members import Members
-from .message import Gap, Message, Page, Status, Via, new_draft, new_key
+from .message import Ack, Encoder, Gap, Message, Page, Status, Via, new_draft, new_key
 from .position import is_position
+from .stream import Writer, publish_many
 
 Start = str | Callable[[], Awaitable[str]]
 
@@ -34,38 +38,45 @@ def connect(
     heartbeat: float = 15,
     name: str | None = None,
     ssl: ssl.SSLContext | None = None,
+    encoder: Encoder = None,
 ) -> Fanfare:
     """Makes a client of a cluster. It connects when it is first needed.
 
     `url`: the address of a node or of a proxy, or of several nodes.
     `token`: a token or an API key, or a function that returns one, also async. It is asked at first, before
-    the token expires, and after a refusal. `None` from it means signed out, and closes the client.
+    the token expires, and after a refusal, with the keywords `topics` and `why` if it takes them. `""` from
+    it means anonymous. `None` means signed out, and closes the client, as does a token of another user.
     `transports`: those to use, best first.
-    `patience`: for how many seconds a message waits that no node has taken.
+    `patience`: for how many seconds a message or request waits for a token and for a node.
     `heartbeat`: after how many seconds of silence a node sends a sign of life, 5 to 55.
-    `name`: what operators see of this client.
+    `name`: what operators see of its WebSocket in `fanfare sessions`.
     `ssl`: for certificates of an authority that this machine does not know.
+    `encoder`: converts data that `json` does not know: a function as for `default=`, or a `JSONEncoder`.
     """
     if not transports or not set(transports) <= {"ws", "poll"}:
         raise ValueError(f"transports: {transports!r} is not a list of 'ws' and 'poll'")
-    engine = Engine(
-        read_urls(url), token, tuple(transports), int(patience * 1000), int(heartbeat * 1000), name, ssl
-    )
-    return Fanfare(engine)
+    times = int(patience * 1000), int(heartbeat * 1000)
+    settings = Settings(read_urls(url), tuple(transports), *times, name or AGENT, ssl, encoder)
+    return Fanfare(Binding(settings, State(token, settings.patience)))
 
 
 class Fanfare:
-    """A client, for one event loop. Leave it with `async with`, or `close` it."""
+    """A client, for one event loop at a time. Leave it with `async with`, or `close` it."""
 
-    def __init__(self, engine: Engine) -> None:
-        self._engine = engine
+    def __init__(self, binding: Binding) -> None:
+        self._binding = binding
+
+    @property
+    def _engine(self) -> Engine:
+        return self._binding.engine()
 
     def subscribe(self, topic: str, *, from_: Start = "latest") -> Subscription:
         """Reads a topic: `async for` gives its messages and gaps, each once and in order.
 
-        `from_`: `latest`, `earliest`, `last:50`, the position of the last message that you have processed, or
-        an async function that loads your data and returns the position at which it was read. It is called
-        first, and again after every gap.
+        `from_`: `latest`, `first` (the topic's first message, or a gap), `earliest` (the oldest one
+        retained), `last:50`, the position of the last message that you have processed, or an async function
+        that loads your data and returns the position at which it was read. It is called first, and again
+        after every gap.
         """
         return Subscription(self._engine, topic, from_)
 
@@ -87,12 +98,43 @@ class Fanfare:
         `key`: makes repeating harmless: a message with the same key is placed once. Default: a random one.
         `expect`: publish only if the topic's last position is exactly this.
         `ack="none"`: done once a node has it, before it is saved.
+
+        Raises `earlier_failed` at once if an earlier message to the topic failed and nobody awaited it.
         """
+        engine = self._engine
         key = new_key() if key is None else key
         draft = new_draft(
-            topic, data, key=key, event=event, tags=tags, content_type=content_type, expect=expect, ack=ack
+            topic,
+            data,
+            key=key,
+            event=event,
+            tags=tags,
+            content_type=content_type,
+            expect=expect,
+            ack=ack,
+            encoder=engine.settings.encoder,
         )
-        return self._engine.publish(draft, key)
+        return engine.publish(draft, key)
+
+    def stream(self, topic: str) -> Writer:
+        """Returns a writer for messages that belong together: readers get all of them, or a prefix."""
+        return Writer(self._binding.engine, topic)
+
+    async def publish_many(self, messages: Iterable[Outgoing] | AsyncIterable[Outgoing]) -> list[Ack]:
+        """Publishes any number of messages to any topics, waiting for room. Returns the acks in order.
+
+        A message is `(topic, data)`, or a dict with `topic`, `data` and the options of `publish`. If any
+        fails, `BulkFailure` is raised, with the result of each message.
+        """
+        return await publish_many(self._engine, messages)
+
+    async def refresh_token(self) -> None:
+        """Calls the token function now, and returns when the connection uses the new token.
+
+        Call it when the user's permissions have changed, and after a login or logout. With a fixed token it
+        does nothing.
+        """
+        await self._engine.refresh_token()
 
     async def page(
         self, topic: str, *, last: int = 50, before: str | None = None, at_least: str | None = None
@@ -111,7 +153,9 @@ class Fanfare:
                 page: Page = end.value
                 return page
 
-    def join(self, topic: str, *, member: str | int | None = None, guest: bool = False, data: Any = None) -> Join:
+    def join(
+        self, topic: str, *, member: str | int | None = None, guest: bool = False, data: Any = None
+    ) -> Join:
         """Makes the client a member of a topic, until it leaves. It joins again after each reconnect.
 
         `member`: its id, on an open node or with an API key; with a token the id is the token's `sub`.
@@ -147,22 +191,22 @@ class Fanfare:
 
     async def flush(self) -> None:
         """Waits until no message is on its way. Raises the first failure that nobody awaited."""
-        await self._engine.sender.flush()
+        await self._engine.state.results.flush()
 
     @property
     def status(self) -> Status:
         """How the client is connected."""
-        return self._engine.show()
+        return self._binding.current.show()
 
     def watch(self, fn: Callable[[Status], None]) -> Callable[[], None]:
         """Calls `fn` now and whenever the status changes, until the returned function is called."""
-        watchers = self._engine.watchers
-        fn(self._engine.show())
+        watchers = self._binding.current.state.watchers
+        fn(self.status)
         watchers.append(fn)
         return lambda: watchers.remove(fn) if fn in watchers else None
 
     def retry(self) -> None:
-        """Connects now, and tries WebSocket again."""
+        """Connects now, repeats a pending call of the token function, and tries WebSocket again."""
         self._engine.retry()
 
     async def close(self) -> None:
@@ -191,8 +235,8 @@ class Subscription:
         self._after_gap = False
         self._reader = Reader(topic, from_ if isinstance(from_, str) else "latest")
         self._begun: asyncio.Task[None] | None = None
-        if engine.is_closed:
-            self._reader.end(engine.failure or Failure("closed", "the client was closed", topic=topic))
+        if engine.state.ending is not None:
+            self._reader.end(engine.state.ending.failure(topic=topic))
         elif self._load is None:
             engine.topics.join(self._reader)
         else:
@@ -257,7 +301,10 @@ async def _begin(engine: Engine, reader: Reader, load: Callable[[], Awaitable[st
     except Exception as error:
         reader.end(error)
         return
-    engine.topics.join(reader)
+    if engine.state.ending is None:
+        engine.topics.join(reader)
+    else:
+        reader.end(engine.state.failure)
 
 
 def _checked(position: str) -> str:

@@ -22,6 +22,11 @@ def back_off(tries: int, chance: int, longest: int = _LONGEST) -> int:
     return chance % (min(longest, _FIRST << min(tries, 16)) + 1)
 
 
+def without_network(chance: int) -> int:
+    """Returns the delay while this machine has no network. It does not grow, since no node is loaded."""
+    return _FIRST + back_off(0, chance)
+
+
 @dataclass(frozen=True)
 class Again:
     """Connect again: after this time, to the next known address (`elsewhere`), with a new token (`renew`)."""
@@ -39,7 +44,7 @@ class Course:
         self.tries = 0
         self.has_joins = False
         self._good_since: int | None = None
-        self._rerouted = self._renewed = False
+        self._rerouted = False
         self._unreached = 0
 
     def on_good(self, now: int) -> None:
@@ -55,7 +60,7 @@ class Course:
         """An attempt or a session ended. `None`: tell the application."""
         if self._good_since is not None and now - self._good_since >= _GOOD:
             self.tries = self._unreached = 0
-            self._rerouted = self._renewed = False
+            self._rerouted = False
         self._good_since = None
         if ending.kind == "not_connected":
             self._unreached += 1
@@ -63,20 +68,22 @@ class Course:
             if self._unreached < self.addresses:
                 return Again(0, elsewhere=True)
         self._unreached = 0
+        if ending.is_local:
+            return Again(without_network(chance), elsewhere=True)
         if ending.kind != "told":
             return self._again(0, chance, elsewhere=True)
         advice = ending.advice
-        if advice == "give_up" or (advice == "reauthenticate" and self._renewed):
+        if advice == "give_up":
             return None
         if advice == "reauthenticate":
-            self._renewed = True
-            return self._again(ending.retry_after, chance, renew=True)
+            # The rules for tokens set the pace of these attempts, and say when to give up.
+            return Again(back_off(0, chance) + ending.retry_after, renew=True)
         if advice == "reroute" and not self._rerouted:
             self._rerouted = True
             return Again(0, elsewhere=True)
         return self._again(ending.retry_after, chance, elsewhere=advice == "reroute")
 
-    def _again(self, asked: int, chance: int, *, elsewhere: bool = False, renew: bool = False) -> Again:
+    def _again(self, asked: int, chance: int, *, elsewhere: bool) -> Again:
         after = back_off(self.tries, chance, WHILE_JOINED if self.has_joins else _LONGEST) + asked
         self.tries += 1
-        return Again(after, elsewhere, renew)
+        return Again(after, elsewhere)

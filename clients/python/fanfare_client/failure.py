@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import errno
+import socket
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
 from typing import Any, Final, Literal
 
 Outcome = Literal["not_placed", "unknown", "none"]
 Advice = Literal["give_up", "reauthenticate", "reroute", "retry_later", "retry_same_key"]
 Json = dict[str, Any]
+# What the rules for tokens say about a refusal. `fail_all` includes the messages queued behind it.
+Verdict = Literal["retry", "fail", "fail_all"] | None
 
 
 class Failure(Exception):
@@ -98,6 +103,7 @@ _HINTS: Final = {
 }
 # The longest wait that is asked for and kept, in ms: a client that does nothing for hours looks dead.
 _LONGEST_WAIT: Final = 300_000
+_NO_NETWORK: Final = (errno.ENETUNREACH, errno.ENETDOWN, errno.EADDRNOTAVAIL)
 
 
 @dataclass(frozen=True)
@@ -113,6 +119,24 @@ class Ending:
     problem: Json | None = None
     http: int | None = None
     close: int | None = None
+    cause: BaseException | None = None
+
+    @property
+    def is_local(self) -> bool:
+        """Whether this machine has no network, so that another attempt puts no load on a server."""
+        return any(
+            isinstance(error, socket.gaierror) or (isinstance(error, OSError) and error.errno in _NO_NETWORK)
+            for error in causes(self.cause)
+        )
+
+    @property
+    def is_from_node(self) -> bool:
+        """Whether a fanfare node said it, and not a proxy."""
+        return self.problem is not None and "code" in self.problem
+
+    @property
+    def is_url_too_long(self) -> bool:
+        return self.http in (414, 431)
 
     @property
     def code(self) -> str:
@@ -137,7 +161,7 @@ class Ending:
             return _after_close(self.close)
         # Too slow, too early, too many: what proxies say of this moment.
         if self.http is not None and 400 <= self.http < 500 and self.http not in (408, 425, 429):
-            return "give_up"
+            return "retry_later" if self.is_url_too_long else "give_up"
         return "retry_later"
 
     @property
@@ -151,7 +175,7 @@ class Ending:
         """Whether a publish that ended like this has surely placed nothing."""
         if self.kind == "not_connected":
             return True
-        if self.http is not None and "code" not in (self.problem or {}):
+        if self.http is not None and not self.is_from_node:
             # A node that answers 4xx has placed nothing, and so has what answers in its place. Before a 408 a
             # part of the request may have been passed on.
             return 400 <= self.http < 500 and self.http != 408
@@ -166,7 +190,7 @@ class Ending:
         code = "outcome_unknown" if outcome == "unknown" else self.code
         text = {name: str(problem[name]) for name in ("field", "topic", "head") if problem.get(name)}
         text.setdefault("topic", topic or "")
-        return Failure(
+        failure = Failure(
             code,
             self.why + _HINTS.get(code, ""),
             outcome=outcome,
@@ -174,6 +198,16 @@ class Ending:
             topic=text["topic"] or None,
             head=text.get("head"),
         )
+        failure.__cause__ = self.cause
+        return failure
+
+
+def causes(error: BaseException | None, depth: int = 16) -> Iterator[BaseException]:
+    """Yields an error and all errors that led to it."""
+    if error is not None and depth > 0:
+        yield error
+        for inner in getattr(error, "exceptions", None) or [error.__cause__ or error.__context__]:
+            yield from causes(inner if isinstance(inner, BaseException) else None, depth - 1)
 
 
 def _after_close(number: int) -> Advice:
@@ -186,8 +220,8 @@ def _after_close(number: int) -> Advice:
     return "retry_later"
 
 
-def not_connected(why: str) -> Ending:
-    return Ending("not_connected", why)
+def not_connected(why: str, cause: BaseException | None = None) -> Ending:
+    return Ending("not_connected", why, cause=cause)
 
 
 def no_presence(again: bool = False) -> Ending:
@@ -196,8 +230,8 @@ def no_presence(again: bool = False) -> Ending:
     return told({"code": "unsupported", "advice": "reroute" if again else "give_up", "detail": why})
 
 
-def cut(why: str) -> Ending:
-    return Ending("cut", why)
+def cut(why: str, cause: BaseException | None = None) -> Ending:
+    return Ending("cut", why, cause=cause)
 
 
 def told(
@@ -213,3 +247,26 @@ def told(
     if not why and close is not None:
         why = f"the connection was closed with code {close}"
     return Ending("told", why or ending.code, problem, http, close)
+
+
+def own(code: str, why: str, cause: BaseException | None = None) -> Ending:
+    """Returns an error that this library has found itself."""
+    return replace(told({"code": code, "detail": why}), cause=cause)
+
+
+def token_failed(why: str, cause: BaseException | None = None) -> Ending:
+    return own("token_failed", why, cause)
+
+
+def earlier_failed(first: Failure) -> Ending:
+    why = f"the message was not sent, because an earlier one to its topic failed ({first})"
+    return own("earlier_failed", why, first)
+
+
+def unexpected(error: BaseException) -> Ending:
+    return own("internal", f"unexpected error in the client: {type(error).__name__}: {error}", error)
+
+
+CLOSED: Final = own("closed", "the client was closed")
+SIGNED_OUT: Final = own("signed_out", "there is no token any more: sign in again")
+USER_CHANGED: Final = own("user_changed", "the token function returned the token of another user")

@@ -22,12 +22,13 @@ class Join:
     def __init__(self, engine: Engine, topic: str, member: str | int | None, guest: bool, data: Any) -> None:
         self.topic = topic
         self._joins = engine.joins
+        self._encoder = engine.settings.encoder
         self._place = Place(topic, checked_member(topic, member), guest)
         self._has_left = False
         self._over = asyncio.Event()
-        text = None if data is None else checked_data(topic, data)
-        if engine.is_closed:
-            self._place.end(engine.failure or Failure("closed", "the client was closed", topic=topic))
+        text = None if data is None else checked_data(topic, data, self._encoder)
+        if engine.state.ending is not None:
+            self._place.end(engine.state.ending.failure(topic=topic))
         else:
             self._place = self._joins.enter(self._place)
         self._place.hold(self._over)
@@ -49,7 +50,8 @@ class Join:
         it was. A node takes two changes a second: of those that wait meanwhile only the last is sent."""
         if self._has_left:
             raise Failure("closed", "it has left the topic", topic=self.topic)
-        failure = await asyncio.shield(self._joins.say(self._place, checked_data(self.topic, data)))
+        text = checked_data(self.topic, data, self._encoder)
+        failure = await asyncio.shield(self._joins.say(self._place, text))
         if failure is not None:
             raise failure
 

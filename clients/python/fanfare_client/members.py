@@ -8,7 +8,8 @@ from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING
 
 from ._roster import Roster
-from .member import Change, Member
+from .failure import Failure
+from .member import MEMBERS, Change, Member
 from .message import Gap
 from .position import above
 
@@ -136,7 +137,11 @@ class _Follower:
                 # A list follows. If the stream went back, the head of the beginning may never come.
                 head = item.to if item.reason == "position_ahead" else head
                 continue
-            self.roster.fold(item.event, item.data)
+            try:
+                self.roster.fold(item.event, item.data)
+            except (AttributeError, KeyError, TypeError) as error:
+                why = "the node sent a list of members that is not JSON, or not in the expected form"
+                raise Failure("bad_response", why, topic=item.topic.removeprefix(MEMBERS)) from error
             if self.ready.is_set():
                 self.news.set()
             elif self.roster.has_list and not (head and above(head, item.position)):

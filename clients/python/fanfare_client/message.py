@@ -3,17 +3,25 @@
 from __future__ import annotations
 
 import base64
+import datetime
 import json
 import secrets
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
+from decimal import Decimal
+from functools import partial
 from typing import Any, ClassVar, Literal
+from uuid import UUID
 
 from .failure import Failure, Json
 from .outbox import Draft
 from .position import above, after_gap, received
 
 Via = Literal["ws", "poll"]
+# Converts values that `json` does not know: a function as for `default=` of `json.dumps`, or a class.
+Encoder = Callable[[Any], Any] | type[json.JSONEncoder] | None
+_LARGEST_PAYLOAD = 64 << 10
 # A node refuses a longer line or frame.
 _LONGEST_LINE = 256 << 10
 
@@ -92,7 +100,7 @@ class Status:
     # With `connecting`: how many attempts have failed, and when the next one begins.
     attempt: int = 0
     next: float | None = None
-    # Why it is not connected.
+    # Why it is not connected, or why it has no new token.
     why: Failure | None = None
 
 
@@ -141,29 +149,61 @@ def new_draft(
     data: Any,
     *,
     key: str,
-    event: str | None,
-    tags: Mapping[str, str] | None,
-    content_type: str | None,
-    expect: str | None,
-    ack: Literal["none"] | None,
+    event: str | None = None,
+    tags: Mapping[str, str] | None = None,
+    content_type: str | None = None,
+    expect: str | None = None,
+    ack: Literal["none"] | None = None,
+    encoder: Encoder = None,
 ) -> Draft:
     """A draft, written down now: what the application does to `data` later does not change it."""
-    members: Json = {"topic": topic, "key": key}
     if isinstance(data, (bytes, bytearray, memoryview)):
-        members["data_base64"] = base64.b64encode(data).decode()
+        raw = bytes(data)
+        payload, size = f'"data_base64":"{base64.b64encode(raw).decode()}"', len(raw)
     else:
-        members["data"] = data
-    rest = {"event": event, "tags": tags, "content_type": content_type, "expect": expect, "ack": ack}
-    members.update({name: value for name, value in rest.items() if value is not None})
-    text = to_json(members)
-    if len(text.encode()) > _LONGEST_LINE - 200:
-        why = "no node takes a message of more than 64 KiB: publish a link to it"
-        raise Failure("payload_too_large", why, outcome="not_placed", topic=topic)
-    return Draft(topic, text[1:])
+        text = to_json(data, encoder)
+        # A string is stored without its quotes and escapes.
+        stored = json.loads(text) if text.startswith('"') else text
+        payload, size = f'"data":{text}', len(stored.encode())
+    options = {"event": event, "tags": tags, "content_type": content_type, "expect": expect, "ack": ack}
+    members = {"topic": topic, "key": key} | {k: v for k, v in options.items() if v is not None}
+    draft = Draft(topic, f"{to_json(members)[1:-1]},{payload}}}", size)
+    if draft.size > _LONGEST_LINE - 200:
+        raise _too_large(draft)
+    return draft
 
 
-def to_json(value: Any) -> str:
-    text = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+def size_failure(draft: Draft) -> Failure | None:
+    """Returns the error for a payload that no node accepts."""
+    return _too_large(draft) if draft.payload_size > _LARGEST_PAYLOAD else None
+
+
+def _too_large(draft: Draft) -> Failure:
+    why = "no node takes a message of more than 64 KiB: publish a link to it"
+    return Failure("payload_too_large", why, outcome="not_placed", topic=draft.topic)
+
+
+def _encode(encoder: Encoder, value: object) -> object:
+    """Converts a value that `json` does not know."""
+    if encoder is not None:
+        # Like `default` of `json.dumps`, an encoder raises `TypeError` for the types that it does not know.
+        with suppress(TypeError):
+            is_class = isinstance(encoder, type) and issubclass(encoder, json.JSONEncoder)
+            convert: Callable[..., Any] = encoder
+            return convert().default(value) if is_class else convert(value)
+    if isinstance(value, (datetime.date, datetime.time)):
+        return value.isoformat()
+    # A decimal becomes a string, because most JSON parsers would round a number.
+    if isinstance(value, UUID) or (isinstance(value, Decimal) and value.is_finite()):
+        return str(value)
+    if isinstance(value, Mapping):
+        return dict(value)
+    raise TypeError(f"{type(value).__name__} is not JSON serializable: convert it, or pass `encoder=`")
+
+
+def to_json(value: Any, encoder: Encoder = None) -> str:
+    default = partial(_encode, encoder)
+    text = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=default)
     try:
         text.encode()
     except UnicodeEncodeError:

@@ -6,10 +6,11 @@ A value without a clock: times are milliseconds, and time and chance are argumen
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from .course import back_off
-from .failure import Ending, Failure, Json
+from .course import back_off, without_network
+from .failure import Ending, Failure, Json, Verdict, earlier_failed
 
 # An answer may take so long on its way, beyond the time that the server has.
 _GRACE = 5_000
@@ -34,6 +35,12 @@ class Draft:
     topic: str
     # The members of its line in `/v1/publish/batch` as JSON, without the first brace.
     rest: str
+    payload_size: int = 0
+
+    @property
+    def size(self) -> int:
+        """The bytes of its line, including the age of its key."""
+        return len(self.rest.encode()) + 32
 
 
 @dataclass(frozen=True)
@@ -45,6 +52,10 @@ class Due:
     age: int
     # Others of its topic are on their way, and it may not overtake them.
     in_order: bool
+
+    @property
+    def line(self) -> str:
+        return f'{{"key_age_ms":{self.age},{self.draft.rest}'
 
 
 @dataclass
@@ -58,9 +69,10 @@ class _Row:
     first_sent: int | None = None
     # A sending may have placed it.
     unknown: bool = False
-    renewed: bool = False
     tries: int = 0
     last: Ending | None = None
+    # Why it must not be sent again. `expire` reports it as soon as it is not in flight.
+    cancelled: Ending | None = None
 
 
 @dataclass
@@ -79,6 +91,26 @@ class _Lane:
     @property
     def has_room(self) -> bool:
         return self.window >= _OPEN or self.in_flight < self.window
+
+
+def leaves_hole(failure: Failure, verdict: Verdict) -> bool:
+    """Whether a final refusal is not the fault of the message, so that later ones must not follow it."""
+    return failure.outcome == "unknown" or verdict == "fail_all"
+
+
+class BatchLimit:
+    """How much one request may carry. It stays below 1 MB, a common limit of proxies."""
+
+    def __init__(self) -> None:
+        self.count = 256
+        self.bytes = 900_000
+
+    def shrinks(self, batch: list[Due], ending: Ending) -> bool:
+        """Whether a request was refused as a whole for its size, so that it is sent again in parts."""
+        if ending.http != 413 or len(batch) < 2:
+            return False
+        self.bytes = sum(due.draft.size for due in batch) // 2
+        return True
 
 
 @dataclass
@@ -106,20 +138,38 @@ class Outbox:
         self._lanes.setdefault(draft.topic, _Lane()).drafts += 1
         return number
 
-    def due(self, now: int, most: int) -> list[Due]:
-        """What to send now: in the first order, and of a topic nothing before an earlier one that waits."""
+    def topics(self) -> Iterable[str]:
+        return self._lanes.keys()
+
+    def due(
+        self,
+        now: int,
+        most: int,
+        most_bytes: int | None = None,
+        *,
+        before: int | None = None,
+        is_paused: Callable[[str], bool] = lambda _: False,
+    ) -> list[Due]:
+        """What to send now: in the first order, and of a topic nothing before an earlier one that waits.
+
+        The first draft is returned even if it exceeds `most_bytes`. Drafts from the number `before` on wait.
+        """
         out: list[Due] = []
         held: set[str] = set()
         for number, row in self._rows.items():
-            if len(out) >= most:
+            if len(out) >= most or (before is not None and number >= before):
                 break
             topic = row.draft.topic
             if row.in_flight or topic in held:
                 continue
             lane = self._lanes[topic]
-            if row.at > now or not lane.has_room:
+            if row.at > now or not lane.has_room or row.cancelled is not None or is_paused(topic):
                 held.add(topic)
                 continue
+            if most_bytes is not None:
+                most_bytes -= row.draft.size
+                if most_bytes < 0 and out:
+                    break
             row.first_sent = now if row.first_sent is None else row.first_sent
             row.at, row.in_flight = now, True
             self._in_flight += 1
@@ -128,13 +178,16 @@ class Outbox:
             out.append(Due(number, row.draft, now - row.first_sent, lane.in_flight > 1))
         return out
 
-    def on_answer(self, number: int, answer: Json | Ending, now: int, chance: int) -> Json | Failure | None:
+    def on_answer(
+        self, number: int, answer: Json | Ending, now: int, chance: int, verdict: Verdict = None
+    ) -> Json | Failure | None:
         """What a sending came to: an ack, or why there is none. Returns what is final."""
         row = self._rows.get(number)
         if row is None or not row.in_flight:
             return None
         self._on_back(row)
-        lane = self._lanes[row.draft.topic]
+        topic = row.draft.topic
+        lane = self._lanes[topic]
         if not isinstance(answer, Ending):
             lane.moved, lane.asked = now, 0
             if not lane.held:
@@ -147,15 +200,19 @@ class Outbox:
             # It is placed nowhere, so its key is as new as it was.
             row.first_sent = None
         row.last = answer
-        if not unknown and answer.kind == "told":
-            advice = answer.advice
-            if advice == "give_up" or (advice == "reauthenticate" and row.renewed):
-                return self._end(number, row)
-            row.renewed |= advice == "reauthenticate"
+        is_final = answer.advice == "give_up" if verdict is None else verdict != "retry"
+        if is_final and not unknown and answer.kind == "told":
+            failure = self._end(number, row)
+            if leaves_hole(failure, verdict):
+                behind = [n for n, one in self._rows.items() if n > number and one.draft.topic == topic]
+                self.cancel(behind, earlier_failed(failure))
+            return failure
         row.at = now
         excused = 0
-        if not self._is_behind(number, row.draft.topic):
-            row.at = now + back_off(row.tries, chance) + answer.retry_after
+        if not self._is_behind(number, topic):
+            # A draft that needs a new token waits for that instead.
+            delay = back_off(0 if verdict == "retry" else row.tries, chance)
+            row.at = now + (without_network(chance) if answer.is_local else delay) + answer.retry_after
             row.tries += 1
             excused = answer.retry_after if answer.code == "rate_limited" else 0
         lane.window, lane.held = 1, True
@@ -187,9 +244,29 @@ class Outbox:
                 row.at = min(row.at, now)
 
     def expire(self, now: int) -> list[tuple[int, Failure]]:
-        """Reports what has waited too long."""
-        over = [item for item in self._rows.items() if not item[1].in_flight and now > self._limit(item[1])]
-        return [(number, self._end(number, row)) for number, row in over]
+        """Reports what has waited too long, what is behind that in its topic, and what is cancelled."""
+        reports = []
+        broken: dict[str, Ending] = {}
+        for number, row in list(self._rows.items()):
+            topic = row.draft.topic
+            row.cancelled = row.cancelled or broken.get(topic)
+            if row.in_flight:
+                continue
+            if now > self._limit(row):
+                reports.append((number, self._end(number, row)))
+                if topic not in broken:
+                    broken[topic] = earlier_failed(reports[-1][1])
+            elif row.cancelled is not None:
+                row.last = row.cancelled
+                reports.append((number, self._end(number, row)))
+        return reports
+
+    def cancel(self, numbers: Iterable[int], ending: Ending) -> None:
+        """These drafts are not sent any more. One that is in flight may still be acked."""
+        for number in numbers:
+            row = self._rows.get(number)
+            if row is not None and row.cancelled is None:
+                row.cancelled = ending
 
     def end(self, ending: Ending) -> list[tuple[int, Failure]]:
         """There will be no other sending: reports everything."""
@@ -258,7 +335,9 @@ class Outbox:
         if row.unknown:
             why = row.last.why if row.last else "no answer in time"
             text = f"an answer was lost, so the message may have been sent; no better answer came: {why}"
-            return Failure("outcome_unknown", text, outcome="unknown", topic=topic)
+            failure = Failure("outcome_unknown", text, outcome="unknown", topic=topic)
+            failure.__cause__ = row.last.cause if row.last else None
+            return failure
         if row.last is not None:
             return row.last.failure("not_placed", topic)
         return Failure("unreachable", "no node was reached in time", outcome="not_placed", topic=topic)

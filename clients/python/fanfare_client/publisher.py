@@ -7,20 +7,20 @@ import os
 import ssl
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from types import TracebackType
 from typing import Any, Literal
 
+from ._blocking_batch import Batch, Nodes
+from ._blocking_tokens import BlockingTokens
 from ._clock import chance, now
 from ._http import BlockingHttp, Ended, Params, read_urls, trusted
-from ._paging import page_of
+from ._paging import Request, page_of
 from ._who import explained, who_of
-from .course import Course
-from .failure import Ending, Failure, Json, cut, told
+from .bulk import Bulk, Outgoing
+from .failure import Failure, Json
 from .member import MemberPage
-from .message import Ack, Page, new_draft, new_key, read_ack
-from .outbox import Due, Outbox, Patience
-
-# What a request may take beyond the time that the server has for it, in s.
-_GRACE = 0.5
+from .message import Ack, Encoder, Page, new_draft, new_key, size_failure
+from .stream import ENDED, NOTHING
 
 
 class Publisher:
@@ -31,24 +31,24 @@ class Publisher:
         self,
         url: str | Sequence[str] = "http://127.0.0.1:8080",
         *,
-        token: str | Callable[[], str | None] | None = None,
+        token: str | Callable[..., str | None] | None = None,
         patience: float = 5,
         ssl: ssl.SSLContext | None = None,
+        encoder: Encoder = None,
     ) -> None:
-        """`token`: a token or an API key, or a function that returns one. It is called at first and after a
-        refusal. `patience`: for how many seconds a call tries. `ssl`: for certificates of an authority that
-        this machine does not know."""
+        """`patience`: for how many seconds a call tries, including the wait for a token. The other arguments
+        are those of `connect`, but a token function cannot be async."""
         if inspect.iscoroutinefunction(token):
             raise TypeError("token: a blocking publisher cannot await: give it a plain function")
         self._urls = read_urls(url)
-        self._source = token
-        self._present = token if isinstance(token, str) else None
+        self._token = token
         self._patience = max(1000, int(patience * 1000))
         self._ssl = ssl
+        self._encoder = encoder
         # One for each process. Those of a parent are kept, since closing them would end its connections.
-        self._opened: dict[int, BlockingHttp] = {}
-        # Where the last request was answered.
-        self._url = 0
+        self._opened: dict[int, Nodes] = {}
+        # This refuses a malformed token at once.
+        self._nodes()
 
     def publish(
         self,
@@ -65,23 +65,46 @@ class Publisher:
         """Publishes a message and returns when it is saved. See `Fanfare.publish`."""
         key = new_key() if key is None else key
         draft = new_draft(
-            topic, data, key=key, event=event, tags=tags, content_type=content_type, expect=expect, ack=ack
+            topic,
+            data,
+            key=key,
+            event=event,
+            tags=tags,
+            content_type=content_type,
+            expect=expect,
+            ack=ack,
+            encoder=self._encoder,
         )
-        # Two sendings fit into the time: the second reaches another node if the first one hangs.
-        sending = min(30_000, max(1_000, self._patience // 2 - 500))
-        outbox = Outbox(Patience(unknown=self._patience, refused=self._patience, sending=sending))
-        outbox.push(draft, now())
+        result = size_failure(draft) or Batch(self._nodes(), self._patience).send_one(draft)
+        if isinstance(result, Failure):
+            raise result
+        return result
+
+    def publish_many(self, messages: Iterable[Outgoing]) -> list[Ack]:
+        """Publishes any number of messages, many in each request. See `Fanfare.publish_many`."""
+        bulk = Bulk(self._encoder)
+        Batch(self._nodes(), self._patience).send_all(bulk, messages)
+        return bulk.finish()
+
+    def stream(self, topic: str) -> BlockingWriter:
+        """Returns a writer for messages that belong together. See `Fanfare.stream`."""
+        return BlockingWriter(self, topic)
+
+    def refresh_token(self) -> None:
+        """Calls the token function now. Later calls use the new token."""
+        tokens = self._nodes().tokens
+        credentials, deadline = tokens.credentials, now() + self._patience
+        with tokens.lock:
+            since = credentials.refresh()
         while True:
-            for _, failure in outbox.expire(now()):
-                raise failure
-            for due in outbox.due(now(), 1):
-                outcome = outbox.on_answer(due.id, self._send(due, sending), now(), chance())
-                if isinstance(outcome, Failure):
-                    raise outcome
-                if outcome is not None:
-                    return read_ack(outcome)
-            due_at = outbox.due_at()
-            time.sleep(max(0, min((due_at or 0) - now(), 250)) / 1000)
+            identity = credentials.identity
+            if tokens.get((), identity, deadline, lambda token: token.is_newer(since)) is not None:
+                return
+            if credentials.identity == identity:
+                raise credentials.problem.failure()
+            # A logout leaves an anonymous credential. After `None` or another user's token there is none.
+            if credentials.current is None:
+                raise credentials.identity_end.failure()
 
     def page(
         self, topic: str, *, last: int = 50, before: str | None = None, at_least: str | None = None
@@ -114,70 +137,101 @@ class Publisher:
 
     def close(self) -> None:
         """Closes the connections of this process. A later call opens new ones."""
-        http = self._opened.pop(os.getpid(), None)
-        if http is not None:
-            http.close()
+        self._nodes().http.close()
 
-    def _http(self) -> BlockingHttp:
+    def _nodes(self) -> Nodes:
         # No lock: a fork could copy one that is held. If two threads are first, one of theirs is kept.
         process = os.getpid()
-        http = self._opened.get(process)
-        if http is None:
-            http = self._opened.setdefault(process, BlockingHttp(trusted(self._urls, self._ssl)))
-        return http
-
-    def _token(self) -> str | None:
-        token = self._present
-        if token is None and callable(self._source):
-            token = self._present = self._source()
-            if token is None:
-                raise Failure("signed_out", "the function for tokens returned None", outcome="not_placed")
-        return token
-
-    def _send(self, due: Due, sending: int) -> Json | Ending:
-        """One sending: the ack, or why there is none."""
-        line = f'{{"key_age_ms":{due.age},{due.draft.rest}'
-        path = f"/v1/publish/batch?timeout={max(1, sending // 1000)}"
-        ending = cut("the answer is not that of a fanfare node")
-        # One that cannot be reached is skipped at once.
-        for _ in self._urls:
-            token = self._token()
-            try:
-                for answer in self._http().post_lines(
-                    self._urls[self._url] + path, [line], token, sending / 1000 + _GRACE
-                ):
-                    if "ack" in answer:
-                        ack: Json = answer["ack"]
-                        return ack
-                    ending = told(answer["error"])
-            except Ended as ended:
-                ending = ended.ending
-            except KeyError:
-                ending = cut("the answer is not that of a fanfare node")
-            self._note(ending, token)
-            if ending.kind != "not_connected":
-                break
-        return ending
+        if process not in self._opened:
+            http = BlockingHttp(trusted(self._urls, self._ssl))
+            self._opened.setdefault(process, Nodes(self._urls, http, BlockingTokens(self._token)))
+        return self._opened[process]
 
     def _read(self, path: str, params: Params) -> Json:
-        course, began = Course(len(self._urls)), now()
+        nodes = self._nodes()
+        tokens, credentials = nodes.tokens, nodes.tokens.credentials
+        request = Request(credentials, params, len(self._urls), self._patience, now())
+        identity, deadline = credentials.identity, now() + self._patience
         while True:
-            token = self._token()
+            used = tokens.get(
+                [request.topic], identity, deadline, lambda _: not credentials.is_waiting(request.need)
+            )
+            if credentials.identity != identity:
+                raise credentials.identity_end.failure(topic=request.topic)
+            if used is None:
+                raise request.without_token()
             try:
-                left = (self._patience - (now() - began)) / 1000
-                return self._http().get(f"{self._urls[self._url]}{path}", params, token, max(1.0, left))
+                body = nodes.http.get(nodes.url + path, params, used.text, request.timeout(now()))
             except Ended as ended:
-                ending = ended.ending
-            self._note(ending, token)
-            again = course.on_end(ending, now(), chance())
-            renews = again is not None and again.renew and not callable(self._source)
-            if again is None or renews or now() + again.after - began > self._patience:
-                raise ending.failure(topic=dict(params)["topic"])
+                ending = nodes.note(ended.ending)
+            else:
+                with tokens.lock:
+                    credentials.on_accepted(used)
+                return body
+            with tokens.lock:
+                again = request.on_end(used, ending, now(), chance())
             time.sleep(again.after / 1000)
 
-    def _note(self, ending: Ending, token: str | None) -> None:
-        """What a refusal means for the requests after it."""
-        if ending.advice == "reauthenticate" and callable(self._source) and token == self._present:
-            self._present = None
-        if ending.kind != "told" or ending.advice == "reroute":
-            self._url = (self._url + 1) % len(self._urls)
+
+class BlockingWriter:
+    """Like `Writer`, but each `write` waits for its ack. After any failure nothing more is sent."""
+
+    def __init__(self, publisher: Publisher, topic: str) -> None:
+        self.topic = topic
+        self._publisher = publisher
+        self._identity = publisher._nodes().tokens.credentials.identity
+        self._failure: Exception | None = None
+        self._last: Ack | None = None
+        self._has_ended = False
+
+    def write(
+        self,
+        data: Any,
+        *,
+        key: str | None = None,
+        event: str | None = None,
+        tags: Mapping[str, str] | None = None,
+        content_type: str | None = None,
+    ) -> None:
+        """Publishes a message."""
+        if self._failure is not None:
+            raise self._failure
+        if self._has_ended:
+            raise ENDED.failure("not_placed", self.topic)
+        credentials = self._publisher._nodes().tokens.credentials
+        try:
+            if credentials.identity != self._identity:
+                raise credentials.identity_end.failure("not_placed", self.topic)
+            self._last = self._publisher.publish(
+                self.topic, data, key=key, event=event, tags=tags, content_type=content_type
+            )
+        except Exception as error:
+            self._failure = error
+            raise
+
+    def end(
+        self,
+        data: Any = NOTHING,
+        *,
+        key: str | None = None,
+        event: str | None = None,
+        tags: Mapping[str, str] | None = None,
+        content_type: str | None = None,
+    ) -> Ack | None:
+        """Publishes `data` as the last message, if it is given. Returns the last ack."""
+        if self._failure is not None:
+            raise self._failure
+        if data is not NOTHING or event is not None:
+            payload = "" if data is NOTHING else data
+            self.write(payload, key=key, event=event, tags=tags, content_type=content_type)
+        self._has_ended = True
+        return self._last
+
+    def __enter__(self) -> BlockingWriter:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        if error is None:
+            self.end()

@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import base64
 import hmac
+import math
 import time
-from collections.abc import Mapping, Sequence
+import unicodedata
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from .message import to_json
+
+_MOST_PATTERNS = 100
 
 
 def grant(
     secret: str,
     user: object,
-    rights: Mapping[str, Sequence[str]],
+    rights: Mapping[str, Sequence[str] | bool],
     seconds: int = 900,
     *,
     member_data: Any = None,
@@ -22,23 +26,81 @@ def grant(
     """A token that lets a user do what `rights` says, for 15 minutes.
 
     `secret`: that of the nodes (`FANFARE_AUTH__SECRET`). `user`: an id that means nothing elsewhere, since
-    readers see it on the messages that it publishes. `rights`: lists of topics and patterns, such as
-    `{"subscribe": ["user.17.>", "chat.*"], "publish": ["chat.*"]}`. Never put a name into them that users
-    choose: one called `*` would read everything. `presence` lists the topics that the user may join, and
-    whose members the user may see. `member_data`: what others then see of the user, who cannot change it.
+    readers see it on the messages that it publishes. `rights`: lists of up to 100 topics and patterns, such
+    as `{"subscribe": ["user.17.>", "chat.*"], "publish": ["chat.*"]}`, or `{"admin": True}`. Put names into
+    them only with `segment`: a user called `*` would read everything. `presence` lists the topics that the
+    user may join, and whose members the user may see. `member_data`: what others then see of the user, who
+    cannot change it.
     """
-    if isinstance(secret, bytes) or not secret:
-        raise ValueError("secret: give the text that the nodes have as FANFARE_AUTH__SECRET")
-    now = int(time.time())
-    for name, patterns in rights.items():
-        if isinstance(patterns, str) and name != "member_data":
-            raise ValueError(f"{name}: give a list of patterns, such as [{patterns!r}]")
-    granted: dict[str, Any] = {k: v if k == "member_data" else list(v) for k, v in rights.items()}
+    key, subject = _secret(secret), _subject(user)
+    if not math.isfinite(seconds) or seconds <= 0:
+        raise ValueError(f"seconds: a token is valid for a number of seconds above 0, not {seconds}")
+    granted = {name: _right(name, value) for name, value in rights.items() if value is not None}
     if member_data is not None:
         granted["member_data"] = member_data
-    claims = {"sub": str(user), "iat": now, "exp": now + seconds, "fanfare": granted}
+    now = int(time.time())
+    claims = {"sub": subject, "iat": now, "exp": now + math.ceil(seconds), "fanfare": granted}
     body = b".".join(_encode(to_json(part).encode()) for part in ({"alg": "HS256", "typ": "JWT"}, claims))
-    return b".".join((body, _encode(hmac.digest(secret.encode(), body, "sha256")))).decode()
+    return b".".join((body, _encode(hmac.digest(key, body, "sha256")))).decode()
+
+
+def segment(name: object) -> str:
+    """Escapes an id so that it is exactly one segment of a topic: `anna@example.com` is `anna@example%2Ecom`.
+
+    Without it, `f"user.{name}.>"` would also cover the topics of `anna@example.com.au`.
+    """
+    raw = _id(name).encode()
+    return "".join(chr(byte) if 32 < byte < 127 and byte not in b".*>%" else f"%{byte:02X}" for byte in raw)
+
+
+def _secret(secret: object) -> bytes:
+    if not isinstance(secret, str) or not secret:
+        raise ValueError("secret: give the text that the nodes have as FANFARE_AUTH__SECRET")
+    # Nodes drop white space around a secret, such as the line feed at the end of a file.
+    key = secret.removeprefix("\ufeff").strip().encode()
+    if len(key) < 32:
+        raise ValueError("secret: a secret has at least 32 bytes; `openssl rand -hex 32` makes one")
+    return key
+
+
+def _id(user: object) -> str:
+    """Refuses values such as `None`, which would give many users the same name."""
+    is_nan = isinstance(user, float) and math.isnan(user)
+    has_text = isinstance(user, (str, int, float)) or type(user).__str__ is not object.__str__
+    # Django's `AnonymousUser` has a text, but it is the same for everybody.
+    is_anonymous = getattr(user, "is_anonymous", False) is True
+    if not has_text or is_nan or is_anonymous or isinstance(user, (bool, bytes)) or str(user) == "":
+        raise TypeError(f"a user has an id that is a string, a number or a UUID, not {user!r}")
+    return str(user)
+
+
+def _subject(user: object) -> str:
+    text = _id(user)
+    if len(text.encode()) > 128:
+        raise ValueError("user: the id of a user has at most 128 bytes")
+    if text.startswith("$") or any(unicodedata.category(character) == "Cc" for character in text):
+        raise ValueError("user: the id of a user has no control characters and does not begin with `$`")
+    return text
+
+
+def _right(name: str, value: object) -> object:
+    """Checks one entry of `rights`, since nodes would refuse the whole token for a mistake in it."""
+    if name == "member_data":
+        return value
+    if name == "admin":
+        if not isinstance(value, bool):
+            raise ValueError("admin: give True or False")
+        return value
+    if name not in ("subscribe", "publish", "history", "presence"):
+        raise ValueError(
+            f"{name}: the rights are subscribe, publish, history, presence, admin and member_data"
+        )
+    if isinstance(value, str):
+        raise ValueError(f"{name}: give a list of patterns, such as [{value!r}]")
+    patterns = list(value) if isinstance(value, Iterable) else [value]
+    if len(patterns) > _MOST_PATTERNS or not all(isinstance(pattern, str) for pattern in patterns):
+        raise ValueError(f"{name}: give a list of up to {_MOST_PATTERNS} patterns, such as ['chat.*']")
+    return patterns
 
 
 def _encode(raw: bytes) -> bytes:

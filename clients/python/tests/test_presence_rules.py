@@ -185,7 +185,7 @@ def test_a_client_that_has_joined_waits_at_most_four_seconds() -> None:
 
 def test_the_waits_of_a_member_stop_growing(monkeypatch: pytest.MonkeyPatch) -> None:
     # With this chance every wait of up to 4 s is none, and the longer ones add up to more than `LATE`.
-    monkeypatch.setattr("fanfare_client._engine.chance", lambda: math.lcm(501, 1001, 2001, 4001))
+    monkeypatch.setattr("fanfare_client._connection.chance", lambda: math.lcm(501, 1001, 2001, 4001))
 
     async def story(played: Node, push: Fanfare) -> None:
         me = push.join("chat", member="anna")

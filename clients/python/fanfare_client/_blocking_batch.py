@@ -1,0 +1,173 @@
+"""One call of the blocking publisher: sends its messages in batches until each has a result."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable
+from functools import partial
+
+from ._blocking_tokens import BlockingTokens
+from ._clock import chance, now
+from ._credentials import Credential
+from ._http import NOT_A_NODE, BlockingHttp, Ended
+from .bulk import Bulk, Outgoing
+from .failure import Ending, Failure, Json, Verdict, cut, not_connected, told
+from .message import Ack, read_ack
+from .outbox import BatchLimit, Draft, Due, Outbox, Patience, leaves_hole
+
+# What a request may take beyond the time that the server has for it, in s.
+_GRACE = 0.5
+# So many messages are taken from the application's iterable ahead of their acks.
+_AHEAD = 500
+_NEVER = 1 << 53
+# The last argument says whether a failure leaves a hole in its topic.
+OnResult = Callable[[Ack | Failure, bool], None]
+
+
+class Nodes:
+    """What the calls of one process share: connections, the token, and the node that responded last."""
+
+    def __init__(self, urls: list[str], http: BlockingHttp, tokens: BlockingTokens) -> None:
+        self.urls = urls
+        self.http = http
+        self.tokens = tokens
+        self.limit = BatchLimit()
+        self._at = 0
+
+    @property
+    def url(self) -> str:
+        return self.urls[self._at]
+
+    def note(self, ending: Ending) -> Ending:
+        """What a refusal means for the requests after it."""
+        if ending.kind != "told" or ending.advice == "reroute":
+            self._at = (self._at + 1) % len(self.urls)
+        return ending
+
+
+class Batch:
+    """See the module. It gives up when it has had no ack for `patience` milliseconds."""
+
+    def __init__(self, nodes: Nodes, patience: int) -> None:
+        self._nodes = nodes
+        self._credentials = nodes.tokens.credentials
+        self._since, self._identity = self._credentials.calls, self._credentials.identity
+        self._patience = patience
+        self._deadline = now() + patience
+        # Two sendings fit into the time: the second reaches another node if the first one hangs.
+        sending = min(30_000, max(1_000, patience // 2 - 500))
+        # The deadline takes the place of the timeout for each message, since it moves with every ack.
+        self._outbox = Outbox(
+            Patience(unknown=max(patience, Patience.unknown), refused=_NEVER, sending=sending)
+        )
+        self._callbacks: dict[int, OnResult] = {}
+
+    def send_one(self, draft: Draft) -> Ack | Failure:
+        results: list[Ack | Failure] = []
+        self._callbacks[self._outbox.push(draft, now())] = lambda result, _: results.append(result)
+        while self._outbox:
+            self._step()
+        return results[0]
+
+    def send_all(self, bulk: Bulk, messages: Iterable[Outgoing]) -> None:
+        paused_at = now()
+        for message in messages:
+            # The time that the application's iterable takes does not count.
+            self._deadline += now() - paused_at
+            if self._credentials.identity != self._identity:
+                bulk.stop(self._credentials.identity_end)
+            added = bulk.add(message)
+            if added is not None:
+                index, draft, _ = added
+                self._callbacks[self._outbox.push(draft, now())] = partial(bulk.on_result, index, draft.topic)
+            self._send_until(bulk, _AHEAD - 1)
+            paused_at = now()
+        self._deadline += now() - paused_at
+        self._send_until(bulk, 0)
+
+    def _send_until(self, bulk: Bulk, remaining: int) -> None:
+        while len(self._outbox) > remaining:
+            if bulk.stopped is not None:
+                self._outbox.cancel(self._callbacks, bulk.stopped)
+            self._step()
+
+    def _step(self) -> None:
+        """Reports what has failed, and sends one request or waits."""
+        outbox, credentials = self._outbox, self._credentials
+        is_over = now() >= self._deadline
+        self._fail(outbox.expire(2 * _NEVER if is_over else now()), True)
+        if not outbox:
+            # Messages that are added later have the whole time again.
+            self._deadline = now() + self._patience
+            return
+        used = self._nodes.tokens.get(outbox.topics(), self._identity, self._deadline)
+        if credentials.identity != self._identity:
+            self._fail(outbox.end(credentials.identity_end), False)
+            return
+        if used is None:
+            outbox.on_unreachable(credentials.problem)
+            return
+        limit = self._nodes.limit
+        batch = outbox.due(
+            now(),
+            limit.count,
+            limit.bytes,
+            is_paused=lambda topic: credentials.is_waiting(("publish", topic)),
+        )
+        if batch:
+            self._send(batch, used)
+        else:
+            time.sleep(max(10, min((outbox.due_at() or 0) - now(), 250)) / 1000)
+
+    def _send(self, batch: list[Due], used: Credential) -> None:
+        waiting = dict(enumerate(batch))
+        try:
+            ending = self._try_nodes(waiting, used)
+        except (KeyError, TypeError) as error:
+            ending = cut(NOT_A_NODE, error)
+        if self._nodes.limit.shrinks(batch, ending):
+            self._fail(self._outbox.on_broken(not_connected(str(ending)), now()), True)
+            return
+        for due in waiting.values():
+            self._on_answer(due, ending, used)
+
+    def _try_nodes(self, waiting: dict[int, Due], used: Credential) -> Ending:
+        """Removes the drafts that get a response from `waiting`, and returns why the others got none."""
+        nodes, sending = self._nodes, self._outbox.patience.sending
+        lines = [due.line for due in waiting.values()]
+        # One that cannot be reached is skipped at once.
+        for _ in nodes.urls:
+            url = f"{nodes.url}/v1/publish/batch?timeout={max(1, sending // 1000)}"
+            within = min(sending, max(_GRACE * 1000, self._deadline - now())) / 1000 + _GRACE
+            try:
+                for line in nodes.http.post_lines(url, lines, used.text, within):
+                    answer = line["ack"] if "ack" in line else nodes.note(told(line["error"]))
+                    self._on_answer(waiting[line["index"]], answer, used)
+                    del waiting[line["index"]]
+                return cut("the node did not answer every message")
+            except Ended as ended:
+                ending = nodes.note(ended.ending)
+            if ending.kind != "not_connected" or now() >= self._deadline:
+                break
+        return ending
+
+    def _on_answer(self, due: Due, answer: Json | Ending, used: Credential) -> None:
+        if not isinstance(answer, Ending):
+            ack = read_ack(answer)
+            with self._nodes.tokens.lock:
+                self._credentials.on_accepted(used)
+            self._outbox.on_answer(due.id, answer, now(), 0)
+            self._deadline = now() + self._patience
+            self._callbacks.pop(due.id)(ack, False)
+            return
+        with self._nodes.tokens.lock:
+            verdict: Verdict = self._credentials.on_error_for(
+                ("publish", due.draft.topic), self._since, used, answer, now()
+            )
+        failure = self._outbox.on_answer(due.id, answer, now(), chance(), verdict)
+        if isinstance(failure, Failure):
+            self._fail([(due.id, failure)], leaves_hole(failure, verdict))
+
+    def _fail(self, failures: list[tuple[int, Failure]], is_hole: bool) -> None:
+        for number, failure in failures:
+            self._callbacks.pop(number)(failure, is_hole)

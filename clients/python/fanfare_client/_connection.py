@@ -1,0 +1,365 @@
+"""Keeps one connection while topics are read or joined, and hands on what a node says."""
+
+from __future__ import annotations
+
+import logging
+from time import time
+from typing import TYPE_CHECKING, Literal
+
+from ._clock import chance, now
+from ._credentials import Credential
+from ._ladder import Ladder
+from ._poll import PollLink
+from ._session import Session
+from ._ws import Link, WsLink
+from .course import Course
+from .failure import Ending, Failure, Json, cut, no_presence, told
+from .member import MEMBERS
+from .message import Status, Via
+
+if TYPE_CHECKING:
+    from ._engine import Engine
+
+_log = logging.getLogger("fanfare_client")
+# Without topics, joins and drafts a connection is kept so long.
+_IDLE = 10_000
+# Drafts wait for a connection that is about to be opened again.
+_SOON = 1_000
+# A client moves to another node for the sake of a message or a topic once in so long.
+_STAYS = 30_000
+# The delay before a token is sent again that a node could not verify yet.
+_REFRESH_AGAIN = 1_000
+
+
+class Connection:
+    """See the module. Times are milliseconds."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._settings, self._credentials = engine.settings, engine.state.credentials
+        self._topics, self._joins, self._sender = engine.topics, engine.joins, engine.sender
+        self.session: Session | None = None
+        self._candidate: Session | None = None
+        self._course = Course(len(engine.settings.urls))
+        self._ladder = Ladder(engine.settings.transports, len(engine.settings.urls))
+        self._url = 0
+        self._connect_at = 0
+        self._connect_time = 0.0
+        self._left_at = -_STAYS
+        self._idle_since: int | None = None
+        self._why: Failure | None = None
+        # The last connection ended for another reason than its token, and none has worked since.
+        self._is_offline = False
+        # The log has a warning about this outage.
+        self._told = False
+
+    @property
+    def _is_wanted(self) -> bool:
+        """Whether a connection is needed."""
+        return self._topics.is_wanted or self._joins.is_wanted
+
+    def is_about_to_open_ws(self, at: int) -> bool:
+        if self._ladder.current != "ws" or not self._is_wanted or self.session is not None:
+            return False
+        return self._connect_at - at < _SOON
+
+    def keep(self, at: int) -> None:
+        """Opens, checks and closes sessions."""
+        if self._candidate is not None:
+            ending = self._candidate.look(at, 0)
+            if ending is not None:
+                self.on_end(self._candidate, ending)
+        self.apply_token(at)
+        session = self.session
+        if session is None:
+            credential = self._credentials.usable(at)
+            if credential is not None and self._is_wanted and at >= self._connect_at:
+                self.session = self._open(self._ladder.current, credential)
+            return
+        ending = session.look(at, self._sender.unanswered_for() if session.drafts else 0)
+        if ending is None and session.leaves is not None and not session.drafts:
+            ending = session.leaves
+        if ending is not None:
+            self.on_end(session, ending)
+            return
+        if self._topics or self._joins or self._engine.state.results:
+            self._idle_since = None
+        elif self._idle_since is None:
+            self._idle_since = at
+        elif at - self._idle_since >= _IDLE:
+            self._idle_since = None
+            self._drop(session)
+            return
+        upgrade_at = self._ladder.upgrade_at()
+        if upgrade_at is not None and at >= upgrade_at:
+            self.upgrade()
+
+    def look_at(self, at: int) -> list[int | None]:
+        """When `keep` may have something to do."""
+        times = [None if self._idle_since is None else self._idle_since + _IDLE]
+        if self.session is None:
+            times.append(self._connect_at)
+        else:
+            times += [self.session.look_at(at), self._ladder.upgrade_at()]
+        return times if self._candidate is None else [*times, self._candidate.look_at(at)]
+
+    def hurry(self) -> None:
+        """Forgets the back-off. The present connection may be dead, and nobody knows it yet."""
+        self._connect_at = 0
+        self._course.hurry()
+        if self.session is not None:
+            self.session.check(now())
+
+    def upgrade(self) -> None:
+        """Tries the best transport beside the present one. It takes over once every topic is answered."""
+        if self.session is None or self._candidate is not None or self._ladder.upgrade_at() is None:
+            return
+        via, credential = self._ladder.on_upgrade(), self._credentials.usable(now())
+        if credential is not None:
+            self._candidate = self._open(via, credential)
+            self._candidate.held = []
+            self._topics.subscribe_all(self._candidate)
+
+    def close(self) -> None:
+        for session in (self._candidate, self.session):
+            if session is not None:
+                self._drop(session)
+
+    def _open(self, via: Via, credential: Credential) -> Session:
+        settings = self._settings
+        url = settings.urls[self._url % len(settings.urls)]
+
+        def on_frame(frame: Json) -> None:
+            self._on_frame(session, frame)
+
+        def on_end(ending: Ending) -> None:
+            self.on_end(session, ending)
+
+        link: Link
+        if via == "ws":
+            header = None if credential.fits_frame else credential.text
+            link = WsLink(url, header, settings.context, on_frame, on_end)
+        else:
+            link = PollLink(self._engine.http, url, credential, on_frame, on_end)
+        session = Session(link, credential, settings.heartbeat, now())
+        hello: Json = {"heartbeat_ms": settings.heartbeat, "client": settings.name}
+        if credential.fits_frame:
+            hello["token"] = credential.text
+        session.ask("hello", **hello)
+        return session
+
+    def _drop(self, session: Session) -> None:
+        """Closes a connection. What was in flight on it may be placed."""
+        is_current = session is self.session
+        if is_current:
+            self.session = None
+        else:
+            self._candidate = None
+        session.link.close()
+        if self._engine.is_retired:
+            return
+        self._engine.run(session.link.closed())
+        if is_current:
+            self._topics.on_dropped()
+            self._joins.on_dropped()
+            if session.via == "ws" and self._engine.state.ending is None:
+                self._sender.on_broken(cut("the connection was cut"))
+
+    def on_end(self, session: Session, ending: Ending) -> None:
+        """A connection is over."""
+        if session is self._candidate:
+            self._drop(session)
+            return
+        if session is not self.session:
+            return
+        self._drop(session)
+        self._why, self._is_offline = ending.failure(), ending.advice != "reauthenticate"
+        self._course.has_joins = bool(self._joins)
+        again = self._course.on_end(ending, now(), chance())
+        if again is None and self._ladder.takes_refusal(session.via, ending):
+            self._connect_at = now()
+        elif again is None or (again.renew and not self._survives_refusal(session, ending)):
+            self._engine.end(ending)
+            return
+        else:
+            if ending.kind != "told":
+                self._credentials.on_offline()
+            if not session.works and not again.renew:
+                self._ladder.on_failed(ending)
+            self._url += again.elsewhere
+            self._connect_at, self._connect_time = now() + again.after, time() + again.after / 1000
+            # Once for each outage: whoever waits for a node that is not there should know it.
+            level = logging.WARNING if not (session.works or self._told) and again.after else logging.INFO
+            self._told |= level == logging.WARNING
+            _log.log(level, "%s; connecting again in %.1f s", ending, again.after / 1000)
+        self._sender.on_unreachable(ending)
+        self._engine.poke()
+
+    # Tokens.
+
+    def _survives_refusal(self, session: Session, ending: Ending) -> bool:
+        """A node has refused the credential of a whole connection."""
+        credential = session.credential
+        if credential.text is not None or not self._credentials.is_renewable:
+            return self._credentials.on_refused(credential, ending, now())
+        # The node serves no anonymous clients. The client stays open for a login.
+        for name in list(self._topics.names()):
+            self._topics.on_refused(name, ending, credential)
+        self._joins.on_all_refused(session, ending)
+        return True
+
+    def apply_token(self, at: int) -> None:
+        """Gives the current token to the session, or closes a session that cannot take it."""
+        new, session = self._credentials.usable(at), self.session
+        if new is None:
+            return
+        if self._candidate is not None and self._candidate.credential is not new:
+            self._drop(self._candidate)
+        if session is None or session.credential is new:
+            return
+        if session.can_change_to(new):
+            session.refresh(new, at)
+        else:
+            self._drop(session)
+            self._connect_at, self._connect_time = at, time()
+
+    def has_applied(self, credential: Credential) -> bool:
+        """Whether no connection uses an older credential, or is being opened with this one."""
+        session = self.session
+        if session is None:
+            return self._is_offline or not self._is_wanted
+        if session.credential is not credential or session.refreshing is not None:
+            return False
+        return session.has_responded or not self._is_wanted
+
+    def _on_token_accepted(self, session: Session, frame: Json) -> None:
+        self._credentials.on_accepted(session.credential)
+        if frame.get("expires_in_ms") is not None:
+            session.credential.set_lifetime(frame["expires_in_ms"], now(), chance())
+
+    def _on_refresh_refused(self, session: Session, new: Credential, ending: Ending) -> None:
+        """The session continues with its old token."""
+        if ending.advice not in ("reauthenticate", "give_up"):
+            session.refresh_at = now() + max(_REFRESH_AGAIN, ending.retry_after)
+        elif not self._credentials.on_refused(new, ending, now()):
+            self._engine.end(ending)
+
+    # What a node says.
+
+    def _on_frame(self, session: Session, frame: Json) -> None:
+        if session is not self.session and session is not self._candidate:
+            return
+        try:
+            worked = session.works
+            session.on_frame(frame, now())
+            if session.held is not None:
+                self._on_held(session, frame)
+                return
+            if session.works and not worked:
+                self._ladder.on_works(session.via, now())
+                self._course.on_good(now())
+                self._sender.hurry()
+                self._credentials.on_accepted(session.credential)
+                self._why, self._told, self._is_offline = None, False, False
+            self._take(session, frame)
+        except Exception as error:
+            self.on_end(session, cut(f"a frame that this client cannot read: {error!r}", error))
+        self._engine.poke()
+
+    def _take(self, session: Session, frame: Json) -> None:
+        match frame["type"]:
+            case "items":
+                self._topics.on_items(session, frame["items"])
+            case "ack" if frame["id"] in session.drafts:
+                due = session.drafts.pop(frame["id"])
+                self._sender.on_answer(due.id, due.draft.topic, frame, session.credential_of(frame))
+            case "subscribed":
+                self._topics.on_subscribed(session, frame)
+            # Unless it was asked for again meanwhile: requests are answered in their order.
+            case "unsubscribed" if session.topics.get(frame["topic"]) != "asked":
+                session.topics.pop(frame["topic"], None)
+                if "code" in frame:
+                    self._on_refused(session, frame["topic"], frame)
+            case "joined" | "left" if "id" in frame:
+                self._joins.on_answer(frame)
+            case "left":
+                self._on_join_refused(session, frame)
+            case "error":
+                self._on_error(session, frame)
+            case "welcome":
+                self._on_token_accepted(session, frame)
+            case "refreshed" if session.end_refresh(frame) is not None:
+                self._on_token_accepted(session, frame)
+            case "disconnect":
+                self.on_end(session, told(frame))
+
+    def _on_error(self, session: Session, frame: Json) -> None:
+        """A request was refused."""
+        ending, request = told(frame), frame.get("id", 0)
+        if request in session.subscribes:
+            topic = session.subscribes.pop(request)
+            del session.topics[topic]
+            self._on_refused(session, topic, frame)
+        elif self._joins.is_about(frame):
+            self._on_join_refused(session, frame)
+        elif request in session.drafts:
+            due = session.drafts.pop(request)
+            self._sender.on_answer(due.id, due.draft.topic, ending, session.credential_of(frame))
+            self._may_leave(session, ending)
+        elif (new := session.end_refresh(frame)) is not None:
+            self._on_refresh_refused(session, new, ending)
+        else:
+            _log.warning("a node refused a request: %s", ending)
+
+    def _on_refused(self, session: Session, topic: str, frame: Json) -> None:
+        """A node refused a topic, or ended it."""
+        ending = told(frame)
+        if session.lacks_presence and topic.startswith(MEMBERS) and ending.advice == "give_up":
+            ending = no_presence(again=self._topics.was_answered(topic))
+        self._topics.on_refused(topic, ending, session.credential_of(frame))
+        if "on" not in session.topics.values():
+            self._may_leave(session, ending)
+
+    def _on_join_refused(self, session: Session, frame: Json) -> None:
+        """A node refused a join, or ended it."""
+        ending = self._joins.on_refused(session, frame)
+        if ending is not None:
+            self._may_leave(session, ending)
+
+    def _may_leave(self, session: Session, ending: Ending) -> None:
+        """Another node may do what this one cannot. The rest in flight is still answered here."""
+        # Not all the time: the other topics would suffer for one that no node can serve.
+        if ending.advice == "reroute" and len(self._settings.urls) > 1 and now() - self._left_at > _STAYS:
+            session.leaves, self._left_at = ending, now()
+
+    def _on_held(self, session: Session, frame: Json) -> None:
+        """A better connection takes over once it has answered every topic, each from its position."""
+        assert session.held is not None
+        session.held.append(frame)
+        if frame["type"] == "disconnect":
+            self.on_end(session, told(frame))
+            return
+        if not session.subscribes.keys() <= {one.get("id") for one in session.held}:
+            return
+        held, session.held = session.held, None
+        if self.session is not None:
+            self._drop(self.session)
+        self.session, self._candidate = session, None
+        session.works = False
+        for one in held:
+            self._topics.on_takeover(one)
+            self._on_frame(session, one)
+
+    def status(self) -> Status:
+        """The status of a client that is not closed, without its time."""
+        session, token_failure = self.session, self._credentials.failure
+        if session is not None and session.works:
+            state: Literal["checking", "live"] = "checking" if session.is_checked else "live"
+            return Status(state, 0.0, via=session.via, node=session.node, why=token_failure)
+        if session is None and not self._topics and not self._joins:
+            return Status("idle", 0.0, why=token_failure)
+        is_waiting = session is None and self._connect_at > now()
+        next_at = self._connect_time if is_waiting else None
+        return Status(
+            "connecting", 0.0, attempt=self._course.tries, next=next_at, why=token_failure or self._why
+        )

@@ -1,0 +1,55 @@
+"""What a client keeps from one event loop to the next: its settings, token, messages and status."""
+
+from __future__ import annotations
+
+import logging
+import ssl
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from time import time
+
+from ._credentials import Credentials
+from ._pending import Results
+from ._token_function import Token, TokenFunction
+from .failure import Ending, Failure
+from .message import Encoder, Status, Via
+
+_log = logging.getLogger("fanfare_client")
+
+
+@dataclass(frozen=True)
+class Settings:
+    """The arguments of `connect`. Times are milliseconds."""
+
+    urls: list[str]
+    transports: tuple[Via, ...]
+    patience: int
+    heartbeat: int
+    name: str
+    context: ssl.SSLContext | None
+    encoder: Encoder
+
+
+class State:
+    """See the module."""
+
+    def __init__(self, token: Token, patience: int) -> None:
+        self.credentials = Credentials(token)
+        self.function = TokenFunction(token) if callable(token) else None
+        self.results = Results(patience)
+        # Why the client is closed, and the same as an error unless the application closed it.
+        self.ending: Ending | None = None
+        self.failure: Failure | None = None
+        self.status = Status("idle", time())
+        self.watchers: list[Callable[[Status], None]] = []
+
+    def show(self, status: Status) -> Status:
+        """Takes a status without its time, and tells the watchers if it is new."""
+        if status != replace(self.status, since=0.0):
+            self.status = replace(status, since=time())
+            for watcher in [*self.watchers]:
+                try:
+                    watcher(self.status)
+                except Exception:
+                    _log.exception("a function that watches the status failed")
+        return self.status
