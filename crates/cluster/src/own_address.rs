@@ -11,7 +11,7 @@ use crate::shared::{Shared, tell};
 
 /// Questions without an answer before that is said: one may be lost on a busy machine.
 const MISSES: u32 = 2;
-/// Between two questions once the node was let in: then it is likely that the others do find it.
+/// The longest pause between two requests once the node was let in: then the others probably do find it.
 const SELDOM: Duration = Duration::from_secs(60);
 
 /// Asks until the node has met itself, and says in the log if it does not.
@@ -22,15 +22,18 @@ pub(crate) async fn look(shared: Arc<Shared>) {
         return;
     }
     let mut misses = 0;
+    let shortest = shared.config.times.round.max(shared.config.times.retry);
+    let mut pause = shortest;
     while let Err(why) = shared.meet_itself().await {
         misses += 1;
         if misses >= MISSES && tell(&shared.not_met, Some(why.clone())) {
             tracing::warn!("{why}");
         }
         let let_in = *shared.registration.borrow() == Registration::Done;
-        let pause = match let_in && misses >= MISSES {
-            true => SELDOM,
-            false => shared.config.times.round.max(shared.config.times.retry),
+        pause = match let_in && misses >= MISSES {
+            // It grows gradually, so that the hint goes away soon after DNS has caught up.
+            true => SELDOM.min(pause * 2),
+            false => shortest,
         };
         shared.deps.clock().sleep(pause).await;
     }
@@ -49,8 +52,9 @@ impl Shared {
             Err(_) => "nobody answers".to_owned(),
         };
         Err(format!(
-            "{who} at {address}, where the other nodes look for this one: correct `peer.advertise`, \
-             unless the address works from the other nodes"
+            "{who} at {address}, where the other nodes look for this one. If the name's IP address has \
+             just changed, this ends by itself once DNS has the new one. If it lasts, and the other nodes \
+             cannot reach this one either, check the DNS record and `peer.advertise`"
         ))
     }
 }

@@ -10,6 +10,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::failure::NotConnected;
 use super::heartbeat_queue::Heartbeats;
+use super::lane::Lane;
 
 /// Times and sizes of connections to other nodes.
 #[derive(Clone, Debug)]
@@ -58,13 +59,13 @@ pub(crate) struct Dialer {
 }
 
 /// Connections to one start of one node at one address.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Lanes {
-    pub(crate) raft: Channel,
+    pub(crate) raft: Lane,
     /// Deliveries, publishes, questions.
-    pub(crate) links: Channel,
+    pub(crate) links: Lane,
     /// Pages and snapshots.
-    pub(crate) bulk: Channel,
+    pub(crate) bulk: Lane,
     /// Heartbeats, over `raft`.
     pub(crate) heartbeats: Heartbeats,
 }
@@ -73,16 +74,27 @@ impl Dialer {
     /// Connections to `address`, none of them made yet; `None` if it is no `HOST:PORT`.
     pub(crate) fn lanes(&self, address: &str) -> Option<Lanes> {
         Some(Lanes {
-            raft: self.channel(address)?,
-            links: self.channel(address)?,
-            bulk: self.channel(address)?,
+            raft: self.lane(address)?,
+            links: self.lane(address)?,
+            bulk: self.lane(address)?,
             heartbeats: Heartbeats::default(),
         })
+    }
+
+    /// A connection to the node at `address`, which is also made again if another process responds on it.
+    pub(crate) fn lane(&self, address: &str) -> Option<Lane> {
+        let endpoint = self.endpoint(address)?;
+        let (dialer, address) = (self.clone(), address.to_owned());
+        Some(Lane::new(move || dialer.lazy(&endpoint, &address)))
     }
 
     /// One connection to `address`, not made yet and made again when it broke. What stands before `://` in it
     /// is for the connector alone.
     pub(crate) fn channel(&self, address: &str) -> Option<Channel> {
+        Some(self.lazy(&self.endpoint(address)?, address))
+    }
+
+    fn endpoint(&self, address: &str) -> Option<Endpoint> {
         let at = address.split_once("://").map_or(address, |(_, at)| at);
         let endpoint = Endpoint::from_shared(format!("http://{at}")).ok()?;
         let endpoint = endpoint
@@ -94,6 +106,10 @@ impl Dialer {
             .http2_keep_alive_interval(self.settings.keep_alive)
             .keep_alive_timeout(self.settings.keep_alive_timeout)
             .keep_alive_while_idle(true);
+        Some(endpoint)
+    }
+
+    fn lazy(&self, endpoint: &Endpoint, address: &str) -> Channel {
         let (connector, address) = (self.connector.clone(), address.to_owned());
         let patience = self.settings.connect_timeout;
         let dial = tower::service_fn(move |_| {
@@ -106,7 +122,7 @@ impl Dialer {
                 }
             }
         });
-        Some(endpoint.connect_with_connector_lazy(dial))
+        endpoint.connect_with_connector_lazy(dial)
     }
 }
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
 use tonic::{Request, Streaming};
 
 use crate::convert::raft::answer_of;
@@ -18,6 +17,7 @@ use crate::raft::RaftError;
 
 use super::failure::Failure;
 use super::heartbeat_queue::{Answer, Heartbeats, Waiting};
+use super::lane::Connection;
 use super::remote::Remote;
 
 /// Heartbeats that wait to be sent; one more is refused, as if it had been lost.
@@ -99,7 +99,7 @@ impl Task {
     /// Until the stream ends or nobody can send any more. Who waits still is told.
     async fn run(
         mut self,
-        mut client: RaftClient<Channel>,
+        mut client: RaftClient<Connection>,
         request: Request<ReceiverStream<pb::RaftCalls>>,
         note_unknown: impl FnOnce(),
     ) {

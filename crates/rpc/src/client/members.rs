@@ -7,7 +7,6 @@ use fanfare_core::id::NodeId;
 use fanfare_core::repair::Copy;
 use fanfare_core::view::{Command, Outcome, View};
 use futures_util::future::{BoxFuture, FutureExt as _};
-use tonic::transport::Channel;
 
 use crate::convert::Malformed;
 use crate::convert::membership::propose_to_pb;
@@ -20,6 +19,7 @@ use crate::pb::peer::members_client::MembersClient;
 
 use super::channel::{ClientSettings, MAX_MESSAGE};
 use super::failure::{Failure, answer};
+use super::lane::{Connection, Lane};
 use super::pool::PeerClients;
 
 /// What a proposal may take beyond its own time.
@@ -32,7 +32,7 @@ impl Dial for PeerClients {
     fn members(&self, address: &str) -> Arc<dyn Members> {
         Arc::new(RemoteMembers {
             address: address.to_owned(),
-            channel: self.to_members(address),
+            lane: self.to_members(address),
             settings: self.dialer().settings.clone(),
         })
     }
@@ -42,17 +42,54 @@ impl Dial for PeerClients {
 struct RemoteMembers {
     address: String,
     /// `None`: the address is none.
-    channel: Option<Channel>,
+    lane: Option<Lane>,
     settings: ClientSettings,
 }
 
 impl RemoteMembers {
-    fn client(&self) -> Result<MembersClient<Channel>, CallError> {
+    fn connection(&self) -> Result<Connection, CallError> {
         let no_address = || CallError::Unreachable(format!("`{}` is not HOST:PORT", self.address));
-        let channel = self.channel.clone().ok_or_else(no_address)?;
-        Ok(MembersClient::new(channel)
-            .max_decoding_message_size(MAX_MESSAGE)
-            .max_encoding_message_size(MAX_MESSAGE))
+        Ok(self.lane.as_ref().ok_or_else(no_address)?.connection())
+    }
+}
+
+fn client(connection: &Connection) -> MembersClient<Connection> {
+    MembersClient::new(connection.clone())
+        .max_decoding_message_size(MAX_MESSAGE)
+        .max_encoding_message_size(MAX_MESSAGE)
+}
+
+/// An error of a membership request. These come in the response's body, which the connection does not inspect.
+trait MemberError: From<CallError> {
+    /// True if the request was meant for another node than the one that responded.
+    fn is_wrong_node(&self) -> bool;
+}
+
+impl MemberError for CallError {
+    fn is_wrong_node(&self) -> bool {
+        matches!(self, Self::NotForMe { .. })
+    }
+}
+
+impl MemberError for ProposeError {
+    fn is_wrong_node(&self) -> bool {
+        matches!(self, Self::NotForMe)
+    }
+}
+
+impl MemberError for AdoptError {
+    fn is_wrong_node(&self) -> bool {
+        match self {
+            Self::Member { .. } | Self::NotInView => true,
+            Self::Disk(_) => false,
+            Self::Call(error) => error.is_wrong_node(),
+        }
+    }
+}
+
+impl MemberError for JoinError {
+    fn is_wrong_node(&self) -> bool {
+        matches!(self, Self::Call(error) if error.is_wrong_node())
     }
 }
 
@@ -94,15 +131,20 @@ impl From<CallError> for ProposeError {
 
 /// What a member answered.
 async fn heard<Raw, T, E>(
+    connection: &Connection,
     within: Duration,
     call: impl Future<Output = Result<tonic::Response<Raw>, tonic::Status>>,
 ) -> Result<T, E>
 where
     Result<T, E>: TryFrom<Raw, Error = Malformed>,
-    E: From<CallError>,
+    E: MemberError,
 {
     let raw = answer(within, call).await.map_err(CallError::from)?;
-    <Result<T, E>>::try_from(raw).map_err(CallError::from)?
+    let result = <Result<T, E>>::try_from(raw).map_err(CallError::from)?;
+    if result.as_ref().is_err_and(E::is_wrong_node) {
+        connection.mark_wrong();
+    }
+    result
 }
 
 impl Members for RemoteMembers {
@@ -110,7 +152,13 @@ impl Members for RemoteMembers {
         let (to, within) = (self.clone(), self.settings.question);
         async move {
             let call = request(pb::IdentifyRequest { name }, within);
-            heard(within, to.client()?.identify(call)).await
+            let via = to.connection()?;
+            let info: Result<NodeInfo, _> = heard(&via, within, client(&via).identify(call)).await;
+            // Any node responds to this. Only the address that it advertises shows that it may be the wrong one.
+            if matches!(&info, Ok(info) if info.addresses.peer != to.address) {
+                via.mark_wrong();
+            }
+            info
         }
         .boxed()
     }
@@ -119,7 +167,8 @@ impl Members for RemoteMembers {
         let (to, within) = (self.clone(), self.settings.work);
         async move {
             let call = request(adopt.into(), within);
-            heard(within, to.client()?.adopt(call)).await
+            let via = to.connection()?;
+            heard(&via, within, client(&via).adopt(call)).await
         }
         .boxed()
     }
@@ -129,7 +178,8 @@ impl Members for RemoteMembers {
         async move {
             let card = Some(info.into());
             let call = request(pb::JoinRequest { card }, JOIN);
-            heard(JOIN, to.client()?.join(call)).await
+            let via = to.connection()?;
+            heard(&via, JOIN, client(&via).join(call)).await
         }
         .boxed()
     }
@@ -145,7 +195,8 @@ impl Members for RemoteMembers {
             let call = propose_to_pb(envelope, &command, within);
             let within = within + GRACE;
             let call = request(call, within);
-            heard(within, to.client()?.propose(call)).await
+            let via = to.connection()?;
+            heard(&via, within, client(&via).propose(call)).await
         }
         .boxed()
     }
@@ -162,7 +213,8 @@ impl Members for RemoteMembers {
                 beat: Some(heartbeat.into()),
             };
             let call = request(call, within);
-            heard(within, to.client()?.heartbeat(call)).await
+            let via = to.connection()?;
+            heard(&via, within, client(&via).heartbeat(call)).await
         }
         .boxed()
     }
@@ -172,7 +224,8 @@ impl Members for RemoteMembers {
         async move {
             let envelope = Some(envelope.into());
             let call = request(pb::CopiesRequest { envelope }, within);
-            heard(within, to.client()?.copies(call)).await
+            let via = to.connection()?;
+            heard(&via, within, client(&via).copies(call)).await
         }
         .boxed()
     }
@@ -182,7 +235,8 @@ impl Members for RemoteMembers {
         async move {
             let envelope = Some(envelope.into());
             let call = request(pb::ViewRequest { envelope }, within);
-            heard(within, to.client()?.view(call)).await
+            let via = to.connection()?;
+            heard(&via, within, client(&via).view(call)).await
         }
         .boxed()
     }

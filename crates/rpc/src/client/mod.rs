@@ -6,6 +6,7 @@ mod channel;
 mod failure;
 mod heartbeat_queue;
 mod heartbeats;
+mod lane;
 mod link;
 mod members;
 mod peer;

@@ -8,12 +8,12 @@ use fanfare_core::id::NodeId;
 use fanfare_core::view::NodeState;
 use fanfare_host::{Connector, Tasks};
 use parking_lot::Mutex;
-use tonic::transport::Channel;
 
 use crate::identity::Local;
 use crate::peer::{Peer, Peers};
 
 use super::channel::{ClientSettings, Dialer, Lanes};
+use super::lane::Lane;
 use super::remote::Remote;
 use super::starts::{At, Starts};
 
@@ -39,7 +39,7 @@ struct Inner {
     starts: Starts,
     /// Of each node the last used connections, the most recently used last.
     nodes: Mutex<BTreeMap<NodeId, Vec<(At, Lanes)>>>,
-    addresses: Mutex<BTreeMap<String, Channel>>,
+    addresses: Mutex<BTreeMap<String, Lane>>,
     /// No connections are made any more.
     closed: AtomicBool,
 }
@@ -145,21 +145,21 @@ impl PeerClients {
     }
 
     /// The connection for membership calls to an address; `None` if it is no `HOST:PORT`.
-    pub(super) fn to_members(&self, address: &str) -> Option<Channel> {
+    pub(super) fn to_members(&self, address: &str) -> Option<Lane> {
         let addresses = &self.inner.addresses;
         let mut known = addresses.lock();
         if self.is_closed() {
             return None;
         }
-        if let Some(channel) = known.get(address) {
-            return Some(channel.clone());
+        if let Some(lane) = known.get(address) {
+            return Some(lane.clone());
         }
-        let channel = self.inner.dialer.channel(address)?;
+        let lane = self.inner.dialer.lane(address)?;
         if known.len() >= MAX_DIALED {
             known.pop_first();
         }
-        known.insert(address.to_owned(), channel.clone());
-        Some(channel)
+        known.insert(address.to_owned(), lane.clone());
+        Some(lane)
     }
 }
 

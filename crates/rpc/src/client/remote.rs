@@ -11,6 +11,7 @@ use crate::pb::peer::raft_client::RaftClient;
 
 use super::channel::{Dialer, Lanes, MAX_MESSAGE};
 use super::failure::{Failure, answer};
+use super::lane::Connection;
 use super::starts::Starts;
 
 /// One start of one node at one address.
@@ -73,20 +74,20 @@ impl Remote {
         self.answer(self.dialer.settings.question, call).await
     }
 
-    pub(super) fn links(&self) -> PeerClient<tonic::transport::Channel> {
-        PeerClient::new(self.lanes.links.clone()).max_decoding_message_size(MAX_MESSAGE)
+    pub(super) fn links(&self) -> PeerClient<Connection> {
+        PeerClient::new(self.lanes.links.connection()).max_decoding_message_size(MAX_MESSAGE)
     }
 
-    pub(super) fn bulk(&self) -> BulkClient<tonic::transport::Channel> {
-        BulkClient::new(self.lanes.bulk.clone()).max_decoding_message_size(MAX_MESSAGE)
+    pub(super) fn bulk(&self) -> BulkClient<Connection> {
+        BulkClient::new(self.lanes.bulk.connection()).max_decoding_message_size(MAX_MESSAGE)
     }
 
     /// Calls of raft. `bulk`: over the connection of large transfers.
-    pub(super) fn raft(&self, bulk: bool) -> RaftClient<tonic::transport::Channel> {
+    pub(super) fn raft(&self, bulk: bool) -> RaftClient<Connection> {
         let lane = match bulk {
             true => &self.lanes.bulk,
             false => &self.lanes.raft,
         };
-        RaftClient::new(lane.clone()).max_decoding_message_size(MAX_MESSAGE)
+        RaftClient::new(lane.connection()).max_decoding_message_size(MAX_MESSAGE)
     }
 }

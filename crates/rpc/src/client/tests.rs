@@ -41,6 +41,7 @@ use crate::topics::{TopicCommand, TopicRow};
 mod heartbeats;
 mod links;
 mod members;
+mod moved;
 mod raft;
 
 /// Answers every draft with its place in the link, one topic each; shard 99 never answers.

@@ -94,7 +94,7 @@ async fn another_node_at_the_address_is_refused_and_named() {
     );
 }
 
-fn route(to: u64) -> RaftRoute {
+pub(super) fn route(to: u64) -> RaftRoute {
     RaftRoute {
         shard: Some(1),
         from: 5,
