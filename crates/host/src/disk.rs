@@ -1,9 +1,11 @@
 //! The disk as an argument. Every promise of durability rests on `sync` and `sync_dir` here.
 
+#[cfg(unix)]
+mod real;
+
 use std::cell::Cell;
 use std::fs;
 use std::io;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +13,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::Operation;
+#[cfg(unix)]
+pub use real::RealDisk;
 
 /// How to open a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +48,12 @@ pub trait Disk: Send + Sync + 'static {
     }
     /// Opens a file.
     fn open(&self, path: &Path, how: Open) -> io::Result<Box<dyn File>>;
+    /// Reads a file that the configuration names, at most so many bytes of it. It may be a pipe, such as the shell's
+    /// `<(…)`: a pipe can only be read once, so later calls return the same bytes.
+    fn read_configured(&self, path: &Path, most: u64) -> io::Result<Vec<u8>> {
+        read_start(&*self.open(path, Open::Read)?, most)
+    }
+
     /// Renames within the disk, replacing the target. Durable after `sync_dir` of its directory.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file. Durable after `sync_dir` of its directory.
@@ -157,22 +167,10 @@ impl DirLock {
 
 /// A directory that is held on to: nothing else can be taken for it, even once it is deleted.
 #[derive(Debug)]
+#[cfg_attr(not(unix), expect(dead_code, reason = "only the real disk has one"))]
 pub struct HeldDir {
     dir: fs::File,
     path: PathBuf,
-}
-
-impl HeldDir {
-    /// False if the path leads to another directory now, or to none. An error says neither.
-    pub fn is_there(&self) -> io::Result<bool> {
-        use io::ErrorKind::{NotADirectory, NotFound};
-        let now = match fs::metadata(&self.path) {
-            Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(false),
-            found => found?,
-        };
-        let held = self.dir.metadata()?;
-        Ok((held.dev(), held.ino()) == (now.dev(), now.ino()))
-    }
 }
 
 /// An open file. Positions are bytes from its beginning.
@@ -195,7 +193,10 @@ pub trait File: Send + Sync {
 
 /// Reads a file, at most so many bytes of it. Blocks.
 pub fn read_file(disk: &dyn Disk, path: &Path, most: u64) -> io::Result<Vec<u8>> {
-    let file = disk.open(path, Open::Read)?;
+    read_start(&*disk.open(path, Open::Read)?, most)
+}
+
+fn read_start(file: &dyn File, most: u64) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; usize::try_from(file.len()?.min(most)).unwrap_or(usize::MAX)];
     file.read_exact_at(&mut bytes, 0)?;
     Ok(bytes)
@@ -217,154 +218,4 @@ pub fn replace_file(disk: &dyn Disk, dir: &Path, path: &Path, bytes: &[u8]) -> i
     file.sync()?;
     disk.rename(&temporary, path)?;
     disk.sync_dir(dir)
-}
-
-/// Name of the file that a directory is locked by.
-const LOCK: &str = "lock";
-
-/// The machine's file system.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct RealDisk;
-
-impl Disk for RealDisk {
-    fn open(&self, path: &Path, how: Open) -> io::Result<Box<dyn File>> {
-        let mut options = fs::OpenOptions::new();
-        options.read(true).write(how != Open::Read);
-        let file = options.create_new(how == Open::Create).open(path)?;
-        Ok(Box::new(RealFile(file)))
-    }
-
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
-    }
-
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
-    }
-
-    fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        fs::remove_dir(path)
-    }
-
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir_all(path)
-    }
-
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        fs::File::open(path)?.sync_all()
-    }
-
-    fn list(&self, path: &Path) -> io::Result<Vec<PathBuf>> {
-        let entries = fs::read_dir(path)?.map(|entry| Ok(entry?.path()));
-        let mut paths: Vec<PathBuf> = entries.collect::<io::Result<_>>()?;
-        paths.sort();
-        Ok(paths)
-    }
-
-    fn space(&self, path: &Path) -> io::Result<Space> {
-        let volume = rustix::fs::statvfs(path)?;
-        Ok(Space {
-            free: volume.f_bavail.saturating_mul(volume.f_frsize),
-            total: volume.f_blocks.saturating_mul(volume.f_frsize),
-        })
-    }
-
-    fn lock(&self, dir: &Path, make: bool) -> io::Result<DirLock> {
-        let mut options = fs::OpenOptions::new();
-        options.read(true).write(make).create(make).truncate(false);
-        let file = match options.open(dir.join(LOCK)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound && !make => {
-                return Ok(DirLock::default());
-            }
-            opened => opened?,
-        };
-        match file.try_lock() {
-            Ok(()) => Ok(DirLock(Arc::new(Mutex::new(Some(file))))),
-            Err(fs::TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
-            Err(fs::TryLockError::Error(error)) => Err(error),
-        }
-    }
-
-    #[expect(clippy::disallowed_methods, reason = "this is the disk")]
-    fn hold(&self, dir: &Path) -> io::Result<Option<HeldDir>> {
-        Ok(Some(HeldDir {
-            dir: fs::File::open(dir)?,
-            path: dir.to_path_buf(),
-        }))
-    }
-}
-
-struct RealFile(fs::File);
-
-impl File for RealFile {
-    fn read_exact_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
-        self.0.read_exact_at(buf, at)
-    }
-
-    fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()> {
-        self.0.write_all_at(buf, at)
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        self.0.sync_data()
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_directory_that_is_deleted_moved_or_replaced_is_not_there() {
-        let root = tempfile::tempdir().unwrap();
-        let (dir, aside) = (root.path().join("data"), root.path().join("aside"));
-        let disk = RealDisk;
-        disk.create_dir_all(&dir).unwrap();
-        let held = disk.hold(&dir).unwrap().unwrap();
-        assert!(held.is_there().unwrap());
-        disk.rename(&dir, &aside).unwrap();
-        assert!(!held.is_there().unwrap());
-        disk.create_dir_all(&dir).unwrap();
-        assert!(!held.is_there().unwrap(), "another one");
-        disk.remove_dir(&dir).unwrap();
-        disk.rename(&aside, &dir).unwrap();
-        assert!(held.is_there().unwrap());
-        disk.remove_dir(&dir).unwrap();
-        disk.create_dir_all(&dir).unwrap();
-        assert!(!held.is_there().unwrap());
-    }
-
-    #[test]
-    fn a_directory_is_one_holders_at_a_time() {
-        let dir = tempfile::tempdir().unwrap();
-        let disk = RealDisk;
-        // Nobody has ever used it: a look leaves it as it is.
-        drop(disk.lock(dir.path(), false).unwrap());
-        assert_eq!(disk.list(dir.path()).unwrap().len(), 0);
-        let held = disk.lock(dir.path(), true).unwrap();
-        for make in [true, false] {
-            let refused = disk.lock(dir.path(), make).unwrap_err();
-            assert_eq!(refused.kind(), io::ErrorKind::WouldBlock);
-        }
-        let clone = held.clone();
-        drop(held);
-        assert!(disk.lock(dir.path(), true).is_err());
-        clone.release();
-        let held = disk.lock(dir.path(), false).unwrap();
-        held.keep();
-        drop(held);
-        assert!(disk.lock(dir.path(), true).is_err(), "the process is there");
-    }
 }
