@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use fanfare_edge::config::SessionLimits;
 use fanfare_host::{Listener, Seldom, Stream};
 use fanfare_rpc::client::ClientSettings;
 use futures_util::future::{BoxFuture, FutureExt as _};
@@ -83,7 +84,7 @@ impl Limits {
             connections,
             header_timeout: edge.header_timeout,
             idle_timeout: edge.idle_timeout,
-            head_bytes: 32 << 10,
+            head_bytes: SessionLimits::head_bytes(edge.max_topics),
             http2_streams: u32::try_from(connections).unwrap_or(u32::MAX),
             http2_resets: 1_000,
             http2_window: 256 << 10,

@@ -27,8 +27,10 @@ impl SignedIn {
         let keys = watch::Sender::new(Arc::new(Keys::secrets(SECRET).unwrap()));
         let rules = TokenRules {
             claim: "fanfare".to_owned(),
-            issuer: None,
-            audience: None,
+            subject_claim: "sub".to_owned(),
+            issuers: Vec::new(),
+            audiences: Vec::new(),
+            clock_skew: Duration::ZERO,
             max_lifetime: LIFETIME * 2,
             user: Templates {
                 subscribe: vec!["news".to_owned()],
@@ -66,6 +68,11 @@ impl SignedIn {
             credentials.version += 1;
             credentials.revoked = Revocations::from_iter([("anna".into(), revoked)]);
         });
+    }
+
+    pub(super) fn add_secret(&self) {
+        let both = Keys::secrets(&format!("{}\n{SECRET}", SECRET.to_uppercase()));
+        self.keys.send_replace(Arc::new(both.unwrap()));
     }
 
     pub(super) fn replace_secret(&self) {
