@@ -1,45 +1,44 @@
 //! The client that most programs want: subscribe and publish by name, and everything that may pass by itself is
 //! tried again. It puts `Publisher` and `Subscriber` to work, which have more to choose from.
 
+mod many;
 mod presence;
+mod publish;
+mod writer;
 
 use std::fmt;
 use std::future::IntoFuture;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use fanfare_core::gap::Since;
-use fanfare_core::message::{Ack, Content, Draft, Key, Meta, Tags};
 use fanfare_core::name::TopicName;
-use fanfare_core::position::Position;
-use fanfare_host::Clock;
-use fanfare_protocol::json::ack::Acked;
+use fanfare_host::within;
 use fanfare_protocol::secret::Secret;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{mpsc, oneshot, watch};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, watch};
 
-use crate::closing::{Closing, Watched};
+use crate::closing::Closing;
 use crate::endpoint::Endpoints;
 use crate::error::Error;
-use crate::fetched::Fetched;
-use crate::line::{Detour, Via};
 use crate::machine::{FixedToken, Machine};
-use crate::outbox::{Patience, PublishError};
+use crate::outbox::Patience;
 use crate::page::ReadPage;
-use crate::payload::Payload;
-use crate::pending::Pending;
-use crate::publisher::{PublishOptions, Publisher};
+use crate::publisher::Publisher;
 use crate::subscriber::{SubscribeOptions, Subscriber};
 use crate::subscription::{Subscription, Word};
-use crate::tally::{Tally, Ticket};
+use crate::tally::Tally;
+use crate::tokens::{Source, Store, TokenRequest};
+use crate::told::Told;
 use crate::transport::Transport;
 use crate::way::Way;
 
-/// Most messages without an outcome. Who awaits each before the next never has so many.
-const MOST: usize = 1_000;
+pub use many::{IntoPublish, PublishManyError};
+pub use publish::Publish;
+pub use writer::{Write, Writer};
+
 /// How long a message waits for the subscriptions that were asked for before it.
 const READY: Duration = Duration::from_secs(5);
 /// How long closing waits for acks.
@@ -49,8 +48,7 @@ const CLOSING: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 struct Reach {
     machine: Machine,
-    /// There must be a token from the beginning.
-    token_needed: bool,
+    source: Source,
     endpoints: Endpoints,
     patience: Duration,
     heartbeat: Duration,
@@ -59,24 +57,14 @@ struct Reach {
 
 struct Inner {
     reach: Reach,
-    /// That of `reach`, whose credentials end this client when there are none any more.
-    machine: Machine,
-    /// Started by the first message, with the way to it.
-    publisher: OnceLock<(Arc<Publisher>, mpsc::Sender<Waiting>)>,
-    /// Messages that the publisher has not taken yet.
-    waiting: Arc<Tally>,
+    tokens: Arc<Store>,
+    /// Both are started by the first message.
+    publisher: OnceLock<Arc<Publisher>>,
+    queue: Mutex<Option<mpsc::Sender<publish::Waiting>>>,
     /// Subscriptions that no node has answered yet.
     asked: Arc<Tally>,
     hurry: watch::Sender<()>,
     closing: Closing,
-}
-
-/// A message that the publisher has not taken yet. A task hands them over, in their order: who has asked for one may
-/// stop waiting, and holds up nobody.
-struct Waiting {
-    draft: Draft,
-    taken: oneshot::Sender<Result<Pending, PublishError>>,
-    _open: Ticket,
 }
 
 /// A client of a cluster. A clone is the same client. Make one for the whole program, inside or outside of a
@@ -99,8 +87,8 @@ impl Client {
             false => vec![Transport::Ws, Transport::Sse, Transport::LongPoll],
         };
         Self::of(Reach {
+            source: Source::Tokens(machine.tokens.clone()),
             machine,
-            token_needed: false,
             endpoints,
             patience: Patience::default().refused,
             heartbeat: Duration::from_secs(15),
@@ -110,14 +98,12 @@ impl Client {
 
     fn of(reach: Reach) -> Self {
         let closing = Closing::default();
-        let mut machine = reach.machine.clone();
-        let watched = Watched::new(machine.tokens, reach.token_needed, closing.clone());
-        machine.tokens = Arc::new(watched);
+        let tokens = Store::new(&reach.machine, reach.source.clone(), Some(closing.clone()));
         Self(Arc::new(Inner {
             reach,
-            machine,
+            tokens,
             publisher: OnceLock::new(),
-            waiting: Arc::default(),
+            queue: Mutex::default(),
             asked: Arc::default(),
             hurry: watch::Sender::default(),
             closing,
@@ -135,14 +121,15 @@ impl Client {
     #[must_use]
     pub fn token(self, token: impl Into<String>) -> Self {
         let token = FixedToken(Some(Secret::new(token)));
-        self.changed(|reach| reach.machine.tokens = Arc::new(token))
+        self.changed(|reach| reach.source = Source::Tokens(Arc::new(token)))
     }
 
     /// A new client that gets its tokens from an async function: `client.token_from(fetch_token)`. It is called for the
     /// first token, well before one expires, and when a node refuses one. Open connections continue with the new one.
     ///
-    /// After an error, which is logged, it is called again. `None` in place of a token says that the user has signed
-    /// out, and ends the client.
+    /// If the function fails, panics or takes more than 15 s, it is called again, and [`token_error`](Self::token_error)
+    /// says why. An empty token means anonymous. `None` says that the user has signed out, and ends the client, as does
+    /// a token of another user (`user_changed`).
     #[must_use]
     pub fn token_from<R, T, E>(self, fetch: impl Fn() -> R + Send + Sync + 'static) -> Self
     where
@@ -150,10 +137,55 @@ impl Client {
         T: Into<Option<String>>,
         E: fmt::Display,
     {
-        self.changed(|reach| {
-            reach.machine.tokens = Arc::new(Fetched::new(&reach.machine, fetch));
-            reach.token_needed = true;
-        })
+        self.token_with(move |_| fetch())
+    }
+
+    /// Like [`token_from`](Self::token_from), but the function is told why it is called, and which topics the client
+    /// needs. Use it if tokens grant rooms one by one.
+    #[must_use]
+    pub fn token_with<R, T, E>(
+        self,
+        fetch: impl Fn(TokenRequest) -> R + Send + Sync + 'static,
+    ) -> Self
+    where
+        R: Future<Output = Result<T, E>> + Send + 'static,
+        T: Into<Option<String>>,
+        E: fmt::Display,
+    {
+        self.changed(|reach| reach.source = Source::function(fetch))
+    }
+
+    /// Calls the token function now, for example after a login, a logout or a change of permissions. It returns once
+    /// the connections use the new token; a subscription that is not being read changes over when it is. It fails if that
+    /// takes longer than the client's [`patience`](Self::patience). With a fixed token it does nothing.
+    pub async fn refresh_token(&self) -> Result<(), Error> {
+        let Inner {
+            reach,
+            tokens,
+            closing,
+            ..
+        } = &*self.0;
+        let refreshed = tokio::select! { biased;
+            why = closing.closed() => return Err(why),
+            refreshed = within(&*reach.machine.clock, reach.patience, tokens.refresh()) => refreshed,
+        };
+        let late = || Error::Refused(Told::token_failed("no new token was in use in time").into());
+        match refreshed {
+            Some(refreshed) => refreshed.map_err(Error::Refused),
+            None => Err(tokens.error().unwrap_or_else(late)),
+        }
+    }
+
+    /// What is wrong with the client's tokens at the moment: `token_failed` with the function's error, or a node's last
+    /// refusal until a token is accepted again. The client keeps trying unless it is [`closed`](Self::closed).
+    pub fn token_error(&self) -> Option<Error> {
+        self.0.tokens.error()
+    }
+
+    /// Waits until the client has ended, and says why: it was closed, the user signed out or changed, or three new tokens
+    /// in a row were refused. Safe to cancel.
+    pub async fn closed(&self) -> Error {
+        self.0.closing.closed().await
     }
 
     /// A new client that waits so long for the first answer of any node, and with a message that no node has taken.
@@ -187,21 +219,6 @@ impl Client {
         }
     }
 
-    /// Publishes a message: text, bytes, a JSON value or any [`Payload`]. Awaiting it waits until the message is
-    /// safe, and tells where it stands.
-    pub fn publish(&self, topic: impl fmt::Display, payload: impl Into<Payload>) -> Publish {
-        Publish {
-            client: self.clone(),
-            topic: read(topic),
-            payload: payload.into(),
-            event: None,
-            tags: Vec::new(),
-            key: None,
-            expect: None,
-            ack: Ack::Committed,
-        }
-    }
-
     /// Reads messages that are there already: the last 50, if nothing else is said.
     pub fn page(&self, topic: impl fmt::Display) -> ReadPage {
         ReadPage::new(self.way(), read(topic))
@@ -210,18 +227,19 @@ impl Client {
     /// Waits until every message so far has its outcome. An error is the first failure since the last flush of
     /// which nobody heard, because its [`Pending`] was dropped.
     pub async fn flush(&self) -> Result<(), Error> {
-        self.0.waiting.earlier().await;
         match self.0.publisher.get() {
-            Some((publisher, _)) => Ok(publisher.flush().await?),
+            Some(publisher) => Ok(publisher.flush().await?),
             None => Ok(()),
         }
     }
 
     /// Connects now, where it waits before it tries again: for a button, or when the network is back. Subscriptions
-    /// that are connected check that: a dead connection is replaced within 5 s.
+    /// that are connected check that: a dead connection is replaced within 5 s. A token function that hangs or failed is
+    /// called again.
     pub fn retry(&self) {
+        self.0.tokens.retry();
         self.0.hurry.send_replace(());
-        if let Some((publisher, _)) = self.0.publisher.get() {
+        if let Some(publisher) = self.0.publisher.get() {
             publisher.retry();
         }
     }
@@ -231,21 +249,16 @@ impl Client {
     pub async fn close(&self) -> Result<(), Error> {
         let inner = &self.0;
         inner.closing.close(Error::Ended);
-        let clock = &inner.machine.clock;
-        let over = clock.now().saturating_add(CLOSING);
-        tokio::select! { biased;
-            () = inner.waiting.earlier() => {}
-            () = clock.sleep_until(over) => {}
-        }
-        if let Some((publisher, _)) = inner.publisher.get() {
-            publisher.close(over.saturating_sub(clock.now())).await;
+        if let Some(publisher) = inner.publisher.get() {
+            publisher.close(CLOSING).await;
         }
         self.flush().await
     }
 
     fn way(&self) -> Way {
         Way {
-            machine: self.0.machine.clone(),
+            machine: self.0.reach.machine.clone(),
+            tokens: self.0.tokens.clone(),
             endpoints: self.0.reach.endpoints.clone(),
             patience: self.0.reach.patience,
         }
@@ -256,91 +269,6 @@ impl Client {
             closing: self.0.closing.clone(),
             hurry: self.0.hurry.subscribe(),
         }
-    }
-
-    fn publisher(&self) -> &(Arc<Publisher>, mpsc::Sender<Waiting>) {
-        let Reach {
-            endpoints,
-            patience,
-            transports,
-            ..
-        } = &self.0.reach;
-        self.0.publisher.get_or_init(|| {
-            let via = match endpoints.grpc.is_empty() {
-                false => Via::Grpc,
-                true if transports.contains(&Transport::Ws) => Via::Ws,
-                true => Via::Http,
-            };
-            let options = PublishOptions {
-                via,
-                patience: Patience {
-                    refused: *patience,
-                    ..Patience::default()
-                },
-                ..PublishOptions::default()
-            };
-            let (machine, detour) = (self.0.machine.clone(), Detour::allowed());
-            let publisher = Publisher::start_with(machine, endpoints.clone(), options, detour);
-            let publisher = Arc::new(publisher);
-            let (waiting, queue) = mpsc::channel(MOST);
-            let machine = &self.0.machine;
-            machine.tasks.spawn(hand_over(
-                queue,
-                Arc::clone(&publisher),
-                Arc::clone(&self.0.asked),
-                self.0.closing.clone(),
-                Arc::clone(&machine.clock),
-            ));
-            (publisher, waiting)
-        })
-    }
-
-    async fn submit(&self, draft: Draft) -> Result<Pending, Error> {
-        let inner = &self.0;
-        if let Some(why) = inner.closing.why() {
-            return Err(why.of_publish());
-        }
-        let (publisher, queue) = self.publisher();
-        if inner.waiting.len() + publisher.pending() >= MOST {
-            return Err(Error::too_many(MOST));
-        }
-        let (taken, answer) = oneshot::channel();
-        let _open = inner.waiting.begin();
-        let waiting = Waiting {
-            draft,
-            taken,
-            _open,
-        };
-        queue.try_send(waiting).map_err(|refused| match refused {
-            TrySendError::Full(_) => Error::too_many(MOST),
-            TrySendError::Closed(_) => Error::Ended,
-        })?;
-        Ok(answer.await.map_err(|_| Error::Ended)??)
-    }
-}
-
-/// Hands messages to the publisher until the client is dropped.
-async fn hand_over(
-    mut queue: mpsc::Receiver<Waiting>,
-    publisher: Arc<Publisher>,
-    asked: Arc<Tally>,
-    closing: Closing,
-    clock: Arc<dyn Clock>,
-) {
-    while let Some(Waiting {
-        draft,
-        taken,
-        _open,
-    }) = queue.recv().await
-    {
-        // Else who subscribes and publishes at once would not receive the own message.
-        tokio::select! { biased;
-            () = asked.earlier() => {}
-            _ = closing.closed() => {}
-            () = clock.sleep(READY) => {}
-        }
-        // Who does not wait any more lets the message go its way.
-        taken.send(publisher.submit(draft).await).ok();
     }
 }
 
@@ -358,7 +286,8 @@ pub struct Subscribe {
 
 impl Subscribe {
     /// From where on: by default from the next message, else with the last so many of those that are there, all of
-    /// them, or those after a position.
+    /// them, or those after a position. [`Since::FIRST`] begins with the topic's first message, or with a gap if that is
+    /// gone.
     pub fn since(mut self, since: Since) -> Self {
         self.since = since;
         self
@@ -376,12 +305,17 @@ impl Subscribe {
             first_contact: Some(reach.patience),
             ..SubscribeOptions::new(vec![topic.clone()])
         };
-        let subscriber = Subscriber::new(inner.machine.clone(), reach.endpoints.clone(), options);
+        let subscriber = Subscriber::with_tokens(
+            reach.machine.clone(),
+            reach.endpoints.clone(),
+            options,
+            inner.tokens.clone(),
+        );
         let word = self.client.word();
         let mut opening = Box::pin(Subscription::open(subscriber.on_ladder(), word, topic));
         tokio::select! { biased;
             opened = &mut opening => return opened,
-            () = inner.machine.clock.sleep(READY) => drop(asked),
+            () = reach.machine.clock.sleep(READY) => drop(asked),
         }
         opening.await
     }
@@ -393,91 +327,6 @@ impl IntoFuture for Subscribe {
 
     fn into_future(self) -> Self::IntoFuture {
         self.open().boxed()
-    }
-}
-
-/// A message to be published; awaiting it publishes it.
-#[must_use = "a message is published when this is awaited"]
-pub struct Publish {
-    client: Client,
-    topic: Result<TopicName, Error>,
-    payload: Payload,
-    event: Option<String>,
-    tags: Vec<(String, String)>,
-    key: Option<Bytes>,
-    expect: Option<Position>,
-    ack: Ack,
-}
-
-impl Publish {
-    /// The name of its event, by which pages tell kinds of messages apart.
-    pub fn event(mut self, name: impl Into<String>) -> Self {
-        self.event = Some(name.into());
-        self
-    }
-
-    /// A tag; up to 16 of them.
-    pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
-        self.tags.push((key.into(), value.into()));
-        self
-    }
-
-    /// A key of your own, such as `order-17`: however often it is used within two minutes, there is one message.
-    /// By default each message has a random one.
-    pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
-        self.key = Some(Bytes::copy_from_slice(key.as_ref()));
-        self
-    }
-
-    /// Only if this is the topic's last message; [`Position::NONE`]: only if there is none.
-    pub fn expect(mut self, head: Position) -> Self {
-        self.expect = Some(head);
-        self
-    }
-
-    /// Whether to wait until the message is safe, or only until a node has it.
-    pub fn ack(mut self, ack: Ack) -> Self {
-        self.ack = ack;
-        self
-    }
-
-    /// Hands the message over, in order, and does not wait for its outcome: only while 64 others have none. Once this
-    /// was polled the message is on its way, also if it is dropped then.
-    pub async fn submit(self) -> Result<Pending, Error> {
-        let client = self.client.clone();
-        client.submit(self.draft()?).await
-    }
-
-    fn draft(self) -> Result<Draft, Error> {
-        let Payload {
-            content_type,
-            bytes,
-        } = self.payload;
-        let meta = Meta {
-            content_type,
-            event: self.event.map(|name| name.parse()).transpose()?,
-            tags: Tags::new(self.tags)?,
-        };
-        Ok(Draft {
-            topic: self.topic?,
-            content: Content {
-                payload: bytes,
-                meta: Arc::new(meta),
-            },
-            key: self.key.map(Key::new).transpose()?,
-            key_age_ms: 0,
-            ack: self.ack,
-            expect: self.expect,
-        })
-    }
-}
-
-impl IntoFuture for Publish {
-    type Output = Result<Acked, Error>;
-    type IntoFuture = BoxFuture<'static, Self::Output>;
-
-    fn into_future(self) -> Self::IntoFuture {
-        async move { Ok(self.submit().await?.outcome().await?) }.boxed()
     }
 }
 

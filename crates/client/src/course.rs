@@ -13,6 +13,8 @@ const LONGEST: Duration = Duration::from_secs(30);
 /// For so long a wish to hurry holds: until a dead session was found out, and an attempt after it.
 const HURRY: Duration = Duration::from_secs(10);
 const FIRST: Duration = Duration::from_millis(500);
+/// While this machine has no network, an attempt loads no node, and the next one follows after at most this time.
+pub(crate) const OFFLINE_RETRY: Duration = Duration::from_secs(1);
 
 /// A random time below min(30 s, 0.5 s × 2^`tries`). `chance` is 64 random bits.
 pub fn back_off(tries: u32, chance: u64) -> Duration {
@@ -63,11 +65,13 @@ impl Course {
     /// The node has answered: from now on the session is good.
     pub fn on_good(&mut self, now: Duration) {
         self.good_since.get_or_insert(now);
+        self.renewed = false;
     }
 
     /// Somebody does not want to wait. What seems to be connected may be dead, and an unsteady network cuts again.
     pub(crate) fn on_hurry(&mut self, now: Duration) {
         self.hurried = Some(now.saturating_add(HURRY));
+        self.tries = 0;
     }
 
     /// An attempt or a session ended.
@@ -106,10 +110,18 @@ impl Course {
                 elsewhere: true,
                 renew: false,
             },
+            Ending::NotConnected(_) if ending.is_local() => {
+                self.unreached = 0;
+                Next::Again {
+                    after: OFFLINE_RETRY - back_off(0, chance) / 2,
+                    elsewhere: true,
+                    renew: false,
+                }
+            }
             // A node that does not answer may be gone, so the next one is asked.
             Ending::NotConnected(_) | Ending::Cut(_) => {
                 self.unreached = 0;
-                self.again(Duration::ZERO, true, false, chance)
+                self.again(Duration::ZERO, true, chance)
             }
             Ending::Told(told) => self.after_word(told, chance),
         }
@@ -121,7 +133,12 @@ impl Course {
             Advice::Reauthenticate if self.renewed => Next::GiveUp,
             Advice::Reauthenticate => {
                 self.renewed = true;
-                self.again(told.retry_after(), false, true, chance)
+                // The node is healthy, so this does not add to the back-off.
+                Next::Again {
+                    after: back_off(0, chance).saturating_add(told.retry_after()),
+                    elsewhere: false,
+                    renew: true,
+                }
             }
             Advice::Reroute if !self.rerouted => {
                 self.rerouted = true;
@@ -131,20 +148,20 @@ impl Course {
                     renew: false,
                 }
             }
-            Advice::Reroute => self.again(told.retry_after(), true, false, chance),
+            Advice::Reroute => self.again(told.retry_after(), true, chance),
             Advice::RetryLater | Advice::RetrySameKey => {
-                self.again(told.retry_after(), false, false, chance)
+                self.again(told.retry_after(), false, chance)
             }
         }
     }
 
-    fn again(&mut self, asked: Duration, elsewhere: bool, renew: bool, chance: u64) -> Next {
+    fn again(&mut self, asked: Duration, elsewhere: bool, chance: u64) -> Next {
         let after = back_off(self.tries, chance).saturating_add(asked);
         self.tries = self.tries.saturating_add(1);
         Next::Again {
             after,
             elsewhere,
-            renew,
+            renew: false,
         }
     }
 }
@@ -253,9 +270,19 @@ mod tests {
         assert_eq!(course.on_end(&expired, S, 0), Next::GiveUp);
         course.on_good(S);
         assert!(matches!(
-            course.on_end(&expired, 60 * S, 0),
+            course.on_end(&expired, 2 * S, 0),
             Next::Again { renew: true, .. }
         ));
+    }
+
+    #[test]
+    fn without_a_network_it_tries_every_second() {
+        let offline = Ending::NotConnected("n1:80: Network is unreachable (os error 101)".into());
+        let mut course = Course::among(1);
+        for chance in 0..100 {
+            let after = waits(course.on_end(&offline, S, chance * 7_919));
+            assert!(S / 2 < after && after <= S, "{after:?}");
+        }
     }
 
     #[test]

@@ -1,194 +1,242 @@
-//! The credential that one connection after the other shows, and its renewal while a connection goes on.
+//! The token of one subscriber, publisher, visit or request: which one its connection uses, how an open connection
+//! changes to the next one, and what a refusal means for it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use fanfare_core::code::{Advice, Code};
+use fanfare_host::Clock;
 use fanfare_protocol::json::client_frame::ClientFrame;
 use fanfare_protocol::json::server_frame::ServerFrame;
-use fanfare_protocol::secret::Secret;
-use futures_util::future::FutureExt as _;
-use parking_lot::Mutex;
 
-use crate::machine::{Machine, NO_TOKEN, Tokens, Work, bearer};
-use crate::told::Ending;
+use crate::tokens::{Interest, Store, Token, Usage};
+use crate::told::{Ending, Status, Told};
 
-/// With less time left nothing is renewed in place: the session ends, and the next one shows another credential.
-const LEAST: Duration = Duration::from_secs(1);
-/// Renewals have ids above it, requests and drafts below.
-const IDS: u64 = 1 << 52;
-/// How API keys begin. A node takes them in headers alone.
-const API_KEY: &str = "ffk_";
+/// The ids of `refresh` frames are above this, and those of all other frames are below.
+const REFRESH_IDS: u64 = 1 << 52;
+/// A `refresh` that a node could not check yet is sent again after this time.
+const REFRESH_AGAIN: Duration = Duration::from_secs(1);
 
-#[derive(Clone, Default)]
-struct Last {
-    shown: Option<Secret>,
-    /// By a node.
-    refused: bool,
-    /// The next one is asked for, and not there yet.
-    awaited: bool,
+/// A node's response to `refresh`: in how many ms the token expires, or why the old one stays in use.
+pub(crate) type Refreshed = Result<Option<u64>, Box<Told>>;
+
+/// Recognizes the response to a `refresh`.
+pub(crate) fn refreshed(frame: &ServerFrame) -> Option<Refreshed> {
+    if let ServerFrame::Error { id, problem } = frame
+        && id.is_some_and(|id| id > REFRESH_IDS)
+    {
+        return Some(Err(Told::new(problem.clone(), Status::None).into()));
+    }
+    let ServerFrame::Refreshed(refreshed) = frame else {
+        return None;
+    };
+    Some(Ok(refreshed.expires_in_ms))
 }
 
-/// What the connections of one purpose show. A clone is the same.
-#[derive(Clone)]
+/// How an open connection changes to a newer token.
+pub(crate) enum Switch {
+    /// It is the same token, from a later call.
+    Nothing,
+    /// Send this frame.
+    Refresh(Box<ClientFrame<String>>),
+    Reconnect,
+}
+
+/// What the end of a connection or request has to do with its token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The token was refused. Try again with the next one.
+    Token,
+    /// The token does not grant a topic: see [`Credential::may_retry`].
+    Denied,
+    Other,
+}
+
+/// Marks a connection as being read until it is dropped.
+pub(crate) struct Reading(Arc<Usage>);
+
+impl Drop for Reading {
+    fn drop(&mut self) {
+        self.0.is_read.store(false, Ordering::SeqCst);
+    }
+}
+
+/// See the module.
 pub(crate) struct Credential {
-    tokens: Arc<dyn Tokens>,
-    last: Arc<Mutex<Last>>,
+    pub(crate) store: Arc<Store>,
+    clock: Arc<dyn Clock>,
+    usage: Arc<Usage>,
+    /// The token of the current or last connection, and whether a node has accepted it there.
+    used: Option<Arc<Token>>,
+    accepted: bool,
+    /// The token of a `refresh` that has no response yet.
+    offered: Option<Arc<Token>>,
+    /// When the next `refresh` may be sent, if the last one failed.
+    offer_at: Option<Duration>,
+    offers: u64,
 }
 
 impl Credential {
-    pub(crate) fn new(machine: &Machine) -> Self {
+    pub(crate) fn new(store: Arc<Store>, clock: Arc<dyn Clock>) -> Self {
         Self {
-            tokens: Arc::clone(&machine.tokens),
-            last: Arc::default(),
+            usage: store.usage(),
+            store,
+            clock,
+            used: None,
+            accepted: false,
+            offered: None,
+            offer_at: None,
+            offers: 0,
         }
     }
 
-    /// The value of the next connection's `authorization` header.
-    pub(crate) async fn header(&self) -> Option<String> {
-        let Last { shown, refused, .. } = {
-            let mut last = self.last.lock();
-            last.awaited = true;
-            last.clone()
-        };
-        let asked = match shown {
-            Some(shown) if refused => self.tokens.after(&shown, true),
-            Some(_) | None => self.tokens.token(refused),
-        };
-        let shown = asked.await;
-        let header = shown.as_ref().map(bearer);
-        *self.last.lock() = Last {
-            shown,
-            ..Last::default()
-        };
-        header
+    pub(crate) fn reading(&self) -> Reading {
+        self.usage.is_read.store(true, Ordering::SeqCst);
+        Reading(self.usage.clone())
     }
 
-    /// Why there is no connection, if it waits for a token.
-    pub(crate) fn missing(&self) -> Option<Ending> {
-        let missing = || Ending::NotConnected(NO_TOKEN.to_owned());
-        self.last.lock().awaited.then(missing)
+    /// The number of the call that returned the token in use.
+    pub(crate) fn call(&self) -> u64 {
+        self.used.as_ref().map_or(0, |token| token.call)
     }
 
-    /// A node did not take the last one.
-    pub(crate) fn on_refused(&self) {
-        self.last.lock().refused = true;
+    /// True if a user has logged out between the token in use and this one.
+    pub(crate) fn is_logout(&self, token: &Token) -> bool {
+        let used = self.used.as_ref();
+        used.is_some_and(|used| used.login != token.login)
     }
 
-    /// A node took the last one.
-    pub(crate) fn on_taken(&self) {
-        self.tokens.taken();
+    /// A connection or request begins with this token.
+    pub(crate) fn on_connect(&mut self, token: Arc<Token>) {
+        self.usage.serial.store(token.serial, Ordering::SeqCst);
+        self.used = Some(token);
+        (self.accepted, self.offered, self.offer_at) = (false, None, None);
     }
 
-    /// Another one than the last, if there is one already that an open connection may show.
-    async fn successor(self) -> Option<Secret> {
-        let Last { shown, refused, .. } = self.last.lock().clone();
-        let shown = shown?;
-        let next = self.tokens.after(&shown, refused).await?;
-        (next != shown && !next.expose().starts_with(API_KEY)).then_some(next)
+    /// The connection is gone.
+    pub(crate) fn on_disconnect(&mut self) {
+        self.usage.serial.store(0, Ordering::SeqCst);
+        (self.offered, self.offer_at) = (None, None);
     }
-}
 
-/// What a node says of the credential of an open WebSocket.
-#[derive(Clone, Copy)]
-pub(crate) enum Lease {
-    /// It is good for so many ms; `None`: for ever.
-    Ends(Option<u64>),
-    /// The next one was refused: the old one stays in force.
-    Refused,
-}
-
-impl Lease {
-    /// What the answer to a renewal says.
-    pub(crate) fn of(frame: &ServerFrame) -> Option<Self> {
-        if let ServerFrame::Refreshed(refreshed) = frame {
-            return Some(Self::Ends(refreshed.expires_in_ms));
-        }
-        matches!(frame, ServerFrame::Error { id: Some(id), .. } if *id > IDS)
-            .then_some(Self::Refused)
-    }
-}
-
-/// When an open WebSocket shows its next credential.
-pub(crate) struct Renewal {
-    machine: Machine,
-    credential: Credential,
-    /// When the present one ends.
-    ends: Duration,
-    /// When the next one is asked for.
-    at: Option<Duration>,
-    asking: Option<Work<Option<Secret>>>,
-    /// It is there, and was not shown yet.
-    next: Option<Secret>,
-    ids: u64,
-}
-
-impl Renewal {
-    pub(crate) fn new(machine: Machine, credential: Credential) -> Self {
-        Self {
-            machine,
-            credential,
-            ends: Duration::ZERO,
-            at: None,
-            asking: None,
-            next: None,
-            ids: IDS,
+    /// A node responded in a way that shows that the token is valid.
+    pub(crate) fn on_accepted(&mut self) {
+        if let Some(token) = &self.used
+            && !std::mem::replace(&mut self.accepted, true)
+        {
+            self.store.on_accepted(token);
         }
     }
 
-    /// A node says how the present one stands.
-    pub(crate) fn on_lease(&mut self, lease: Lease) {
-        match lease {
-            Lease::Ends(after_ms) => {
-                let after = Duration::from_millis(after_ms.unwrap_or(0));
-                self.ends = self.machine.clock.now().saturating_add(after);
-                self.plan();
+    /// A node accepted the token, and said in how many ms it expires.
+    pub(crate) fn on_welcome(&mut self, expires_in_ms: Option<u64>) {
+        self.on_accepted();
+        if let (Some(token), Some(left)) = (&self.used, expires_in_ms) {
+            self.store.on_expiry(token, Duration::from_millis(left));
+        }
+    }
+
+    /// True while a `refresh` has no response.
+    pub(crate) fn is_refreshing(&self) -> bool {
+        self.offered.is_some()
+    }
+
+    /// True if the open connection should change to this token now.
+    fn is_due(&self, token: &Token) -> bool {
+        let is_free = || self.offered.is_none() && self.offer_at.is_none();
+        token.call > self.call() && (is_free() || self.is_logout(token))
+    }
+
+    /// The token that the open connection should change to now, if there is one.
+    pub(crate) fn newer(&mut self) -> Result<Option<Arc<Token>>, Box<Told>> {
+        if self.store.is_fixed() {
+            return Ok(None);
+        }
+        self.offer_at.take_if(|at| *at <= self.clock.now());
+        Ok(self.store.current()?.filter(|token| self.is_due(token)))
+    }
+
+    /// Waits until [`newer`](Self::newer) may have something to return. Safe to cancel.
+    pub(crate) async fn changed(&self) {
+        if self.store.is_fixed() {
+            return std::future::pending().await;
+        }
+        tokio::select! { biased;
+            _ = self.store.token(|token| self.is_due(token)) => {}
+            () = crate::machine::sleep(&*self.clock, self.offer_at) => {}
+        }
+    }
+
+    /// Changes to a newer token. Only a WebSocket can do that without a new connection.
+    pub(crate) fn switch(&mut self, token: Arc<Token>, is_socket: bool) -> Switch {
+        let Some(used) = &self.used else {
+            return Switch::Reconnect;
+        };
+        if used.serial == token.serial {
+            self.used = Some(token);
+            return Switch::Nothing;
+        }
+        match &token.secret {
+            Some(secret) if is_socket && token.can_refresh(used) => {
+                self.offers += 1;
+                let frame = ClientFrame::Refresh {
+                    id: REFRESH_IDS + self.offers,
+                    token: secret.clone(),
+                };
+                self.offered = Some(token);
+                Switch::Refresh(Box::new(frame))
             }
-            Lease::Refused => self.credential.on_refused(),
+            Some(_) | None => Switch::Reconnect,
         }
     }
 
-    /// After 75 to 85 % of the time that is left, so that not all connections ask at once.
-    fn plan(&mut self) {
-        let now = self.machine.clock.now();
-        let left = self.ends.saturating_sub(now);
-        self.at = (left >= LEAST).then(|| {
-            let chance = u32::try_from(self.machine.chance.next_u64() % 101).unwrap_or(0);
-            now.saturating_add((left / 1_000).saturating_mul(750 + chance))
-        });
-    }
-
-    /// Waits until there is another credential to show. Safe to cancel: it is there until `on_shown`.
-    pub(crate) async fn due(&mut self) {
-        while self.next.is_none() {
-            let Some(at) = self.at else {
-                return std::future::pending().await;
-            };
-            self.machine.clock.sleep_until(at).await;
-            let credential = &self.credential;
-            let ask = || Mutex::new(credential.clone().successor().boxed());
-            self.next = self.asking.get_or_insert_with(ask).get_mut().await;
-            self.asking = None;
-            // Until the node has answered, and if there was nothing new.
-            self.plan();
-        }
-    }
-
-    /// The frame that shows it.
-    pub(crate) fn frame(&mut self) -> Option<ClientFrame<String>> {
-        let token = self.next.clone()?;
-        self.ids += 1;
-        Some(ClientFrame::Refresh {
-            id: self.ids,
-            token,
-        })
-    }
-
-    /// It has left.
-    pub(crate) fn on_shown(&mut self) {
-        *self.credential.last.lock() = Last {
-            shown: self.next.take(),
-            ..Last::default()
+    pub(crate) fn on_refreshed(&mut self, response: Refreshed) {
+        let Some(token) = self.offered.take() else {
+            return;
         };
+        match response {
+            Ok(expires_in_ms) => {
+                self.on_connect(token);
+                self.on_welcome(expires_in_ms);
+            }
+            Err(told) if matches!(told.advice(), Advice::Reauthenticate | Advice::GiveUp) => {
+                self.store.on_refused(&token, &told, false);
+            }
+            Err(told) => {
+                let after = told.retry_after().max(REFRESH_AGAIN);
+                self.offer_at = Some(self.clock.now().saturating_add(after));
+            }
+        }
+    }
+
+    /// Tells the store what an error says about the token in use.
+    pub(crate) fn on_error(&mut self, ending: &Ending) -> Cause {
+        let Some(token) = self.used.clone() else {
+            return Cause::Other;
+        };
+        let Ending::Told(told) = ending else {
+            self.store.on_unanswered(&token);
+            return Cause::Other;
+        };
+        let wants_token = told.advice() == Advice::Reauthenticate;
+        if told.is(Code::Forbidden) || (wants_token && token.secret.is_none()) {
+            self.on_accepted();
+            return Cause::Denied;
+        }
+        if wants_token && !self.store.is_fixed() {
+            self.store.on_refused(&token, told, true);
+            return Cause::Token;
+        }
+        Cause::Other
+    }
+
+    /// After [`Cause::Denied`]: true if a newer token may grant the topic. One is then being fetched, and its `call` will
+    /// be above [`call`](Self::call).
+    pub(crate) fn may_retry(&self, interest: &Interest) -> bool {
+        // A node ends topics for a new token before it confirms the `refresh`.
+        let token = self.offered.as_ref().or(self.used.as_ref());
+        token.is_some_and(|token| interest.on_denied(token))
     }
 }
 

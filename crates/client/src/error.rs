@@ -41,7 +41,8 @@ pub enum Error {
 
 impl Error {
     /// A name for programs: of a node's refusal that of `docs/protocol.md`, else `outcome_unknown`,
-    /// `unreachable`, `closed`, `unsupported`, `invalid_topic` or `invalid_argument`.
+    /// `unreachable`, `closed`, `unsupported`, `invalid_topic`, `invalid_argument`, `too_many`, `earlier_failed`,
+    /// `signed_out`, `user_changed` or `token_failed`.
     pub fn code(&self) -> &str {
         match self {
             Self::Refused(told) => told.problem.code.as_str(),
@@ -73,15 +74,7 @@ impl Error {
         }
     }
 
-    /// So many messages wait for their outcome that no other one is taken.
-    pub(crate) fn too_many(most: usize) -> Self {
-        let detail =
-            format!("{most} messages are still waiting for an answer: wait for some of them first");
-        let outcome = Some(Outcome::NotPlaced);
-        Self::refused(Named::Other("too_many".to_owned()), outcome, detail)
-    }
-
-    /// The same of a message that was not sent for it.
+    /// The same error for a message that was not sent because of it.
     pub(crate) fn of_publish(self) -> Self {
         let mut error = self;
         if let Self::Refused(told) = &mut error {
@@ -90,24 +83,10 @@ impl Error {
         error
     }
 
-    /// There were credentials, and there are none any more.
-    pub(crate) fn signed_out() -> Self {
-        let detail = "there is no token any more: sign in again, and create a new client";
-        Self::refused(
-            Named::Other("signed_out".to_owned()),
-            None,
-            detail.to_owned(),
-        )
-    }
-
-    fn refused(
-        code: Named<fanfare_core::code::Code>,
-        outcome: Option<Outcome>,
-        detail: String,
-    ) -> Self {
+    fn refused(code: Named<fanfare_core::code::Code>, detail: String) -> Self {
         let problem = Problem {
             code,
-            outcome: outcome.map(Into::into),
+            outcome: None,
             advice: None,
             detail,
             field: None,
@@ -122,7 +101,7 @@ impl Error {
 
 /// What to look at, if not at one's own function.
 fn hint(why: &str) -> &'static str {
-    match why == NO_TOKEN {
+    match why.starts_with(NO_TOKEN) {
         true => "",
         false => ". Is the address right, and is the node running?",
     }
@@ -162,9 +141,7 @@ impl From<Ending> for Error {
 impl From<TopicEnd> for Error {
     fn from(end: TopicEnd) -> Self {
         match end.code {
-            Some(code) => {
-                Self::refused(code, None, format!("`{}` ended: {}", end.topic, end.detail))
-            }
+            Some(code) => Self::refused(code, format!("`{}` ended: {}", end.topic, end.detail)),
             None => Self::Ended,
         }
     }

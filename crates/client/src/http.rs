@@ -68,7 +68,12 @@ impl Http {
         &mut self,
         mut request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, Ending> {
-        let host = self.address.as_str().parse().map_err(not_connected)?;
+        let base = self.address.base();
+        if !base.is_empty() {
+            let uri = format!("{base}{}", request.uri());
+            *request.uri_mut() = uri.parse().map_err(not_connected)?;
+        }
+        let host = self.address.host().parse().map_err(not_connected)?;
         let headers = request.headers_mut();
         headers.insert(header::HOST, host);
         headers.insert(header::USER_AGENT, AGENT);

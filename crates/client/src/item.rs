@@ -133,6 +133,10 @@ impl fmt::Display for Delivery {
             match c {
                 '\t' => write!(f, "{c}")?,
                 c if c.is_control() => write!(f, "{}", c.escape_default())?,
+                // These change the direction of the text around them.
+                '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+                    write!(f, "{}", c.escape_default())?;
+                }
                 c => write!(f, "{c}")?,
             }
         }

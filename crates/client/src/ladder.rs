@@ -1,6 +1,7 @@
 //! Which transport a subscription takes: the first that works, and from a lesser one back to the first now
 //! and then. A value; time is an argument.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::told::Ending;
@@ -25,6 +26,8 @@ pub(crate) struct Ladder {
     failures: u32,
     /// Rungs given up since something worked.
     dropped: usize,
+    /// Rungs that were refused since something worked.
+    refused: BTreeSet<usize>,
     /// The rung to go back to if the first one fails again.
     home: Option<usize>,
     /// When the first rung is tried again, and how often it was.
@@ -42,6 +45,7 @@ impl Ladder {
             works: false,
             failures: 0,
             dropped: 0,
+            refused: BTreeSet::new(),
             home: None,
             again_at: None,
             tried: 0,
@@ -63,6 +67,7 @@ impl Ladder {
         self.works = true;
         self.failures = 0;
         self.dropped = 0;
+        self.refused.clear();
         self.home = None;
         if self.at == 0 {
             self.tried = 0;
@@ -85,7 +90,9 @@ impl Ladder {
     /// one was refused.
     pub(crate) fn on_end(&mut self, ending: &Ending, good: bool) -> bool {
         // Where nobody listens, and after a good session, no transport is to blame.
-        if good || matches!(ending, Ending::NotConnected(_)) {
+        // A proxy may begin to refuse a transport at any time, though.
+        let is_of_proxy = matches!(ending, Ending::Told(told) if told.is_of_proxy());
+        if (good && !is_of_proxy) || matches!(ending, Ending::NotConnected(_)) {
             return false;
         }
         if let Some(home) = self.home.take() {
@@ -101,12 +108,18 @@ impl Ladder {
         if !refused && self.failures < enough {
             return false;
         }
+        if refused {
+            self.refused.insert(self.at);
+        }
         self.at = (self.at + 1) % self.rungs.max(1);
         self.works = false;
         self.failures = 0;
         self.again_at = None;
         self.dropped += 1;
-        self.dropped < self.rungs
+        match refused {
+            true => self.refused.len() < self.rungs,
+            false => self.dropped < self.rungs,
+        }
     }
 }
 
@@ -162,6 +175,16 @@ mod tests {
         let again = [403, 403, 403].map(|status| ladder.on_end(&refused(status), false));
         assert_eq!(again, [true, true, false]);
         assert_eq!(rungs(&mut Ladder::new(3, 5), &[refused(502)]), [0]);
+    }
+
+    #[test]
+    fn a_refusal_of_a_proxy_is_not_final_after_an_outage_or_a_good_session() {
+        let mut ladder = Ladder::new(3, 1);
+        rungs(&mut ladder, &[cut(), cut(), cut()]);
+        assert!(ladder.on_end(&refused(403), false));
+        ladder.on_good(S);
+        assert!(ladder.on_end(&refused(403), true));
+        assert_eq!(ladder.at(), 2);
     }
 
     #[test]

@@ -2,18 +2,22 @@
 
 use std::time::Duration;
 
+use fanfare_host::within;
 use fanfare_rpc::client::Answers;
 use fanfare_rpc::public::StreamDraft;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
-use crate::credential::Credential;
+use crate::credential::Refreshed;
 use crate::endpoint::Address;
 use crate::http::Http;
 use crate::machine::{Machine, NO_HEADER};
 use crate::outbox::Sent;
 use crate::socket;
 use crate::told::Ending;
+
+/// How long a node may take to accept a publish stream.
+const OPEN: Duration = Duration::from_secs(15);
 
 /// How drafts travel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,8 +45,8 @@ pub(crate) enum Line {
     Http {
         /// `None` while it is at work.
         http: Option<Http>,
-        /// What each request shows.
-        credential: Credential,
+        /// The value of each request's `authorization` header.
+        header: Option<String>,
         work: Option<BoxFuture<'static, (u64, Sent, Http)>>,
     },
 }
@@ -51,10 +55,11 @@ pub(crate) enum Line {
 pub(crate) enum News {
     Open(Line),
     Sent(u64, Sent),
+    Refreshed(Refreshed),
 }
 
 /// When drafts go over HTTP, since no WebSocket gets through.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Detour {
     /// Whether there is one at all.
     allowed: bool,
@@ -116,10 +121,12 @@ pub(crate) enum AnswerSource {
 
 impl AnswerSource {
     /// What became of the next draft, or the end. Safe to cancel.
-    async fn next(&mut self) -> Result<(u64, Sent), Ending> {
+    async fn next(&mut self) -> Result<News, Ending> {
         match self {
             Self::Grpc(answers) => match answers.next().await? {
-                Some((id, result)) => Ok((id, result.map(Into::into).map_err(Into::into))),
+                Some((id, result)) => {
+                    Ok(News::Sent(id, result.map(Into::into).map_err(Into::into)))
+                }
                 None => Err(Ending::Cut("the publish stream ended".to_owned())),
             },
             Self::Ws(answers) => answers.next().await,
@@ -133,33 +140,33 @@ impl Line {
         machine: Machine,
         via: Via,
         address: Address,
-        credential: Credential,
+        header: Option<String>,
         window: usize,
     ) -> Result<Self, Ending> {
         let (drafts, rx) = mpsc::channel(window);
         let answers = match via {
-            // Before a draft leaves: the first token may take a while.
             Via::Http => {
-                credential.header().await;
                 return Ok(Self::Http {
-                    credential,
+                    header,
                     http: Some(Http::new(machine, address)),
                     work: None,
                 });
             }
             Via::Ws => {
-                let answers = socket::open(&machine, &address, &credential, rx).await?;
+                let answers = socket::open(&machine, &address, header.as_deref(), rx).await?;
                 AnswerSource::Ws(Box::new(answers))
             }
             Via::Grpc => {
                 let bad = |why: &str| Ending::NotConnected(why.to_owned());
                 let client = machine.grpc(&address.dial_grpc());
                 let mut client = client.ok_or_else(|| bad("that is not an address"))?;
-                if let Some(text) = credential.header().await {
+                if let Some(text) = header {
                     let client_of = client.authorized(&text);
                     client = client_of.ok_or_else(|| bad(NO_HEADER))?;
                 }
-                let answers = client.publish_stream(rx).await;
+                let opened = within(&*machine.clock, OPEN, client.publish_stream(rx)).await;
+                let answers =
+                    opened.ok_or_else(|| bad(&format!("{address}: no answer in time")))?;
                 let answers = answers.map_err(|error| match error.into() {
                     Ending::NotConnected(why) => Ending::NotConnected(format!("{address}: {why}")),
                     other @ (Ending::Cut(_) | Ending::Told(_)) => other,
@@ -173,11 +180,22 @@ impl Line {
         })
     }
 
+    /// The WebSocket, if the line is one.
+    pub(crate) fn socket(&self) -> Option<&socket::Answers> {
+        match self {
+            Self::Stream {
+                answers: AnswerSource::Ws(socket),
+                ..
+            } => Some(socket),
+            Self::Stream { .. } | Self::Http { .. } | Self::Opening(_) | Self::Down { .. } => None,
+        }
+    }
+
     /// What happens next, or the end. Safe to cancel.
     pub(crate) async fn next(&mut self) -> Result<News, Ending> {
         let (id, sent) = match self {
             Self::Opening(opening) => return opening.await.map(News::Open),
-            Self::Stream { answers, .. } => answers.next().await?,
+            Self::Stream { answers, .. } => return answers.next().await,
             Self::Http { http, work, .. } => {
                 let Some(running) = work.as_mut() else {
                     return std::future::pending().await;

@@ -13,7 +13,9 @@ use http::{header, request};
 use parking_lot::Mutex;
 use tokio_util::task::TaskTracker;
 
-/// Where credentials come from.
+use crate::tokens::{TokenReason, TokenRequest};
+
+/// Where credentials come from. The client keeps a token until it is about to expire or a node refuses it.
 pub trait Tokens: Send + Sync + 'static {
     /// A JWT or API key; `None`: none. `renew` is true if a node did not take the last one.
     fn token(&self, renew: bool) -> BoxFuture<'static, Option<Secret>>;
@@ -21,11 +23,30 @@ pub trait Tokens: Send + Sync + 'static {
     /// A node took the last one. When it is refused later, a new one may be on its way, and worth waiting for.
     fn taken(&self) {}
 
-    /// The successor of `last`, which a node has refused, or which ends soon. Each connection asks for itself, and may
-    /// be given what another one was given before. By default it is that of [`token`](Self::token).
+    /// The successor of `last`, which a node has refused, or which ends soon. By default it is that of [`token`](Self::token).
     fn after(&self, last: &Secret, refused: bool) -> BoxFuture<'static, Option<Secret>> {
         let _ = last;
         self.token(refused)
+    }
+
+    /// The method that publishers and subscribers call. Implement it to see the topics that the token should grant. By
+    /// default it calls [`after`](Self::after) if there is a `last` token, and otherwise [`token`](Self::token).
+    fn for_request(
+        &self,
+        request: &TokenRequest,
+        last: Option<&Secret>,
+    ) -> BoxFuture<'static, Option<Secret>> {
+        let refused = request.reason == TokenReason::Refused;
+        match last {
+            Some(last) => self.after(last, refused),
+            None => self.token(refused),
+        }
+    }
+
+    /// How long the client keeps asking if a token that was valid is refused, and this source returns it again. `None`,
+    /// the default, means without end. Zero means that the token never changes, so the client asks only once.
+    fn retry_limit(&self) -> Option<Duration> {
+        None
     }
 }
 
@@ -36,6 +57,10 @@ pub struct FixedToken(pub Option<Secret>);
 impl Tokens for FixedToken {
     fn token(&self, _renew: bool) -> BoxFuture<'static, Option<Secret>> {
         std::future::ready(self.0.clone()).boxed()
+    }
+
+    fn retry_limit(&self) -> Option<Duration> {
+        Some(Duration::ZERO)
     }
 }
 
@@ -114,7 +139,7 @@ pub(crate) const NO_HEADER: &str = "the token has characters that a header canno
 
 /// How a credential is shown in a header.
 pub(crate) fn bearer(token: &Secret) -> String {
-    format!("Bearer {}", token.expose())
+    format!("Bearer {}", token.expose().trim())
 }
 
 /// Work that goes on whenever its owner is asked for something. Owners are shared between threads, and a bare future

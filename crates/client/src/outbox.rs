@@ -2,19 +2,24 @@
 //! which is sent again, when it is given up (protocol section 11, rule 4). A value; time and chance
 //! are arguments.
 
+mod failure;
+mod steering;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fanfare_core::code::{Advice, Code, Outcome};
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
-use fanfare_core::receipt::Refusal;
 use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::spelling::Named;
 
-use crate::course::back_off;
+use crate::course::{OFFLINE_RETRY, back_off};
 use crate::lanes::Lanes;
-use crate::told::{Ending, Status, Told};
+use crate::told::{Ending, Told};
+
+pub use failure::PublishError;
+pub(crate) use failure::{earlier_failed, too_large};
 
 /// How long a publisher tries.
 #[derive(Clone, Copy, Debug)]
@@ -43,40 +48,8 @@ const ENDLESS: Duration = Duration::from_secs(315_360_000);
 /// Beyond the server's time for a sending, its answer may take so long on its way.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Why a draft was not acked.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PublishError {
-    /// Not placed, and it never will be: act by the code.
-    #[error("{0}")]
-    Refused(Box<Told>),
-    /// No node was reached in time: never sent, so not placed.
-    #[error("no node could be reached: {0}")]
-    Unreachable(String),
-    /// It may be placed, now or later: only its readers can tell.
-    #[error(
-        "an answer was lost, so the message may have been published; asking again did not help: {0}"
-    )]
-    Unknown(String),
-    /// The publisher has ended.
-    #[error("the publisher is closed")]
-    Ended,
-}
-
 /// What one sending came to. Of one that was cut nobody knows whether the draft was placed.
 pub(crate) type Sent = Result<Acked, Ending>;
-
-/// A node ends the whole stream for a message of a mebibyte, so what cannot be taken is not sent. Beside it there is
-/// room for all that describes a payload.
-const LARGEST: usize = 1_000_000;
-
-/// The refusal of a draft that no node takes, and whose sending would spoil others.
-pub(crate) fn too_large(draft: &Draft) -> Option<PublishError> {
-    let why = format!("a payload can have at most {LARGEST} bytes");
-    (draft.content.payload.len() > LARGEST).then(|| {
-        let refusal = Refusal::of_publish(Code::PayloadTooLarge, why).topic(draft.topic.clone());
-        PublishError::Refused(Box::new(Told::new(refusal.into(), Status::None)))
-    })
-}
 
 /// What a draft came to.
 pub(crate) type Report = Result<Acked, PublishError>;
@@ -92,8 +65,12 @@ struct Row {
     was_sent: bool,
     /// A sending may have placed it.
     unknown: bool,
-    /// New credentials were asked for, for its sake.
+    /// A fixed token was refused for it once, which may have been a node that was behind.
     renewed: bool,
+    /// It waits for a new token.
+    held: bool,
+    /// It must not be sent again, for this reason.
+    cancelled: Option<Box<Told>>,
     tries: u32,
     /// When it is to be sent (waiting), or was sent (in flight).
     at: Duration,
@@ -120,7 +97,7 @@ impl Row {
         };
         Err(match (self.unknown, self.last) {
             (true, _) => PublishError::Unknown(why),
-            (false, Some(Ending::Told(told))) => PublishError::Refused(told),
+            (false, Some(Ending::Told(told))) => PublishError::refused(*told),
             (false, _) => PublishError::Unreachable(why),
         })
     }
@@ -133,6 +110,8 @@ pub(crate) struct Outbox {
     insists: bool,
     /// Before it no patience was needed.
     began: Duration,
+    /// When the last draft was acked, if they are sent one at a time.
+    turn_at: Duration,
     next: u64,
     waiting: BTreeMap<u64, Row>,
     in_flight: BTreeMap<u64, Row>,
@@ -150,6 +129,7 @@ impl Outbox {
             patience,
             insists: false,
             began: Duration::ZERO,
+            turn_at: Duration::ZERO,
             next: 1,
             waiting: BTreeMap::new(),
             in_flight: BTreeMap::new(),
@@ -177,7 +157,8 @@ impl Outbox {
         match row.first_sent.filter(|_| row.unknown) {
             Some(first) => first.max(self.began).saturating_add(unknown),
             None => {
-                let taken = row.taken.max(self.began);
+                let turn_at = self.turn_at * u32::from(!row.was_sent);
+                let taken = row.taken.max(self.began).max(turn_at);
                 let since = self.lanes.patient_since(&row.draft.topic, taken);
                 since.saturating_add(refused)
             }
@@ -219,6 +200,8 @@ impl Outbox {
             was_sent: false,
             unknown: false,
             renewed: false,
+            held: false,
+            cancelled: None,
             tries: 0,
             at: now,
             last: None,
@@ -237,7 +220,7 @@ impl Outbox {
             if held.contains(&row.draft.topic) {
                 continue;
             }
-            if row.at <= now && self.lanes.has_room(&row.draft.topic) {
+            if row.at <= now && !row.held && self.lanes.has_room(&row.draft.topic) {
                 due = Some(*id);
                 break;
             }
@@ -321,8 +304,16 @@ impl Outbox {
                 }
             }
         };
+        let longest = match ending.is_local() {
+            true => OFFLINE_RETRY,
+            false => Duration::MAX,
+        };
         row.last = Some(ending);
         if !again {
+            return Some(self.end(row));
+        }
+        if let Some(told) = row.cancelled.take() {
+            row.last = Some(Ending::Told(told));
             return Some(self.end(row));
         }
         let mut before = self.waiting.range(..id).map(|(_, row)| row);
@@ -330,7 +321,7 @@ impl Outbox {
         let mut excused = Duration::ZERO;
         // Behind another one it fails for that one's sake.
         if !before.any(|row| row.draft.topic == topic) {
-            let rest = back_off(row.tries, chance);
+            let rest = back_off(row.tries, chance).min(longest);
             row.at = now.saturating_add(rest).saturating_add(asked);
             row.tries = row.tries.saturating_add(1);
             excused = asked * u32::from(limited);
@@ -350,7 +341,7 @@ impl Outbox {
             row.last = Some(Ending::Cut(why.to_owned()));
             row.tries = row.tries.saturating_add(1);
             row.at = now;
-            if row.draft.key.is_some() && now <= self.limit(&row) {
+            if row.draft.key.is_some() && row.cancelled.is_none() && now <= self.limit(&row) {
                 self.waiting.insert(id, row);
             } else {
                 reports.push((id, self.end(row)));
@@ -373,16 +364,29 @@ impl Outbox {
         rows.map(|(id, row)| (id, self.end(row))).collect()
     }
 
-    /// Reports what has waited too long.
+    /// Reports what has waited too long, and the drafts behind it in its topic.
     pub(crate) fn expire(&mut self, now: Duration) -> Vec<(u64, Report)> {
         let over = self.waiting.iter().filter(|(_, row)| now > self.limit(row));
         let over: Vec<u64> = over.map(|(id, _)| *id).collect();
+        let mut holes = BTreeMap::new();
         let mut reports = Vec::new();
         for id in over {
             if let Some(row) = self.waiting.remove(&id) {
-                reports.push((id, self.end(row)));
+                let topic = row.draft.topic.clone();
+                let report = self.end(row);
+                if let Err(error) = &report {
+                    holes
+                        .entry(topic)
+                        .or_insert_with(|| (id, earlier_failed(error)));
+                }
+                reports.push((id, report));
             }
         }
+        for (topic, (first, told)) in holes {
+            let is_behind = |id: u64, row: &Row| id > first && row.draft.topic == topic;
+            reports.extend(self.cancel_rows(is_behind, &told));
+        }
+        reports.sort_by_key(|(id, _)| *id);
         reports
     }
 
@@ -413,7 +417,7 @@ impl Outbox {
         let mut seen: BTreeSet<&TopicName> = BTreeSet::new();
         let rows = self.waiting.values();
         let first = rows.filter(|row| seen.insert(&row.draft.topic));
-        let due = first.filter(|row| self.lanes.has_room(&row.draft.topic));
+        let due = first.filter(|row| !row.held && self.lanes.has_room(&row.draft.topic));
         due.map(|row| row.at).min()
     }
 }

@@ -98,7 +98,7 @@ impl ReadPage {
             return Err(Error::Unreachable(why.to_owned()));
         }
         let ask = |address, token| page.ask(address, topic, token);
-        self.way.ask(edges, ask).await
+        self.way.ask(topic, edges, ask).await
     }
 
     /// Asks one node, again while there is more.

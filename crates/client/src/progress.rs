@@ -77,7 +77,7 @@ impl Progress {
     /// A topic is wanted from there on, unless it has a place or was wanted before.
     pub fn on_wanted(&mut self, topic: &TopicName, since: Since) {
         // What is wanted from the latest has no place before it is attached.
-        let from_before = matches!(since, Since::Earliest | Since::Last(_));
+        let from_before = matches!(since, Since::FIRST | Since::Earliest | Since::Last(_));
         if from_before && !self.holds(topic) {
             self.wanted.entry(topic.clone()).or_insert(since);
         }
@@ -93,10 +93,11 @@ impl Progress {
         froms: Froms,
     ) -> Vec<(TopicName, Since)> {
         let wanted = |topic| self.wanted(topic).unwrap_or(since);
-        let reach = |since: &Since| match since {
+        let reach = |since: &Since| match *since {
+            Since::FIRST => u32::MAX,
+            Since::Earliest => u32::MAX - 1,
+            Since::Last(count) => count,
             Since::Latest | Since::After(_) => 0,
-            Since::Last(count) => *count,
-            Since::Earliest => u32::MAX,
         };
         let furthest = fresh.iter().map(wanted).max_by_key(reach).unwrap_or(since);
         let start = |topic| match (froms, self.highest(topic)) {
@@ -284,11 +285,11 @@ impl FromStr for Progress {
             };
             let topic = topic.trim().parse().map_err(|_| bad)?;
             match place.parse().map_err(|_| bad)? {
+                since @ (Since::FIRST | Since::Earliest | Since::Last(_)) => {
+                    progress.wanted.insert(topic, since);
+                }
                 Since::After(position) => {
                     progress.highest.insert(topic, position);
-                }
-                since @ (Since::Earliest | Since::Last(_)) => {
-                    progress.wanted.insert(topic, since);
                 }
                 Since::Latest => return Err(bad),
             }
@@ -405,6 +406,16 @@ mod tests {
         let both = "AQLAJ6Rr_qIryQcDzqapwI6tASQHKrvFycM";
         assert_eq!(progress.cursor(), Some(both), "what was processed is in it");
         assert!(progress.holds(&news) && progress.holds(&chat));
+    }
+
+    #[test]
+    fn first_is_kept_as_a_start_and_not_as_a_position() {
+        let news = "news".parse().unwrap();
+        let mut progress = Progress::default();
+        progress.on_wanted(&news, Since::FIRST);
+        assert_eq!(progress.to_string(), "first news\n");
+        let read: Progress = "first news\n".parse().unwrap();
+        assert_eq!((read.highest(&news), read), (None, progress));
     }
 
     #[test]

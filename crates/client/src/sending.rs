@@ -1,6 +1,7 @@
 //! One sending over HTTP: the request of a draft, and what its answer means.
 
 use bytes::Bytes;
+use fanfare_core::code::{Advice, Code};
 use fanfare_core::message::{Ack, Content, Draft, Meta};
 use fanfare_protocol::header::{KEY, KEY_AGE};
 use fanfare_protocol::json::ack::Acked;
@@ -11,7 +12,7 @@ use http_body_util::Full;
 use crate::http::Http;
 use crate::machine::Machine;
 use crate::outbox::{Patience, Sent};
-use crate::told::{Ending, Told};
+use crate::told::{Ending, Status, Told};
 
 /// Path and query of a draft's publish.
 fn path(draft: &Draft, patience: &Patience) -> String {
@@ -107,8 +108,21 @@ pub(crate) async fn send(
         200 | 202 => {
             Acked::read(response.body()).map_err(|why| Ending::Cut(format!("not an ack: {why}")))
         }
-        _ => Err(Told::of_answer(&response, machine.clock.wall_ms()).into()),
+        _ => Err(too_large_for_proxy(Told::of_answer(&response, machine.clock.wall_ms())).into()),
     }
+}
+
+/// A proxy that finds a request too large has not passed it on, and will never do so.
+fn too_large_for_proxy(mut told: Told) -> Told {
+    if matches!(told.status, Status::Http(413 | 414 | 431)) && told.problem.outcome.is_none() {
+        if told.status == Status::Http(413) {
+            told.problem.code = Code::PayloadTooLarge.into();
+        }
+        told.problem.advice = Some(Advice::GiveUp.into());
+        told.problem.detail = "a proxy refused the request as too large".to_owned();
+        return told.not_placed();
+    }
+    told
 }
 
 #[cfg(test)]

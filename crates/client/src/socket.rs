@@ -6,14 +6,14 @@ use fanfare_protocol::json::server_frame::ServerFrame;
 use fanfare_rpc::public::StreamDraft;
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-use crate::credential::{Credential, Lease, Renewal};
+use crate::credential::refreshed;
 use crate::endpoint::Address;
+use crate::line::News;
 use crate::machine::Machine;
-use crate::outbox::Sent;
 use crate::told::{Ending, Status, Told};
 use crate::transport::{malformed, ws};
 
@@ -23,8 +23,10 @@ pub(crate) const WINDOW: usize = 64;
 /// What a node answers.
 pub(crate) struct Answers {
     frames: SplitStream<WebSocketStream<Stream>>,
-    /// What it says of the credential, for the half that writes.
-    lease: watch::Sender<Lease>,
+    /// To the half that writes. There is one `refresh` at a time.
+    refreshes: mpsc::Sender<ClientFrame<String>>,
+    /// When the token of the handshake expires.
+    pub(crate) expires_in_ms: Option<u64>,
 }
 
 /// Connects, and writes what comes from `drafts` until there is no more. The socket is closed when
@@ -32,44 +34,39 @@ pub(crate) struct Answers {
 pub(crate) async fn open(
     machine: &Machine,
     address: &Address,
-    credential: &Credential,
+    header: Option<&str>,
     drafts: mpsc::Receiver<StreamDraft>,
 ) -> Result<Answers, Ending> {
-    let (socket, welcome) = ws::publishing(machine, address, credential).await?;
+    let (socket, welcome) = ws::publishing(machine, address, header).await?;
     let ordered = ws::keeps_order(&welcome);
-    let (lease, mut leases) = watch::channel(Lease::Ends(welcome.expires_in_ms));
-    leases.mark_changed();
-    let renewal = Renewal::new(machine.clone(), credential.clone());
+    let (refreshes, to_refresh) = mpsc::channel(1);
     let (sink, frames) = socket.split();
     machine.tasks.spawn(async move {
-        if let Err(error) = write(sink, drafts, ordered, renewal, leases).await {
+        if let Err(error) = write(sink, drafts, ordered, to_refresh).await {
             // The half that hears is told of the same.
             tracing::debug!(%error, "a socket of a publisher broke");
         }
     });
-    Ok(Answers { frames, lease })
+    Ok(Answers {
+        frames,
+        refreshes,
+        expires_in_ms: welcome.expires_in_ms,
+    })
 }
 
 async fn write(
     mut sink: SplitSink<WebSocketStream<Stream>, Message>,
     mut drafts: mpsc::Receiver<StreamDraft>,
     ordered: bool,
-    mut renewal: Renewal,
-    mut leases: watch::Receiver<Lease>,
+    mut refreshes: mpsc::Receiver<ClientFrame<String>>,
 ) -> Result<(), Error> {
     let mut ready = Vec::new();
     loop {
         tokio::select! { biased;
-            Ok(()) = leases.changed() => renewal.on_lease(*leases.borrow_and_update()),
+            Some(frame) = refreshes.recv() => sink.feed(ws::text(&frame)).await?,
             count = drafts.recv_many(&mut ready, WINDOW) => {
                 if count == 0 {
                     return Ok(());
-                }
-            }
-            () = renewal.due() => {
-                if let Some(frame) = renewal.frame() {
-                    sink.feed(ws::text(&frame)).await?;
-                    renewal.on_shown();
                 }
             }
         }
@@ -86,22 +83,26 @@ async fn write(
 }
 
 impl Answers {
+    /// Sends a `refresh`. If the half that writes is gone, the socket's end is reported by `next`.
+    pub(crate) fn refresh(&self, frame: ClientFrame<String>) {
+        self.refreshes.try_send(frame).ok();
+    }
+
     /// The next draft's outcome, or the end. Safe to cancel.
-    pub(crate) async fn next(&mut self) -> Result<(u64, Sent), Ending> {
+    pub(crate) async fn next(&mut self) -> Result<News, Ending> {
         loop {
             let Some(frame) = ws::heard(&mut self.frames).await? else {
                 continue;
             };
-            if let Some(lease) = Lease::of(&frame) {
-                self.lease.send_replace(lease);
-                continue;
+            if let Some(response) = refreshed(&frame) {
+                return Ok(News::Refreshed(response));
             }
             match frame {
-                ServerFrame::Ack { id, ack } => return Ok((id, Ok(ack))),
+                ServerFrame::Ack { id, ack } => return Ok(News::Sent(id, Ok(ack))),
                 ServerFrame::Error { id, problem } => {
                     let told = Told::new(problem, Status::None);
                     return match id {
-                        Some(id) => Ok((id, Err(told.into()))),
+                        Some(id) => Ok(News::Sent(id, Err(told.into()))),
                         None => Err(told.into()),
                     };
                 }

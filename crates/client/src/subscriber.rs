@@ -1,32 +1,30 @@
 //! A subscriber: one stream of events over as many sessions as it takes. What was handed out counts
 //! as processed when the next event is asked for, or when the application says so.
 
+mod event;
+mod opening;
+mod refusals;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::name::TopicName;
 use fanfare_protocol::json::Received;
 use fanfare_rpc::client::PublicClient;
-use futures_util::future::{BoxFuture, FutureExt as _};
-use parking_lot::Mutex;
 
 use crate::course::{Course, Next};
-use crate::credential::Credential;
+use crate::credential::{Cause, Credential};
 use crate::endpoint::Endpoints;
 use crate::ladder::Ladder;
-use crate::machine::{Machine, NO_TOKEN, Work, sleep};
-use crate::progress::{Froms, Mark, Progress};
-use crate::told::{Ending, Told};
-use crate::transport::{
-    self, Attached, Endpoint, Session, SessionEvent, SessionRequest, TopicEnd, Transport,
-};
-
-mod event;
+use crate::machine::{Machine, Work};
+use crate::progress::{Mark, Progress};
+use crate::stamp::Stamp;
+use crate::tokens::{Interest, Need, Store};
+use crate::told::Ending;
+use crate::transport::{Attached, Session, SessionEvent, TopicEnd, Transport, URL_LIMIT};
 
 pub use event::{Event, Stopped, SubscribeOptions};
-
-/// How long opening a session may take, from the connection to the node's first word.
-const OPEN: Duration = Duration::from_secs(15);
 
 enum Entry {
     Item(Received),
@@ -42,6 +40,13 @@ pub struct Subscriber {
     options: SubscribeOptions,
     topics: Vec<TopicName>,
     fresh: BTreeSet<TopicName>,
+    /// Keeps the topics in the calls of the token function.
+    interests: BTreeMap<TopicName, Interest>,
+    /// Topics that were refused, and wait for a token from a later call than `parked_at`.
+    parked: BTreeSet<TopicName>,
+    parked_at: u64,
+    /// The refusal of the last one that was parked.
+    denial: Option<Ending>,
     progress: Progress,
     queue: VecDeque<Entry>,
     /// What the application got and may not be done with.
@@ -59,9 +64,14 @@ pub struct Subscriber {
     connect_at: Duration,
     began: Duration,
     contacted: bool,
+    was_attached: bool,
     credential: Credential,
     /// Nothing was heard since somebody wanted it to hurry: the session may be dead.
     hurried: bool,
+    awake: Stamp,
+    url_limit: usize,
+    /// Attempts in a row that a proxy refused.
+    proxy_refusals: usize,
     /// This node takes one `from` for all topics of a URL, as those of older releases do.
     one_from: bool,
     /// Which address and which transport are next, counted on.
@@ -78,6 +88,16 @@ pub struct Subscriber {
 impl Subscriber {
     /// A subscriber that has not connected yet.
     pub fn new(machine: Machine, endpoints: Endpoints, options: SubscribeOptions) -> Self {
+        let tokens = Store::of(&machine);
+        Self::with_tokens(machine, endpoints, options, tokens)
+    }
+
+    pub(crate) fn with_tokens(
+        machine: Machine,
+        endpoints: Endpoints,
+        options: SubscribeOptions,
+        tokens: Arc<Store>,
+    ) -> Self {
         let now = machine.clock.now();
         let topics = options.topics.clone();
         let mut progress = options.progress.clone();
@@ -89,8 +109,16 @@ impl Subscriber {
         let transports = options.transports.iter();
         let lists = transports.map(|one| endpoints.speaking(*one == Transport::Grpc).len());
         let addresses = lists.max().unwrap_or(0);
+        let interest = |topic: &TopicName| (topic.clone(), tokens.interest(topic, Need::Lasting));
         Self {
-            credential: Credential::new(&machine),
+            interests: topics.iter().map(interest).collect(),
+            parked: BTreeSet::new(),
+            parked_at: 0,
+            denial: None,
+            credential: Credential::new(tokens, machine.clock.clone()),
+            awake: Stamp::of(&*machine.clock),
+            url_limit: URL_LIMIT,
+            proxy_refusals: 0,
             machine,
             endpoints,
             topics,
@@ -108,6 +136,7 @@ impl Subscriber {
             connect_at: now,
             began: now,
             contacted: false,
+            was_attached: false,
             hurried: false,
             one_from: false,
             node: 0,
@@ -128,9 +157,19 @@ impl Subscriber {
 
     /// Connects now, if there is no session, and if it is on a lesser transport by the first again.
     pub(crate) fn hurry(&mut self) {
+        self.hurry_after(Duration::ZERO);
+    }
+
+    /// The same after the machine has slept for so long, which the monotonic clock has not counted.
+    fn hurry_after(&mut self, slept: Duration) {
         let now = self.machine.clock.now();
+        let silent = now.saturating_sub(self.heard_at).saturating_add(slept);
+        let is_dead = |session: &Session| silent > session.silence(self.heartbeat, false);
+        if self.session.as_ref().is_some_and(is_dead) {
+            self.drop_session();
+        }
         // Who asks again and again must not begin anew each time.
-        if !std::mem::replace(&mut self.hurried, true) {
+        if !std::mem::replace(&mut self.hurried, true) || !slept.is_zero() {
             self.opening = None;
             self.heard_at = now;
             self.session.iter_mut().for_each(Session::ping);
@@ -141,9 +180,35 @@ impl Subscriber {
             && ladder.at() > 0
         {
             ladder.on_again();
-            self.session = None;
-            self.good = false;
+            self.drop_session();
         }
+    }
+
+    fn drop_session(&mut self) {
+        self.session = None;
+        self.good = false;
+        self.credential.on_disconnect();
+    }
+
+    /// Moves the session to the newest token.
+    fn follow_token(&mut self) -> Result<(), Stopped> {
+        if self.session.is_none() && self.queue.is_empty() {
+            return Ok(());
+        }
+        let Some(token) = self.credential.newer().map_err(Stopped::Told)? else {
+            return Ok(());
+        };
+        if self.credential.is_logout(&token) {
+            // These were received for the user who has left. Public ones are received again.
+            self.queue.retain(|entry| matches!(entry, Entry::Left(_)));
+        }
+        let Some(session) = &mut self.session else {
+            return Ok(());
+        };
+        if !self.parked.is_empty() || !session.switch(&mut self.credential, token) {
+            self.drop_session();
+        }
+        Ok(())
     }
 
     /// The application is done with the last event it got.
@@ -171,26 +236,30 @@ impl Subscriber {
     /// The next event. The last one counts as processed. Safe to cancel.
     pub async fn next(&mut self) -> Result<Event, Stopped> {
         self.processed();
+        let _reading = self.credential.reading();
         loop {
-            if let Some(event) = self.take_queued()? {
+            self.follow_token()?;
+            if let Some(event) = self.take_queued() {
                 return Ok(event);
             }
             if self.topics.is_empty() {
                 return Err(Stopped::NoTopics);
             }
+            if let Some(slept) = self.awake.advance(&*self.machine.clock) {
+                self.credential.store.retry();
+                self.hurry_after(slept);
+            }
             let heard = match self.session {
                 Some(_) => self.hear().await,
-                None => match self.opened().await? {
-                    Ok(session) => {
-                        self.session = Some(session);
-                        continue;
-                    }
-                    Err(ending) => Err(ending),
-                },
+                None => self.connect().await?.map(|()| None),
             };
-            match heard {
-                Ok(said) => self.on_said(said),
-                Err(ending) => return self.on_end(ending),
+            let event = match heard {
+                Ok(Some(said)) => self.on_said(said)?,
+                Ok(None) => None,
+                Err(ending) => self.on_end(ending)?,
+            };
+            if let Some(event) = event {
+                return Ok(event);
             }
         }
     }
@@ -201,7 +270,7 @@ impl Subscriber {
         }
     }
 
-    fn take_queued(&mut self) -> Result<Option<Event>, Stopped> {
+    fn take_queued(&mut self) -> Option<Event> {
         while let Some(entry) = self.queue.pop_front() {
             match entry {
                 Entry::Cursor(cursor) => self.on_cursor(cursor),
@@ -210,32 +279,35 @@ impl Subscriber {
                     self.fresh.remove(&attached.topic);
                     let at = attached.from.unwrap_or(attached.head);
                     self.progress.on_attached(&attached.topic, at);
-                    return Ok(Some(Event::Attached(attached)));
+                    return Some(Event::Attached(attached));
                 }
                 Entry::Left(end) => {
                     self.unanswered.remove(&end.topic);
                     self.topics.retain(|topic| *topic != end.topic);
+                    self.interests.remove(&end.topic);
                     self.progress.on_topic_ended(&end.topic);
-                    return Ok(Some(Event::TopicEnded(end)));
+                    return Some(Event::TopicEnded(end));
                 }
                 Entry::Item(item) if self.options.repeats || self.progress.is_new(&item) => {
                     self.handed = Mark::of(&item);
                     match item {
-                        Received::Message(message) => return Ok(Some(Event::Message(message))),
-                        Received::Gap(gap) => return Ok(Some(Event::Gap(gap))),
+                        Received::Message(message) => return Some(Event::Message(message)),
+                        Received::Gap(gap) => return Some(Event::Gap(gap)),
                         Received::Other(_) => {}
                     }
                 }
                 Entry::Item(_) => {}
             }
         }
-        Ok(None)
+        None
     }
 
-    /// The next thing said, or the end: of the session, or of our patience with its silence.
-    async fn hear(&mut self) -> Result<SessionEvent, Ending> {
+    /// The next thing said, or the end: of the session, or of our patience with its silence. `None` if something else
+    /// needs attention.
+    async fn hear(&mut self) -> Result<Option<SessionEvent>, Ending> {
+        let deadline = self.call_deadline();
         let Some(session) = &mut self.session else {
-            return Ok(SessionEvent::Alive);
+            return Ok(None);
         };
         let mut silence = session.silence(self.heartbeat, self.hurried);
         let mut again = None;
@@ -246,36 +318,48 @@ impl Subscriber {
             }
         }
         let silent = self.heard_at.saturating_add(silence);
-        let wake = again.map_or(silent, |again| again.min(silent));
-        let said = tokio::select! { biased;
-            said = session.next() => said?,
-            () = self.machine.clock.sleep_until(wake) => {
-                if wake < silent && let Some(ladder) = &mut self.ladder {
-                    ladder.on_again();
-                    let why = "trying a better transport again";
-                    return Err(Ending::NotConnected(why.to_owned()));
-                }
-                let why = format!("nothing was received for {} s", silence.as_secs());
-                return Err(Ending::Cut(why));
+        let times = [again, deadline, Some(self.awake.next_check())];
+        let wake = times.into_iter().flatten().fold(silent, Duration::min);
+        tokio::select! { biased;
+            said = session.next() => {
+                self.heard_at = self.machine.clock.now();
+                return said.map(Some);
             }
-        };
-        self.heard_at = self.machine.clock.now();
-        Ok(said)
+            () = self.credential.changed() => return Ok(None),
+            () = self.machine.clock.sleep_until(wake) => {}
+        }
+        if wake == silent {
+            let why = format!("nothing was received for {} s", silence.as_secs());
+            return Err(Ending::Cut(why));
+        }
+        if Some(wake) == deadline {
+            return Err(Ending::Cut("no node responded in time".to_owned()));
+        }
+        if Some(wake) == again
+            && let Some(ladder) = &mut self.ladder
+        {
+            ladder.on_again();
+            let why = "trying a better transport again";
+            return Err(Ending::NotConnected(why.to_owned()));
+        }
+        Ok(None)
     }
 
-    fn on_said(&mut self, said: SessionEvent) {
+    fn on_said(&mut self, said: SessionEvent) -> Result<Option<Event>, Stopped> {
+        said.inform(&mut self.credential);
         self.contacted = true;
-        self.credential.on_taken();
         self.course.on_good(self.heard_at);
         self.good = true;
         self.hurried = false;
+        self.proxy_refusals = 0;
         if let Some(ladder) = &mut self.ladder {
             ladder.on_good(self.heard_at);
         }
         match said {
-            SessionEvent::Alive | SessionEvent::Joined => {}
-            SessionEvent::Heartbeat(heartbeat) => self.heartbeat = heartbeat,
+            SessionEvent::Alive | SessionEvent::Joined | SessionEvent::Refreshed(_) => {}
+            SessionEvent::Welcome { heartbeat, .. } => self.heartbeat = heartbeat,
             SessionEvent::Attached(attached, cursor) => {
+                self.was_attached = true;
                 self.queue.push_back(Entry::Attached(attached));
                 self.queue.extend(cursor.map(Entry::Cursor));
             }
@@ -283,146 +367,69 @@ impl Subscriber {
                 self.queue.extend(items.into_iter().map(Entry::Item));
                 self.queue.extend(cursor.map(Entry::Cursor));
             }
-            SessionEvent::Left(end) => self.queue.push_back(Entry::Left(end)),
+            SessionEvent::Left(end) => self.on_left(end),
+            SessionEvent::Refused(told) => return self.on_refused_in_session(told),
         }
+        Ok(None)
     }
 
-    fn on_end(&mut self, mut ending: Ending) -> Result<Event, Stopped> {
-        self.session = None;
+    /// A session has ended, or could not be opened.
+    fn on_end(&mut self, mut ending: Ending) -> Result<Option<Event>, Stopped> {
+        let good = self.good;
+        self.drop_session();
         self.hurried = false;
-        let good = std::mem::take(&mut self.good);
-        if self.is_of_from(&ending) {
-            self.one_from = true;
-            ending = Ending::Cut(ending.to_string());
-        }
-        if let Some(ladder) = &mut self.ladder
-            && ladder.on_end(&ending, good)
-        {
-            // Another transport may do what this one was refused.
-            ending = Ending::Cut(ending.to_string());
-        }
         // Everything the session said is processed: it was asked for more.
         if let Ending::Told(told) = &ending
             && let Some(cursor) = &told.cursor
         {
             self.on_cursor(cursor.clone());
         }
+        let cause = self.credential.on_error(&ending);
+        if cause == Cause::Token {
+            let after = Duration::ZERO;
+            return Ok(Some(Event::Resuming { why: ending, after }));
+        }
+        if self.on_refused(&ending, cause)? || self.shortens_urls(&ending) {
+            return Ok(None);
+        }
+        if !matches!(ending, Ending::Told(_)) {
+            // Their tasks may have gone with the runtime that they ran on.
+            self.clients.clear();
+        }
+        if self.is_of_from(&ending) {
+            self.one_from = true;
+            ending = Ending::Cut(ending.to_string());
+        }
+        let tries_another = match &mut self.ladder {
+            Some(ladder) => ladder.on_end(&ending, good),
+            None => self.has_untried_transport(&ending),
+        };
+        if tries_another {
+            // Another transport may do what this one was refused.
+            ending = Ending::Cut(ending.to_string());
+        }
         let now = self.machine.clock.now();
         let next = self
             .course
             .on_end(&ending, now, self.machine.chance.next_u64());
         let Next::Again {
-            after,
-            elsewhere,
-            renew,
+            after, elsewhere, ..
         } = next
         else {
             return Err(stopped(ending));
         };
         self.node = self.node.wrapping_add(usize::from(elsewhere));
         self.turn = self.turn.wrapping_add(1);
-        if renew {
-            self.credential.on_refused();
-        }
         self.connect_at = now.saturating_add(after);
         // A node that refuses for now is one, and says when to come back.
         if let Ending::Told(told) = &ending {
             self.contacted |= told.problem.code.known().is_some();
         }
-        let late = |limit: Duration| self.connect_at > self.began.saturating_add(limit);
+        let late = |limit: Duration| self.connect_at >= self.began.saturating_add(limit);
         if !self.contacted && self.options.first_contact.is_some_and(late) {
             return Err(stopped(ending));
         }
-        Ok(Event::Resuming { why: ending, after })
-    }
-
-    /// True if a node of an older release refused to be told for each topic from where on.
-    fn is_of_from(&self, ending: &Ending) -> bool {
-        let of_from = |told: &Told| told.problem.field.as_deref() == Some("from");
-        let refused = matches!(ending, Ending::Told(told) if of_from(told));
-        refused && !self.one_from && self.topics.len() > 1
-    }
-
-    /// Waits for the next session. Safe to cancel.
-    async fn opened(&mut self) -> Result<Result<Session, Ending>, Stopped> {
-        let opening = match &mut self.opening {
-            Some(opening) => opening,
-            None => {
-                self.machine.clock.sleep_until(self.connect_at).await;
-                let opening = self.open()?;
-                self.opening.insert(Mutex::new(opening))
-            }
-        };
-        let opened = opening.get_mut().await;
-        self.opening = None;
-        self.heard_at = self.machine.clock.now();
-        Ok(opened)
-    }
-
-    /// Opens the next session: the next transport, at the present address.
-    fn open(&mut self) -> Result<BoxFuture<'static, Result<Session, Ending>>, Stopped> {
-        let transports = &self.options.transports;
-        let turn = self.ladder.as_ref().map_or(self.turn, Ladder::at);
-        let transport = match transports.get(turn.checked_rem(transports.len()).unwrap_or(0)) {
-            Some(transport) => *transport,
-            None => Transport::Ws,
-        };
-        let endpoint = self.endpoint(transport)?;
-        self.progress.on_session(&self.topics);
-        let in_url = !matches!(transport, Transport::Ws | Transport::Grpc);
-        let froms = Froms::of(in_url && self.topics.len() > 1, self.one_from);
-        let since = self.options.from;
-        let topics = self
-            .progress
-            .starts(&self.topics, &self.fresh, since, froms);
-        let mut wanted = SessionRequest {
-            topics,
-            cursor: self.progress.cursor().map(str::to_owned),
-            heartbeat: self.options.heartbeat,
-            fresh: self.fresh.clone(),
-            authorization: None,
-            credential: self.credential.clone(),
-            join: None,
-        };
-        let held = |topic: &&TopicName| wanted.cursor.is_some() && !self.fresh.contains(*topic);
-        self.unanswered = self.topics.iter().filter(held).cloned().collect();
-        self.heartbeat = self.options.heartbeat;
-        let (machine, poll_every) = (self.machine.clone(), self.options.poll_every);
-        let patience = self.options.first_contact.filter(|_| !self.contacted);
-        let patience = patience.map(|patience| self.began.saturating_add(patience));
-        Ok(async move {
-            wanted.authorization = tokio::select! { biased;
-                authorization = wanted.credential.header() => authorization,
-                () = sleep(&*machine.clock, patience) => {
-                    return Err(Ending::NotConnected(NO_TOKEN.to_owned()));
-                }
-            };
-            tokio::select! { biased;
-                opened = transport::open(&machine, transport, endpoint, wanted, poll_every) => opened,
-                () = machine.clock.sleep(OPEN) => {
-                    Err(Ending::Cut("the session did not open in time".to_owned()))
-                }
-            }
-        }
-        .boxed())
-    }
-
-    fn endpoint(&mut self, transport: Transport) -> Result<Endpoint, Stopped> {
-        let missing = || Stopped::NoAddress(transport);
-        let is_grpc = transport == Transport::Grpc;
-        let list = self.endpoints.speaking(is_grpc);
-        let at = self.node.checked_rem(list.len()).ok_or_else(missing)?;
-        let address = &list[at];
-        if !is_grpc {
-            return Ok(Endpoint::Edge(address.clone()));
-        }
-        if let Some(client) = self.clients.get(&at) {
-            return Ok(Endpoint::Grpc(client.clone()));
-        }
-        let client = self.machine.grpc(&address.dial_grpc());
-        let client = client.ok_or_else(missing)?;
-        self.clients.insert(at, client.clone());
-        Ok(Endpoint::Grpc(client))
+        Ok(Some(Event::Resuming { why: ending, after }))
     }
 }
 

@@ -44,6 +44,17 @@ impl Tally {
         self.open.lock().numbers.len()
     }
 
+    /// Waits until fewer than `most` are not over. Safe to cancel.
+    pub(crate) async fn below(&self, most: usize) {
+        loop {
+            let over = self.one_is_over.notified();
+            if self.len() < most {
+                return;
+            }
+            over.await;
+        }
+    }
+
     /// Until all that has begun before is over. Safe to cancel.
     pub(crate) async fn earlier(&self) {
         let next = self.open.lock().next;

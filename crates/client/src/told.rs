@@ -94,7 +94,62 @@ impl Told {
         Self::new(problem, Status::None)
     }
 
-    /// True if it is [that](Self::without_presence).
+    /// A final refusal that the library makes itself.
+    pub(crate) fn local(code: &str, detail: impl Into<String>) -> Self {
+        let problem = Problem {
+            advice: Some(Advice::GiveUp.into()),
+            detail: detail.into(),
+            ..bare(code)
+        };
+        Self::new(problem, Status::None)
+    }
+
+    /// The same refusal for a message that was not published because of it.
+    pub(crate) fn not_placed(mut self) -> Self {
+        self.problem.outcome = Some(Outcome::NotPlaced.into());
+        self
+    }
+
+    pub(crate) fn signed_out() -> Self {
+        let detail = "there is no token any more: sign in again, and create a new client";
+        Self::local("signed_out", detail)
+    }
+
+    /// Ends what a user had begun before logging out of a client that goes on.
+    pub(crate) fn logged_out() -> Self {
+        Self::local("signed_out", "the user has logged out")
+    }
+
+    pub(crate) fn user_changed() -> Self {
+        let detail = "the new token is for another user: create a new client, or log out with an empty token first";
+        Self::local("user_changed", detail)
+    }
+
+    pub(crate) fn token_failed(why: &str) -> Self {
+        Self::local("token_failed", format!("the token function failed: {why}"))
+    }
+
+    pub(crate) fn illegal_token(why: String) -> Self {
+        let mut told = Self::local(Code::InvalidArgument.as_str(), why);
+        told.problem.field = Some("token".to_owned());
+        told
+    }
+
+    pub(crate) fn is(&self, code: Code) -> bool {
+        self.problem.code.known() == Some(code)
+    }
+
+    /// True if a parameter or frame member with this name was refused.
+    pub(crate) fn is_invalid(&self, field: &str) -> bool {
+        self.is(Code::InvalidArgument) && self.problem.field.as_deref() == Some(field)
+    }
+
+    /// True for a final HTTP status without a node's problem document, as a proxy sends it.
+    pub(crate) fn is_of_proxy(&self) -> bool {
+        self.is_of_transport() && self.problem.code.as_str().starts_with("http_")
+    }
+
+    /// True if it is [`without_presence`](Self::without_presence).
     pub(crate) fn is_without_presence(&self) -> bool {
         self.problem.code.as_str() == UNSUPPORTED
     }
@@ -112,6 +167,8 @@ impl Told {
         match self.status {
             // Too slow, too early, too many: what proxies and CDNs say of this moment.
             Status::Http(408 | 425 | 429) => Advice::RetryLater,
+            // A request can be split, and a token can get smaller.
+            Status::Http(414 | 431) => Advice::RetryLater,
             Status::Http(400..=499) => Advice::GiveUp,
             Status::Close(status) => match after_close(status) {
                 AfterClose::Reconnect => Advice::RetryLater,
@@ -166,6 +223,25 @@ impl fmt::Display for Told {
             ("", None) => write!(f, "{code}"),
             (detail, _) => write!(f, "{code}: {detail}"),
         }
+    }
+}
+
+impl Ending {
+    /// True if this machine has no network or no DNS, so that an attempt costs the nodes nothing. Connectors report
+    /// errors as text, so these are the words of the standard library and the operating systems.
+    pub(crate) fn is_local(&self) -> bool {
+        const LOCAL: [&str; 5] = [
+            "network is unreachable",
+            "network unreachable",
+            "network is down",
+            "failed to lookup address",
+            "no such host is known",
+        ];
+        let Self::NotConnected(why) = self else {
+            return false;
+        };
+        let why = why.to_ascii_lowercase();
+        LOCAL.iter().any(|words| why.contains(words))
     }
 }
 
@@ -316,10 +392,10 @@ mod tests {
     #[test]
     fn what_a_proxy_says_of_this_moment_is_not_for_ever() {
         let advice = |status| Told::of_http(status, b"<h1>sorry</h1>").advice();
-        for status in [408, 425, 429, 500, 502, 503, 504] {
+        for status in [408, 414, 425, 429, 431, 500, 502, 503, 504] {
             assert_eq!(advice(status), Advice::RetryLater, "{status}");
         }
-        for status in [400, 401, 403, 404, 405, 410, 413, 431] {
+        for status in [400, 401, 403, 404, 405, 410, 413] {
             assert_eq!(advice(status), Advice::GiveUp, "{status}");
         }
     }

@@ -3,6 +3,7 @@
 
 pub(crate) mod grpc;
 mod poll;
+mod split;
 mod stream;
 mod url;
 pub(crate) mod ws;
@@ -10,6 +11,7 @@ pub(crate) mod ws;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::{Advice, Code};
@@ -17,14 +19,18 @@ use fanfare_core::gap::Since;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::presence::Join;
+use fanfare_host::Clock;
 use fanfare_protocol::json::Received;
 use fanfare_protocol::json::server_frame::{ServerFrame, Unsubscribed};
 use fanfare_protocol::spelling::{AnswerKind, Named};
 use fanfare_rpc::client::PublicClient;
+use futures_util::future::try_join_all;
 
-use crate::credential::Credential;
+use crate::credential::{Credential, Refreshed, Switch};
 use crate::endpoint::Address;
 use crate::machine::Machine;
+use crate::stamp::Stamp;
+use crate::tokens::Token;
 use crate::told::{Ending, Status, Told};
 
 /// How items come.
@@ -80,11 +86,27 @@ pub(crate) struct SessionRequest {
     pub(crate) heartbeat: Duration,
     /// Topics that no cursor holds yet.
     pub(crate) fresh: BTreeSet<TopicName>,
-    /// The value of an `authorization` header, and where the next one comes from.
+    /// The value of an `authorization` header.
     pub(crate) authorization: Option<String>,
-    pub(crate) credential: Credential,
+    /// Topics are spread over several requests if their URL would be longer than this.
+    pub(crate) url_limit: usize,
     /// The topic to be a member of while it lasts.
     pub(crate) join: Option<Join>,
+    /// When the application set the join's data, if its age is to be sent.
+    pub(crate) data_set: Option<Stamp>,
+}
+
+/// Fits the 8 KiB that common proxies allow for a request line.
+pub(crate) const URL_LIMIT: usize = 7_500;
+
+impl SessionRequest {
+    /// Brings the age of the join's data up to date. Call it before each request.
+    fn set_data_age(&mut self, clock: &dyn Clock) {
+        if let (Some(join), Some(set)) = (&mut self.join, self.data_set) {
+            let age = Stamp::of(clock).since(set);
+            join.data_age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+        }
+    }
 }
 
 /// The answer to attaching a topic, on any transport.
@@ -110,8 +132,14 @@ pub struct TopicEnd {
 pub(crate) enum SessionEvent {
     /// A sign of life.
     Alive,
-    /// The silence before the node's heartbeats.
-    Heartbeat(Duration),
+    /// The silence before the node's heartbeats, and when the token expires.
+    Welcome {
+        heartbeat: Duration,
+        expires_in_ms: Option<u64>,
+    },
+    Refreshed(Refreshed),
+    /// One topic of a WebSocket was refused, and the others go on. The problem names it.
+    Refused(Box<Told>),
     Attached(Attached, Option<String>),
     /// Items, and the cursor after the last of them, if there is one.
     Items(Vec<Received>, Option<String>),
@@ -119,6 +147,21 @@ pub(crate) enum SessionEvent {
     Left(TopicEnd),
     /// The node has taken the last join.
     Joined,
+}
+
+impl SessionEvent {
+    /// Passes on what this says about the session's token.
+    pub(crate) fn inform(&self, credential: &mut Credential) {
+        match self {
+            // An event stream says this much before it is refused.
+            Self::Alive | Self::Refused(_) => {}
+            Self::Welcome { expires_in_ms, .. } => credential.on_welcome(*expires_in_ms),
+            Self::Refreshed(response) => credential.on_refreshed(response.clone()),
+            Self::Attached(..) | Self::Items(..) | Self::Left(_) | Self::Joined => {
+                credential.on_accepted();
+            }
+        }
+    }
 }
 
 /// How long a sign of life may take that was asked for.
@@ -130,6 +173,7 @@ pub(crate) enum Session {
     Stream(Box<stream::Body>),
     Poll(Box<poll::Poll>),
     Grpc(Box<grpc::Grpc>),
+    Split(Box<split::Split>),
 }
 
 /// Where a transport's endpoint is.
@@ -143,9 +187,10 @@ pub(crate) async fn open(
     machine: &Machine,
     transport: Transport,
     endpoint: Endpoint,
-    wanted: SessionRequest,
+    mut wanted: SessionRequest,
     poll_every: Duration,
 ) -> Result<Session, Ending> {
+    wanted.set_data_age(&*machine.clock);
     let address = match endpoint {
         Endpoint::Grpc(client) => {
             let session = grpc::open(client, wanted).await?;
@@ -153,21 +198,35 @@ pub(crate) async fn open(
         }
         Endpoint::Edge(address) => address,
     };
-    Ok(match transport {
-        Transport::Ws | Transport::Grpc => {
-            Session::Ws(Box::new(ws::open(machine, &address, wanted).await?))
-        }
-        Transport::Sse | Transport::Tail => {
-            let tail = transport == Transport::Tail;
-            Session::Stream(Box::new(
-                stream::open(machine, address, &wanted, tail).await?,
-            ))
-        }
-        Transport::LongPoll | Transport::Poll => {
-            let every = (transport == Transport::Poll).then_some(poll_every);
-            Session::Poll(Box::new(poll::Poll::new(machine, address, wanted, every)))
-        }
-    })
+    if matches!(transport, Transport::Ws | Transport::Grpc) {
+        let session = ws::open(machine, &address, wanted).await?;
+        return Ok(Session::Ws(Box::new(session)));
+    }
+    let open_part = |part| open_http(machine, transport, address.clone(), part, poll_every);
+    let parts = split::parts(&wanted);
+    if parts.len() < 2 {
+        return open_part(wanted).await;
+    }
+    let sessions = try_join_all(parts.iter().cloned().map(&open_part)).await?;
+    let split = split::Split::new(machine.clock.clone(), parts, sessions);
+    Ok(Session::Split(Box::new(split)))
+}
+
+/// Opens a session of one request at a time.
+async fn open_http(
+    machine: &Machine,
+    transport: Transport,
+    address: Address,
+    wanted: SessionRequest,
+    poll_every: Duration,
+) -> Result<Session, Ending> {
+    if matches!(transport, Transport::Sse | Transport::Tail) {
+        let body = stream::open(machine, address, &wanted, transport == Transport::Tail).await?;
+        return Ok(Session::Stream(Box::new(body)));
+    }
+    let every = (transport == Transport::Poll).then_some(poll_every);
+    let poll = poll::Poll::new(machine, address, wanted, every);
+    Ok(Session::Poll(Box::new(poll)))
 }
 
 impl Session {
@@ -178,6 +237,19 @@ impl Session {
             Self::Stream(session) => session.next().await,
             Self::Poll(session) => session.next().await,
             Self::Grpc(session) => session.next().await,
+            Self::Split(session) => session.next().await,
+        }
+    }
+
+    /// Changes to a newer token. Returns false if that takes a new session.
+    pub(crate) fn switch(&mut self, credential: &mut Credential, token: Arc<Token>) -> bool {
+        match (credential.switch(token, matches!(self, Self::Ws(_))), self) {
+            (Switch::Nothing, _) => true,
+            (Switch::Refresh(frame), Self::Ws(socket)) => {
+                socket.send_soon(&frame);
+                true
+            }
+            (Switch::Refresh(_) | Switch::Reconnect, _) => false,
         }
     }
 
@@ -194,6 +266,7 @@ impl Session {
         match self {
             _ if waiting => LIFE,
             Self::Poll(poll) => poll.patience(),
+            Self::Split(split) => split.silence(),
             Self::Ws(_) | Self::Stream(_) | Self::Grpc(_) => {
                 heartbeat.saturating_mul(2).saturating_add(LIFE)
             }
@@ -205,7 +278,9 @@ impl Session {
     pub(crate) fn first_silence(&self) -> Duration {
         match self {
             Self::Ws(_) => Duration::from_secs(5),
-            Self::Stream(_) | Self::Grpc(_) | Self::Poll(_) => Duration::from_secs(10),
+            Self::Stream(_) | Self::Grpc(_) | Self::Poll(_) | Self::Split(_) => {
+                Duration::from_secs(10)
+            }
         }
     }
 }
@@ -213,9 +288,10 @@ impl Session {
 /// What a frame of a stream says to a subscriber.
 fn session_event(frame: ServerFrame) -> Result<SessionEvent, Ending> {
     Ok(match frame {
-        ServerFrame::Welcome(welcome) => {
-            SessionEvent::Heartbeat(Duration::from_millis(welcome.heartbeat_ms))
-        }
+        ServerFrame::Welcome(welcome) => SessionEvent::Welcome {
+            heartbeat: Duration::from_millis(welcome.heartbeat_ms),
+            expires_in_ms: welcome.expires_in_ms,
+        },
         ServerFrame::Subscribed(said) => {
             let attached = Attached {
                 topic: said.topic,

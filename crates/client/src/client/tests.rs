@@ -4,12 +4,13 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use serde_json::{Value, json};
 
+use super::publish::MOST;
 use super::*;
-use crate::Outcome;
 use crate::item::Item;
 use crate::testing::{
     Answer, FakeEdge, ack_json, answer, cut_after, machine, nowhere, silent_after,
 };
+use crate::{Outcome, Pending, Position};
 
 const SUBSCRIBED: &str = "event: $subscribed\ndata: {\"type\":\"subscribed\",\"topic\":\"news\",\"answer\":\"recovered\",\"from\":\"7-40\",\"head\":\"7-41\"}\n\n";
 
@@ -120,7 +121,7 @@ async fn a_message_waits_for_the_subscription_asked_for_before_it_but_not_for_ev
     })
     .await;
     let client = client(&[&edge]).transports([Transport::Sse]);
-    let clock = client.0.machine.clock.clone();
+    let clock = client.0.reach.machine.clock.clone();
     let began = clock.now();
     let publishing = async {
         for _ in 0..2 {

@@ -1,24 +1,19 @@
 //! Tokens of a function, shown to a fake edge that says when they end.
 
-use std::convert::Infallible;
 use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use fanfare_host::{Listener as _, TcpListener};
-use fanfare_protocol::secret::Secret;
-use futures_util::{FutureExt as _, SinkExt as _, StreamExt as _};
-use parking_lot::Mutex;
+use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::client::Client;
 use crate::endpoint::Endpoints;
-use crate::fetched::Fetched;
-use crate::machine::Tokens as _;
 use crate::testing::{machine, patient};
 
 /// What the edge answers. The first token is good for four seconds; once the next one has come there is a message for
@@ -139,61 +134,6 @@ async fn one_new_token_is_shown_by_all_open_connections_before_the_old_one_ends(
 }
 
 #[tokio::test]
-async fn a_token_that_was_good_is_waited_for_and_a_bad_one_is_not() {
-    let machine = machine();
-    let calls = Arc::new(AtomicUsize::new(0));
-    let counted = calls.clone();
-    let tokens = Fetched::new(&machine, move || {
-        let late = counted.fetch_add(1, Ordering::Relaxed) > 3;
-        ready(Ok::<_, Infallible>(
-            if late { "new" } else { "old" }.to_owned(),
-        ))
-    });
-    let old = Secret::new("old");
-    assert_eq!(tokens.token(false).await, Some(old.clone()));
-    assert_eq!(
-        tokens.after(&old, true).await,
-        Some(old.clone()),
-        "it never was good"
-    );
-    assert_eq!(calls.load(Ordering::Relaxed), 2);
-    tokens.taken();
-    assert_eq!(
-        tokens.after(&old, false).await,
-        Some(old.clone()),
-        "there is time left"
-    );
-    assert_eq!(tokens.after(&old, true).await, Some(Secret::new("new")));
-    assert_eq!(tokens.after(&old, true).await, Some(Secret::new("new")));
-    assert_eq!(calls.load(Ordering::Relaxed), 5);
-}
-
-#[tokio::test]
-async fn a_call_that_takes_long_holds_up_only_who_needs_its_token() {
-    let machine = machine();
-    let (answer, answered) = oneshot::channel();
-    let calls = Mutex::new(vec![
-        answered.map(Result::unwrap).boxed(),
-        ready("t1").boxed(),
-    ]);
-    let tokens = Fetched::new(&machine, move || {
-        let token = calls.lock().pop().unwrap();
-        token.map(|token| Ok::<_, Infallible>(token.to_owned()))
-    });
-    let first = tokens.token(false).await.unwrap();
-    let mut renewal = tokens.after(&first, false);
-    assert!((&mut renewal).now_or_never().is_none());
-    assert_eq!(
-        tokens.token(false).now_or_never(),
-        Some(Some(first.clone()))
-    );
-    // The application of who began it does something else, and polls it no more.
-    answer.send("t2").unwrap();
-    assert_eq!(tokens.after(&first, true).await, Some(Secret::new("t2")));
-    drop(renewal);
-}
-
-#[tokio::test]
 async fn who_never_gets_a_token_hears_so_once_patience_is_over() {
     let (endpoints, _shown, _serving) = edge().await;
     let none = || ready(Err::<String, _>("the login service is down"));
@@ -205,8 +145,7 @@ async fn who_never_gets_a_token_hears_so_once_patience_is_over() {
         client.publish("news", "hi").await.unwrap_err(),
         client.page("news").await.unwrap_err(),
     ] {
-        let told =
-            "no node could be reached: the function that fetches the token has not returned one";
+        let told = "no node could be reached: the function that fetches the token has not returned one: the login service is down";
         assert_eq!(
             (error.code(), error.to_string().as_str()),
             ("unreachable", told)

@@ -1,6 +1,7 @@
 //! Stories of drafts: sent, lost, sent again, given up.
 
 use fanfare_core::position::Position;
+
 use fanfare_core::receipt::Refusal;
 
 use super::*;
@@ -278,11 +279,12 @@ fn credentials_that_ended_are_renewed_once_for_a_draft() {
 #[test]
 fn what_no_node_takes_is_refused_before_it_is_sent() {
     let mut large = draft("news", None);
-    large.content.payload = vec![b'x'; LARGEST].into();
+    large.content.payload = vec![b'x'; 65_536].into();
     assert_eq!(too_large(&large), None);
-    large.content.payload = vec![b'x'; LARGEST + 1].into();
+    large.content.payload = vec![b'x'; 65_537].into();
     let Some(PublishError::Refused(told)) = too_large(&large) else {
         panic!("it would be sent");
     };
     assert_eq!(told.problem.code.known(), Some(Code::PayloadTooLarge));
+    assert!(told.problem.detail.contains("64 KiB"), "{told}");
 }

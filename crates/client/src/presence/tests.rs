@@ -11,7 +11,7 @@ use hyper_util::server::conn::auto::Builder;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 
-use super::visitor::soon;
+use super::visitor::ending::soon;
 use crate::testing::{FakeEdge, answer, cut_after, machine, patient, silent_after};
 use crate::{Client, Endpoints, Member, Transport, back_off};
 
@@ -92,9 +92,12 @@ async fn a_visit_joins_again_at_another_node_with_its_newest_data() {
     let client = over_sse(&[&first, &second]);
     let mut visit = client.join("chat").member("anna").data(&1).await.unwrap();
     visit.update(&2).await.unwrap();
-    let uri = |data| format!("/v1/sse?join=chat&member=anna&data={data}&heartbeat=5");
-    assert_eq!(joins.recv().await.unwrap(), uri(2));
-    assert_eq!(first.asked()[0].uri, uri(1));
+    let rejoin = joins.recv().await.unwrap();
+    assert!(rejoin.contains("&data=2&data_age_ms="), "{rejoin}");
+    assert_eq!(
+        first.asked()[0].uri,
+        "/v1/sse?join=chat&member=anna&data=1&heartbeat=5"
+    );
     client.close().await.unwrap();
     assert_eq!(visit.ended().await.code(), "closed");
 }

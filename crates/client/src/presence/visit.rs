@@ -2,9 +2,11 @@
 
 use std::fmt;
 use std::future::IntoFuture;
+use std::sync::Arc;
 
 use fanfare_core::name::TopicName;
 use fanfare_core::presence;
+use fanfare_host::Clock;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
@@ -14,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::member::{data_of, id_of, members_of};
 use super::visitor::{DataUpdate, Standing, Visitor};
 use crate::error::Error;
+use crate::stamp::Stamp;
 use crate::subscription::Word;
 use crate::transport::Transport;
 use crate::way::Way;
@@ -39,6 +42,7 @@ impl Join {
             member: None,
             guest: false,
             data: None,
+            data_age_ms: 0,
         });
         Self {
             way,
@@ -85,11 +89,13 @@ impl Join {
         let first = DataUpdate {
             number: 1,
             data: join.data.clone(),
+            set: Stamp::of(&*self.way.machine.clock),
         };
         let (update, updates) = watch::channel(first);
         let (report, standing) = watch::channel(Standing::default());
         let visit = Visit {
             topic: join.topic.clone(),
+            clock: self.way.machine.clock.clone(),
             update,
             standing,
             leaving: CancellationToken::new(),
@@ -118,6 +124,7 @@ impl IntoFuture for Join {
 #[must_use = "a visit ends when this is dropped"]
 pub struct Visit {
     topic: TopicName,
+    clock: Arc<dyn Clock>,
     update: watch::Sender<DataUpdate>,
     standing: watch::Receiver<Standing>,
     leaving: CancellationToken,
@@ -135,7 +142,8 @@ impl Visit {
     pub async fn update(&mut self, data: &(impl Serialize + ?Sized)) -> Result<(), Error> {
         let data = Some(data_of(data)?);
         let number = self.update.borrow().number + 1;
-        self.update.send_replace(DataUpdate { number, data });
+        let set = Stamp::of(&*self.clock);
+        self.update.send_replace(DataUpdate { number, data, set });
         self.answer(number).await
     }
 
@@ -146,8 +154,8 @@ impl Visit {
         self.ended().await;
     }
 
-    /// Waits until the visit cannot go on, and says why: new credentials do not allow it, or the client is closed.
-    /// Safe to cancel.
+    /// Waits until the visit cannot go on, and says why: new credentials do not allow it, the user has logged out, or
+    /// the client is closed. Safe to cancel.
     pub async fn ended(&self) -> Error {
         let over = self.until(|standing| standing.ended.is_some()).await;
         over.ended.unwrap_or(Error::Ended)

@@ -1,23 +1,32 @@
 //! The task that keeps a member in a topic, over as many sessions as it takes. It is in more of a hurry than a subscriber:
 //! only who is back within 15 s is not seen to leave (C30).
 
+pub(super) mod ending;
+
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::presence::{GRACE_MS, Join, MemberData};
+use fanfare_protocol::spelling::Named;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::course::{Course, Next};
+use crate::course::Course;
 use crate::credential::Credential;
 use crate::error::Error;
 use crate::ladder::Ladder;
-use crate::machine::{NO_TOKEN, sleep};
+use crate::machine::sleep;
+use crate::panics::caught;
+use crate::stamp::Stamp;
 use crate::subscriber::Stopped;
 use crate::subscription::Word;
+use crate::tokens::{Interest, Need, Token};
 use crate::told::{Ending, Told};
-use crate::transport::{self, Endpoint, Session, SessionEvent, SessionRequest, Transport};
+use crate::transport::{
+    self, Endpoint, Session, SessionEvent, SessionRequest, Transport, URL_LIMIT,
+};
 use crate::way::Way;
 
 /// Between heartbeats, and between polls: the least that nodes allow, so that one that hangs is found out in time.
@@ -26,8 +35,6 @@ const BEAT: Duration = Duration::from_secs(5);
 const LATE: Duration = Duration::from_secs(5);
 /// How long a join may take otherwise.
 const OPEN: Duration = Duration::from_secs(15);
-/// Longest wait between two attempts.
-const LONGEST_MS: u64 = 4_000;
 /// Between two changes of data: what a node allows for ever.
 const PACE: Duration = Duration::from_millis(500);
 
@@ -36,6 +43,8 @@ const PACE: Duration = Duration::from_millis(500);
 pub(super) struct DataUpdate {
     pub(super) number: u64,
     pub(super) data: Option<MemberData>,
+    /// When the application set it.
+    pub(super) set: Stamp,
 }
 
 /// What the application sees.
@@ -67,6 +76,9 @@ pub(super) struct Visitor {
     transports: Vec<Transport>,
     /// With the data that a node has taken last.
     join: Join,
+    data_set: Stamp,
+    /// The last node refused `data_age_ms`, as those of older releases do.
+    lacks_data_age: bool,
     updates: watch::Receiver<DataUpdate>,
     standing: watch::Sender<Standing>,
     /// What was sent and is not answered yet.
@@ -80,6 +92,14 @@ pub(super) struct Visitor {
     /// When it gives up, until a node has said something.
     patient_until: Option<Duration>,
     credential: Credential,
+    interest: Interest,
+    /// The login during which the topic was joined.
+    login: u64,
+    /// A refusal that a newer token may lift, and the call of the token that got it.
+    denied: Option<(Error, u64)>,
+    /// When waiting for a token ends, until the member has joined once.
+    token_deadline: Duration,
+    awake: Stamp,
     course: Course,
     ladder: Ladder,
     /// Which address is next, counted on.
@@ -97,8 +117,17 @@ impl Visitor {
         let lists = transports.iter().map(|one| *one == Transport::Grpc);
         let lists = lists.map(|is_grpc| way.endpoints.speaking(is_grpc).len());
         let addresses = lists.max().unwrap_or(0);
+        let data_set = updates.borrow().set;
+        let deadline = way.machine.clock.now().saturating_add(way.patience);
         Self {
+            interest: way.tokens.interest(&join.topic, Need::Lasting),
+            login: way.tokens.login(),
+            denied: None,
+            token_deadline: deadline,
+            awake: Stamp::of(&*way.machine.clock),
             join,
+            data_set,
+            lacks_data_age: false,
             updates,
             standing,
             sent: None,
@@ -106,8 +135,8 @@ impl Visitor {
             session: None,
             good: false,
             here_at: None,
-            patient_until: Some(way.machine.clock.now().saturating_add(way.patience)),
-            credential: Credential::new(&way.machine),
+            patient_until: Some(deadline),
+            credential: Credential::new(way.tokens.clone(), way.machine.clock.clone()),
             course: Course::among(addresses),
             ladder: Ladder::new(transports.len(), addresses),
             node: 0,
@@ -119,6 +148,8 @@ impl Visitor {
     /// Runs until the visit is dropped, leaves, or cannot go on.
     pub(super) async fn run(mut self, mut word: Word, leaving: CancellationToken) {
         let standing = self.standing.clone();
+        let (tokens, login) = (self.way.tokens.clone(), self.login);
+        let _reading = self.credential.reading();
         let why = tokio::select! { biased;
             () = leaving.cancelled() => {
                 self.leave().await;
@@ -126,7 +157,13 @@ impl Visitor {
             }
             () = standing.closed() => return,
             why = word.closing.closed() => why,
-            why = self.stay(&mut word.hurry) => why,
+            Ok(_) = tokens.token(|token| token.login != login) => {
+                self.leave().await;
+                logged_out()
+            }
+            why = caught(self.stay(&mut word.hurry)) => why.unwrap_or_else(|panic| {
+                Error::Unreachable(format!("the task that keeps the member has stopped: {panic}"))
+            }),
         };
         self.session = None;
         standing.send_modify(|standing| standing.ended = Some(why));
@@ -152,6 +189,7 @@ impl Visitor {
         loop {
             let Err(over) = self.attend(hurry).await;
             self.session = None;
+            self.credential.on_disconnect();
             let (good, sent) = (std::mem::take(&mut self.good), self.sent.take());
             let after = match over {
                 Over::Replaced => continue,
@@ -163,7 +201,8 @@ impl Visitor {
             };
             tokio::select! { biased;
                 () = self.way.machine.clock.sleep(after) => {}
-                Ok(()) = hurry.changed() => {}
+                Ok(()) = hurry.changed() => self.course.on_hurry(self.way.machine.clock.now()),
+                _ = self.awake.slept(&*self.way.machine.clock) => self.way.tokens.retry(),
             }
         }
     }
@@ -171,12 +210,9 @@ impl Visitor {
     /// One session, from its connection to its end.
     async fn attend(&mut self, hurry: &mut watch::Receiver<()>) -> Result<Infallible, Over> {
         let clock = self.way.machine.clock.clone();
-        let authorization = tokio::select! { biased;
-            authorization = self.credential.header() => authorization,
-            () = sleep(&*clock, self.patient_until) => {
-                return Err(Over::ForGood(Error::Unreachable(NO_TOKEN.to_owned())));
-            }
-        };
+        let token = self.next_token().await.map_err(Over::ForGood)?;
+        let authorization = token.header();
+        self.credential.on_connect(token);
         // After the grace there is nothing to save, and a slow network is to have its chance.
         let grace = Duration::from_millis(GRACE_MS).saturating_add(BEAT);
         let is_pressed = |at: Duration| clock.now() < at.saturating_add(grace);
@@ -185,11 +221,18 @@ impl Visitor {
             false => OPEN,
         };
         let mut silent_at = clock.now().saturating_add(within);
+        silent_at = self.patient_until.map_or(silent_at, |at| at.min(silent_at));
         self.session = tokio::select! { biased;
             opened = self.open(authorization) => Some(opened?),
             () = clock.sleep_until(silent_at) => return Err(silence()),
         };
         while let Some(session) = &mut self.session {
+            let newer = self.credential.newer();
+            if let Some(token) = newer.map_err(|told| Over::ForGood(Error::Refused(told)))?
+                && !session.switch(&mut self.credential, token)
+            {
+                return Err(Over::Replaced);
+            }
             let (paced, answered) = (
                 self.sent_at.saturating_add(PACE),
                 self.standing.borrow().answered,
@@ -207,6 +250,11 @@ impl Visitor {
                     silent_at = silent_at.min(clock.now().saturating_add(LATE));
                     self.course.on_hurry(clock.now());
                 }
+                () = self.credential.changed() => {}
+                slept = self.awake.slept(&*clock) => {
+                    self.course.on_hurry(clock.now());
+                    silent_at = silent_at.saturating_sub(slept);
+                }
                 () = clock.sleep_until(silent_at) => return Err(silence()),
                 () = sleep(&*clock, self.ladder.again_at()) => {
                     self.ladder.on_again();
@@ -217,20 +265,49 @@ impl Visitor {
         Err(Over::Replaced)
     }
 
+    /// Waits for a token that is worth trying.
+    async fn next_token(&mut self) -> Result<Arc<Token>, Error> {
+        let tokens = &self.way.tokens;
+        let (denial, call) = self.denied.take().unzip();
+        let deadline = self.here_at.is_none().then_some(self.token_deadline);
+        let token = tokio::select! { biased;
+            token = tokens.token(|token| token.call > call.unwrap_or(0)) => token.map_err(Error::Refused)?,
+            () = sleep(&*self.way.machine.clock, deadline) => {
+                return Err(denial.unwrap_or_else(|| tokens.why_missing().into()));
+            }
+        };
+        match token.login == self.login {
+            true => Ok(token),
+            false => Err(logged_out()),
+        }
+    }
+
     fn transport(&self) -> Transport {
         let rung = self.transports.get(self.ladder.at());
         rung.copied().unwrap_or(Transport::Ws)
     }
 
+    fn polls(&self) -> bool {
+        matches!(self.transport(), Transport::LongPoll | Transport::Poll)
+    }
+
     async fn open(&mut self, authorization: Option<String>) -> Result<Session, Over> {
+        let join = self.next_join();
+        // A repeated join, which every poll is, must not replace data that another device has set since.
+        let set = self
+            .sent
+            .as_ref()
+            .map_or(self.data_set, |update| update.set);
+        let is_repeated = self.here_at.is_some() || self.polls();
         let wanted = SessionRequest {
             topics: Vec::new(),
             cursor: None,
             heartbeat: BEAT,
             fresh: std::collections::BTreeSet::new(),
             authorization,
-            credential: self.credential.clone(),
-            join: Some(self.next_join()),
+            url_limit: URL_LIMIT,
+            join: Some(join),
+            data_set: (is_repeated && !self.lacks_data_age).then_some(set),
         };
         let mut transport = self.transport();
         // No message would end a long poll, and a node that hangs would be waited for.
@@ -271,20 +348,29 @@ impl Visitor {
 
     fn on_said(&mut self, said: SessionEvent) -> Result<(), Over> {
         let now = self.way.machine.clock.now();
+        said.inform(&mut self.credential);
         match said {
             SessionEvent::Joined => {
                 (self.good, self.patient_until) = (true, None);
-                self.credential.on_taken();
                 self.course.on_good(now);
                 self.ladder.on_good(now);
                 if let Some(update) = self.sent.take() {
-                    self.join.data = update.data;
+                    (self.join.data, self.data_set) = (update.data, update.set);
                     self.answer(update.number, None);
                 }
             }
+            SessionEvent::Left(end)
+                if end.code == Some(Named::Known(Code::Forbidden))
+                    && self.credential.may_retry(&self.interest) =>
+            {
+                self.denied = Some((end.into(), self.credential.call()));
+                return Err(Over::Replaced);
+            }
             SessionEvent::Left(end) => return Err(Over::ForGood(end.into())),
             SessionEvent::Alive
-            | SessionEvent::Heartbeat(_)
+            | SessionEvent::Welcome { .. }
+            | SessionEvent::Refreshed(_)
+            | SessionEvent::Refused(_)
             | SessionEvent::Attached(..)
             | SessionEvent::Items(..) => {}
         }
@@ -298,78 +384,6 @@ impl Visitor {
         self.standing.send_modify(|standing| {
             (standing.answered, standing.refused) = (number, refused);
         });
-    }
-
-    /// When to try again, or why not.
-    fn on_end(
-        &mut self,
-        mut ending: Ending,
-        good: bool,
-        sent: Option<DataUpdate>,
-    ) -> Result<Duration, Error> {
-        let was_here = self.here_at.is_some();
-        let mut passes = false;
-        if let Ending::Told(told) = &ending {
-            if told.problem.code.known().is_some() {
-                self.patient_until = None;
-            }
-            if let Some(update) = sent.filter(|_| was_here && is_invalid(told, "data")) {
-                self.answer(update.number, Some(ending.into()));
-                return Ok(Duration::ZERO);
-            }
-            // A guest whom an outage has driven down to polls, or a node that has not heard of an upgrade yet.
-            let polls = matches!(self.transport(), Transport::LongPoll | Transport::Poll);
-            let is_guest = polls && self.transports.len() > 1 && is_invalid(told, "member");
-            let is_too_old = is_too_old(told);
-            passes = was_here && (is_guest || is_too_old);
-            if is_too_old {
-                ending = Told::without_presence().into();
-            }
-        }
-        // No transport is to blame for what a node says, and on a lesser one a member cannot leave.
-        let got_through = matches!(&ending, Ending::Told(told) if !told.is_of_transport()
-            && (told.problem.code.known().is_some() || told.is_without_presence()));
-        if self.ladder.on_end(&ending, good || got_through) || passes {
-            ending = Ending::Cut(ending.to_string());
-        }
-        let machine = &self.way.machine;
-        let (now, chance) = (machine.clock.now(), machine.chance.next_u64());
-        let Next::Again {
-            after,
-            elsewhere,
-            renew,
-        } = self.course.on_end(&ending, now, chance)
-        else {
-            return Err(ending.into());
-        };
-        if renew {
-            self.credential.on_refused();
-        }
-        // A node that has no room or no leader for now may need longer than the grace.
-        let is_busy = matches!(ending, Ending::Told(_)) && !renew;
-        self.node = self.node.wrapping_add(usize::from(elsewhere || is_busy));
-        let asked = match &ending {
-            Ending::Told(told) => told.retry_after(),
-            Ending::NotConnected(_) | Ending::Cut(_) => Duration::ZERO,
-        };
-        let after = match was_here {
-            true => soon(after, chance).max(asked.min(after)),
-            false => after,
-        };
-        let is_late = |until| now.saturating_add(after) > until;
-        if self.patient_until.is_some_and(is_late) {
-            return Err(ending.into());
-        }
-        tracing::debug!(topic = %self.join.topic, why = %ending, ?after, "joining again");
-        Ok(after)
-    }
-}
-
-/// A wait of at most 4 s. A longer one becomes a random one of 2 to 4 s, so that not all come back at once.
-pub(super) fn soon(after: Duration, chance: u64) -> Duration {
-    match after > Duration::from_millis(LONGEST_MS) {
-        true => Duration::from_millis(LONGEST_MS - chance % (LONGEST_MS / 2)),
-        false => after,
     }
 }
 
@@ -390,12 +404,6 @@ fn silence() -> Over {
     Ending::Cut("the node did not answer in time".to_owned()).into()
 }
 
-fn is_invalid(told: &Told, field: &str) -> bool {
-    told.problem.code.known() == Some(Code::InvalidArgument)
-        && told.problem.field.as_deref() == Some(field)
-}
-
-/// True if a node offers no presence, knows no `join` in a URL, or has passed over the joins of a gRPC call.
-fn is_too_old(told: &Told) -> bool {
-    told.is_without_presence() || is_invalid(told, "join") || is_invalid(told, "topics")
+fn logged_out() -> Error {
+    Error::Refused(Told::logged_out().into())
 }

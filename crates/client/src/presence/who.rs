@@ -105,7 +105,9 @@ impl Who {
                 false => ending,
             })
         };
-        let list = way.ask(way.endpoints.speaking(is_grpc), ask).await?;
+        let list = way
+            .ask(&query.topic, way.endpoints.speaking(is_grpc), ask)
+            .await?;
         Ok(MemberPage {
             members: list.members.into_iter().map(Member::of).collect(),
             count: list.counts.map(|counts| counts.count),

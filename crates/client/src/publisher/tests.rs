@@ -7,13 +7,12 @@ use fanfare_core::position::Position;
 use fanfare_core::receipt::{Reached, Receipt, Refusal};
 use fanfare_core::rule::Class;
 use fanfare_host::{Listener as _, TcpListener};
-use fanfare_rpc::public::{self, Caller, StreamAnswer, StreamAnswers};
+use fanfare_rpc::public::{self, Caller, StreamAnswer, StreamAnswers, StreamDraft};
 use fanfare_rpc::server::{PublicServices, public_routes};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt as _};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
-use parking_lot::Mutex;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use super::*;
@@ -123,6 +122,7 @@ async fn node(script: Script) -> Served {
         presence: closed.clone(),
         topics: closed.clone(),
         cluster: closed,
+        gate: Arc::new(|_, _| Ok(())),
         request_ids: Arc::new(|| "r".to_owned()),
         tasks: TaskTracker::new(),
         max_message: 1 << 20,

@@ -13,7 +13,7 @@ use crate::transport::{Attached, TopicEnd, Transport};
 /// What is wanted of a subscription.
 #[derive(Clone, Debug)]
 pub struct SubscribeOptions {
-    /// 1–100, none twice.
+    /// At least one, and none twice. Nodes allow 100, or as many as their `edge.max_topics` says.
     pub topics: Vec<TopicName>,
     /// For topics that `progress` says nothing of. A position only with one topic.
     pub from: Since,
@@ -56,7 +56,7 @@ pub enum Event {
     Message(ReceivedMessage),
     /// Messages that will never come. A resume may tell one again.
     Gap(ReceivedGap),
-    /// A node ended one topic; the others go on.
+    /// A node refused or ended one topic, and the others go on. The refusal of the last one is [`Stopped::Told`].
     TopicEnded(TopicEnd),
     /// The session ended; another begins after this time.
     Resuming { why: Ending, after: Duration },

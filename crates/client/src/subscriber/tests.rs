@@ -3,7 +3,7 @@
 use fanfare_core::position::Position;
 use fanfare_host::{Listener as _, TcpListener};
 use fanfare_protocol::json::Reason;
-use futures_util::{SinkExt as _, StreamExt as _};
+use futures_util::{FutureExt as _, SinkExt as _, StreamExt as _};
 use tokio_tungstenite::tungstenite::Message as WsMessage;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
@@ -148,10 +148,10 @@ async fn each_poll_begins_where_the_last_one_ended_and_a_gap_is_handed_on() {
     assert_eq!(reasons, [Reason::Other("eclipse".to_owned())]);
     let uris: Vec<String> = edge.asked().into_iter().map(|asked| asked.uri).collect();
     assert!(
-        uris[0].contains("wait=25") && uris[0].ends_with("cursor=C40"),
-        "{uris:?}"
+        !uris[0].contains("wait") && uris[0].ends_with("cursor=C40"),
+        "the first response does not wait: {uris:?}"
     );
-    assert!(uris[1].ends_with("cursor=C41"), "more: at once");
+    assert!(uris[1].ends_with("wait=25&cursor=C41"), "more: at once");
     assert!(
         !uris[2].contains("wait") && uris[2].ends_with("cursor=C41"),
         "{uris:?}"

@@ -37,6 +37,7 @@ pub(super) async fn open(client: PublicClient, wanted: SessionRequest) -> Result
         member: join.member,
         guest: join.guest,
         data: join.data.map(|data| data.to_string()),
+        data_age_ms: join.data_age_ms,
     });
     let request = SubscribeRequest {
         topics: wanted.topics.into_iter().map(start).collect(),
@@ -44,6 +45,7 @@ pub(super) async fn open(client: PublicClient, wanted: SessionRequest) -> Result
         heartbeat: Some(wanted.heartbeat),
         cursors: true,
         joins: join.into_iter().collect(),
+        client: None,
     };
     let events = client.subscribe(request, wanted.cursor).await?;
     Ok(Grpc { events, joined })

@@ -114,20 +114,17 @@ impl Poll {
     }
 
     fn request(&self, mut http: Http) -> BoxFuture<'static, Answered> {
-        // The first answer brings a cursor, so that a cut before the first message loses nothing:
-        // it is not waited for.
-        let wait = match self.cursor {
-            Some(_) => self.wait,
-            None => Duration::ZERO,
+        // The first response says that the topics are subscribed, and brings a cursor, so that a cut before the first
+        // message loses nothing. It must not wait for a message.
+        let wait = match self.begun {
+            true => self.wait,
+            false => Duration::ZERO,
         };
         let (mut wanted, cursor) = (self.wanted.clone(), self.cursor.clone());
-        let (begun, clock) = (self.begun, self.machine.clock.clone());
+        let clock = self.machine.clock.clone();
+        wanted.set_data_age(&*clock);
         async move {
             let answer = async {
-                if begun {
-                    // Another connection may have been given a new one.
-                    wanted.authorization = wanted.credential.header().await;
-                }
                 let request = url::get(Route::Poll { wait }, &wanted, cursor.as_deref())?;
                 let response = http.ask(request).await?;
                 match response.status().as_u16() {

@@ -52,6 +52,9 @@ fn path(route: Route, wanted: &SessionRequest, cursor: Option<&str>) -> String {
         if let Some(data) = &join.data {
             put("data", data.as_str());
         }
+        if join.data_age_ms > 0 {
+            put("data_age_ms", &join.data_age_ms.to_string());
+        }
         if let Route::Poll { .. } = route {
             put("stay", STAY);
         }
@@ -113,8 +116,6 @@ mod tests {
     use fanfare_core::position::Position;
 
     use super::*;
-    use crate::credential::Credential;
-    use crate::testing::machine;
 
     #[test]
     fn a_url_names_topics_from_and_cursor() {
@@ -127,7 +128,8 @@ mod tests {
             heartbeat: Duration::from_secs(15),
             fresh: std::collections::BTreeSet::new(),
             authorization: None,
-            credential: Credential::new(&machine()),
+            url_limit: crate::transport::URL_LIMIT,
+            data_set: None,
             join: None,
         };
         let wanted = |since| each(since, since);

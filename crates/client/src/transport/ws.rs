@@ -1,5 +1,6 @@
 //! A WebSocket: hello, then a subscribe for each topic, or a join; the rest is heard.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use fanfare_core::code::Advice;
@@ -21,7 +22,7 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 
 use super::url::authorization;
 use super::{SessionEvent, SessionRequest, malformed, session_event};
-use crate::credential::{Credential, Lease, Renewal};
+use crate::credential::refreshed;
 use crate::endpoint::Address;
 use crate::http::{AGENT, CONNECT, Http};
 use crate::machine::Machine;
@@ -30,14 +31,18 @@ use crate::told::{Ending, Status, Told};
 /// Each socket has one for as long as it lives. By default it is 128 KiB, which a program with thousands of
 /// subscribers would fill with zeros whenever they connect.
 const READ_BUFFER: usize = 16 << 10;
+/// The id of the first `subscribe`; `hello` has the one before.
+const FIRST_SUBSCRIBE: u64 = 2;
 /// Of `join` and `leave`, above those of subscriptions. A session has one on its way at a time.
-const VISIT: u64 = 1_000;
+const VISIT: u64 = 1_000_000;
 
 pub(crate) struct Ws {
     socket: WebSocketStream<Stream>,
-    renewal: Renewal,
-    /// The node is to be asked for a sign of life.
-    ping: bool,
+    /// In the order of their `subscribe` frames.
+    topics: Vec<TopicName>,
+    /// Frames that are sent when the socket is next read, and whether the socket has to be flushed.
+    unsent: VecDeque<Message>,
+    unflushed: bool,
     /// It does nothing but join, or follow members.
     needs_presence: bool,
     /// The same, and `welcome` does not offer that.
@@ -49,9 +54,13 @@ pub(super) async fn open(
     address: &Address,
     wanted: SessionRequest,
 ) -> Result<Ws, Ending> {
-    let renewal = Renewal::new(machine.clone(), wanted.credential.clone());
     let mut socket = shake_hands(machine, address, wanted.authorization.as_deref()).await?;
     let needs_presence = wanted.topics.iter().all(|(topic, _)| topic.is_members());
+    let topics = wanted
+        .topics
+        .iter()
+        .map(|(topic, _)| topic.clone())
+        .collect();
     let frames = first_frames(wanted);
     for frame in frames {
         socket
@@ -62,8 +71,9 @@ pub(super) async fn open(
     socket.flush().await.map_err(|error| ending(&error))?;
     Ok(Ws {
         socket,
-        renewal,
-        ping: false,
+        topics,
+        unsent: VecDeque::new(),
+        unflushed: false,
         needs_presence,
         lacks_presence: false,
     })
@@ -73,10 +83,9 @@ pub(super) async fn open(
 pub(crate) async fn publishing(
     machine: &Machine,
     address: &Address,
-    credential: &Credential,
+    authorization: Option<&str>,
 ) -> Result<(WebSocketStream<Stream>, Welcome), Ending> {
-    let authorization = credential.header().await;
-    let mut socket = shake_hands(machine, address, authorization.as_deref()).await?;
+    let mut socket = shake_hands(machine, address, authorization).await?;
     let heartbeat = Duration::from_secs(15);
     let hello = text(&hello(None, heartbeat));
     socket.send(hello).await.map_err(|error| ending(&error))?;
@@ -171,15 +180,17 @@ fn hello(cursor: Option<String>, heartbeat: Duration) -> ClientFrame<String> {
 
 fn first_frames(wanted: SessionRequest) -> impl Iterator<Item = ClientFrame<String>> {
     let hello = hello(wanted.cursor, wanted.heartbeat);
-    let subscribes = (2..).zip(wanted.topics).map(|(id, (topic, since))| {
-        ClientFrame::Subscribe(Subscribe {
-            id,
-            topic,
-            cursor: None,
-            from: Some(since),
-            min_position: None,
-        })
-    });
+    let subscribes = (FIRST_SUBSCRIBE..)
+        .zip(wanted.topics)
+        .map(|(id, (topic, since))| {
+            ClientFrame::Subscribe(Subscribe {
+                id,
+                topic,
+                cursor: None,
+                from: Some(since),
+                min_position: None,
+            })
+        });
     let join = wanted
         .join
         .map(|join| ClientFrame::Join { id: VISIT, join });
@@ -188,7 +199,28 @@ fn first_frames(wanted: SessionRequest) -> impl Iterator<Item = ClientFrame<Stri
 
 impl Ws {
     pub(super) fn ping(&mut self) {
-        self.ping = true;
+        self.send_soon(&ClientFrame::Ping { id: None });
+    }
+
+    /// Sends a frame when the socket is next read.
+    pub(super) fn send_soon(&mut self, frame: &ClientFrame<String>) {
+        self.unsent.push_back(text(frame));
+    }
+
+    /// Safe to cancel: no frame is lost or sent twice.
+    async fn flush_unsent(&mut self) -> Result<(), Error> {
+        while !self.unsent.is_empty() {
+            std::future::poll_fn(|cx| self.socket.poll_ready_unpin(cx)).await?;
+            if let Some(message) = self.unsent.pop_front() {
+                self.unflushed = true;
+                self.socket.start_send_unpin(message)?;
+            }
+        }
+        if self.unflushed {
+            self.socket.flush().await?;
+            self.unflushed = false;
+        }
+        Ok(())
     }
 
     /// Joins again, with other data.
@@ -216,42 +248,27 @@ impl Ws {
     }
 
     async fn hear(&mut self) -> Result<SessionEvent, Ending> {
-        let Self {
-            socket,
-            renewal,
-            ping,
-            needs_presence,
-            lacks_presence,
-        } = self;
-        if *ping {
-            let frame = text(&ClientFrame::Ping { id: None });
-            socket.send(frame).await.map_err(|error| ending(&error))?;
-            *ping = false;
-        }
-        let heard = loop {
-            tokio::select! { biased;
-                heard = heard(socket) => break heard?,
-                () = renewal.due() => {}
-            }
-            if let Some(frame) = renewal.frame() {
-                socket
-                    .send(text(&frame))
-                    .await
-                    .map_err(|error| ending(&error))?;
-                renewal.on_shown();
-            }
-        };
-        let Some(frame) = heard else {
+        self.flush_unsent().await.map_err(|error| ending(&error))?;
+        let Some(mut frame) = heard(&mut self.socket).await? else {
             return Ok(SessionEvent::Alive);
         };
-        if let Some(lease) = Lease::of(&frame) {
-            renewal.on_lease(lease);
-            return Ok(SessionEvent::Alive);
+        if let Some(response) = refreshed(&frame) {
+            return Ok(SessionEvent::Refreshed(response));
         }
         if let ServerFrame::Welcome(welcome) = &frame {
-            renewal.on_lease(Lease::Ends(welcome.expires_in_ms));
-            *lacks_presence =
-                *needs_presence && !welcome.features.iter().any(|one| one == PRESENCE);
+            let offers_presence = welcome.features.iter().any(|one| one == PRESENCE);
+            self.lacks_presence = self.needs_presence && !offers_presence;
+        }
+        if let ServerFrame::Error { id, problem } = &mut frame
+            && self.topics.len() > 1
+            && !self.lacks_presence
+            && let Some((_, topic)) = (FIRST_SUBSCRIBE..)
+                .zip(&self.topics)
+                .find(|(n, _)| Some(*n) == *id)
+        {
+            problem.topic = Some(topic.clone());
+            let told = Told::new(problem.clone(), Status::None);
+            return Ok(SessionEvent::Refused(Box::new(told)));
         }
         session_event(frame)
     }

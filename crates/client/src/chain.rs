@@ -1,0 +1,99 @@
+//! Messages of one topic that follow each other. Once one of them is missing, the later ones must not be published,
+//! or readers would get a stream with a hole that no gap tells them about.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use fanfare_core::name::TopicName;
+use parking_lot::Mutex;
+
+use crate::outbox::{PublishError, earlier_failed};
+use crate::tally::Tally;
+
+/// Failures that the application has not seen are remembered for about this many topics.
+const MOST_BROKEN: usize = 10_000;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Chain {
+    /// Any failure breaks it. Otherwise a message that is invalid in itself fails alone.
+    pub(crate) is_strict: bool,
+    /// Its messages that have no outcome.
+    pub(crate) open: Arc<Tally>,
+    /// The failure that broke it.
+    failure: OnceLock<PublishError>,
+    /// The application has seen that it is broken.
+    seen: AtomicBool,
+    /// A message was refused for lack of room.
+    overflowed: AtomicBool,
+}
+
+impl Chain {
+    pub(crate) fn strict() -> Self {
+        Self {
+            is_strict: true,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn failure(&self) -> Option<&PublishError> {
+        self.failure.get()
+    }
+
+    pub(crate) fn on_broken(&self, error: &PublishError) {
+        self.failure.get_or_init(|| error.clone());
+    }
+
+    /// The application was told about a failure of one of its messages.
+    pub(crate) fn on_seen(&self) {
+        if self.failure().is_some() {
+            self.seen.store(true, Ordering::SeqCst);
+        }
+    }
+
+    pub(crate) fn is_seen(&self) -> bool {
+        self.seen.load(Ordering::SeqCst)
+    }
+
+    /// Returns whether a message has to be refused for lack of room. After one was, the next ones are too until the
+    /// earlier ones are done. Otherwise an ack in the middle of a burst would let a later message through.
+    pub(crate) fn overflows(&self, is_full: bool) -> bool {
+        let goes_on = self.overflowed.load(Ordering::SeqCst) && self.open.len() > 0;
+        self.overflowed.store(is_full || goes_on, Ordering::SeqCst);
+        is_full || goes_on
+    }
+}
+
+/// The chain that the next message of each topic joins.
+#[derive(Debug, Default)]
+pub(crate) struct Chains(Mutex<HashMap<TopicName, Arc<Chain>>>);
+
+impl Chains {
+    /// The chain for the next message. It is an error, once, if the application has not seen that the last one broke.
+    pub(crate) fn next(&self, topic: &TopicName) -> Result<Arc<Chain>, PublishError> {
+        let mut chains = self.0.lock();
+        if let Some(chain) = chains.get(topic) {
+            let Some(failure) = chain.failure() else {
+                return Ok(chain.clone());
+            };
+            if !chain.seen.swap(true, Ordering::SeqCst) {
+                return Err(PublishError::Refused(earlier_failed(failure)));
+            }
+        }
+        if chains.len() == chains.capacity() {
+            let mut broken = 0;
+            chains.retain(|_, chain| {
+                let is_unseen = chain.failure().is_some() && !chain.is_seen();
+                broken += usize::from(is_unseen);
+                Arc::strong_count(chain) > 1 || (is_unseen && broken <= MOST_BROKEN)
+            });
+            // Room for as many again keeps these sweeps rare.
+            let kept = chains.len();
+            chains.reserve(kept);
+        }
+        let chain = Arc::<Chain>::default();
+        chains.insert(topic.clone(), chain.clone());
+        Ok(chain)
+    }
+}

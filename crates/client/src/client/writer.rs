@@ -1,0 +1,158 @@
+//! A stream of messages to one topic, of which readers get all, or a beginning without the last one.
+
+use std::fmt;
+use std::future::IntoFuture;
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use fanfare_core::position::Position;
+use fanfare_protocol::json::ack::Acked;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+
+use super::publish::Series;
+use super::{Client, Publish};
+use crate::chain::Chain;
+use crate::error::Error;
+use crate::payload::Payload;
+use crate::pending::Pending;
+
+impl Client {
+    /// Streams messages to a topic, such as the words of a model's response.
+    pub fn stream(&self, topic: impl fmt::Display) -> Writer {
+        Writer {
+            client: self.clone(),
+            topic: topic.to_string(),
+            series: Series {
+                chain: Arc::new(Chain::strict()),
+                login: self.0.tokens.login(),
+            },
+            failure: None,
+            is_conditional: false,
+        }
+    }
+}
+
+/// Writes messages to one topic, in order and without waiting for each ack. After any failure nothing more is sent, and
+/// every later call returns that failure.
+#[must_use = "a writer does nothing until it is written to"]
+pub struct Writer {
+    client: Client,
+    topic: String,
+    series: Series,
+    /// A failure of a message that was never queued, or the end of the stream.
+    failure: Option<Error>,
+    /// The last message has `expect`, so it may well be refused, and the next one has to wait for it.
+    is_conditional: bool,
+}
+
+impl Writer {
+    /// The next message. Awaiting it waits for room, but not for the ack.
+    pub fn write(&mut self, payload: impl Into<Payload>) -> Write<'_> {
+        Write::new(self, payload.into())
+    }
+
+    /// The last message. It is sent only after all earlier ones are acked, and awaiting it waits for its own ack.
+    pub fn end(&mut self, payload: impl Into<Payload>) -> Write<'_, Acked> {
+        Write::new(self, payload.into())
+    }
+
+    /// Waits until all messages so far are acked. Safe to cancel.
+    pub async fn flush(&mut self) -> Result<(), Error> {
+        self.series.chain.open.earlier().await;
+        self.check()
+    }
+
+    fn check(&self) -> Result<(), Error> {
+        let chain = &self.series.chain;
+        if let Some(failure) = chain.failure() {
+            chain.on_seen();
+            return Err(failure.clone().into());
+        }
+        self.failure.clone().map_or(Ok(()), Err)
+    }
+
+    async fn send(&mut self, message: Publish) -> Result<Pending, Error> {
+        match self.is_conditional {
+            true => self.flush().await?,
+            false => self.check()?,
+        }
+        let submitted = async {
+            let draft = message.draft()?;
+            self.is_conditional = draft.expect.is_some();
+            let now = self.client.0.reach.machine.clock.now();
+            self.client.submit_patiently(draft, &self.series, now).await
+        };
+        let submitted = submitted.await;
+        self.failure = submitted.as_ref().err().cloned();
+        self.check()?;
+        submitted
+    }
+}
+
+/// A message of a [`Writer`]. Awaiting it writes it.
+#[must_use = "a message is written when this is awaited"]
+pub struct Write<'a, T = ()> {
+    writer: &'a mut Writer,
+    message: Publish,
+    output: PhantomData<T>,
+}
+
+impl<'a, T> Write<'a, T> {
+    fn new(writer: &'a mut Writer, payload: Payload) -> Self {
+        Self {
+            message: writer.client.publish(&writer.topic, payload),
+            writer,
+            output: PhantomData,
+        }
+    }
+
+    /// See [`Publish::event`].
+    pub fn event(mut self, name: impl Into<String>) -> Self {
+        self.message = self.message.event(name);
+        self
+    }
+
+    /// See [`Publish::tag`].
+    pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.message = self.message.tag(key, value);
+        self
+    }
+
+    /// See [`Publish::key`].
+    pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
+        self.message = self.message.key(key);
+        self
+    }
+
+    /// See [`Publish::expect`]. The next message waits for the ack of this one.
+    pub fn expect(mut self, head: Position) -> Self {
+        self.message = self.message.expect(head);
+        self
+    }
+}
+
+impl<'a> IntoFuture for Write<'a> {
+    type Output = Result<(), Error>;
+    type IntoFuture = BoxFuture<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        async move { self.writer.send(self.message).await.map(drop) }.boxed()
+    }
+}
+
+impl<'a> IntoFuture for Write<'a, Acked> {
+    type Output = Result<Acked, Error>;
+    type IntoFuture = BoxFuture<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        async move {
+            self.writer.flush().await?;
+            let mut last = self.writer.send(self.message).await?;
+            let why = "it has ended: begin another one";
+            self.writer.failure = Some(Error::invalid("stream", why));
+            Ok(last.outcome().await?)
+        }
+        .boxed()
+    }
+}

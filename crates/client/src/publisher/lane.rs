@@ -1,0 +1,387 @@
+//! The task of a publisher: it moves drafts from the queue through the outbox onto a line, and reports their outcomes.
+
+mod connection;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fanfare_core::code::Advice;
+use fanfare_core::name::TopicName;
+use fanfare_rpc::public::StreamDraft;
+use futures_util::future::FutureExt as _;
+use tokio::sync::mpsc;
+
+use super::{Job, Setup};
+use crate::course::Course;
+use crate::credential::{Cause, Credential, Reading};
+use crate::line::{Detour, Line, News, Via};
+use crate::machine::sleep;
+use crate::outbox::{Due, Outbox, PublishError, Report, Sent, earlier_failed};
+use crate::panics::caught;
+use crate::pending::Teller;
+use crate::stamp::Stamp;
+use crate::tokens::Interest;
+use crate::told::{Ending, Told};
+use crate::{sending, socket};
+
+/// While nodes respond, a draft that has spent its time in the queue still gets this long for one attempt.
+const ONE_ATTEMPT: Duration = Duration::from_secs(1);
+
+/// What belongs to a draft in the outbox.
+struct Waiter {
+    teller: Teller,
+    topic: TopicName,
+    interest: Interest,
+    login: u64,
+}
+
+pub(super) struct Lane {
+    setup: Arc<Setup>,
+    window: usize,
+    outbox: Outbox,
+    waiters: BTreeMap<u64, Waiter>,
+    course: Course,
+    line: Line,
+    node: usize,
+    detour: Detour,
+    credential: Credential,
+    reading: Option<Reading>,
+    /// The login of all drafts that may still be sent, and that of the line's token.
+    login: u64,
+    line_login: u64,
+    /// A whole connection was refused to the token of this call, so the next one needs a newer token.
+    denied_call: u64,
+    /// It would connect, but has no token.
+    awaits_token: bool,
+    /// Nothing is sent, because the line is about to change its token.
+    is_paused: bool,
+    /// When the response to a `refresh` is overdue.
+    refresh_due: Option<Duration>,
+    /// Why no node was reached, until one responds.
+    unreachable: Option<Ending>,
+    acked_at: Duration,
+    awake: Stamp,
+}
+
+impl Lane {
+    /// Starts the task, and returns its queue.
+    pub(super) fn spawn(setup: &Arc<Setup>) -> mpsc::Sender<Job> {
+        let (machine, options) = (&setup.machine, &setup.options);
+        let most = match options.via {
+            Via::Ws => socket::WINDOW,
+            Via::Grpc | Via::Http => 1_024,
+        };
+        let lane = Self {
+            setup: setup.clone(),
+            window: options.in_flight.clamp(1, most),
+            outbox: Outbox::new(options.patience),
+            waiters: BTreeMap::new(),
+            course: Course::among(setup.addresses().len()),
+            line: Line::Down {
+                at: machine.clock.now(),
+            },
+            node: 0,
+            detour: setup.detour.clone(),
+            credential: Credential::new(setup.tokens.clone(), machine.clock.clone()),
+            reading: None,
+            login: 0,
+            line_login: 0,
+            denied_call: 0,
+            awaits_token: false,
+            is_paused: false,
+            refresh_due: None,
+            unreachable: None,
+            acked_at: Duration::ZERO,
+            awake: Stamp::of(&*machine.clock),
+        };
+        let (jobs, queue) = mpsc::channel(1);
+        machine.tasks.spawn(lane.run(queue));
+        jobs
+    }
+
+    fn now(&self) -> Duration {
+        self.setup.machine.clock.now()
+    }
+
+    async fn run(mut self, mut jobs: mpsc::Receiver<Job>) {
+        let halt = self.setup.trouble.halt.clone();
+        let served = tokio::select! { biased;
+            served = caught(self.serve(&mut jobs)) => served,
+            () = halt.cancelled() => return self.halt(&mut jobs),
+        };
+        if let Err(panic) = served {
+            jobs.close();
+            for waiter in self.waiters.values_mut() {
+                waiter.teller.abandon(&panic);
+            }
+            while let Ok(mut job) = jobs.try_recv() {
+                job.teller.abandon(&panic);
+            }
+        }
+    }
+
+    /// There is no more time: tells everybody how their drafts stand.
+    fn halt(&mut self, jobs: &mut mpsc::Receiver<Job>) {
+        let why = "the publisher was closed before an answer came";
+        let mut reports = self.outbox.on_broken(why, self.now());
+        reports.extend(self.outbox.give_up(&Ending::Cut(why.to_owned())));
+        for (id, report) in reports {
+            let report = report.map_err(|error| match error {
+                unknown @ PublishError::Unknown(_) => unknown,
+                PublishError::Refused(_) | PublishError::Unreachable(_) | PublishError::Ended => {
+                    PublishError::Ended
+                }
+            });
+            self.report([(id, report)], false);
+        }
+        jobs.close();
+        while let Ok(job) = jobs.try_recv() {
+            job.teller.tell(Err(PublishError::Ended), false);
+        }
+    }
+
+    async fn serve(&mut self, jobs: &mut mpsc::Receiver<Job>) {
+        let setup = self.setup.clone();
+        let clock = &*setup.machine.clock;
+        let mut open = true;
+        loop {
+            let now = clock.now();
+            if let Some(slept) = self.awake.advance(clock) {
+                self.on_slept(slept);
+            }
+            self.outbox.insist(setup.trouble.insists(), now);
+            self.explain_missing_token();
+            let expired = self.outbox.expire(now);
+            self.report(expired, true);
+            self.step(now);
+            if !open && self.outbox.is_empty() {
+                return;
+            }
+            let wake = self.wake_at();
+            let room = open && self.outbox.len() < self.window;
+            let opening = matches!(self.line, Line::Opening(_));
+            let watch = self.token_watch();
+            tokio::select! { biased;
+                news = self.line.next() => match news {
+                    Ok(News::Open(line)) => self.on_open(line),
+                    Ok(News::Sent(id, sent)) => self.on_sent(id, sent),
+                    Ok(News::Refreshed(response)) => self.on_refreshed(response),
+                    Err(ending) => self.on_over(&ending),
+                },
+                job = jobs.recv(), if room => match job {
+                    Some(job) => self.admit(job),
+                    None => open = false,
+                },
+                // Whoever connects already hears of it if that fails.
+                () = setup.trouble.hurry.notified(), if !opening => self.hurry(),
+                () = watch.wait(&self.credential) => {}
+                () = sleep(clock, wake) => {}
+            }
+        }
+    }
+
+    /// Moves a draft from the queue into the outbox.
+    fn admit(&mut self, job: Job) {
+        let mut teller = job.teller;
+        if let Some(failure) = teller.chain.failure() {
+            let refused = PublishError::Refused(earlier_failed(failure));
+            return teller.tell(Err(refused), true);
+        }
+        if job.login < self.login {
+            return teller.tell(Err(PublishError::refused(Told::logged_out())), false);
+        }
+        // Time in the queue counts toward the timeout, unless the queue was moving.
+        let now = self.now();
+        let mut taken = job.submitted.max(self.acked_at);
+        if self.unreachable.is_none() {
+            let used = self
+                .setup
+                .options
+                .patience
+                .refused
+                .saturating_sub(ONE_ATTEMPT);
+            taken = taken.max(now.saturating_sub(used));
+        }
+        teller.may_be_sent = true;
+        let waiter = Waiter {
+            teller,
+            topic: job.draft.topic.clone(),
+            interest: job.interest,
+            login: job.login,
+        };
+        let id = self.outbox.push(job.draft, taken);
+        if let Some(why) = &self.unreachable {
+            self.outbox.explain(id, why);
+        }
+        self.waiters.insert(id, waiter);
+    }
+
+    /// Connects if that is due, and sends what is due.
+    fn step(&mut self, now: Duration) {
+        if self.outbox.is_overdue(now) || self.refresh_due.is_some_and(|due| due <= now) {
+            self.on_over(&Ending::Cut("an answer is overdue".to_owned()));
+        }
+        if matches!(self.line, Line::Http { work: None, .. }) && self.detour.is_over(now) {
+            self.go_down(now);
+        }
+        self.is_paused = !self.follow_token(now);
+        self.awaits_token = false;
+        if matches!(self.line, Line::Down { at } if at <= now) && self.outbox.has_waiting() {
+            self.connect(now);
+        }
+        if !self.is_paused {
+            self.send_due(now);
+        }
+    }
+
+    fn send_due(&mut self, now: Duration) {
+        let (trouble, patience) = (&self.setup.trouble, self.setup.options.patience);
+        match &mut self.line {
+            Line::Down { .. } | Line::Opening(_) | Line::Stream { drafts: None, .. } => {}
+            Line::Stream {
+                drafts: Some(drafts),
+                ..
+            } => {
+                // The channel has room for all that may be in flight.
+                while let Ok(room) = drafts.try_reserve()
+                    && let Some(due) = self.outbox.next_due(now)
+                {
+                    trouble.count(&self.outbox);
+                    room.send(StreamDraft {
+                        seq: due.id,
+                        draft: due.draft,
+                        within: patience.sending,
+                        in_order: due.in_order,
+                    });
+                }
+            }
+            Line::Http { http, header, work } => {
+                let Some(mut idle) = http.take() else {
+                    return;
+                };
+                let Some(Due { id, draft, .. }) = self.outbox.next_due(now) else {
+                    *http = Some(idle);
+                    return;
+                };
+                trouble.count(&self.outbox);
+                let (machine, header) = (self.setup.machine.clone(), header.clone());
+                let request = async move {
+                    let header = header.as_deref();
+                    let sent = sending::send(&machine, &mut idle, &draft, &patience, header).await;
+                    (id, sent, idle)
+                };
+                *work = Some(request.boxed());
+            }
+        }
+    }
+
+    fn wake_at(&self) -> Option<Duration> {
+        let next = match &self.line {
+            Line::Down { at } => (self.outbox.has_waiting() && !self.awaits_token).then_some(*at),
+            // One that only answers takes nothing.
+            Line::Opening(_) | Line::Stream { drafts: None, .. } => None,
+            _ if self.is_paused => self.refresh_due,
+            Line::Stream { .. } => self.outbox.due_at(),
+            Line::Http { work, .. } => self.outbox.due_at().filter(|_| work.is_none()),
+        };
+        let sleep_check = (!self.outbox.is_empty()).then(|| self.awake.next_check());
+        let times = [next, self.outbox.wake_at(), sleep_check];
+        times.into_iter().flatten().min()
+    }
+
+    fn on_sent(&mut self, id: u64, sent: Sent) {
+        let (now, trouble) = (self.now(), self.setup.trouble.clone());
+        let (mut advice, mut cause) = (None, Cause::Other);
+        self.unreachable = None;
+        match &sent {
+            Ok(_) => {
+                self.acked_at = now;
+                self.course.on_good(now);
+                trouble.on_ack();
+                self.credential.on_accepted();
+                if let Line::Http { .. } = self.line {
+                    self.outbox.on_turn(now);
+                }
+            }
+            Err(ending) => {
+                cause = self.credential.on_error(ending);
+                match ending {
+                    Ending::Told(told) => {
+                        advice = Some(told.advice());
+                        trouble.on_failure(told.to_string(), true);
+                    }
+                    Ending::NotConnected(why) | Ending::Cut(why) => {
+                        self.unreachable = Some(ending.clone());
+                        trouble.on_failure(why.clone(), false);
+                    }
+                }
+            }
+        }
+        let may_retry = |waiter: &Waiter| self.credential.may_retry(&waiter.interest);
+        let awaits_token = match cause {
+            Cause::Token => true,
+            Cause::Denied => self.waiters.get(&id).is_some_and(may_retry),
+            Cause::Other => false,
+        };
+        let report = match sent {
+            Err(Ending::Told(told)) if awaits_token => self.outbox.hold(id, told, now),
+            Err(Ending::Told(told)) if cause == Cause::Denied => self.outbox.refuse(id, told),
+            sent => {
+                let chance = self.setup.machine.chance.next_u64();
+                self.outbox.on_sent(id, sent, now, chance)
+            }
+        };
+        trouble.count(&self.outbox);
+        let renews = cause != Cause::Denied && advice == Some(Advice::Reauthenticate);
+        self.report(report.map(|report| (id, report)), false);
+        let reroutes = advice == Some(Advice::Reroute);
+        match &mut self.line {
+            // The rest is still answered here; what is refused goes to another node, or with another token.
+            Line::Stream { drafts, .. } => {
+                if renews || (reroutes && self.setup.addresses().len() > 1) {
+                    *drafts = None;
+                }
+                if drafts.is_none() && !self.outbox.has_in_flight() {
+                    self.move_on(now);
+                }
+            }
+            Line::Http { .. } if reroutes || self.unreachable.is_some() => self.move_on(now),
+            Line::Http { .. } if renews => self.go_down(now),
+            Line::Http { .. } | Line::Opening(_) | Line::Down { .. } => {}
+        }
+    }
+
+    /// Reports outcomes, and fails the drafts that must not follow a failed one.
+    fn report(&mut self, reports: impl IntoIterator<Item = (u64, Report)>, timed_out: bool) {
+        for (id, report) in reports {
+            let Some(Waiter { teller, topic, .. }) = self.waiters.remove(&id) else {
+                continue;
+            };
+            let Err(error) = &report else {
+                teller.tell(report, false);
+                continue;
+            };
+            let is_unknown = matches!(error, PublishError::Unknown(_));
+            let leaves_hole = (timed_out || is_unknown) && !self.setup.trouble.insists();
+            let follows = |other: &u64| {
+                let waiter = self.waiters.get(other).filter(|_| *other > id);
+                waiter.is_some_and(|waiter| match leaves_hole {
+                    true => waiter.topic == topic,
+                    false => Arc::ptr_eq(&waiter.teller.chain, &teller.chain),
+                })
+            };
+            let followers = match leaves_hole || teller.chain.is_strict {
+                true => self.outbox.cancel(follows, &earlier_failed(error)),
+                false => Vec::new(),
+            };
+            let is_follower = error.is_earlier_failed() && !teller.chain.is_strict;
+            teller.tell(report, leaves_hole || is_follower);
+            for (id, report) in followers {
+                if let Some(waiter) = self.waiters.remove(&id) {
+                    waiter.teller.tell(report, true);
+                }
+            }
+        }
+    }
+}

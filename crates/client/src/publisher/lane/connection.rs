@@ -1,0 +1,274 @@
+//! How a publisher's task opens and replaces its line, and moves it to a new token.
+
+use std::time::Duration;
+
+use futures_util::future::FutureExt as _;
+
+use super::Lane;
+use crate::course::Next;
+use crate::credential::{Cause, Credential, Refreshed, Switch};
+use crate::line::{AnswerSource, Line, Via};
+use crate::tokens::Token;
+use crate::told::{Ending, Told};
+
+/// How long the response to a `refresh` may take before the line counts as dead.
+const REFRESH: Duration = Duration::from_secs(10);
+/// After so long a sleep, the node has closed the line.
+const DEADLY_SLEEP: Duration = Duration::from_secs(35);
+
+/// Which change of the token wakes the task.
+pub(super) enum TokenWatch {
+    Nothing,
+    /// One that the open line should change to.
+    Newer,
+    /// A logout after `login`, or a token from a call after `call`.
+    Unconnected {
+        login: u64,
+        call: u64,
+    },
+}
+
+impl TokenWatch {
+    pub(super) async fn wait(self, credential: &Credential) {
+        match self {
+            Self::Nothing => std::future::pending().await,
+            Self::Newer => credential.changed().await,
+            Self::Unconnected { login, call } => {
+                let fits = |token: &Token| token.login > login || token.call > call;
+                drop(credential.store.token(fits).await);
+            }
+        }
+    }
+}
+
+impl Lane {
+    pub(super) fn token_watch(&self) -> TokenWatch {
+        let login = self.login;
+        let has_waiting = self.outbox.has_waiting();
+        match self.line {
+            Line::Down { .. } if self.awaits_token => TokenWatch::Unconnected {
+                login,
+                call: self.denied_call,
+            },
+            Line::Down { .. } | Line::Opening(_) if has_waiting => TokenWatch::Unconnected {
+                login,
+                call: u64::MAX,
+            },
+            _ if self.is_paused => TokenWatch::Nothing,
+            Line::Stream {
+                drafts: Some(_), ..
+            } => TokenWatch::Newer,
+            Line::Http { .. } if has_waiting => TokenWatch::Newer,
+            Line::Down { .. } | Line::Opening(_) | Line::Stream { .. } | Line::Http { .. } => {
+                TokenWatch::Nothing
+            }
+        }
+    }
+
+    /// Gives the drafts that wait for a token the reason to fail with.
+    pub(super) fn explain_missing_token(&mut self) {
+        if self.awaits_token && self.denied_call == 0 {
+            let why = self.setup.tokens.why_missing();
+            self.outbox.on_unreachable(&why);
+            self.setup.trouble.on_failure(why.to_string(), false);
+            self.unreachable = Some(why);
+        }
+    }
+
+    /// Fails the drafts of a user who has logged out.
+    fn on_login(&mut self, login: u64) {
+        if login > self.login {
+            self.login = login;
+            let is_older = |id: &u64| self.waiters.get(id).is_some_and(|one| one.login < login);
+            let reports = self.outbox.cancel(is_older, &Told::logged_out());
+            self.report(reports, false);
+        }
+    }
+
+    /// There will be no more tokens.
+    fn on_no_tokens(&mut self, told: &Told) {
+        let reports = self.outbox.cancel(|_| true, told);
+        self.report(reports, false);
+        self.setup.tokens.reopen();
+    }
+
+    /// Moves the line to the newest token. Returns whether drafts may be sent on it now. The token changes only while
+    /// nothing is in flight: otherwise a draft could pass with the new token behind one that the old token lacked.
+    pub(super) fn follow_token(&mut self, now: Duration) -> bool {
+        let tokens = self.setup.tokens.clone();
+        let ended = tokens.ended();
+        if let Some(told) = &ended {
+            self.on_no_tokens(told);
+        }
+        if tokens.is_fixed() {
+            return true;
+        }
+        self.on_login(tokens.login());
+        let lacks_token = match self.line {
+            Line::Stream {
+                drafts: Some(_), ..
+            } => false,
+            Line::Http { .. } if self.outbox.has_waiting() => {
+                !matches!(tokens.current(), Ok(Some(_)))
+            }
+            Line::Down { .. } | Line::Opening(_) | Line::Stream { .. } | Line::Http { .. } => {
+                return true;
+            }
+        };
+        if self.credential.is_refreshing() {
+            return false;
+        }
+        let must_leave = lacks_token || ended.is_some() || self.line_login != self.login;
+        let newer = self.credential.newer().ok().flatten();
+        if newer.is_none() && !must_leave {
+            return true;
+        }
+        if self.outbox.has_in_flight() {
+            return false;
+        }
+        let socket = self.line.socket();
+        let switch = match newer.filter(|_| !must_leave) {
+            Some(token) => self.credential.switch(token, socket.is_some()),
+            None => Switch::Reconnect,
+        };
+        match (switch, socket) {
+            (Switch::Nothing, _) => self.outbox.release(),
+            (Switch::Refresh(frame), Some(socket)) => {
+                socket.refresh(*frame);
+                self.refresh_due = Some(now.saturating_add(REFRESH));
+                return false;
+            }
+            (Switch::Refresh(_) | Switch::Reconnect, _) => self.go_down(now),
+        }
+        true
+    }
+
+    pub(super) fn on_refreshed(&mut self, response: Refreshed) {
+        self.refresh_due = None;
+        if response.is_ok() {
+            self.outbox.release();
+        }
+        self.credential.on_refreshed(response);
+    }
+
+    /// Opens a line to the present address, if there is a token for it.
+    pub(super) fn connect(&mut self, now: Duration) {
+        let setup = self.setup.clone();
+        let token = match setup.tokens.current() {
+            Ok(Some(token)) if token.call > self.denied_call => token,
+            Ok(_) => return self.awaits_token = true,
+            Err(told) => return self.on_no_tokens(&told),
+        };
+        self.on_login(token.login);
+        (self.denied_call, self.line_login) = (0, token.login);
+        let list = setup.addresses();
+        let at = self.node.checked_rem(list.len()).unwrap_or(0);
+        let Some(address) = list.get(at).cloned() else {
+            return self.on_over(&Ending::NotConnected("there is no address".to_owned()));
+        };
+        let via = match self.detour.lasts(now) {
+            true => Via::Http,
+            false => setup.options.via,
+        };
+        let header = token.header();
+        self.credential.on_connect(token);
+        let opening = Line::open(setup.machine.clone(), via, address, header, self.window);
+        self.line = Line::Opening(opening.boxed());
+    }
+
+    pub(super) fn on_open(&mut self, line: Line) {
+        if let Line::Stream { answers, .. } = &line {
+            self.unreachable = None;
+            self.reading = Some(self.credential.reading());
+            self.course.on_good(self.now());
+            if let AnswerSource::Ws(socket) = answers {
+                self.detour.on_open();
+                self.credential.on_welcome(socket.expires_in_ms);
+            }
+        }
+        self.outbox.release();
+        self.line = line;
+    }
+
+    /// Drops the line. The next one is opened no earlier than `at`.
+    pub(super) fn go_down(&mut self, at: Duration) {
+        self.line = Line::Down { at };
+        (self.reading, self.refresh_due) = (None, None);
+        self.credential.on_disconnect();
+    }
+
+    /// To the next address, at once: each draft has its own back-off.
+    pub(super) fn move_on(&mut self, now: Duration) {
+        self.node = self.node.wrapping_add(1);
+        self.go_down(now);
+    }
+
+    /// The network may be back.
+    pub(super) fn hurry(&mut self) {
+        let now = self.now();
+        self.course.on_hurry(now);
+        self.outbox.hurry(now);
+        if let Line::Down { at } = &mut self.line {
+            *at = now;
+        }
+    }
+
+    pub(super) fn on_slept(&mut self, slept: Duration) {
+        self.setup.tokens.retry();
+        self.hurry();
+        if slept >= DEADLY_SLEEP && !matches!(self.line, Line::Down { .. }) {
+            self.on_over(&Ending::Cut("this machine was asleep".to_owned()));
+        }
+    }
+
+    /// The line is gone, or there was none to be had.
+    pub(super) fn on_over(&mut self, ending: &Ending) {
+        let now = self.now();
+        let opened = !matches!(self.line, Line::Opening(_));
+        self.go_down(now);
+        let cause = self.credential.on_error(ending);
+        let is_socket = self.setup.options.via == Via::Ws;
+        if !opened && is_socket && cause == Cause::Other && self.detour.on_end(ending, now) {
+            return;
+        }
+        let told = matches!(ending, Ending::Told(_));
+        self.setup.trouble.on_failure(ending.to_string(), told);
+        self.unreachable = Some(ending.clone());
+        let reports = self.outbox.on_broken(&ending.to_string(), now);
+        self.report(reports, false);
+        self.outbox.on_unreachable(ending);
+        let gives_up = match cause {
+            Cause::Token => false,
+            Cause::Denied => !self.awaits_newer_token(),
+            Cause::Other => !self.plan_reconnect(ending, now),
+        };
+        if gives_up {
+            let reports = self.outbox.give_up(ending);
+            self.report(reports, false);
+        }
+    }
+
+    /// The whole connection was refused for lack of rights. Returns whether a newer token may help the oldest draft.
+    fn awaits_newer_token(&mut self) -> bool {
+        let oldest = self.waiters.values().next();
+        let may_retry = oldest.is_some_and(|oldest| self.credential.may_retry(&oldest.interest));
+        if may_retry {
+            self.denied_call = self.credential.call();
+        }
+        may_retry
+    }
+
+    /// Returns false if connecting again cannot help.
+    fn plan_reconnect(&mut self, ending: &Ending, now: Duration) -> bool {
+        let chance = self.setup.machine.chance.next_u64();
+        let Next::Again {
+            after, elsewhere, ..
+        } = self.course.on_end(ending, now, chance)
+        else {
+            return false;
+        };
+        self.node = self.node.wrapping_add(usize::from(elsewhere));
+        self.go_down(now.saturating_add(after));
+        true
+    }
+}

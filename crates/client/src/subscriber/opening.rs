@@ -1,0 +1,148 @@
+//! How a subscriber opens its next session: it waits for the back-off and a token, and then connects.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fanfare_core::name::TopicName;
+use futures_util::future::{BoxFuture, FutureExt as _};
+use parking_lot::Mutex;
+
+use super::{Stopped, Subscriber, stopped};
+use crate::ladder::Ladder;
+use crate::machine::sleep;
+use crate::progress::Froms;
+use crate::tokens::Token;
+use crate::told::Ending;
+use crate::transport::{self, Endpoint, Session, SessionRequest, Transport};
+
+/// How long opening a session may take, from the connection to the node's first word.
+const OPEN: Duration = Duration::from_secs(15);
+
+impl Subscriber {
+    fn first_contact_deadline(&self) -> Option<Duration> {
+        Some(self.began.saturating_add(self.options.first_contact?))
+    }
+
+    /// When a client's `subscribe` call ends if no node has responded, even in the middle of an attempt.
+    pub(super) fn call_deadline(&self) -> Option<Duration> {
+        let applies = self.ladder.is_some() && !self.contacted;
+        self.first_contact_deadline().filter(|_| applies)
+    }
+
+    /// Takes one step toward the next session, which may not be open afterwards. Safe to cancel.
+    pub(super) async fn connect(&mut self) -> Result<Result<(), Ending>, Stopped> {
+        let clock = self.machine.clock.clone();
+        let check = self.awake.next_check();
+        if self.opening.is_none() {
+            let token = tokio::select! { biased;
+                token = self.next_token() => token?,
+                () = clock.sleep_until(check) => return Ok(Ok(())),
+            };
+            self.opening = Some(Mutex::new(self.open(token)?));
+        }
+        let Some(opening) = &mut self.opening else {
+            return Ok(Ok(()));
+        };
+        let opened = tokio::select! { biased;
+            opened = opening.get_mut() => opened,
+            () = clock.sleep_until(check) => return Ok(Ok(())),
+        };
+        self.opening = None;
+        self.heard_at = clock.now();
+        Ok(opened.map(|session| self.session = Some(session)))
+    }
+
+    /// Waits for the end of the back-off, and for a token that is worth trying.
+    async fn next_token(&self) -> Result<Arc<Token>, Stopped> {
+        let (clock, tokens) = (&*self.machine.clock, &self.credential.store);
+        if self.connect_at > clock.now() {
+            clock.sleep_until(self.connect_at).await;
+        }
+        let all_parked = self.requested().next().is_none();
+        let deadline = self.first_contact_deadline().filter(|_| !self.was_attached);
+        tokio::select! { biased;
+            token = tokens.token(|token| !all_parked || token.call > self.parked_at) => {
+                token.map_err(Stopped::Told)
+            }
+            () = sleep(clock, deadline) => {
+                let denial = self.denial.clone().filter(|_| all_parked);
+                Err(stopped(denial.unwrap_or_else(|| tokens.why_missing())))
+            }
+        }
+    }
+
+    /// The topics that a session asks for.
+    pub(super) fn requested(&self) -> impl Iterator<Item = &TopicName> {
+        let topics = self.topics.iter();
+        topics.filter(|topic| !self.parked.contains(*topic))
+    }
+
+    /// The transport of the current or next session.
+    pub(super) fn transport(&self) -> Transport {
+        let transports = &self.options.transports;
+        let turn = self.ladder.as_ref().map_or(self.turn, Ladder::at);
+        let at = turn.checked_rem(transports.len()).unwrap_or(0);
+        transports.get(at).copied().unwrap_or(Transport::Ws)
+    }
+
+    /// Opens the next session: the next transport, at the present address.
+    fn open(
+        &mut self,
+        token: Arc<Token>,
+    ) -> Result<BoxFuture<'static, Result<Session, Ending>>, Stopped> {
+        if token.call > self.parked_at {
+            self.parked.clear();
+        }
+        let transport = self.transport();
+        let endpoint = self.endpoint(transport)?;
+        let topics: Vec<TopicName> = self.requested().cloned().collect();
+        self.progress.on_session(&topics);
+        let in_url = !matches!(transport, Transport::Ws | Transport::Grpc);
+        let froms = Froms::of(in_url && topics.len() > 1, self.one_from);
+        let since = self.options.from;
+        let wanted = SessionRequest {
+            topics: self.progress.starts(&topics, &self.fresh, since, froms),
+            cursor: self.progress.cursor().map(str::to_owned),
+            heartbeat: self.options.heartbeat,
+            fresh: self.fresh.clone(),
+            authorization: token.header(),
+            url_limit: self.url_limit,
+            join: None,
+            data_set: None,
+        };
+        self.credential.on_connect(token);
+        let held = |topic: &TopicName| wanted.cursor.is_some() && !self.fresh.contains(topic);
+        self.unanswered = topics.into_iter().filter(held).collect();
+        self.heartbeat = self.options.heartbeat;
+        let (machine, poll_every) = (self.machine.clone(), self.options.poll_every);
+        let late = machine.clock.now().saturating_add(OPEN);
+        let late = self.call_deadline().map_or(late, |at| at.min(late));
+        Ok(async move {
+            tokio::select! { biased;
+                opened = transport::open(&machine, transport, endpoint, wanted, poll_every) => opened,
+                () = machine.clock.sleep_until(late) => {
+                    Err(Ending::Cut("the session did not open in time".to_owned()))
+                }
+            }
+        }
+        .boxed())
+    }
+
+    fn endpoint(&mut self, transport: Transport) -> Result<Endpoint, Stopped> {
+        let missing = || Stopped::NoAddress(transport);
+        let is_grpc = transport == Transport::Grpc;
+        let list = self.endpoints.speaking(is_grpc);
+        let at = self.node.checked_rem(list.len()).ok_or_else(missing)?;
+        let address = &list[at];
+        if !is_grpc {
+            return Ok(Endpoint::Edge(address.clone()));
+        }
+        if let Some(client) = self.clients.get(&at) {
+            return Ok(Endpoint::Grpc(client.clone()));
+        }
+        let client = self.machine.grpc(&address.dial_grpc());
+        let client = client.ok_or_else(missing)?;
+        self.clients.insert(at, client.clone());
+        Ok(Endpoint::Grpc(client))
+    }
+}

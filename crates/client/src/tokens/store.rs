@@ -1,0 +1,353 @@
+//! Shares the token `State` between connections, and runs the task that calls the source while a token is needed.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use fanfare_core::name::TopicName;
+use futures_util::future::{BoxFuture, FutureExt as _, select_all};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use super::state::State;
+use super::topics::Need;
+use super::{Fetched, Source, Token};
+use crate::closing::Closing;
+use crate::error::Error;
+use crate::machine::{Machine, NO_TOKEN, sleep};
+use crate::stamp::Stamp;
+use crate::told::{Ending, Told};
+
+/// Abandoned calls keep running, since their result may still be useful. Beyond this many, the oldest is dropped.
+const MOST_CALLS: usize = 4;
+/// How often `refresh` checks whether the connections use the new token.
+const APPLIED_CHECK: Duration = Duration::from_millis(10);
+
+/// A running call: it returns its number, the topics that it named, and its result.
+type Call = BoxFuture<'static, (u64, Vec<TopicName>, Fetched)>;
+
+/// See the module.
+pub(crate) struct Store {
+    machine: Machine,
+    source: Source,
+    is_fixed: bool,
+    /// The client that ends when there are no more tokens, if this store belongs to one.
+    closing: Option<Closing>,
+    state: Mutex<State>,
+    /// Wakes those that wait for a token. The task stops when there are none.
+    changed: watch::Sender<()>,
+    is_fetching: AtomicBool,
+    wake_task: Notify,
+    usages: Mutex<Vec<Weak<Usage>>>,
+}
+
+/// Which token one connection uses, so that `refresh` can wait for it.
+#[derive(Default)]
+pub(crate) struct Usage {
+    /// The serial of its token, or 0 if it is not connected.
+    pub(crate) serial: AtomicU64,
+    /// A connection that nobody reads cannot act. It changes its token when it is read again.
+    pub(crate) is_read: AtomicBool,
+}
+
+/// Keeps a topic in the calls of the token function until it is dropped.
+pub(crate) struct Interest {
+    store: Arc<Store>,
+    topic: TopicName,
+    need: Need,
+    /// How many calls had begun before.
+    since: u64,
+}
+
+impl Interest {
+    /// A node refused the topic to this token. Returns true if a newer token may help; it is then being fetched.
+    pub(crate) fn on_denied(&self, token: &Token) -> bool {
+        let denied = |state: &mut State| {
+            if let Need::Request = self.need {
+                state.topics.on_refused(&self.topic);
+            }
+            state.on_denied(token, &self.topic, self.since)
+        };
+        !self.store.is_fixed && self.store.update(denied)
+    }
+}
+
+impl Drop for Interest {
+    fn drop(&mut self) {
+        if !self.store.is_fixed {
+            let mut state = self.store.state.lock();
+            state.topics.remove(&self.topic, self.need);
+        }
+    }
+}
+
+/// Marks the task as stopped however it ends, even if its runtime is dropped.
+struct Fetching(Arc<Store>);
+
+impl Drop for Fetching {
+    fn drop(&mut self) {
+        self.0.state.lock().on_calls_dropped();
+        self.0.is_fetching.store(false, Ordering::SeqCst);
+        self.0.changed.send_replace(());
+    }
+}
+
+impl Store {
+    /// A store of the machine's own tokens, for a publisher or subscriber that is used without a client.
+    pub(crate) fn of(machine: &Machine) -> Arc<Self> {
+        Self::new(machine, Source::Tokens(machine.tokens.clone()), None)
+    }
+
+    pub(crate) fn new(machine: &Machine, source: Source, closing: Option<Closing>) -> Arc<Self> {
+        let limit = source.retry_limit();
+        let state = State::new(matches!(source, Source::Function(_)), limit);
+        let store = Arc::new(Self {
+            machine: machine.clone(),
+            source,
+            is_fixed: limit == Some(Duration::ZERO),
+            closing,
+            state: Mutex::new(state),
+            changed: watch::Sender::default(),
+            is_fetching: AtomicBool::new(false),
+            wake_task: Notify::new(),
+            usages: Mutex::default(),
+        });
+        // A fixed token needs no task.
+        if store.is_fixed {
+            match store.begin_call().now_or_never() {
+                Some(result) => store.on_result(result),
+                None => store.state.lock().on_calls_dropped(),
+            }
+        }
+        store
+    }
+
+    /// True if the token never changes, so that fetching another one cannot help.
+    pub(crate) fn is_fixed(&self) -> bool {
+        self.is_fixed
+    }
+
+    /// How often a user has logged out.
+    pub(crate) fn login(&self) -> u64 {
+        self.state.lock().newest().map_or(0, |token| token.login)
+    }
+
+    /// Why there will be no more tokens.
+    pub(crate) fn ended(&self) -> Option<Box<Told>> {
+        self.state.lock().ended.clone()
+    }
+
+    /// Lets a publisher without a client try again with later messages, after its tokens were refused.
+    pub(crate) fn reopen(&self) {
+        if self.closing.is_none() {
+            self.state.lock().reopen();
+        }
+    }
+
+    /// What is wrong with the tokens at the moment.
+    pub(crate) fn error(&self) -> Option<Error> {
+        let state = self.state.lock();
+        let failure = || Some(Told::token_failed(state.failure.as_ref()?).into());
+        let told = state.ended.clone().or_else(failure);
+        told.or_else(|| state.refusal.clone()).map(Error::Refused)
+    }
+
+    /// The reason to report when an operation has waited for a token in vain.
+    pub(crate) fn why_missing(&self) -> Ending {
+        let state = self.state.lock();
+        match (&state.failure, &state.refusal) {
+            (Some(why), _) => Ending::NotConnected(format!("{NO_TOKEN}: {why}")),
+            (None, Some(told)) => Ending::Told(told.clone()),
+            (None, None) => Ending::NotConnected(NO_TOKEN.to_owned()),
+        }
+    }
+
+    /// Registers a topic. The members of a topic count as the topic itself, which is what tokens grant.
+    pub(crate) fn interest(self: &Arc<Self>, topic: &TopicName, need: Need) -> Interest {
+        let topic = topic.joined().unwrap_or_else(|| topic.clone());
+        let mut state = self.state.lock();
+        if !self.is_fixed {
+            state.topics.add(&topic, need);
+        }
+        Interest {
+            store: self.clone(),
+            topic,
+            need,
+            since: state.calls,
+        }
+    }
+
+    /// Registers a connection.
+    pub(crate) fn usage(&self) -> Arc<Usage> {
+        let usage = Arc::<Usage>::default();
+        let mut usages = self.usages.lock();
+        if usages.len() == usages.capacity() {
+            usages.retain(|usage| usage.strong_count() > 0);
+            // Room for as many again keeps these sweeps rare.
+            let kept = usages.len();
+            usages.reserve(kept);
+        }
+        usages.push(Arc::downgrade(&usage));
+        usage
+    }
+
+    /// Changes the state, and wakes everybody who depends on it.
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let (result, ended) = {
+            let mut state = self.state.lock();
+            (change(&mut state), state.ended.clone())
+        };
+        if let (Some(told), Some(closing)) = (ended, &self.closing) {
+            closing.close(Error::Refused(told));
+        }
+        self.changed.send_replace(());
+        self.wake_task.notify_one();
+        result
+    }
+
+    pub(crate) fn on_accepted(&self, token: &Token) {
+        self.state.lock().on_accepted(token);
+        if let Source::Tokens(tokens) = &self.source {
+            tokens.taken();
+        }
+    }
+
+    pub(crate) fn on_expiry(&self, token: &Token, left: Duration) {
+        if !self.is_fixed {
+            let (now, chance) = (self.machine.clock.now(), self.machine.chance.next_u64());
+            self.update(|state| state.on_expiry(token, left, now, chance));
+        }
+    }
+
+    pub(crate) fn on_unanswered(&self, token: &Token) {
+        self.state.lock().on_unanswered(token);
+    }
+
+    /// `counts` is false if the connection goes on with an older token.
+    pub(crate) fn on_refused(&self, token: &Token, told: &Told, counts: bool) {
+        let at = Stamp::of(&*self.machine.clock);
+        self.update(|state| state.on_refused(token, told, counts, at));
+    }
+
+    /// Repeats a call that hangs or failed, without further delay.
+    pub(crate) fn retry(&self) {
+        self.update(State::on_retry);
+    }
+
+    /// The token to use now, if there is one. Starts fetching the next one if that is due.
+    pub(crate) fn current(self: &Arc<Self>) -> Result<Option<Arc<Token>>, Box<Told>> {
+        let (token, needs_call) = {
+            let mut state = self.state.lock();
+            if let Some(told) = &state.ended {
+                return Err(told.clone());
+            }
+            if !self.is_fixed {
+                state.on_time(Stamp::of(&*self.machine.clock));
+            }
+            (state.usable().cloned(), state.needs_call())
+        };
+        if needs_call {
+            match self.is_fetching.swap(true, Ordering::SeqCst) {
+                true => self.wake_task.notify_one(),
+                false => drop(self.machine.tasks.spawn(fetch(Fetching(self.clone())))),
+            }
+        }
+        Ok(token)
+    }
+
+    /// Waits for a usable token that `fits`, and keeps the token renewed meanwhile. Safe to cancel.
+    pub(crate) async fn token(
+        self: &Arc<Self>,
+        fits: impl Fn(&Token) -> bool,
+    ) -> Result<Arc<Token>, Box<Told>> {
+        let mut changed = self.changed.subscribe();
+        loop {
+            if let Some(token) = self.current()?.filter(|token| fits(token)) {
+                return Ok(token);
+            }
+            let renew_at = self.state.lock().renew_at();
+            tokio::select! { biased;
+                _ = changed.changed() => {}
+                () = sleep(&*self.machine.clock, renew_at) => {}
+            }
+        }
+    }
+
+    /// Fetches a new token, and waits until no connection that is being read uses an older one.
+    pub(crate) async fn refresh(self: &Arc<Self>) -> Result<(), Box<Told>> {
+        if self.is_fixed {
+            return Ok(());
+        }
+        let call = self.update(State::on_refresh);
+        loop {
+            let token = self.token(|token| token.call >= call).await?;
+            let is_behind = |usage: Arc<Usage>| {
+                let serial = usage.serial.load(Ordering::SeqCst);
+                usage.is_read.load(Ordering::SeqCst) && (1..token.serial).contains(&serial)
+            };
+            let usages = self.usages.lock().clone();
+            if !usages.iter().filter_map(Weak::upgrade).any(is_behind) {
+                return Ok(());
+            }
+            self.machine.clock.sleep(APPLIED_CHECK).await;
+        }
+    }
+
+    fn begin_call(&self) -> Call {
+        let mut state = self.state.lock();
+        let request = state.begin_call(self.machine.clock.now());
+        let last = state.newest().and_then(|token| token.secret.clone());
+        let (call, topics) = (state.calls, request.topics.clone());
+        let fetched = self.source.clone().call(request, last);
+        fetched.map(move |fetched| (call, topics, fetched)).boxed()
+    }
+
+    fn on_result(&self, (call, topics, fetched): (u64, Vec<TopicName>, Fetched)) {
+        let at = Stamp::of(&*self.machine.clock);
+        let chance = match self.is_fixed {
+            true => 0,
+            false => self.machine.chance.next_u64(),
+        };
+        self.update(|state| state.on_result(call, topics, fetched, at, chance));
+    }
+}
+
+/// Calls the source until no token is needed, or nobody waits for one.
+async fn fetch(fetching: Fetching) {
+    let store = &fetching.0;
+    let clock = &store.machine.clock;
+    let mut calls: Vec<Call> = Vec::new();
+    let mut has_called = false;
+    // Subscriptions that are begun together get into the same call.
+    tokio::task::yield_now().await;
+    loop {
+        let Some(due) = store.state.lock().call_at() else {
+            return;
+        };
+        if due <= clock.now() {
+            if std::mem::replace(&mut has_called, true) && store.changed.receiver_count() == 0 {
+                return;
+            }
+            if calls.len() == MOST_CALLS {
+                drop(calls.remove(0));
+            }
+            calls.push(store.begin_call());
+            continue;
+        }
+        tokio::select! { biased;
+            result = first_result(&mut calls) => store.on_result(result),
+            () = store.wake_task.notified() => {}
+            () = clock.sleep_until(due) => {}
+        }
+    }
+}
+
+/// Removes the first call that returns. Safe to cancel.
+async fn first_result(calls: &mut Vec<Call>) -> (u64, Vec<TopicName>, Fetched) {
+    if calls.is_empty() {
+        return std::future::pending().await;
+    }
+    let (result, index, _) = select_all(calls.iter_mut()).await;
+    drop(calls.remove(index));
+    result
+}
