@@ -76,10 +76,14 @@ Examples:
   fanfare dev --nodes 1 --fresh    # one node, starting empty
   fanfare dev --port-offset 100    # next to another one
 
-Everybody on this machine can publish and subscribe.
+In a container:
+  docker run --rm -p 127.0.0.1:8080-8082:8080-8082 \\
+    -p 127.0.0.1:9090-9092:9090-9092 IMAGE dev --listen 0.0.0.0
 
-Node N listens on 127.0.0.1, at these ports plus the offset: 8079+N for clients (HTTP), 9089+N for gRPC, \
-7069+N for other nodes, 9099+N for administration.
+Everybody who can reach the nodes can publish and subscribe.
+
+Node N listens at these ports plus the offset: 8079+N for clients (HTTP) and 9089+N for gRPC, on the address of \
+--listen; 7069+N for other nodes and 9099+N for administration, always on 127.0.0.1.
 
 To see what an outage does, kill a node and start it again:
   curl -X POST localhost:8080/dev/nodes/2/kill     # loses unsynced data
@@ -93,6 +97,13 @@ pub struct Dev {
     /// Added to every port number.
     #[arg(long, default_value_t = 0)]
     pub port_offset: u16,
+    /// IP address for clients (HTTP and gRPC). Use 0.0.0.0 in a container.
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1", value_parser = listen_address)]
+    pub listen: std::net::IpAddr,
+    /// A host name that clients may use besides `localhost` and IP addresses, such as the name of a Compose service.
+    /// Can be repeated.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = host_name)]
+    pub allow_host: Vec<String>,
     /// Data directory of the nodes.
     #[arg(long, default_value = "./.fanfare-dev")]
     pub dir: PathBuf,
@@ -102,6 +113,24 @@ pub struct Dev {
     /// What to log, such as `info` or `fanfare=debug`.
     #[arg(long, default_value = "warn,openraft=error")]
     pub log: String,
+}
+
+fn listen_address(raw: &str) -> Result<std::net::IpAddr, &'static str> {
+    let address = match raw.trim().trim_matches(['[', ']']) {
+        "localhost" => "127.0.0.1",
+        address => address,
+    };
+    let help = "write an IP address without a port, such as 0.0.0.0; --port-offset moves the ports";
+    address.parse().map_err(|_| help)
+}
+
+fn host_name(raw: &str) -> Result<String, &'static str> {
+    let name = raw.trim().to_ascii_lowercase();
+    let allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    match !name.is_empty() && name.chars().all(allowed) {
+        true => Ok(name),
+        false => Err("write a host name without a scheme or a port, such as host.docker.internal"),
+    }
 }
 
 /// Run one node of a cluster.
@@ -286,6 +315,7 @@ Examples:
   fanfare sub news chat.7 --from last:10 --transport sse
   fanfare sub news chat.7 --from 7-42 --from 9-5
   fanfare sub orders --from earliest --cursor-file orders.cursor
+  fanfare sub run.42 --from first   # all of it, or a gap for what is gone
   fanfare sub news --count 1 --json
   fanfare sub news --from earliest --until-head --json >news.jsonl
   fanfare sub chat.7 --join chat.7 --member anna --data '{\"name\": \"Anna\"}'
@@ -294,14 +324,15 @@ Examples:
 If the connection drops, it reconnects and prints what it missed. With a cursor file this also holds \
 after a restart of the command. Where messages are no longer available, it prints a gap instead.")]
 pub struct Subscribe {
-    /// Topics, up to 100. With --join there may be none.
+    /// Topics, up to 100 or the nodes' `edge.max_topics`. With --join there may be none.
     #[arg(required_unless_present = "join")]
     pub topics: Vec<String>,
     /// Transports, separated by commas: ws, sse, longpoll, poll, tail, grpc. Each new connection uses the
     /// next one.
     #[arg(long, default_value = "ws", value_delimiter = ',')]
     pub transport: Vec<String>,
-    /// Where to start: `latest`, `earliest`, `last:N`, or after a position such as `7-42`. Give it once for
+    /// Where to start: `latest`; `first`, the topic's first message, with a gap if that is gone; `earliest`, the
+    /// oldest one that is kept; `last:N`; or after a position such as `7-42`. Give it once for
     /// all topics, or once for each topic, in the same order.
     #[arg(long, default_value = "latest")]
     pub from: Vec<String>,

@@ -97,6 +97,8 @@ struct Run {
     /// Messages that were not placed, and what was said of the first.
     refused: u64,
     refusal: Option<Failure>,
+    /// Messages that were not sent, because they would have followed one that timed out.
+    skipped: u64,
     /// One was refused for what holds for the others, too: nothing more is read.
     over: bool,
     /// What came in the way of reading or telling: what is under way has its end first.
@@ -133,6 +135,7 @@ impl Run {
             unknown: 0,
             refused: 0,
             refusal: None,
+            skipped: 0,
             over: false,
             broken: None,
             heard_at: now,
@@ -175,8 +178,14 @@ impl Run {
                         if pending.is_empty() {
                             self.heard_at = self.clock.now();
                         }
-                        let taken = publisher.submit(draft).await;
-                        pending.push_back(taken.map_err(|e| Failure::No(e.to_string()))?);
+                        match publisher.submit(draft).await {
+                            Ok(taken) => pending.push_back(taken),
+                            Err(error) if error.is_earlier_failed() => {
+                                self.skipped += 1;
+                                (self.over, open) = (true, false);
+                            }
+                            Err(error) => return Err(Failure::No(error.to_string())),
+                        }
                     }
                 },
             }
@@ -277,6 +286,11 @@ impl Run {
                 self.acked += 1;
                 output::line(&shown(&acked, self.json))
             }
+            Err(error) if error.is_earlier_failed() => {
+                self.skipped += 1;
+                self.over = true;
+                Ok(())
+            }
             Err(PublishError::Refused(told)) if self.sent == 1 && !self.lines => {
                 Err(reach::refused(&told))
             }
@@ -300,6 +314,9 @@ impl Run {
                 self.unknown += 1;
                 let number = self.acked + self.unknown + self.refused;
                 output::note(&format!("message {number}: {error}"));
+                if self.unknown == 1 && (self.lines || self.sent > 1) {
+                    output::note("later messages that are acknowledged may follow a missing one");
+                }
                 Ok(())
             }
             Err(error @ PublishError::Ended) => Err(Failure::No(error.to_string())),
@@ -328,6 +345,12 @@ impl Run {
     }
 
     fn end(self) -> Result<(), Failure> {
+        if self.skipped > 0 {
+            output::note(&format!(
+                "{} later messages were not sent, so that they do not follow a missing one",
+                self.skipped
+            ));
+        }
         if let Some(failure) = self.broken {
             if self.lines || self.sent > 1 {
                 output::note(&format!(

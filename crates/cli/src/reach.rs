@@ -8,7 +8,6 @@ use fanfare_client::{
     Address, Admin, AdminError, Advice, Clock, Code, Endpoints, Error, FixedToken, Machine, Status,
     Tokens, Told, ask_ops,
 };
-use fanfare_host::RealClock;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::runtime::Builder;
@@ -133,11 +132,10 @@ fn none() -> Arc<dyn Tokens> {
 fn tokens(token: &Token) -> Result<Option<Arc<dyn Tokens>>, Failure> {
     if let Some(path) = &token.token_file {
         // What is wrong with it is said now, not at the first refusal.
-        text::file(path)
+        let first = text::file(path)
             .and_then(|text| secret(&text))
             .map_err(|why| Failure::Usage(format!("--token-file {}: {why}", path.display())))?;
-        let clock = Arc::new(RealClock::new());
-        return Ok(Some(Arc::new(TokenFile::new(path.clone(), clock))));
+        return Ok(Some(Arc::new(TokenFile::new(path.clone(), first))));
     }
     match std::env::var("FANFARE_TOKEN") {
         Ok(text) if !text.trim().is_empty() => {
@@ -179,6 +177,7 @@ pub fn administer(
 ) -> Result<(), Failure> {
     let endpoints = endpoints(reach)?;
     with(&reach.token, async |machine| {
+        let machine = crate::token::or_node_secret(machine, &endpoints);
         let admin = administrator(machine.clone(), &endpoints);
         let Err(failure) = command(machine.clone(), admin).await else {
             return Ok(());

@@ -3,12 +3,12 @@
 
 mod joins;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 
 use fanfare_client::{
-    AnswerKind, Attached, Client, Event, Progress, Reason, Received, ReceivedGap, ReceivedMessage,
-    Spelled as _, Stopped, SubscribeOptions, Subscriber, Transport,
+    AnswerKind, Attached, Client, Code, Event, Progress, Reason, Received, ReceivedGap,
+    ReceivedMessage, Spelled as _, Stopped, SubscribeOptions, Subscriber, TopicEnd, Transport,
 };
 use fanfare_core::gap::Since;
 use fanfare_core::name::TopicName;
@@ -19,7 +19,11 @@ use crate::args::Subscribe;
 use crate::cursor_file::CursorFile;
 use crate::failure::{Failure, typed};
 use crate::port::Port;
-use crate::{output, reach};
+use crate::{output, reach, table};
+
+/// The highest value of `edge.max_topics`, and its default.
+const MOST_TOPICS: usize = 1_000;
+const USUAL_TOPICS: usize = 100;
 
 pub fn run(args: Subscribe) -> Result<(), Failure> {
     let endpoints = reach::endpoints(&args.reach)?;
@@ -60,10 +64,10 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
 
 /// A topic begins there, unless it has a place already.
 fn begin(progress: &mut Progress, topic: &TopicName, since: Since) {
-    match since {
-        Since::After(_) if progress.holds(topic) || progress.wanted(topic).is_some() => {}
-        Since::After(position) => progress.on_attached(topic, position),
-        Since::Latest | Since::Earliest | Since::Last(_) => progress.on_wanted(topic, since),
+    match since.position() {
+        Some(_) if progress.holds(topic) || progress.wanted(topic).is_some() => {}
+        Some(position) => progress.on_attached(topic, position),
+        None => progress.on_wanted(topic, since),
     }
 }
 
@@ -82,21 +86,22 @@ fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<Since>), Failure> 
                 "TOPIC `{name}`: a topic does not begin with `.`; if you meant '$members{name}', put it in single quotes"
             )));
         }
-        let topic = typed(&format!("TOPIC `{name}`"), name.parse())?;
+        let topic = name.parse::<TopicName>().map_err(|why| why.explain(name));
+        let topic = typed(&format!("TOPIC `{name}`"), topic)?;
         if topics.contains(&topic) {
             return wrong(&format!("TOPIC: `{name}` is given twice"));
         }
         topics.push(topic);
     }
-    if topics.len() > 100 {
-        return wrong("TOPIC: at most 100 topics; run the command again for more");
+    if topics.len() > MOST_TOPICS {
+        return wrong("TOPIC: at most 1000 topics; run the command again for more");
     }
     let transports = args.transport.iter().map(|name| name.parse());
     let transports: Vec<Transport> = typed("--transport", transports.collect::<Result<_, _>>())?;
     let from = args.from.iter().map(|from| from.parse());
     let from: Vec<Since> = typed("--from", from.collect::<Result<_, _>>())?;
     let (from, starts) = match from.as_slice() {
-        [Since::After(_)] if topics.len() > 1 => {
+        [one] if one.position().is_some() && topics.len() > 1 => {
             return wrong(
                 "--from: a position belongs to one topic; give --from once for each topic, in the same order",
             );
@@ -125,6 +130,7 @@ async fn print(
 ) -> Result<(), Failure> {
     let mut left = args.count;
     let mut heads = Heads::new(args);
+    let mut begun = BTreeSet::new();
     let terminal = std::io::stderr().is_terminal();
     while left != Some(0) && !heads.reached() {
         let event = next(subscriber, kept).await?;
@@ -139,9 +145,14 @@ async fn print(
                     output::note(&attached_note(&attached));
                 }
                 heads.attached(&attached);
+                begun.insert(attached.topic);
                 subscriber.processed();
                 kept.attached();
                 continue;
+            }
+            // A topic that cannot be read from the start is a mistake in the command. One that is lost later is not.
+            Event::TopicEnded(end) if !begun.contains(&end.topic) => {
+                return Err(refused(args, end));
             }
             Event::TopicEnded(end) => {
                 let code = end
@@ -245,6 +256,26 @@ async fn next(
     Ok(subscriber.next().await)
 }
 
+fn refused(args: &Subscribe, end: TopicEnd) -> Failure {
+    let TopicEnd {
+        topic,
+        code,
+        detail,
+    } = end;
+    let Some(code) = code else {
+        return Failure::No(format!("`{topic}` ended: {detail}"));
+    };
+    if code.known() == Some(Code::LimitExceeded) && args.topics.len() > USUAL_TOPICS {
+        return Failure::Usage(format!(
+            "TOPIC: {detail}; run the command again for more, or raise `edge.max_topics`"
+        ));
+    }
+    Failure::Refused {
+        code: code.as_str().to_owned(),
+        detail: format!("`{topic}`: {detail}"),
+    }
+}
+
 fn stopped(args: &Subscribe, why: Stopped) -> Failure {
     match why {
         Stopped::Told(told) => reach::refused(&told),
@@ -273,7 +304,7 @@ fn line(item: &Received, json: bool) -> String {
     if json {
         let mut out = Vec::new();
         item.put(&mut out);
-        return String::from_utf8_lossy(&out).into_owned();
+        return table::inert(&String::from_utf8_lossy(&out));
     }
     match item {
         Received::Message(ReceivedMessage { topic, message }) => {
@@ -314,7 +345,8 @@ fn payload(content: &fanfare_core::message::Content) -> String {
         match c {
             '\t' => out.push(c),
             c if c.is_control() => out.extend(c.escape_default()),
-            c => out.push(c),
+            c if c.is_ascii() => out.push(c),
+            c => out.push_str(&table::inert(c.encode_utf8(&mut [0; 4]))),
         }
     }
     out

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_client::{Clock, Secret, Tokens};
+use fanfare_client::{Secret, Tokens};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 
@@ -13,59 +13,52 @@ use crate::{output, text};
 
 /// How long another token is waited for.
 const RENEWAL: Duration = Duration::from_secs(30);
-/// Between two looks at the file.
-const LOOK: Duration = Duration::from_millis(500);
 
 /// See the module.
 pub struct TokenFile {
     path: PathBuf,
-    clock: Arc<dyn Clock>,
     last: Arc<Mutex<Last>>,
 }
 
-/// The token that was shown last.
-#[derive(Default)]
 struct Last {
-    token: Option<Secret>,
-    /// A node took it.
+    token: Secret,
+    /// A node has accepted a token of this file, so the client will wait for the next one.
     good: bool,
+    /// The user has been told that this token needs a successor.
+    reported: bool,
 }
 
 impl TokenFile {
-    pub fn new(path: PathBuf, clock: Arc<dyn Clock>) -> Self {
+    /// `token` is what the file holds now.
+    pub fn new(path: PathBuf, token: Secret) -> Self {
+        let last = Last {
+            token,
+            good: false,
+            reported: false,
+        };
         Self {
             path,
-            clock,
-            last: Arc::default(),
+            last: Arc::new(Mutex::new(last)),
         }
     }
 }
 
 impl Tokens for TokenFile {
     fn token(&self, renew: bool) -> BoxFuture<'static, Option<Secret>> {
-        let (path, clock, last) = (self.path.clone(), self.clock.clone(), self.last.clone());
+        let (path, last) = (self.path.clone(), self.last.clone());
         async move {
-            let mut token = read(&path).await;
-            let waits = renew && is_spent(&last, token.as_ref());
-            if waits {
+            let read = read(&path).await;
+            let mut last = last.lock();
+            // A file that is missing or empty is probably being replaced, and does not mean that the user has signed out.
+            if let Some(token) = read.filter(|token| *token != last.token) {
+                (last.token, last.reported) = (token, false);
+            } else if renew && last.good && !std::mem::replace(&mut last.reported, true) {
                 let shown = path.display();
                 output::note(&format!(
-                    "the token in {shown} is no longer valid: waiting up to {RENEWAL:?} for a new one"
+                    "the token in {shown} was refused: waiting up to {RENEWAL:?} for a new one if it is no longer valid"
                 ));
             }
-            let end = clock.now().saturating_add(RENEWAL);
-            while waits && is_spent(&last, token.as_ref()) && clock.now() < end {
-                clock.sleep(LOOK).await;
-                token = read(&path).await;
-            }
-            let mut last = last.lock();
-            if last.token != token {
-                *last = Last {
-                    token: token.clone(),
-                    good: false,
-                };
-            }
-            token
+            Some(last.token.clone())
         }
         .boxed()
     }
@@ -73,12 +66,10 @@ impl Tokens for TokenFile {
     fn taken(&self) {
         self.last.lock().good = true;
     }
-}
 
-/// True if there is no other token than one that was good and is refused now.
-fn is_spent(last: &Mutex<Last>, token: Option<&Secret>) -> bool {
-    let last = last.lock();
-    last.good && (token.is_none() || last.token.as_ref() == token)
+    fn retry_limit(&self) -> Option<Duration> {
+        Some(RENEWAL)
+    }
 }
 
 async fn read(path: &Path) -> Option<Secret> {
@@ -115,8 +106,6 @@ pub fn secret(text: &str) -> Result<Secret, String> {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_host::FastClock;
-
     use super::*;
 
     #[expect(clippy::disallowed_methods, reason = "a test has no node")]
@@ -129,28 +118,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_token_that_was_good_is_waited_for_and_a_bad_one_is_not() {
+    async fn the_last_token_is_used_while_the_file_is_being_replaced() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("token");
-        write(&path, "old");
-        let clock = Arc::new(FastClock::new(40));
-        let file = TokenFile::new(path.clone(), clock.clone());
-        assert_eq!(token(&file, false).await, "old");
-        // It never was good: nothing is written meanwhile, so this would wait for nothing.
-        let asked = file.token(true);
-        assert!(!is_spent(&file.last, asked.await.as_ref()));
-
-        file.taken();
-        let renewed = async {
-            clock.sleep(LOOK * 4).await;
-            write(&path, "new");
-        };
-        let (next, ()) = tokio::join!(token(&file, true), renewed);
-        assert_eq!(next, "new");
-
-        file.taken();
-        let began = clock.now();
-        assert_eq!(token(&file, true).await, "new", "there is no other");
-        assert!(clock.now() >= began + RENEWAL);
+        let file = TokenFile::new(path.clone(), Secret::new("old"));
+        assert_eq!(token(&file, false).await, "old", "it is missing");
+        write(&path, "");
+        assert_eq!(token(&file, true).await, "old", "it is empty");
+        write(&path, "new\r\n");
+        assert_eq!(token(&file, true).await, "new");
     }
 }

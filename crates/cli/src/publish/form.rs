@@ -4,6 +4,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fanfare_client::{Spelled as _, is_json};
 use fanfare_core::message::{Ack, ContentType, Draft, Key, Meta, Tags};
+use fanfare_core::name::TopicName;
 use tokio::io::Stdin;
 
 use crate::args::Publish;
@@ -46,7 +47,8 @@ impl Form {
             tags: typed("--tag", Tags::new(tags))?,
         };
         let named = args.content_type.as_ref().map(|named| named.parse());
-        let topic = typed("TOPIC", args.topic.parse())?;
+        let topic = args.topic.parse::<TopicName>();
+        let topic = typed("TOPIC", topic.map_err(|why| why.explain(&args.topic)))?;
         let mut draft = Draft::new(topic, ContentType::default(), Bytes::new());
         draft.content.meta = Arc::new(meta);
         draft.ack = Ack::spelled(&args.ack).unwrap_or_default();

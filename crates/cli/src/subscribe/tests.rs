@@ -54,6 +54,23 @@ fn a_message_is_one_line() {
 }
 
 #[test]
+fn no_payload_controls_the_terminal_or_the_direction_of_text() {
+    let hostile = message("a\u{9b}2J\u{202e}b".as_bytes());
+    assert_eq!(line(&hostile, false), r"7-42 news a\u{9b}2J\u202eb");
+    let json = line(&hostile, true);
+    assert!(json.ends_with(r#""data":"a\u009b2J\u202eb"}"#), "{json}");
+}
+
+#[test]
+fn first_is_a_start_for_any_number_of_topics() {
+    let (all, _) = options(&args(&["news", "chat", "--from", "first"])).unwrap();
+    assert_eq!(all.from, Since::FIRST);
+    let mut progress = Progress::default();
+    begin(&mut progress, &all.topics[0], Since::FIRST);
+    assert_eq!(progress.to_string(), "first news\n");
+}
+
+#[test]
 fn a_gap_is_visible() {
     let gap = Received::Gap(ReceivedGap {
         topic: "news".parse().unwrap(),
