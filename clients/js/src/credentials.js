@@ -34,6 +34,9 @@ const MAX_NAMED = 100;
 /** The topic for which a token must have a grant. @param {string} topic */
 const granted = (topic) => String(topic).replace(/^\$members\./, "");
 
+/** One name that is no topic could make a whole token invalid, and a pattern would ask for too much. @param {string} name */
+const isTopic = (name) => /^[!-~]{1,255}$/.test(name) && !/[*>]|^\.|\.\.|\.$/.test(name);
+
 /** Sets when a token expires and when it is renewed. @param {Token} token @param {number} left */
 export function expiresIn(token, left) {
   token.expires = clock() + left;
@@ -88,7 +91,7 @@ export function newTokens(source, { due, soon }, client) {
     const call = (pending = { number: ++calls, began: clock(), named });
     if (denied) lastForDenial = call.began;
     try {
-      deliver(await (typeof source === "function" ? source(why, { topics: [...named] }) : source), call);
+      deliver(await (typeof source === "function" ? source(why, { topics: [...named].filter(isTopic) }) : source), call);
     } catch (cause) {
       fail(call, { cause });
     }
@@ -200,7 +203,9 @@ export function newTokens(source, { due, soon }, client) {
     explain(last) {
       const unusable = !current || current.refused || current.expires <= clock();
       if (!(last ? needsToken(last) : unusable)) return last;
-      return problem ?? (pending ? { code: "token_failed", detail: "the token function did not return in time" } : last);
+      if (problem || pending) return problem ?? { code: "token_failed", detail: "the token function did not return in time" };
+      // The refusal was not final, and its code would say that it was.
+      return last && { code: "unreachable", detail: "it could not be repeated with a new token in time", cause: failure(last) };
     },
 
     /** A node has accepted the token. @param {Token} token */

@@ -74,7 +74,7 @@ export function newPublishing(patience, { due, soon, id }, tokens, client) {
   function fail(row, reason) {
     /** @type {Message} */
     const message = row.message;
-    const why = reason ?? (row.why?.code === "earlier_failed" ? { ...row.why, cause: row.behind?.message.error } : row.hole ? timeoutReason(row.why) : row.why);
+    const why = reason ?? (row.why?.code === "earlier_failed" ? { ...row.why, cause: row.behind?.message.error } : row.hole === "timeout" ? timeoutReason(row.why) : row.why);
     const error = failure(why ?? {}, "not_placed");
     message.error = row.unknown ? failure({ code: "outcome_unknown", cause: error }, "unknown") : error;
     message.error.topic ??= row.frame.topic;

@@ -159,6 +159,7 @@ test("the function is told all topics of one tick, also those of joins, member l
   members(client, "c", () => {});
   client.publish("d", 1).catch(() => {});
   client.page("e").catch(() => {});
+  for (const invalid of ["user.Jürgen", "chat.*"]) client.subscribe(invalid, () => {});
   await settle();
   assert.deepEqual(token.mock.calls.map(({ arguments: [why, { topics }] }) => [why, ...topics.sort()]), [["first", "a", "b", "c", "d", "e"]]);
 });
@@ -196,6 +197,17 @@ test("forbidden messages are sent again with a new token, in order, and the next
   await socket.refuse("publish", FORBIDDEN);
   await refused;
   assert.deepEqual(calls.at(-1), ["refused", "news", "chat.2", "chat.1"]);
+});
+
+test("a message that times out after a refusal that was not final is not reported as forbidden", async () => {
+  const { client, socket } = await subscribed(undefined, { patience: 2000 });
+  const failed = client.publish("chat.1", 1).catch((error) => error);
+  await settle();
+  await socket.refuse("publish", FORBIDDEN);
+  await socket.drop();
+  await pass(2200);
+  const { code, cause } = await failed;
+  assert.deepEqual([code, cause.code], ["unreachable", "forbidden"]);
 });
 
 test("a forbidden join and a forbidden page are repeated with a new token", async () => {
