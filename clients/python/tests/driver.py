@@ -7,9 +7,10 @@ import base64
 import json
 import logging
 import sys
+from collections.abc import Awaitable
 from typing import Any
 
-from fanfare_client import Failure, Fanfare, Gap, Message, Pending, Status, Subscription, connect
+from fanfare_client import Ack, BulkFailure, Failure, Fanfare, Gap, Message, Status, Subscription, connect
 
 Command = dict[str, Any]
 
@@ -47,8 +48,31 @@ class Tokens:
         return token
 
 
-def client(command: Command) -> Fanfare:
+class Endpoint:
+    """A token function that prints each call, and returns what the command `token` says."""
+
+    def __init__(self) -> None:
+        self.calls: list[asyncio.Future[str | None]] = []
+
+    async def ask(self, why: str, topics: list[str]) -> str | None:
+        self.calls.append(asyncio.get_running_loop().create_future())
+        say("token", call=len(self.calls), why=why, topics=topics)
+        return await self.calls[-1]
+
+    def respond(self, command: Command) -> None:
+        call = self.calls[command["call"] - 1]
+        if call.cancelled():
+            return
+        if command.get("throw"):
+            call.set_exception(RuntimeError("no token"))
+        else:
+            call.set_result(command["token"])
+
+
+def client(command: Command, endpoint: Endpoint) -> Fanfare:
     options: Command = {}
+    if command.get("ask"):
+        options["token"] = endpoint.ask
     if "tokens" in command:
         options["token"] = Tokens(command["tokens"])
     if "transports" in command:
@@ -58,10 +82,12 @@ def client(command: Command) -> Fanfare:
             options[name] = command[name] / 1000
     made = connect(command["urls"], **options)
     made.watch(Watcher())
+    if command.get("ask"):
+        say("started")
     return made
 
 
-async def read(subscription: Subscription, command: Command) -> None:
+async def read(subscription: Subscription, command: Command, released: asyncio.Event) -> None:
     name = command["as"]
     try:
         await subscription.ready()
@@ -70,6 +96,8 @@ async def read(subscription: Subscription, command: Command) -> None:
         async for item in subscription:
             show(name, item)
             await asyncio.sleep(command.get("slow", 0) / 1000)
+            if command.get("hangs"):
+                await released.wait()
         say("done", **{"as": name})
     except Failure as failure:
         say("done", **{"as": name}, code=failure.code, outcome=failure.outcome)
@@ -88,18 +116,63 @@ def show(name: str, item: Message | Gap) -> None:
         members["data"] = item.data
     if item.content_type != "application/json":
         members["content_type"] = item.content_type
+    members |= {"by": item.by} if item.by else {}
     members |= {"event": item.event} if item.event else {}
     members |= {"tags": dict(item.tags)} if item.tags else {}
     print(json.dumps({"saw": "message", **members}), flush=True)
 
 
-async def outcome(pending: Pending, name: str) -> None:
+def content(message: Command) -> Any:
+    return base64.b64decode(message["data_base64"]) if "data_base64" in message else message["data"]
+
+
+def failed(name: str, failure: Failure) -> None:
+    say("failed", **{"as": name}, code=failure.code, outcome=failure.outcome, detail=str(failure))
+
+
+async def outcome(pending: Awaitable[Ack], name: str) -> None:
     try:
         ack = await pending
         members = {"position": ack.position, "reached": ack.reached, "duplicate": ack.duplicate}
         say("acked", **{"as": name}, **members)
     except Failure as failure:
-        say("failed", **{"as": name}, code=failure.code, outcome=failure.outcome)
+        failed(name, failure)
+
+
+async def stream(push: Fanfare, command: Command) -> Ack:
+    topic = command["topic"]
+    *words, last = map(content, command["messages"])
+    writer = push.stream(topic) if command["writer"] else None
+    for word in words:
+        if writer:
+            await writer.write(word)
+        else:
+            push.publish(topic, word)
+        await asyncio.sleep(command["every"] / 1000)
+    ack = await (writer.end(last) if writer else push.publish(topic, last))
+    assert ack is not None
+    return ack
+
+
+async def bulk(push: Fanfare, command: Command) -> None:
+    results: list[Ack | Failure]
+    try:
+        results = list(await push.publish_many((one["topic"], content(one)) for one in command["messages"]))
+    except BulkFailure as failure:
+        results = failure.results
+    shown = [
+        {"code": one.code, "outcome": one.outcome} if isinstance(one, Failure) else {"position": one.position}
+        for one in results
+    ]
+    say("results", **{"as": command["as"]}, results=shown)
+
+
+async def refresh(push: Fanfare, name: str) -> None:
+    try:
+        await push.refresh_token()
+        say("refreshed", **{"as": name})
+    except Failure as failure:
+        failed(name, failure)
 
 
 async def page(push: Fanfare, command: Command) -> None:
@@ -113,7 +186,7 @@ async def page(push: Fanfare, command: Command) -> None:
         positions = [item.position for item in found.items if isinstance(item, Message)]
         say("page", **{"as": name}, positions=positions, head=found.head, more=found.more)
     except Failure as failure:
-        say("failed", **{"as": name}, code=failure.code, outcome=failure.outcome)
+        failed(name, failure)
 
 
 async def main() -> None:
@@ -124,26 +197,41 @@ async def main() -> None:
     subscriptions: dict[str, Subscription] = {}
     tasks: set[asyncio.Task[None]] = set()
     outcomes: set[asyncio.Task[None]] = set()
+    endpoint, released = Endpoint(), asyncio.Event()
     while line := await lines.readline():
         command: Command = json.loads(line)
         if command["do"] == "connect":
-            push = client(command)
+            push = client(command, endpoint)
             continue
         assert push is not None, "connect comes first"
         match command["do"]:
             case "subscribe":
                 made = push.subscribe(command["topic"], from_=command.get("from", "latest"))
                 subscriptions[command["as"]] = made
-                tasks.add(asyncio.create_task(read(made, command)))
+                tasks.add(asyncio.create_task(read(made, command, released)))
             case "publish":
                 names = ("key", "event", "tags", "expect", "ack")
                 options = {name: command[name] for name in names if name in command}
                 if "type" in command:
                     options["content_type"] = command["type"]
-                pending = push.publish(command["topic"], command["data"], **options)
+                try:
+                    pending = push.publish(command["topic"], content(command), **options)
+                except Failure as failure:
+                    failed(command["as"], failure)
+                    continue
                 task = asyncio.create_task(outcome(pending, command["as"]))
                 outcomes.add(task)
                 task.add_done_callback(outcomes.discard)
+            case "bulk":
+                tasks.add(asyncio.create_task(bulk(push, command)))
+            case "stream":
+                tasks.add(asyncio.create_task(outcome(stream(push, command), command["as"])))
+            case "token":
+                endpoint.respond(command)
+            case "refresh":
+                tasks.add(asyncio.create_task(refresh(push, command["as"])))
+            case "release":
+                released.set()
             case "page":
                 tasks.add(asyncio.create_task(page(push, command)))
             case "retry":

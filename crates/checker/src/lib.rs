@@ -1,6 +1,7 @@
 //! What happened, judged: observations and the verdicts of the contract. Knows nothing of how the
 //! product works: it reads what clients and dumps said, and names what must not have been.
 
+pub mod application;
 mod delivery;
 mod drafts;
 mod finals;

@@ -27,6 +27,8 @@ macro_rules! verdicts {
     };
 }
 
+pub(crate) use verdicts;
+
 verdicts! {
     /// C1, C6: a slot with two values.
     Diverged "DIVERGED";

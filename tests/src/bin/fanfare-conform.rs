@@ -1,5 +1,5 @@
-//! `fanfare-conform`: transcripts played to a client's driver, or real nodes that it is cut off from. Exit code 0 if
-//! all was as it must be, 1 otherwise.
+//! `fanfare-conform`: transcripts played to a client's driver, real nodes that it is cut off from, or random
+//! scenarios. Exit code 0 if all was as it must be, 1 otherwise.
 
 use std::process::ExitCode;
 
@@ -12,9 +12,10 @@ fn main() -> anyhow::Result<ExitCode> {
         .enable_all()
         .build()?;
     let passed = runtime.block_on(async {
-        match plan.reconnects {
-            Some(count) => conform::torture(&plan, count).await,
-            None => conform::play_all(&plan).await,
+        match (plan.reconnects, plan.seeds.clone()) {
+            (Some(count), _) => conform::torture(&plan, count).await,
+            (None, Some(seeds)) => conform::run_seeds(&plan, seeds).await,
+            (None, None) => conform::play_all(&plan).await,
         }
     })?;
     Ok(if passed {

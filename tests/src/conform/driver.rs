@@ -61,10 +61,15 @@ impl Driver {
 
     /// Gives it a command.
     pub(super) async fn tell(&self, command: &Value) -> Result<()> {
+        self.tell_all(std::slice::from_ref(command)).await
+    }
+
+    /// Gives it several commands in one write, so that it can begin them in the same tick.
+    pub(super) async fn tell_all(&self, all: &[Value]) -> Result<()> {
         let mut commands = self.commands.lock().await;
         let commands = commands.as_mut().context("it was told to end")?;
-        let line = format!("{command}\n");
-        let sent = commands.write_all(line.as_bytes()).await;
+        let lines: String = all.iter().map(|command| format!("{command}\n")).collect();
+        let sent = commands.write_all(lines.as_bytes()).await;
         sent.with_context(|| format!("the driver has ended:\n{}", self.errors()))
     }
 

@@ -1,5 +1,5 @@
-//! Conformance of clients: transcripts played to their drivers, and real nodes behind a relay that cuts
-//! (`clients/conformance`).
+//! Conformance of clients: transcripts played to their drivers, real nodes behind a relay that cuts, and random
+//! scenarios (`clients/conformance`).
 
 mod batch;
 mod door;
@@ -7,6 +7,7 @@ mod driver;
 mod link;
 mod plan;
 mod player;
+mod random;
 mod relay;
 mod runs;
 mod script;
@@ -17,5 +18,6 @@ mod torture;
 mod witness;
 
 pub use plan::Plan;
+pub use random::run_seeds;
 pub use runs::play_all;
 pub use torture::torture;

@@ -1,11 +1,9 @@
 //! The way between clients and real nodes: it cuts within a frame, delays, swallows, answers in place of a node that
-//! is gone, and blocks one transport after the other.
+//! is gone, blocks one transport after the other, and limits requests as a proxy does.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -33,35 +31,74 @@ pub(super) enum Weather {
     BadGateway,
     /// Requests for paths that begin so are reset.
     Blocked(&'static str),
+    /// Nothing listens, so a client knows that it has sent nothing.
+    Down,
+}
+
+/// The largest request line and body that are passed on, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Limits {
+    pub(super) url: usize,
+    pub(super) body: usize,
+}
+
+impl Limits {
+    const NONE: Self = Self {
+        url: usize::MAX,
+        body: usize::MAX,
+    };
+
+    /// The status with which a proxy refuses the request that these bytes begin, if they begin one.
+    fn refusal(self, bytes: &[u8]) -> Option<&'static str> {
+        if !bytes.starts_with(b"GET /") && !bytes.starts_with(b"POST /") {
+            return None;
+        }
+        let text = String::from_utf8_lossy(bytes);
+        let mut head = text.lines().take_while(|line| !line.is_empty());
+        if head.next()?.len() > self.url {
+            return Some("414 URI Too Long");
+        }
+        let mut headers = head.filter_map(|line| line.split_once(':'));
+        let (_, length) = headers.find(|(name, _)| name.eq_ignore_ascii_case("content-length"))?;
+        (length.trim().parse::<usize>().ok()? > self.body).then_some("413 Content Too Large")
+    }
 }
 
 /// What a cut that waits for bytes waits at most.
 const QUIET: Duration = Duration::from_millis(300);
-const PAGE: &str = "HTTP/1.1 502 Bad Gateway\r\nContent-Type: text/html\r\nContent-Length: 21\r\nConnection: close\r\n\r\n<h1>Bad Gateway</h1>\n";
+/// After a refusal, the rest of the request is read for at most this long.
+const LINGER: Duration = Duration::from_secs(10);
 
 /// An address for each node.
 pub(super) struct Relay {
     urls: Vec<String>,
-    weather: Arc<Mutex<Weather>>,
+    weather: watch::Sender<Weather>,
+    limits: watch::Sender<Limits>,
     faults: watch::Sender<Option<Fault>>,
     _listening: Vec<AbortOnDropHandle<()>>,
 }
 
 impl Relay {
     pub(super) async fn open(nodes: &[String]) -> Result<Self> {
-        let weather = Arc::new(Mutex::new(Weather::Fair));
+        let weather = watch::Sender::new(Weather::Fair);
+        let limits = watch::Sender::new(Limits::NONE);
         let faults = watch::Sender::new(None);
         let (mut urls, mut listening) = (Vec::new(), Vec::new());
         for node in nodes {
             let port = free_port()?;
-            let listener = TcpListener::bind(("127.0.0.1", port)).await?;
+            let mut listener = TcpListener::bind(("127.0.0.1", port)).await?;
             urls.push(format!("http://127.0.0.1:{port}"));
-            let (node, weather, faults) = (node.clone(), Arc::clone(&weather), faults.clone());
+            let (node, faults) = (node.clone(), faults.clone());
+            let (mut weather, limits) = (weather.subscribe(), limits.subscribe());
             let accepting = async move {
-                while let Ok((client, _)) = listener.accept().await {
-                    let (node, now, faults) = (node.clone(), *weather.lock(), faults.subscribe());
+                while let Ok((open, client)) = accept(listener, &mut weather).await {
+                    listener = open;
+                    let (node, faults) = (node.clone(), faults.subscribe());
+                    let (now, limits) = (*weather.borrow(), *limits.borrow());
                     // How it ends is for the client to notice.
-                    tokio::spawn(async move { drop(carry(client, &node, now, faults).await) });
+                    tokio::spawn(
+                        async move { drop(carry(client, &node, now, limits, faults).await) },
+                    );
                 }
             };
             listening.push(AbortOnDropHandle::new(tokio::spawn(accepting)));
@@ -69,6 +106,7 @@ impl Relay {
         Ok(Self {
             urls,
             weather,
+            limits,
             faults,
             _listening: listening,
         })
@@ -80,7 +118,12 @@ impl Relay {
 
     /// From now on new connections find this.
     pub(super) fn turn(&self, weather: Weather) {
-        *self.weather.lock() = weather;
+        self.weather.send_replace(weather);
+    }
+
+    /// From now on new connections have these limits.
+    pub(super) fn limit(&self, limits: Limits) {
+        self.limits.send_replace(limits);
     }
 
     /// Something happens to the connections that are open.
@@ -89,11 +132,47 @@ impl Relay {
     }
 }
 
+/// Waits for a connection. The port is closed while the weather is `Down`, so the listener may be a new one.
+async fn accept(
+    mut listener: TcpListener,
+    weather: &mut watch::Receiver<Weather>,
+) -> Result<(TcpListener, TcpStream)> {
+    let address = listener.local_addr()?;
+    loop {
+        let accepted = tokio::select! { biased;
+            down = weather.wait_for(|now| *now == Weather::Down) => down.map(|_| None)?,
+            accepted = listener.accept() => Some(accepted),
+        };
+        if let Some(accepted) = accepted {
+            return Ok((listener, accepted?.0));
+        }
+        drop(listener);
+        weather.wait_for(|now| *now != Weather::Down).await?;
+        listener = TcpListener::bind(address).await?;
+    }
+}
+
+/// Responds with a proxy's page.
+async fn refuse(mut client: TcpStream, status: &str) -> Result<()> {
+    let page = format!("<h1>{status}</h1>\n");
+    let head = format!(
+        "HTTP/1.1 {status}\r\nContent-Type: text/html\r\nContent-Length: {}",
+        page.len()
+    );
+    let response = format!("{head}\r\nConnection: close\r\n\r\n{page}");
+    client.write_all(response.as_bytes()).await?;
+    client.shutdown().await?;
+    // Closing with unread bytes would reset the connection, and the response would be lost.
+    timeout(LINGER, tokio::io::copy(&mut client, &mut tokio::io::sink())).await??;
+    Ok(())
+}
+
 /// Carries bytes between a client and a node until either ends, or a fault ends them.
 async fn carry(
     mut client: TcpStream,
     node: &str,
     weather: Weather,
+    limits: Limits,
     mut faults: watch::Receiver<Option<Fault>>,
 ) -> Result<()> {
     client.set_nodelay(true)?;
@@ -102,10 +181,8 @@ async fn carry(
     let asked = &buffer[..read];
     match weather {
         Weather::Fair => {}
-        Weather::BadGateway => {
-            client.write_all(PAGE.as_bytes()).await?;
-            return Ok(client.shutdown().await?);
-        }
+        Weather::BadGateway => return refuse(client, "502 Bad Gateway").await,
+        Weather::Down => return Ok(client.set_zero_linger()?),
         Weather::Blocked(path) => {
             let line = asked
                 .split(|byte| *byte == b'\r')
@@ -119,6 +196,9 @@ async fn carry(
                 return Ok(client.set_zero_linger()?);
             }
         }
+    }
+    if let Some(status) = limits.refusal(asked) {
+        return refuse(client, status).await;
     }
     let connected = TcpStream::connect(node).await;
     let Ok(mut server) = connected else {
@@ -152,7 +232,10 @@ async fn carry(
             }
             read = client.read(&mut buffer) => match read? {
                 0 => return Ok(()),
-                read => server.write_all(&buffer[..read]).await?,
+                read => match limits.refusal(&buffer[..read]) {
+                    Some(status) => return refuse(client, status).await,
+                    None => server.write_all(&buffer[..read]).await?,
+                },
             },
             read = server.read(&mut back) => match read {
                 Ok(0) => return Ok(client.shutdown().await?),

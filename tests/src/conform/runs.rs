@@ -147,6 +147,6 @@ fn label(script: &Script, over: Option<Kind>) -> String {
     format!("{} [{over}]", script.name)
 }
 
-fn say(line: &str) -> Result<()> {
+pub(super) fn say(line: &str) -> Result<()> {
     Ok(writeln!(std::io::stdout(), "{line}")?)
 }

@@ -1,0 +1,166 @@
+//! Verifies a client library by what its application saw: the checker of `fanfare-conform --seeds`.
+
+mod access;
+mod calls;
+mod event;
+mod ledger;
+mod report;
+mod subscriptions;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use access::Access;
+use calls::Calls;
+pub use event::{
+    Call, CallKind, Draft, Event, Failure, Outcome, Start, Stored, Subscribe, Topic, TopicKind,
+};
+use ledger::Ledger;
+pub use report::{Report, Totals, Verdict, Violation};
+use subscriptions::Subscriptions;
+
+/// How long the calls of a client may take.
+#[derive(Clone, Copy, Debug)]
+pub struct Timeouts {
+    /// The client's option of this name.
+    pub patience: Duration,
+    /// What a busy machine may add to any timeout.
+    pub slack: Duration,
+}
+
+/// Follows the events of one client.
+#[derive(Debug)]
+pub struct Checker {
+    timeouts: Timeouts,
+    now: Duration,
+    access: Access,
+    ledger: Ledger,
+    subscriptions: Subscriptions,
+    calls: Calls,
+    report: Report,
+}
+
+impl Checker {
+    /// A checker that has seen nothing yet.
+    pub fn new(timeouts: Timeouts) -> Self {
+        Self {
+            timeouts,
+            now: Duration::ZERO,
+            access: Access::default(),
+            ledger: Ledger::default(),
+            subscriptions: Subscriptions::default(),
+            calls: Calls::default(),
+            report: Report::default(),
+        }
+    }
+
+    /// Takes the next event. Record an action before it is done, and an observation after it was made.
+    pub fn see(&mut self, at: Duration, event: Event) {
+        // No two events have the same time, so that their times tell their order.
+        self.now = at.max(self.now + Duration::from_nanos(1));
+        let Self {
+            timeouts,
+            now,
+            access,
+            ledger,
+            subscriptions,
+            calls,
+            report,
+        } = self;
+        let (now, timeouts) = (*now, *timeouts);
+        match event {
+            Event::Rights(prefixes) => access.set_rights(prefixes, now),
+            Event::User(user) => access.set_user(user, now),
+            Event::Token { call, user } => {
+                report.totals.count("tokens");
+                access.token(call, user, now);
+            }
+            Event::Revoked => access.revoked(now),
+            Event::Subscribe(asked) => subscriptions.subscribe(asked, timeouts.slack, now),
+            Event::Unsubscribe { name } => subscriptions.unsubscribe(&name),
+            Event::Release => subscriptions.released = true,
+            Event::Ready { name } => subscriptions.ready(&name, now),
+            Event::Message { name, message } => {
+                report.totals.count("messages delivered");
+                subscriptions.message(&name, &message, access, ledger, report);
+                ledger.read(&message, access, now, report);
+            }
+            Event::Gap { name, from, to } => {
+                report.totals.count("gaps");
+                subscriptions.gap(&name, from, to, ledger, report);
+            }
+            Event::Done { name, code } => {
+                let reason = code.as_deref().unwrap_or("no error");
+                report
+                    .totals
+                    .count(&format!("subscriptions ended: {reason}"));
+                subscriptions.done(&name, code.as_deref(), access, report);
+            }
+            Event::Call(call) => {
+                for draft in &call.drafts {
+                    ledger.sent(draft.clone(), true, now);
+                }
+                calls.call(call, now);
+            }
+            Event::Returned { name, results } => {
+                if let Some(index) = calls.returned(&name, results, now, report) {
+                    calls.justify(index, timeouts.patience, access, now, report);
+                    calls.learn(index, access, ledger, now, report);
+                }
+            }
+            Event::Sent(draft) => ledger.sent(draft, false, now),
+            Event::Placed { id, offset } => ledger.placed(&id, offset, now, report),
+            Event::Closed { code } => {
+                if access.end.is_none() || code.as_deref() != access.end {
+                    let code = code.as_deref().unwrap_or("no error");
+                    report.give(Verdict::GaveUp, "client", format!("it closed with {code}"));
+                }
+            }
+            Event::Over => {
+                let waiting = self.waiting();
+                self.report.violations.extend(waiting);
+            }
+            Event::Tick => calls.overdue(timeouts, access, now, report),
+        }
+    }
+
+    /// What was found so far.
+    pub fn report(&self) -> &Report {
+        &self.report
+    }
+
+    /// What the client has yet to do. Once the faults are over, this must become empty.
+    pub fn waiting(&self) -> Vec<Violation> {
+        let subscriptions = self.subscriptions.waiting(&self.access, &self.ledger);
+        let all = subscriptions.into_iter().chain(self.calls.waiting());
+        let stuck = |(subject, proof)| Violation {
+            verdict: Verdict::Stuck,
+            subject,
+            proof,
+        };
+        all.map(stuck).collect()
+    }
+
+    /// Whether the client has received a token that must end it.
+    pub fn must_end(&self) -> bool {
+        self.access.end.is_some()
+    }
+
+    /// Whether this call has returned without a failure.
+    pub fn succeeded(&self, name: &str) -> bool {
+        self.calls.succeeded(name)
+    }
+
+    /// Compares the run with all messages of the topics that the client has published to.
+    pub fn finish(mut self, stored: &[Stored]) -> Report {
+        let report = &mut self.report;
+        for message in stored {
+            self.ledger.read(message, &self.access, self.now, report);
+            self.ledger.mark_stored(&message.id);
+        }
+        self.subscriptions.finish(&self.ledger, report);
+        self.calls.finish(&self.ledger, report);
+        self.report
+    }
+}

@@ -1,0 +1,303 @@
+//! What each call returned: in time, with a reason for each failure, and true to what the nodes stored.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::Timeouts;
+use super::access::Access;
+use super::event::{Call, CallKind, Draft, Failure, Outcome, Topic, TopicKind};
+use super::ledger::Ledger;
+use super::report::{Report, Verdict};
+
+/// A library sends a message again for this long while its outcome is unknown.
+const UNKNOWN: Duration = Duration::from_secs(60);
+/// A library's timer may fire this much before the timeout, measured by another clock.
+const EARLY: Duration = Duration::from_millis(500);
+/// A library holds this many messages that have no outcome.
+const ROOM: usize = 1_000;
+/// These errors say that a request is wrong, so a timeout never explains them.
+const WRONG: [&str; 6] = [
+    "payload_too_large",
+    "invalid_topic",
+    "invalid_argument",
+    "invalid_payload",
+    "http_413",
+    "forbidden",
+];
+
+#[derive(Debug)]
+struct Record {
+    call: Call,
+    began: Duration,
+    returned: Option<Duration>,
+    results: Vec<Outcome>,
+}
+
+impl Record {
+    /// Its messages with their results. A stream has a result only for its last message.
+    fn outcomes(&self) -> impl Iterator<Item = (&Draft, &Outcome)> {
+        let skipped = self.call.drafts.len().saturating_sub(self.results.len());
+        self.call.drafts.iter().skip(skipped).zip(&self.results)
+    }
+
+    fn is_stream(&self) -> bool {
+        matches!(self.call.kind, CallKind::Stream(_))
+    }
+
+    fn timeout(&self, timeouts: Timeouts, access: &Access) -> Duration {
+        let plain = timeouts.patience + timeouts.slack;
+        // Without any token nothing was sent, so no outcome is unknown.
+        let unsent = access.first_token.is_none_or(|at| at > self.began + plain);
+        match self.call.kind {
+            CallKind::Page(_) | CallKind::Refresh => plain,
+            CallKind::Publish | CallKind::Bulk if unsent => plain,
+            CallKind::Publish | CallKind::Bulk => plain + UNKNOWN,
+            CallKind::Stream(writing) => plain + UNKNOWN + writing,
+        }
+    }
+}
+
+/// All calls of a client, in the order in which they began.
+#[derive(Debug, Default)]
+pub(super) struct Calls {
+    all: Vec<Record>,
+    /// Failures that are justified only by that of an earlier message, which may be reported after them.
+    followers: Vec<(String, Draft, Duration)>,
+}
+
+impl Calls {
+    pub(super) fn call(&mut self, call: Call, now: Duration) {
+        self.all.push(Record {
+            call,
+            began: now,
+            returned: None,
+            results: Vec::new(),
+        });
+    }
+
+    /// Reports the calls that have exceeded their timeout.
+    pub(super) fn overdue(
+        &self,
+        timeouts: Timeouts,
+        access: &Access,
+        now: Duration,
+        report: &mut Report,
+    ) {
+        for record in self.all.iter().filter(|record| record.returned.is_none()) {
+            let timeout = record.timeout(timeouts, access);
+            if now > record.began + timeout {
+                report.give(
+                    Verdict::Late,
+                    &record.call.name,
+                    format!("it has not returned after {timeout:?}"),
+                );
+            }
+        }
+    }
+
+    /// Stores the results of a call, and returns its index.
+    pub(super) fn returned(
+        &mut self,
+        name: &str,
+        results: Vec<Outcome>,
+        now: Duration,
+        report: &mut Report,
+    ) -> Option<usize> {
+        let waits = |record: &Record| record.call.name == name && record.returned.is_none();
+        let Some(index) = self.all.iter().position(waits) else {
+            report.give(Verdict::Repeated, name, "it returned twice");
+            return None;
+        };
+        let record = &mut self.all[index];
+        let (count, drafts) = (results.len(), record.call.drafts.len());
+        if record.call.kind == CallKind::Bulk && count != drafts {
+            report.give(
+                Verdict::Rejected,
+                name,
+                format!("it has {count} results for {drafts} messages"),
+            );
+            return None;
+        }
+        (record.returned, record.results) = (Some(now), results);
+        Some(index)
+    }
+
+    /// Passes on what the successful results of a call prove.
+    pub(super) fn learn(
+        &self,
+        index: usize,
+        access: &mut Access,
+        ledger: &mut Ledger,
+        now: Duration,
+        report: &mut Report,
+    ) {
+        let record = &self.all[index];
+        if record.call.kind == CallKind::Refresh && record.results.iter().all(Result::is_ok) {
+            access.refreshed(record.began, now);
+            report.totals.count("refreshes that succeeded");
+        }
+        for (draft, outcome) in record.outcomes() {
+            match outcome {
+                Ok(Some(offset)) => {
+                    ledger.placed(&draft.id, *offset, now, report);
+                    report.totals.count("messages acked");
+                }
+                Ok(None) => report.give(Verdict::Phantom, &draft.id, "its ack has no position"),
+                Err(Failure { code, .. }) => {
+                    report.totals.count(&format!("messages failed: {code}"))
+                }
+            }
+        }
+    }
+
+    /// Verifies that each failure of a call has a reason.
+    pub(super) fn justify(
+        &mut self,
+        index: usize,
+        patience: Duration,
+        access: &Access,
+        now: Duration,
+        report: &mut Report,
+    ) {
+        let record = &self.all[index];
+        let (name, began) = (&record.call.name, record.began);
+        let elapsed = now - began;
+        let full = self.all[..=index]
+            .iter()
+            .any(|other| other.is_stream() && other.call.drafts.len() > ROOM);
+        let justified = |code: &str, topic: &Topic, oversized: bool| {
+            let denied = access.denied_since(&topic.name, began);
+            let logged_out = access.logged_out_since(began);
+            let timed_out = elapsed + EARLY >= patience && !WRONG.contains(&code);
+            access.end.is_some()
+                || timed_out
+                || match code {
+                    "payload_too_large" => oversized,
+                    "invalid_topic" => topic.kind == TopicKind::Invalid,
+                    "forbidden" | "unauthenticated" => denied,
+                    "signed_out" => logged_out,
+                    "outcome_unknown" => denied || logged_out,
+                    "too_many" => full,
+                    "earlier_failed" => record.is_stream() && (oversized || full),
+                    _ => false,
+                }
+        };
+        let mut reject = |subject: &str, code: &str| {
+            report.give(
+                Verdict::Rejected,
+                subject,
+                format!("{name} failed with {code} after {elapsed:.1?}"),
+            );
+        };
+        if let (CallKind::Page(topic), [Err(Failure { code, .. })]) =
+            (&record.call.kind, &record.results[..])
+            && !justified(code, topic, false)
+        {
+            reject(name, code);
+        }
+        let sticky = record.is_stream() && record.call.drafts.iter().any(|draft| draft.oversized);
+        for (draft, outcome) in record.outcomes() {
+            let Err(Failure { code, .. }) = outcome else {
+                continue;
+            };
+            if justified(code, &draft.topic, draft.oversized || sticky) {
+                continue;
+            }
+            if matches!(code.as_str(), "earlier_failed" | "outcome_unknown") {
+                self.followers.push((code.clone(), draft.clone(), began));
+            } else {
+                reject(&draft.id, code);
+            }
+        }
+    }
+
+    pub(super) fn waiting(&self) -> impl Iterator<Item = (String, String)> {
+        let waiting = self.all.iter().filter(|record| record.returned.is_none());
+        waiting.map(|record| (record.call.name.clone(), "it has not returned".to_owned()))
+    }
+
+    pub(super) fn succeeded(&self, name: &str) -> bool {
+        let mut returned = self.all.iter().filter(|record| record.returned.is_some());
+        returned.any(|record| record.call.name == name && record.results.iter().all(Result::is_ok))
+    }
+
+    /// Compares the results with what the nodes have stored.
+    pub(super) fn finish(&self, ledger: &Ledger, report: &mut Report) {
+        let stored = |draft: &Draft| ledger.get(&draft.id).filter(|entry| entry.stored)?.offset;
+        let mut newest = BTreeMap::new();
+        for record in &self.all {
+            // Single messages keep their order across calls, and the others within their call.
+            let lane = (record.call.kind != CallKind::Publish).then_some(&record.call.name);
+            for (draft, outcome) in record.outcomes() {
+                match (outcome, stored(draft)) {
+                    (Ok(_), None) => {
+                        report.give(Verdict::Lost, &draft.id, "it was acked, and is not stored")
+                    }
+                    (Ok(_), Some(offset)) => {
+                        let before = newest.insert((lane, &draft.topic.name), (offset, &draft.id));
+                        if let Some((_, earlier)) = before.filter(|(before, _)| *before > offset) {
+                            report.give(
+                                Verdict::PublisherOrder,
+                                &draft.id,
+                                format!("it is stored before {earlier}"),
+                            );
+                        }
+                    }
+                    (
+                        Err(Failure {
+                            code,
+                            not_placed: true,
+                        }),
+                        Some(offset),
+                    ) => {
+                        report.give(
+                            Verdict::AbortedRead,
+                            &draft.id,
+                            format!("it failed with {code}, and is at {offset}"),
+                        );
+                    }
+                    (Err(_), _) => {}
+                }
+            }
+            let mut pairs = record
+                .call
+                .drafts
+                .iter()
+                .zip(record.call.drafts.iter().skip(1));
+            let broken = |(one, next): &(&Draft, &Draft)| {
+                stored(next).is_some_and(|next| stored(one).is_none_or(|one| one > next))
+            };
+            if record.is_stream()
+                && let Some((one, next)) = pairs.find(broken)
+            {
+                report.give(
+                    Verdict::Hole,
+                    &record.call.name,
+                    format!("{} is stored without {} before it", next.id, one.id),
+                );
+            }
+        }
+        for (code, draft, began) in &self.followers {
+            if !self.follows_failure(draft, *began) {
+                report.give(
+                    Verdict::Rejected,
+                    &draft.id,
+                    format!("it failed with {code}, and no earlier failure explains that"),
+                );
+            }
+        }
+    }
+
+    /// Whether an earlier, valid message of its topic failed without the application knowing it at `began`.
+    fn follows_failure(&self, draft: &Draft, began: Duration) -> bool {
+        let unseen = self
+            .all
+            .iter()
+            .filter(|record| record.returned.is_some_and(|at| at > began));
+        let outcomes = unseen.flat_map(Record::outcomes);
+        let mut earlier = outcomes.take_while(|(other, _)| other.id != draft.id);
+        earlier.any(|(other, outcome)| {
+            other.topic == draft.topic && !other.oversized && outcome.is_err()
+        })
+    }
+}

@@ -1,0 +1,274 @@
+//! What each subscription received, compared with what it asked for.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::access::Access;
+use super::event::{Start, Stored, Subscribe, TopicKind};
+use super::ledger::Ledger;
+use super::report::{Report, Verdict};
+
+/// The default of `edge.max_topics`.
+const MAX_TOPICS: usize = 100;
+/// A revocation takes up to 5 s to reach all sessions, and longer on a busy machine.
+const REVOCATION: Duration = Duration::from_secs(8);
+
+#[derive(Debug)]
+struct Subscription {
+    asked: Subscribe,
+    began: Duration,
+    /// It must not take the topic's head for lower than it was at this time.
+    head_as_of: Duration,
+    ready: Option<Duration>,
+    /// The offset before its first item, and the offset of its last one.
+    received: Option<(u64, u64)>,
+    /// The client had more topics than a session may have, while this one waited for its response.
+    crowded: bool,
+    unsubscribed: bool,
+    done: bool,
+}
+
+impl Subscription {
+    /// The lowest and the highest offset after which it may begin.
+    fn start(&self, ledger: &Ledger) -> (u64, u64) {
+        let topic = &self.asked.topic;
+        let low = ledger.head_at_least(&topic.name, self.head_as_of);
+        let high = self
+            .ready
+            .map_or(u64::MAX, |ready| ledger.head_at_most(&topic.name, ready));
+        match (self.asked.from, topic.kind == TopicKind::Trimmed) {
+            (Start::After(offset), _) => (offset, offset),
+            (Start::First, _) | (Start::Earliest, false) => (0, 0),
+            (Start::Earliest, true) => (0, high),
+            (Start::Latest, _) => (low, high),
+            (Start::Last(count), true) => (low.saturating_sub(count), high),
+            (Start::Last(count), false) => (low.saturating_sub(count), high.saturating_sub(count)),
+        }
+    }
+}
+
+/// All subscriptions of a client, by name.
+#[derive(Debug, Default)]
+pub(super) struct Subscriptions {
+    all: BTreeMap<String, Subscription>,
+    pub(super) released: bool,
+}
+
+impl Subscriptions {
+    pub(super) fn subscribe(&mut self, asked: Subscribe, slack: Duration, now: Duration) {
+        // A subscription that shares a topic with an earlier one may receive what was already on its way.
+        let sharing = self
+            .all
+            .values()
+            .filter(|other| !other.done && other.asked.topic == asked.topic);
+        let shared = sharing.map(|other| other.began).min();
+        let head_as_of = shared.map_or(now, |began| began.max(now.saturating_sub(slack)));
+        let subscription = Subscription {
+            asked,
+            began: now,
+            head_as_of,
+            ready: None,
+            received: None,
+            crowded: false,
+            unsubscribed: false,
+            done: false,
+        };
+        self.all
+            .insert(subscription.asked.name.clone(), subscription);
+        let open = self
+            .all
+            .values()
+            .filter(|one| !one.done && !one.unsubscribed);
+        let topics: BTreeSet<_> = open.map(|one| &one.asked.topic.name).collect();
+        if topics.len() > MAX_TOPICS {
+            for one in self.all.values_mut() {
+                one.crowded |= one.ready.is_none();
+            }
+        }
+    }
+
+    pub(super) fn unsubscribe(&mut self, name: &str) {
+        if let Some(one) = self.all.get_mut(name) {
+            one.unsubscribed = true;
+        }
+    }
+
+    pub(super) fn ready(&mut self, name: &str, now: Duration) {
+        if let Some(one) = self.all.get_mut(name) {
+            one.ready.get_or_insert(now);
+        }
+    }
+
+    pub(super) fn message(
+        &mut self,
+        name: &str,
+        message: &Stored,
+        access: &Access,
+        ledger: &Ledger,
+        report: &mut Report,
+    ) {
+        let Stored {
+            id, topic, offset, ..
+        } = message;
+        if self
+            .all
+            .get(name)
+            .is_none_or(|one| one.asked.topic.name != *topic)
+        {
+            return report.give(
+                Verdict::Phantom,
+                name,
+                format!("it received {id} of {topic}"),
+            );
+        }
+        let sent = ledger.get(id).map(|entry| entry.sent);
+        let late = access
+            .locked(topic)
+            .zip(sent)
+            .is_some_and(|(locked, sent)| sent > locked + REVOCATION);
+        if late || !access.ever_permitted(topic) {
+            report.give(
+                Verdict::Leak,
+                name,
+                format!("it received {id}, though its user may not read {topic}"),
+            );
+        }
+        self.advance(name, offset.saturating_sub(1), *offset, ledger, report);
+    }
+
+    pub(super) fn gap(
+        &mut self,
+        name: &str,
+        from: u64,
+        to: u64,
+        ledger: &Ledger,
+        report: &mut Report,
+    ) {
+        if self
+            .all
+            .get(name)
+            .is_none_or(|one| one.asked.topic.kind != TopicKind::Trimmed)
+        {
+            report.give(
+                Verdict::FalseGap,
+                name,
+                format!("the messages from {from} to {to} are retained"),
+            );
+        }
+        self.advance(name, from, to, ledger, report);
+    }
+
+    /// Takes an item that stands for the offsets after `from`, up to `to`.
+    fn advance(&mut self, name: &str, from: u64, to: u64, ledger: &Ledger, report: &mut Report) {
+        let Some(one) = self.all.get_mut(name) else {
+            return;
+        };
+        let wanted = one.asked.from;
+        match one.received {
+            _ if one.done => report.give(
+                Verdict::Repeated,
+                name,
+                format!("it received {to} after its end"),
+            ),
+            Some((_, last)) if from > last => report.give(
+                Verdict::Skip,
+                name,
+                format!("it went from {last} to {}", from + 1),
+            ),
+            Some((_, last)) if from < last => report.give(
+                Verdict::Repeated,
+                name,
+                format!("it went from {last} back to {}", from + 1),
+            ),
+            Some(_) => {}
+            None => {
+                let (low, _) = one.start(ledger);
+                if from < low {
+                    report.give(
+                        Verdict::TooOld,
+                        name,
+                        format!("{wanted:?} began after {from}, which is below {low}"),
+                    );
+                }
+            }
+        }
+        one.received = Some((one.received.map_or(from, |(first, _)| first), to));
+    }
+
+    pub(super) fn done(
+        &mut self,
+        name: &str,
+        code: Option<&str>,
+        access: &Access,
+        report: &mut Report,
+    ) {
+        let Some(one) = self.all.get_mut(name) else {
+            return;
+        };
+        one.done = true;
+        let topic = &one.asked.topic;
+        let justified = match code {
+            _ if access.end.is_some() => true,
+            None => one.unsubscribed,
+            Some("invalid_topic") => topic.kind == TopicKind::Invalid,
+            Some("forbidden" | "unauthenticated" | "signed_out") => {
+                access.denied_since(&topic.name, one.began)
+            }
+            Some("limit_exceeded") => one.crowded && one.ready.is_none(),
+            Some(_) => false,
+        };
+        if !justified {
+            let code = code.unwrap_or("no error");
+            report.give(
+                Verdict::GaveUp,
+                name,
+                format!("its subscription to {} ended with {code}", topic.name),
+            );
+        }
+    }
+
+    /// The subscriptions that still wait for something, and for what.
+    pub(super) fn waiting(&self, access: &Access, ledger: &Ledger) -> Vec<(String, String)> {
+        let waits = |one: &Subscription| {
+            let topic = &one.asked.topic.name;
+            if one.done || (one.asked.hangs && one.received.is_some() && !self.released) {
+                return None;
+            }
+            let refused =
+                one.asked.topic.kind == TopicKind::Invalid || access.locked(topic).is_some();
+            if one.unsubscribed || refused || access.end.is_some() {
+                return Some(format!("its subscription to {topic} has not ended"));
+            }
+            // Until a removal is enforced, the topic may or may not be served.
+            if !access.permits(topic) {
+                return None;
+            }
+            if one.ready.is_none() {
+                return Some(format!("its subscription to {topic} is not ready"));
+            }
+            let reached = one
+                .received
+                .map_or_else(|| one.start(ledger).1, |(_, last)| last);
+            let head = ledger.head_at_least(topic, Duration::MAX);
+            (reached < head).then(|| format!("it is at {reached}, and {topic} is at {head}"))
+        };
+        let all = self.all.iter();
+        all.filter_map(|(name, one)| Some((name.clone(), waits(one)?)))
+            .collect()
+    }
+
+    /// Verifies that none began too late, which needs the offsets of all messages.
+    pub(super) fn finish(&self, ledger: &Ledger, report: &mut Report) {
+        for (name, one) in &self.all {
+            let (_, high) = one.start(ledger);
+            if let Some((first, _)) = one.received.filter(|(first, _)| *first > high) {
+                let wanted = one.asked.from;
+                report.give(
+                    Verdict::Skip,
+                    name,
+                    format!("{wanted:?} began after {first}, which is above {high}"),
+                );
+            }
+        }
+    }
+}

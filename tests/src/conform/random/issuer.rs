@@ -1,0 +1,164 @@
+//! The application's token endpoint, which the driver's token function calls.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::Result;
+use jsonwebtoken::{EncodingKey, Header};
+use serde_json::{Value, json};
+
+use super::names::{CHANGING, HOME, Names};
+
+/// The nodes of a run trust tokens that are signed with this.
+pub(super) const SECRET: &str = "the-secret-of-the-randomized-conformance-test";
+/// A cache returns its token for this long after it has expired or was revoked.
+const STALE: Duration = Duration::from_secs(3);
+
+/// How the endpoint makes tokens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Policy {
+    pub(super) lifetime: Duration,
+    /// A token lists only the rooms of the topics that the call names.
+    pub(super) on_demand: bool,
+    /// It returns the same token until some time after that became useless, as the SDKs of some issuers do.
+    pub(super) cached: bool,
+    /// A token ends with a line feed.
+    pub(super) padded: bool,
+}
+
+/// What goes wrong in the token function.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mishap {
+    /// The next call never returns.
+    Hangs,
+    /// The result of the next call arrives this much later.
+    Lags(Duration),
+    /// All calls throw for this long.
+    Throws(Duration),
+    /// All calls return a login page for this long.
+    Garbles(Duration),
+}
+
+/// What becomes of a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Response {
+    /// The function returns `token` after `delay`. Both `token` and `user` are `None` after a sign-out.
+    Token {
+        token: Option<String>,
+        user: Option<String>,
+        delay: Duration,
+    },
+    Page,
+    Error,
+    Never,
+}
+
+/// The users and rooms as the application's server knows them. Times count from the beginning of the run.
+pub(super) struct Issuer {
+    names: Names,
+    policy: Policy,
+    /// The empty name is an anonymous user, and `None` one who has signed out for good.
+    user: Option<String>,
+    rooms: BTreeSet<usize>,
+    /// What goes wrong, and since when.
+    mishap: Option<(Mishap, Duration)>,
+    /// A token, and until when it is returned.
+    cache: Option<(String, Duration)>,
+}
+
+impl Issuer {
+    pub(super) fn new(names: Names, policy: Policy, user: String) -> Self {
+        let rooms = BTreeSet::from([HOME, CHANGING[0], CHANGING[1]]);
+        Self {
+            names,
+            policy,
+            user: Some(user),
+            rooms,
+            mishap: None,
+            cache: None,
+        }
+    }
+
+    /// The user who is logged in, if there is one.
+    pub(super) fn user(&self) -> Option<&str> {
+        self.user.as_deref().filter(|user| !user.is_empty())
+    }
+
+    pub(super) fn set_user(&mut self, user: Option<String>) {
+        (self.user, self.cache) = (user, None);
+    }
+
+    pub(super) fn set_room(&mut self, room: usize, granted: bool) {
+        self.rooms.retain(|other| *other != room);
+        self.rooms.extend(granted.then_some(room));
+        self.cache = None;
+    }
+
+    pub(super) fn set_mishap(&mut self, mishap: Option<Mishap>, now: Duration) {
+        self.mishap = mishap.map(|mishap| (mishap, now));
+    }
+
+    pub(super) fn revoked(&mut self, now: Duration) {
+        if let Some((_, until)) = &mut self.cache {
+            *until = (*until).min(now + STALE);
+        }
+    }
+
+    /// How the topics begin that the user may use now.
+    pub(super) fn rights(&self) -> Vec<String> {
+        let rooms = self.rooms.iter().copied();
+        self.names.rights(rooms.filter(|_| self.user().is_some()))
+    }
+
+    /// Responds to a call that names these topics.
+    pub(super) fn call(&mut self, topics: &[&str], now: Duration) -> Result<Response> {
+        let delay = match self.mishap {
+            Some((Mishap::Throws(time), since)) if now < since + time => {
+                return Ok(Response::Error);
+            }
+            Some((Mishap::Garbles(time), since)) if now < since + time => {
+                return Ok(Response::Page);
+            }
+            Some((Mishap::Hangs, _)) => None,
+            Some((Mishap::Lags(time), _)) => Some(time),
+            _ => Some(Duration::ZERO),
+        };
+        self.mishap = None;
+        let Some(delay) = delay else {
+            return Ok(Response::Never);
+        };
+        let user = self.user.clone();
+        let token = match user.as_deref() {
+            None | Some("") => user.clone(),
+            Some(user) => Some(self.token(user, topics, now)?),
+        };
+        Ok(Response::Token { token, user, delay })
+    }
+
+    fn token(&mut self, user: &str, topics: &[&str], now: Duration) -> Result<String> {
+        if let Some((token, _)) = self.cache.as_ref().filter(|(_, until)| now < *until) {
+            return Ok(token.clone());
+        }
+        let named = |prefix: &String| topics.iter().any(|topic| topic.starts_with(prefix));
+        let prefixes = self.rooms.iter().map(|room| self.names.prefix(*room));
+        let granted = prefixes.filter(|prefix| !self.policy.on_demand || named(prefix));
+        let patterns: Vec<String> = granted.map(|prefix| prefix + ">").collect();
+        let rights = json!({"subscribe": patterns, "publish": patterns});
+        let mut token = sign(user, &rights, self.policy.lifetime)?;
+        if self.policy.padded {
+            token.push('\n');
+        }
+        if self.policy.cached {
+            self.cache = Some((token.clone(), now + self.policy.lifetime + STALE));
+        }
+        Ok(token)
+    }
+}
+
+/// Makes a token that is valid from now on.
+pub(super) fn sign(user: &str, rights: &Value, lifetime: Duration) -> Result<String> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
+    let claims = json!({"sub": user, "iat": now.as_secs(), "exp": (now + lifetime).as_secs(), "fanfare": rights});
+    let key = EncodingKey::from_secret(SECRET.as_bytes())?;
+    Ok(jsonwebtoken::encode(&Header::default(), &claims, &key)?)
+}

@@ -1,0 +1,490 @@
+//! One scenario over one transport: passes commands, lines and tokens between the driver, the nodes and the checker.
+
+mod steps;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use fanfare_checker::Position;
+use fanfare_checker::application::{Checker, Event, Report, Stored, Timeouts, Topic, Totals};
+use serde_json::{Value, json};
+use tokio::sync::{broadcast, mpsc};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+
+use super::backend::Backend;
+use super::issuer::{Issuer, Response};
+use super::journal::Journal;
+use super::lines;
+use super::names::{CHANGING, FORBIDDEN, HOME, Names};
+use super::payload::{Form, Message};
+use super::scenario::{Scenario, Step};
+use crate::conform::driver::Driver;
+use crate::conform::relay::{Relay, Weather};
+use crate::wait;
+
+/// A client has this long to recover: a message whose outcome is unknown takes a minute, and a back-off 30 s.
+const RECOVERY: Duration = Duration::from_secs(100);
+const TICK: Duration = Duration::from_millis(200);
+/// The application's server publishes at this interval.
+const TRAFFIC: Duration = Duration::from_millis(900);
+/// An application that calls `retry` does so at this interval while it waits.
+const RETRY: Duration = Duration::from_secs(3);
+
+/// What a run needs besides its scenario.
+pub(super) struct Stage<'a> {
+    pub(super) driver: &'a str,
+    pub(super) over: &'a str,
+    pub(super) slack: Duration,
+    pub(super) backend: &'a Arc<Backend>,
+    /// It leads to the nodes' HTTP ports, and then to their gRPC ports.
+    pub(super) relay: &'a Relay,
+}
+
+/// How a run went.
+pub(super) struct Finished {
+    pub(super) report: Report,
+    /// Why it stopped early, if no verdict says so.
+    pub(super) error: Option<anyhow::Error>,
+    pub(super) journal: Journal,
+    /// The last lines of the driver's standard error.
+    pub(super) errors: String,
+}
+
+/// The result of something that runs in the background.
+enum Completed {
+    Published(Vec<(Message, Position)>),
+    Revoked,
+    /// The token function of this call returns.
+    Token {
+        call: u64,
+        token: Option<String>,
+        user: Option<String>,
+    },
+    Killed(bool),
+}
+
+struct Run<'a> {
+    stage: &'a Stage<'a>,
+    scenario: &'a Scenario,
+    names: &'a Names,
+    began: Instant,
+    driver: Driver,
+    lines: mpsc::UnboundedReceiver<Value>,
+    news: broadcast::Receiver<String>,
+    /// Commands that the driver receives together.
+    commands: Vec<Value>,
+    tasks: JoinSet<Result<Completed>>,
+    checker: Checker,
+    issuer: Issuer,
+    journal: Journal,
+    totals: Totals,
+    /// The driver has made its client.
+    started: bool,
+    /// When the application's server publishes next, if it still does.
+    traffic: Option<Instant>,
+    publishing: bool,
+    /// Calls of the token function wait here during a revocation, which may have to be repeated.
+    revoking: Option<Vec<Value>>,
+    /// The user of the last token that the client received.
+    holder: Option<String>,
+    /// The newest position of each topic that the application's server has published to.
+    heads: BTreeMap<String, Position>,
+    subscribed: BTreeMap<String, Topic>,
+    written: BTreeMap<String, Topic>,
+    count: u64,
+}
+
+/// Runs a scenario until its end or its first verdict.
+pub(super) async fn run(stage: &Stage<'_>, scenario: &Scenario, names: &Names) -> Result<Finished> {
+    let (sender, lines) = mpsc::unbounded_channel();
+    let mut run = Run {
+        stage,
+        scenario,
+        names,
+        began: Instant::now(),
+        driver: Driver::start(stage.driver, sender)?,
+        lines,
+        news: stage.backend.news.subscribe(),
+        commands: Vec::new(),
+        tasks: JoinSet::new(),
+        checker: Checker::new(Timeouts {
+            patience: scenario.patience,
+            slack: stage.slack,
+        }),
+        issuer: Issuer::new(names.clone(), scenario.policy, scenario.user.clone()),
+        journal: Journal::default(),
+        totals: Totals::default(),
+        started: false,
+        traffic: None,
+        publishing: false,
+        revoking: None,
+        holder: None,
+        heads: BTreeMap::new(),
+        subscribed: BTreeMap::new(),
+        written: BTreeMap::new(),
+        count: 0,
+    };
+    let played = run.play().await;
+    // The other runs need the node that this one may have killed.
+    run.tasks.detach_all();
+    let (mut report, error) = match played {
+        Ok(stored) => (run.checker.finish(&stored), None),
+        Err(error) => {
+            if error.is::<Stuck>() {
+                run.see(Event::Over);
+            }
+            let report = run.checker.report().clone();
+            let error = report.violations.is_empty().then_some(error);
+            (report, error)
+        }
+    };
+    report.totals.add(&run.totals);
+    Ok(Finished {
+        report,
+        error,
+        journal: run.journal,
+        errors: run.driver.errors(),
+    })
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("waited {RECOVERY:?} for {0}")]
+struct Stuck(&'static str);
+
+impl Run<'_> {
+    /// Plays all phases, and returns what the nodes have stored of the client's messages.
+    async fn play(&mut self) -> Result<Vec<Stored>> {
+        let scenario = self.scenario;
+        self.connect().await?;
+        self.traffic = Some(Instant::now());
+        self.perform(&scenario.steps).await?;
+        self.traffic = None;
+        self.recover().await?;
+        // Only a user can be replaced by another one.
+        if !scenario.ending.is_empty() && self.issuer.user().is_some() {
+            self.perform(&scenario.ending).await?;
+            let ended = |run: &Self| run.checker.must_end() && run.is_served();
+            self.until("the end of the client", ended).await?;
+        }
+        self.close().await?;
+        let written: Vec<Topic> = self.written.values().cloned().collect();
+        self.publish(written.clone(), 10);
+        self.complete_tasks().await?;
+        let mut stored = Vec::new();
+        for Topic { name, .. } in &written {
+            stored.extend(self.stage.backend.read(name, self.heads[name]).await?);
+        }
+        Ok(stored)
+    }
+
+    /// Gives the topics a history, and has the driver make its client.
+    async fn connect(&mut self) -> Result<()> {
+        let Scenario {
+            patience,
+            policy,
+            limits,
+            user,
+            retries,
+            ..
+        } = self.scenario;
+        self.note(&format!(
+            "{policy:?}, {limits:?}, retries: {retries}, user: {user:?}"
+        ));
+        self.see(Event::User(user.clone()));
+        self.see(Event::Rights(self.issuer.rights()));
+        self.stage.relay.turn(Weather::Fair);
+        self.stage.relay.limit(*limits);
+        let (edges, grpc) = self
+            .stage
+            .relay
+            .urls()
+            .split_at(self.stage.backend.nodes.len());
+        let mut connect = json!({
+            "do": "connect", "urls": edges, "transports": [self.stage.over],
+            "patience": patience.as_millis(), "ask": true,
+        });
+        if self.stage.over == "grpc" {
+            connect["grpc"] = json!(grpc);
+        }
+        self.tell(connect);
+        let once = self.busy_topics();
+        self.publish(std::iter::repeat_n(once, 4).flatten(), 600);
+        self.until("the driver to start", |run| run.started && !run.publishing)
+            .await
+    }
+
+    fn busy_topics(&self) -> Vec<Topic> {
+        let rooms = CHANGING.into_iter().chain([HOME, FORBIDDEN]);
+        let others = [
+            self.names.public(),
+            self.names.trimmed(),
+            self.names.trimmed(),
+        ];
+        rooms
+            .map(|room| self.names.chat(room))
+            .chain(others)
+            .collect()
+    }
+
+    /// Takes the steps at their times. A step that has to wait delays the later ones.
+    async fn perform(&mut self, steps: &[(u64, Step)]) -> Result<()> {
+        let mut previous = 0;
+        for (at, step) in steps {
+            self.pass(Duration::from_millis(at - previous)).await?;
+            self.step(step).await?;
+            previous = *at;
+        }
+        Ok(())
+    }
+
+    /// Ends all faults. Then the client must serve every subscription, and be able to publish and to fetch a token.
+    async fn recover(&mut self) -> Result<()> {
+        self.note("the faults are over");
+        self.issuer.set_mishap(None, self.began.elapsed());
+        self.until("the client to recover", Self::is_served).await?;
+        let subscribed: Vec<Topic> = self.subscribed.values().cloned().collect();
+        self.publish(subscribed, 10);
+        self.until("the last messages", Self::is_served).await?;
+        // Handlers that hang have not held up the others. Now they must catch up.
+        self.see(Event::Release);
+        self.tell(json!({"do": "release"}));
+        // Another run may have killed a node, so one failure proves nothing.
+        let began = Instant::now();
+        loop {
+            let message = self.message('p', self.names.public(), 10);
+            let calls = [self.publish_one(&message), self.refresh()];
+            self.until("the last calls", Self::is_served).await?;
+            if calls.iter().all(|name| self.checker.succeeded(name)) {
+                return Ok(());
+            }
+            ensure!(
+                began.elapsed() < RECOVERY,
+                "{calls:?} still fail without a fault"
+            );
+            self.pass(Duration::from_secs(1)).await?;
+        }
+    }
+
+    fn is_served(&self) -> bool {
+        !self.publishing && self.checker.waiting().is_empty()
+    }
+
+    /// Closes the client. What it prints from here on is not part of the scenario.
+    async fn close(&mut self) -> Result<()> {
+        self.see(Event::Over);
+        self.tell(json!({"do": "close"}));
+        self.flush().await?;
+        ensure!(
+            self.driver.end(RECOVERY).await,
+            "the driver did not end after `close`"
+        );
+        Ok(())
+    }
+
+    /// Lets everything else proceed for this long.
+    async fn pass(&mut self, time: Duration) -> Result<()> {
+        let end = Instant::now() + time;
+        while Instant::now() < end {
+            self.turn(end).await?;
+        }
+        Ok(())
+    }
+
+    /// Lets everything else proceed until a condition holds.
+    async fn until(&mut self, what: &'static str, holds: impl Fn(&Self) -> bool) -> Result<()> {
+        let began = Instant::now();
+        let mut retried = began;
+        while !holds(self) {
+            ensure!(began.elapsed() < RECOVERY, Stuck(what));
+            if self.scenario.retries && retried.elapsed() > RETRY {
+                retried = Instant::now();
+                self.tell(json!({"do": "retry"}));
+            }
+            self.pass(TICK).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends the commands that wait, and handles what happens next, at the latest at `deadline`.
+    async fn turn(&mut self, deadline: Instant) -> Result<()> {
+        self.flush().await?;
+        if !self.publishing && self.traffic.is_some_and(|next| next <= Instant::now()) {
+            self.traffic = Some(Instant::now() + TRAFFIC);
+            self.publish(self.busy_topics(), 40);
+        }
+        tokio::select! { biased;
+            line = self.lines.recv() => self.hear(&line.context("the driver has ended")?)?,
+            Some(completed) = self.tasks.join_next() => self.complete(completed??)?,
+            Ok(news) = self.news.recv() => self.note(&news),
+            () = sleep_until(deadline.min(Instant::now() + TICK)) => self.see(Event::Tick),
+        }
+        ensure!(
+            self.checker.report().violations.is_empty(),
+            "a verdict was given"
+        );
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<()> {
+        if self.commands.is_empty() {
+            return Ok(());
+        }
+        let commands = std::mem::take(&mut self.commands);
+        wait::soon(
+            "writing to the driver",
+            RECOVERY,
+            self.driver.tell_all(&commands),
+        )
+        .await?
+    }
+
+    fn hear(&mut self, line: &Value) -> Result<()> {
+        self.journal.line(self.began.elapsed(), '<', line);
+        self.started |= line["saw"] == "started";
+        if line["saw"] == "token" {
+            return self.respond(line);
+        }
+        if let Some(event) =
+            lines::event(line).with_context(|| format!("the driver printed {line}"))?
+        {
+            self.see(event);
+        }
+        Ok(())
+    }
+
+    /// Responds to a call of the token function.
+    fn respond(&mut self, line: &Value) -> Result<()> {
+        if let Some(waiting) = &mut self.revoking {
+            waiting.push(line.clone());
+            return Ok(());
+        }
+        let (Some(call), Some(topics)) = (line["call"].as_u64(), line["topics"].as_array()) else {
+            bail!("`call` or `topics` is missing in {line}");
+        };
+        let topics: Vec<&str> = topics.iter().filter_map(Value::as_str).collect();
+        match self.issuer.call(&topics, self.began.elapsed())? {
+            Response::Token { token, user, delay } if delay.is_zero() => {
+                self.hand_over(call, token, user)
+            }
+            Response::Token { token, user, delay } => {
+                self.totals.count("token calls that lagged");
+                self.tasks.spawn(async move {
+                    tokio::time::sleep(delay).await;
+                    Ok(Completed::Token { call, token, user })
+                });
+            }
+            Response::Page => {
+                self.totals.count("token calls that returned a page");
+                self.tell(json!({"do": "token", "call": call, "token": "<p>Please\nlog in</p>"}));
+            }
+            Response::Error => {
+                self.totals.count("token calls that threw");
+                self.tell(json!({"do": "token", "call": call, "throw": true}));
+            }
+            Response::Never => {
+                self.totals.count("token calls that hung");
+                self.note(&format!("call {call} of the token function hangs"));
+            }
+        }
+        Ok(())
+    }
+
+    fn hand_over(&mut self, call: u64, token: Option<String>, user: Option<String>) {
+        self.note(&format!("call {call} returns a token of {user:?}"));
+        self.commands
+            .push(json!({"do": "token", "call": call, "token": Value::from(token)}));
+        self.holder.clone_from(&user);
+        self.see(Event::Token { call, user });
+    }
+
+    /// Publishes a message to each of these topics, as the application's server.
+    fn publish(&mut self, topics: impl IntoIterator<Item = Topic>, size: usize) {
+        let messages: Vec<Message> = topics
+            .into_iter()
+            .map(|topic| self.message('b', topic, size))
+            .collect();
+        let mut batch = Vec::new();
+        for message in &messages {
+            let (draft, mut line) = message.make();
+            line["key"] = json!(message.id);
+            batch.push(line);
+            self.see(Event::Sent(draft));
+        }
+        self.publishing = true;
+        let backend = Arc::clone(self.stage.backend);
+        self.tasks.spawn(async move {
+            let positions = backend.publish(&batch).await?;
+            Ok(Completed::Published(
+                messages.into_iter().zip(positions).collect(),
+            ))
+        });
+    }
+
+    async fn complete_tasks(&mut self) -> Result<()> {
+        while let Some(completed) = self.tasks.join_next().await {
+            self.complete(completed??)?;
+        }
+        Ok(())
+    }
+
+    fn complete(&mut self, completed: Completed) -> Result<()> {
+        match completed {
+            Completed::Published(placed) => {
+                self.publishing = false;
+                for (Message { id, topic, .. }, position) in placed {
+                    let line =
+                        json!({"id": id, "topic": topic.name, "position": position.to_string()});
+                    self.journal.line(self.began.elapsed(), '+', &line);
+                    let head = self.heads.entry(topic.name).or_insert(position);
+                    *head = position.max(*head);
+                    self.see(Event::Placed {
+                        id,
+                        offset: position.offset,
+                    });
+                }
+            }
+            Completed::Revoked => {
+                self.note("the user's tokens are revoked");
+                self.see(Event::Revoked);
+                self.issuer.revoked(self.began.elapsed());
+                for call in self.revoking.take().unwrap_or_default() {
+                    self.respond(&call)?;
+                }
+            }
+            Completed::Token { call, token, user } => self.hand_over(call, token, user),
+            Completed::Killed(true) => self.totals.count("nodes killed"),
+            Completed::Killed(false) => {}
+        }
+        Ok(())
+    }
+
+    fn message(&mut self, prefix: char, topic: Topic, size: usize) -> Message {
+        Message {
+            id: self.name(prefix),
+            topic,
+            form: Form::Text,
+            size,
+        }
+    }
+
+    fn name(&mut self, prefix: char) -> String {
+        self.count += 1;
+        format!("{prefix}{}", self.count)
+    }
+
+    fn tell(&mut self, command: Value) {
+        self.journal.line(self.began.elapsed(), '>', &command);
+        self.commands.push(command);
+    }
+
+    fn note(&mut self, text: &str) {
+        self.journal.note(self.began.elapsed(), text);
+    }
+
+    fn see(&mut self, event: Event) {
+        self.checker.see(self.began.elapsed(), event);
+    }
+}
