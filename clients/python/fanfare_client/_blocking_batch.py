@@ -11,6 +11,7 @@ from ._clock import chance, now
 from ._credentials import Credential
 from ._http import NOT_A_NODE, BlockingHttp, Ended
 from .bulk import Bulk, Outgoing
+from .course import LAST_ATTEMPT
 from .failure import Ending, Failure, Json, Verdict, cut, not_connected, told
 from .message import Ack, read_ack
 from .outbox import BatchLimit, Draft, Due, Outbox, Patience, leaves_hole
@@ -60,6 +61,8 @@ class Batch:
         self._outbox = Outbox(
             Patience(unknown=max(patience, Patience.unknown), refused=_NEVER, sending=sending)
         )
+        # The deadline before which the back-off was cut short for a last attempt.
+        self._hurried_for = 0
         self._callbacks: dict[int, OnResult] = {}
 
     def send_one(self, draft: Draft) -> Ack | Failure:
@@ -107,6 +110,9 @@ class Batch:
         if used is None:
             outbox.on_unreachable(credentials.problem)
             return
+        if self._deadline - now() <= LAST_ATTEMPT and self._hurried_for != self._deadline:
+            self._hurried_for = self._deadline
+            outbox.hurry(now())
         limit = self._nodes.limit
         batch = outbox.due(
             now(),

@@ -33,8 +33,7 @@ _STRIKES = 3
 _MOST_TOPICS = 100
 _MOST_REQUESTS = 2_000
 _VISIBLE = re.compile(r"[!-~]*")
-_SEGMENT = r"[!-)+-\-/-=?-~]+"
-_TOPIC = re.compile(rf"(?=.{{1,255}}$){_SEGMENT}(\.{_SEGMENT})*")
+_TOPIC = re.compile(r"(?=[!-~]{1,255}\Z)([^*>.]+\.)*[^*>.]+")
 
 
 def clean(value: object) -> str:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Generator
+from dataclasses import replace
 
 from ._credentials import Credential, Credentials, Need
 from ._http import Params
-from .course import Again, Course
-from .failure import Ending, Failure, Json
+from .course import LAST_ATTEMPT, Again, Course
+from .failure import Ending, Failure, Json, awaiting_token
 from .message import Gap, Message, Page, read_item
 from .position import above, before
 
@@ -87,10 +88,11 @@ class Request:
             again = self._course.on_end(ending, now, chance)
         elif verdict == "retry":
             # The next attempt waits for a new token.
-            again = Again(0)
-        if again is None or (self.deadline is not None and now + again.after > self.deadline):
+            again, ending = Again(0), awaiting_token(ending)
+        left = None if self.deadline is None else self.deadline - LAST_ATTEMPT - now
+        if again is None or (left is not None and left <= ending.retry_after):
             raise ending.failure(topic=self.topic)
-        return again
+        return again if left is None else replace(again, after=min(again.after, left))
 
     def without_token(self) -> Failure:
         return self._credentials.problem.failure(topic=self.topic)

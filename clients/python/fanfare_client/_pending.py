@@ -121,7 +121,8 @@ class Results:
         if hole is not None:
             self.fail(pending, earlier_failed(hole.first).failure("not_placed", draft.topic), True)
             return None
-        pending._number, pending._since = self.outbox.push(draft, now), since
+        pending._number = self.outbox.push(draft, now, is_bulk=pending._group is not None)
+        pending._since = since
         self._pending[pending._number] = pending
         if pending._group is not None:
             pending._group.waiting.add(pending._number)
@@ -166,9 +167,12 @@ class Results:
         loop = asyncio.get_running_loop()
         loop.call_soon(loop.call_soon, self._review, pending)
 
-    def cancel(self, group: Group, ending: Ending) -> None:
-        """Fails the messages of a group, except those that a node already has and acks."""
-        self.outbox.cancel(group.waiting, ending)
+    def cancel(self, group: Group, ending: Ending, after: Pending | None = None) -> None:
+        """Fails the messages of a group, or its later ones, except those that a node already has and acks."""
+        # A message that was never queued is the last one of its group.
+        if after is None or after._number:
+            first = 0 if after is None else after._number
+            self.outbox.cancel((number for number in group.waiting if number > first), ending)
 
     def end(self, ending: Ending) -> None:
         """Fails all messages. Later ones belong to another user, so no hole affects them."""

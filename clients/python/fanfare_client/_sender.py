@@ -27,6 +27,7 @@ _WINDOW = 64
 _GATE = 5_000
 # How often timeouts are checked, in ms.
 _TICK = 250
+_LONGEST_DELAY = 30_000
 
 
 @dataclass(frozen=True)
@@ -176,7 +177,11 @@ class Sender:
                 self.on_answer(due.id, due.draft.topic, ending, credential)
         else:
             # As with a WebSocket: it says nothing of the messages, so they leave together again.
-            delay = without_network(chance()) if ending.is_local else back_off(self._breaks, chance())
+            # Several attempts fit into the timeout of a message, however long the outage has lasted.
+            longest = min(_LONGEST_DELAY, max(_TICK, self._outbox.patience.refused // 4))
+            delay = (
+                without_network(chance()) if ending.is_local else back_off(self._breaks, chance(), longest)
+            )
             self._post_at = now() + delay
             self._breaks += not ending.is_local
             self._credentials.on_offline()

@@ -31,6 +31,8 @@ class Reader:
         self.state: Literal["joined", "behind", "full", "ended"] = "joined"
         # Everything up to here is in the queue or was taken.
         self.position: str | None = None
+        # Where it entered the topic's stream. Gaps up to here were meant for other readers.
+        self.entry: str | None = None
         self.head: str | None = None
         self.failure: BaseException | None = None
         self.ready = asyncio.Event()
@@ -42,7 +44,7 @@ class Reader:
     def attach(self, position: str, head: str) -> None:
         """A node has answered: what follows `position` is delivered."""
         if self.position is None:
-            self.position, self.head = position, head
+            self.position, self.entry, self.head = position, position, head
         self.ready.set()
 
     def put(self, item: Item) -> None:
@@ -61,11 +63,14 @@ class Reader:
 
     def _own_part(self, gap: Gap) -> Gap | None:
         """Returns what this reader misses of a gap, which may have been meant for one that is elsewhere."""
-        at = self.position
+        at = self.entry
+        if gap.reason == "position_ahead":
+            if self.position is not None and not above(self.position, gap.to):
+                return None
+            self.entry = gap.to
+            return gap
         if at is None or at == gap.from_:
             return gap
-        if gap.reason == "position_ahead":
-            return gap if above(at, gap.to) else None
         if not above(gap.to, at):
             return None
         return replace(gap, from_=at, missed=distance(at, gap.to)) if above(at, gap.from_) else gap
@@ -191,7 +196,7 @@ class Topic:
     def catch_up(self, reader: Reader) -> None:
         """A reader has everything up to where the stream was when `aside` began, or is full: it joins, if the
         rest is there."""
-        aside, reader.aside = reader.aside, None
+        aside, reader.aside, reader.entry = reader.aside, None, reader.position
         if reader.is_full:
             reader.state = "full"
         elif not self.is_wanted:

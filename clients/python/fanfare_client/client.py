@@ -301,6 +301,9 @@ async def _begin(engine: Engine, reader: Reader, load: Callable[[], Awaitable[st
     except Exception as error:
         reader.end(error)
         return
+    except asyncio.CancelledError:
+        reader.end(Failure("closed", "the function of `from_` was cancelled", topic=reader.topic))
+        raise
     if engine.state.ending is None:
         engine.topics.join(reader)
     else:

@@ -15,6 +15,8 @@ _LONGEST = 30_000
 _FIRST = 500
 # The longest wait of a client that has joined: a member that is not back within 15 s is reported as left.
 WHILE_JOINED = 4_000
+# A back-off is cut short so that a last attempt begins this long before a deadline.
+LAST_ATTEMPT = 300
 
 
 def back_off(tries: int, chance: int, longest: int = _LONGEST) -> int:

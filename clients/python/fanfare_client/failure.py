@@ -258,6 +258,13 @@ def token_failed(why: str, cause: BaseException | None = None) -> Ending:
     return own("token_failed", why, cause)
 
 
+def awaiting_token(refusal: Ending) -> Ending:
+    """Returns the error for an operation that times out after a refusal that a new token may resolve."""
+    if refusal.code != "forbidden":
+        return refusal
+    return token_failed(f"the token does not allow this, and no new one came in time ({refusal})")
+
+
 def earlier_failed(first: Failure) -> Ending:
     why = f"the message was not sent, because an earlier one to its topic failed ({first})"
     return own("earlier_failed", why, first)

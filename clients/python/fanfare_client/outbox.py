@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from .course import back_off, without_network
-from .failure import Ending, Failure, Json, Verdict, earlier_failed
+from .failure import Ending, Failure, Json, Verdict, awaiting_token, earlier_failed
 
 # An answer may take so long on its way, beyond the time that the server has.
 _GRACE = 5_000
@@ -64,6 +64,7 @@ class _Row:
     taken: int
     # When it is to be sent, or was sent (in flight).
     at: int
+    is_bulk: bool = False
     in_flight: bool = False
     # Since when it may be placed: its key is as old.
     first_sent: int | None = None
@@ -122,6 +123,7 @@ class Outbox:
     _rows: dict[int, _Row] = field(default_factory=dict)
     _lanes: dict[str, _Lane] = field(default_factory=dict)
     _in_flight: int = 0
+    _acked_at: int = 0
 
     def __len__(self) -> int:
         return len(self._rows)
@@ -130,11 +132,11 @@ class Outbox:
     def in_flight(self) -> int:
         return self._in_flight
 
-    def push(self, draft: Draft, now: int) -> int:
+    def push(self, draft: Draft, now: int, *, is_bulk: bool = False) -> int:
         """Takes a draft; its number."""
         number = self._next
         self._next += 1
-        self._rows[number] = _Row(draft, taken=now, at=now)
+        self._rows[number] = _Row(draft, taken=now, at=now, is_bulk=is_bulk)
         self._lanes.setdefault(draft.topic, _Lane()).drafts += 1
         return number
 
@@ -189,7 +191,7 @@ class Outbox:
         topic = row.draft.topic
         lane = self._lanes[topic]
         if not isinstance(answer, Ending):
-            lane.moved, lane.asked = now, 0
+            lane.moved, lane.asked, self._acked_at = now, 0, now
             if not lane.held:
                 lane.window = min(lane.window + 1, _OPEN)
             self._forget(number, row)
@@ -199,7 +201,7 @@ class Outbox:
         if not row.unknown:
             # It is placed nowhere, so its key is as new as it was.
             row.first_sent = None
-        row.last = answer
+        row.last = awaiting_token(answer) if verdict == "retry" else answer
         is_final = answer.advice == "give_up" if verdict is None else verdict != "retry"
         if is_final and not unknown and answer.kind == "told":
             failure = self._end(number, row)
@@ -315,7 +317,9 @@ class Outbox:
             return row.first_sent + self.patience.unknown
         # While others of its topic are placed its turn is to come, and waiting as asked is no failure.
         lane = self._lanes[row.draft.topic]
-        return max(row.taken, lane.moved) + lane.asked + self.patience.refused
+        # The same holds for bulk messages that wait for their first turn while those of other topics move.
+        moved = self._acked_at if row.is_bulk and row.last is None else lane.moved
+        return max(row.taken, moved) + lane.asked + self.patience.refused
 
     def _on_back(self, row: _Row) -> None:
         row.in_flight = False

@@ -13,6 +13,7 @@ from typing import Any, Literal
 from ._blocking_batch import Batch, Nodes
 from ._blocking_tokens import BlockingTokens
 from ._clock import chance, now
+from ._credentials import Credentials
 from ._http import BlockingHttp, Ended, Params, read_urls, trusted
 from ._paging import Request, page_of
 from ._who import explained, who_of
@@ -48,7 +49,7 @@ class Publisher:
         # One for each process. Those of a parent are kept, since closing them would end its connections.
         self._opened: dict[int, Nodes] = {}
         # This refuses a malformed token at once.
-        self._nodes()
+        Credentials(token)
 
     def publish(
         self,
@@ -137,7 +138,9 @@ class Publisher:
 
     def close(self) -> None:
         """Closes the connections of this process. A later call opens new ones."""
-        self._nodes().http.close()
+        nodes = self._opened.get(os.getpid())
+        if nodes is not None:
+            nodes.http.close()
 
     def _nodes(self) -> Nodes:
         # No lock: a fork could copy one that is held. If two threads are first, one of theirs is kept.

@@ -114,9 +114,9 @@ class Writer:
     def _on_result(self, pending: Pending, result: Ack | Failure, is_hole: bool) -> None:
         if isinstance(result, Ack):
             self._last = result
-        elif self._failure is None:
-            self._failure = result
-            self._state.results.cancel(self._group, earlier_failed(result))
+        else:
+            self._failure = self._failure or result
+            self._state.results.cancel(self._group, earlier_failed(result), after=pending)
 
 
 async def publish_many(engine: Engine, messages: Iterable[Outgoing] | AsyncIterable[Outgoing]) -> list[Ack]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import hmac
 import math
+import re
 import time
 import unicodedata
 from collections.abc import Iterable, Mapping, Sequence
@@ -13,6 +14,8 @@ from typing import Any
 from .message import to_json
 
 _MOST_PATTERNS = 100
+_LONGEST_TOKEN = 16 << 10
+_PATTERN = re.compile(r"(?=[!-~]{1,255}\Z)((\*|[^*>.]+)\.)*(\*|>|[^*>.]+)")
 
 
 def grant(
@@ -33,15 +36,17 @@ def grant(
     cannot change it.
     """
     key, subject = _secret(secret), _subject(user)
-    if not math.isfinite(seconds) or seconds <= 0:
-        raise ValueError(f"seconds: a token is valid for a number of seconds above 0, not {seconds}")
     granted = {name: _right(name, value) for name, value in rights.items() if value is not None}
     if member_data is not None:
         granted["member_data"] = member_data
     now = int(time.time())
     claims = {"sub": subject, "iat": now, "exp": now + math.ceil(seconds), "fanfare": granted}
     body = b".".join(_encode(to_json(part).encode()) for part in ({"alg": "HS256", "typ": "JWT"}, claims))
-    return b".".join((body, _encode(hmac.digest(key, body, "sha256")))).decode()
+    token = b".".join((body, _encode(hmac.digest(key, body, "sha256")))).decode()
+    if len(token) > _LONGEST_TOKEN:
+        why = f"the token has {len(token)} bytes, and nodes accept {_LONGEST_TOKEN}"
+        raise ValueError(f"rights: {why}: grant fewer topics, or use patterns")
+    return token
 
 
 def segment(name: object) -> str:
@@ -97,9 +102,12 @@ def _right(name: str, value: object) -> object:
         )
     if isinstance(value, str):
         raise ValueError(f"{name}: give a list of patterns, such as [{value!r}]")
-    patterns = list(value) if isinstance(value, Iterable) else [value]
+    patterns: list[Any] = list(value) if isinstance(value, Iterable) else [value]
     if len(patterns) > _MOST_PATTERNS or not all(isinstance(pattern, str) for pattern in patterns):
         raise ValueError(f"{name}: give a list of up to {_MOST_PATTERNS} patterns, such as ['chat.*']")
+    for pattern in patterns:
+        if not _PATTERN.fullmatch(pattern):
+            raise ValueError(f"{name}: {pattern!r} is not a pattern: put ids through `segment`")
     return patterns
 
 

@@ -13,7 +13,7 @@ import tempfile
 import time
 import urllib.request
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from threading import Thread
@@ -86,7 +86,7 @@ def _is_free(port: int) -> bool:
 
 
 class ClosedNode:
-    """A node that serves only those with a token."""
+    """A node that serves only those with a token, unless its settings say otherwise."""
 
     def __init__(self, offset: int, secret: str) -> None:
         self.url = f"http://127.0.0.1:{8080 + offset}"
@@ -103,7 +103,8 @@ class ClosedNode:
 
 
 @contextmanager
-def closed_node() -> Iterator[ClosedNode]:
+def closed_node(**settings: str) -> Iterator[ClosedNode]:
+    """`settings`: environment variables, without `FANFARE_`."""
     offset, secret = _free_offset(), "a secret of the tests, long enough for a key"
     node = ClosedNode(offset, secret)
     with tempfile.TemporaryDirectory() as directory:
@@ -120,10 +121,9 @@ def closed_node() -> Iterator[ClosedNode]:
         ]
         for flag, base in zip(("--peer", "--edge", "--grpc", "--ops"), _BASES, strict=True):
             command += [flag, f"127.0.0.1:{base + offset}"]
+        variables = {f"FANFARE_{name}": value for name, value in {"AUTH__SECRET": secret, **settings}.items()}
         with Path(directory, "log").open("wb") as out:
-            process = subprocess.Popen(
-                command, stdout=out, stderr=out, env={**os.environ, "FANFARE_AUTH__SECRET": secret}
-            )
+            process = subprocess.Popen(command, stdout=out, stderr=out, env={**os.environ, **variables})
         try:
             until = time.monotonic() + 60
             while not _is_ready(node.url):
@@ -186,15 +186,27 @@ class Relay:
         self.refuses_ws = False
         # Bytes vanish, and the connection stays open.
         self.swallows = False
+        # Requests get the page of a proxy that is overloaded, which has passed nothing on.
+        self.is_down = False
 
     def cut(self) -> None:
         """Resets every connection, wherever it is in a message."""
         for writer in self._writers:
             writer.transport.abort()
 
+    def go_down(self) -> None:
+        self.is_down = True
+        self.cut()
+
     async def on_connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connections += 1
         first = await reader.read(1 << 16)
+        if self.is_down:
+            writer.write(b"HTTP/1.1 429 Too Many Requests\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+            with suppress(OSError):
+                await reader.read()
+            writer.close()
+            return
         if self.refuses_ws and first.startswith(b"GET /v1/ws"):
             page = b"<h1>Bad gateway</h1>"
             writer.write(b"HTTP/1.1 502 Bad Gateway\r\nContent-Length: %d\r\n\r\n%b" % (len(page), page))

@@ -117,6 +117,16 @@ def test_who_gives_up_says_which_are_missing() -> None:
     assert missing > 0
 
 
+def test_a_bulk_message_does_not_time_out_while_those_before_it_are_acked() -> None:
+    outbox = Outbox(Patience(refused=1_000))
+    for n in range(3):
+        outbox.push(Draft(f"user.{n}", "}"), 0, is_bulk=True)
+    for now in (900, 1_800):
+        outbox.on_answer(outbox.due(now, 1)[0].id, {"position": "7-1"}, now, 0)
+        assert outbox.expire(now + 800) == []
+    assert [number for number, _ in outbox.expire(2_801)] == [3]
+
+
 def test_what_reached_nobody_leaves_together_and_its_keys_are_new() -> None:
     outbox = Outbox()
     for _ in range(3):

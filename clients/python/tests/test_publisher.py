@@ -16,7 +16,7 @@ from .cluster import Cluster, another, nobody, silent
 
 
 def test_threads_share_a_publisher(nodes: Cluster) -> None:
-    push, topic = Publisher(nodes.urls), f"threads.{uuid4().hex[:8]}"
+    push, topic = Publisher(nodes.urls, patience=60), f"threads.{uuid4().hex[:8]}"
 
     def work(thread: int) -> None:
         for n in range(25):

@@ -16,7 +16,7 @@ from uuid import uuid4
 
 from fanfare_client import Publisher, connect
 
-from .cluster import Cluster, nobody
+from .cluster import ClosedNode, Cluster, binary, nobody
 from .test_presence import until
 
 README = (Path(__file__).parents[1] / "README.md").read_text()
@@ -61,6 +61,12 @@ class Shop(AppConfig):
 
     def ready(self):
         from . import signals
+"""
+APP_TEST = """
+from fanfare_client import Publisher
+
+def test_it(fanfare_url):
+    assert Publisher(fanfare_url, patience=60).publish("news", "hello").position
 """
 VISIT = """
 from fastapi.testclient import TestClient
@@ -119,6 +125,27 @@ def test_the_program_that_asks_reads_every_page(nodes: Cluster, tmp_path: Path) 
             assert done.stdout == "['anna', 'ben']\n", done
 
     asyncio.run(asyncio.wait_for(story(), 60))
+
+
+def test_the_program_with_a_writer_and_many_messages(nodes: Cluster, tmp_path: Path) -> None:
+    (tmp_path / "many.py").write_text(program("many.py", nodes.url))
+    done = run(tmp_path, "many.py")
+    assert done.stdout == "['user.anna@example%2Ecom.inbox', 'user.ben@example%2Ecom.inbox']\n", done
+    assert [item.data for item in Publisher(nodes.url).page("run.7").items] == ["Hello", " ", "world", ""]
+
+
+def test_the_program_that_logs_in_and_out(guarded: ClosedNode, tmp_path: Path) -> None:
+    (tmp_path / "login.py").write_text(program("login.py", guarded.url))
+    done = run(tmp_path, "login.py", FANFARE_AUTH__SECRET=guarded.secret)
+    assert (done.returncode, done.stdout, done.stderr) == (0, "in chat.8\n", "")
+
+
+def test_the_fixture_starts_a_node(tmp_path: Path) -> None:
+    (tmp_path / "conftest.py").write_text(program("conftest.py", ""))
+    (tmp_path / "test_app.py").write_text(APP_TEST)
+    (tmp_path / "fanfare").symlink_to(Path(binary()).resolve())
+    done = run(tmp_path, "-mpytest", PATH=f"{tmp_path}:{os.environ['PATH']}")
+    assert "1 passed" in done.stdout, done
 
 
 def shop(directory: Path, url: str) -> None:
