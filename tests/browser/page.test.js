@@ -178,10 +178,14 @@ test("without a majority it says so, the last node is safe from its buttons, and
   }
   await page.locator("#minority").waitFor();
   assert.equal(await page.locator("#kill-n3").isDisabled(), true);
+  // A reload would fail now, so the page says so and links to the node that still runs.
+  await page.locator("#moved").waitFor();
+  assert.equal(await page.locator("#moved a").getAttribute("href"), `${cluster.edges[2]}/`);
   for (const node of [1, 2]) {
     await page.locator(`#start-n${node}`).click();
   }
   for (const node of [1, 2]) await becomes(page, node, "up");
+  assert.equal(await page.locator("#moved").isHidden(), true);
   await live(page);
   await publish(cluster.edges[0], "demo.chat", "back again");
   await page.locator("#chat-list li", { hasText: "back again" }).waitFor();
@@ -229,6 +233,7 @@ test("on a phone nothing is wider than the screen, and every button has a name a
   await live(page);
   const wide = await page.evaluate(() => document.documentElement.scrollWidth);
   assert.ok(wide <= 360, `${wide} px wide`);
+  assert.equal(await page.locator("#ends .bell").textContent(), await page.locator("#bell-title").textContent());
   const poor = await page.evaluate(() => [...document.querySelectorAll("button:not([hidden]), input")]
     .filter((one) => one.offsetParent)
     .filter((one) => !(one.textContent.trim() || one.labels?.length || one.getAttribute("aria-label")) || one.offsetHeight < 28)

@@ -51,6 +51,10 @@ export class Picture {
     at("minority").hidden = majority || !reachable;
     if (led > 0 || !majority) this.led = performance.now();
     at("leaderless").hidden = !reachable || performance.now() - this.led < ELECTION;
+    const home = list.find((node) => node.base === location.origin);
+    const [other] = this.nodes.up();
+    at("moved").hidden = !reachable || !home || !other || home.phase === "up";
+    if (other) at("moved-to").href = other.base + location.pathname + location.search;
     for (const node of list) this.row(node, up);
     this.soon();
   }
