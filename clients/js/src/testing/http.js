@@ -31,6 +31,16 @@ function batch(node, { access, body }) {
   return new Response(text, { headers: { "Content-Type": "application/x-ndjson" } });
 }
 
+/** Runs a check for one topic of a request. Its refusal names that topic. @template T @param {string} topic @param {() => T} check */
+function naming(topic, check) {
+  try {
+    return check();
+  } catch (error) {
+    if (refusal(error).code === "invalid_topic") refusal(error).more.topic = topic;
+    throw error;
+  }
+}
+
 /** What a reader asks for, topic by topic. @param {URL} url @param {string} otherwise */
 function wanted({ searchParams }, otherwise) {
   const [topics, froms] = [searchParams.getAll("topic"), searchParams.getAll("from")];
@@ -52,7 +62,7 @@ function seated(node, { url: { searchParams }, access }, polls) {
   } catch {
     throw invalid("data", "this is not JSON");
   }
-  const joins = searchParams.getAll("join").map((topic) => seats.check({ ...me, topic }, access));
+  const joins = searchParams.getAll("join").map((topic) => naming(topic, () => seats.check({ ...me, topic }, access)));
   if (polls && joins.some(({ id }) => id === undefined)) throw invalid("member", "a poll can only join with an id");
   for (const one of joins) seats.take(one);
   return seats;
@@ -106,7 +116,7 @@ async function page(node, { url, access, headers, signal }) {
   const wait = Number(url.searchParams.get("wait") ?? 0);
   const limit = Number(url.searchParams.get("limit") ?? 100);
   const asked = wanted(url, wait ? "latest" : "last:20");
-  const read = asked.map((one) => node.attach(one, access, "history"));
+  const read = asked.map((one) => naming(one.topic, () => node.attach(one, access, "history")));
   const answers = read.map(({ said }) => said);
   const all = read.flatMap(({ items }) => items);
   const items = all.length || !wait ? all.slice(0, limit) : await next(node, asked, wait * 1000, signal);
@@ -127,7 +137,7 @@ function stream(node, request) {
   const { url, access, signal } = request;
   const asked = wanted(url, "latest");
   // What is refused has its status, so it is tried before the stream begins.
-  for (const one of asked) node.attach(one, access, "subscribe");
+  for (const one of asked) naming(one.topic, () => node.attach(one, access, "subscribe"));
   const seats = seated(node, request, false);
   const utf8 = new TextEncoder();
   /** @type {Session} */

@@ -18,7 +18,7 @@ export function parsed(position) {
 /** @param {unknown} name */
 export function checkTopic(name) {
   const good = typeof name === "string" && /^[!-~]{1,255}$/.test(name) && !/[*>]|^\.|\.\.|\.$|^\$/.test(name);
-  if (!good) throw new Refusal("invalid_topic", `${name} is not a topic: printable ASCII in segments divided by dots`, { field: "topic", topic: name });
+  if (!good) throw new Refusal("invalid_topic", `${name} is not a topic: printable ASCII in segments divided by dots`, { field: "topic" });
   return /** @type {string} */ (name);
 }
 

@@ -59,7 +59,7 @@ export class Node {
 
   /** The members of a topic. @param {string} topic */
   room(topic) {
-    if (checkTopic(topic).length > 246) throw new Refusal("invalid_topic", "a topic with members has at most 246 bytes", { field: "topic", topic });
+    if (checkTopic(topic).length > 246) throw new Refusal("invalid_topic", "a topic with members has at most 246 bytes", { field: "topic" });
     const room = this.rooms.get(topic) ?? new Room(topic, (message) => this.spread(message));
     this.rooms.set(topic, room);
     return room;

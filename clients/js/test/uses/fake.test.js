@@ -35,6 +35,7 @@ test("both give the same answers, refusals and items", async () => {
       { type: "nonsense" },
       subscribe("latest"), subscribe("latest"), unsubscribe,
       subscribe("earliest"), unsubscribe,
+      subscribe("first"), unsubscribe,
       subscribe("last:2"), unsubscribe,
       subscribe("EPOCH-1"), unsubscribe,
       subscribe("EPOCH-99"), unsubscribe,
@@ -42,11 +43,12 @@ test("both give the same answers, refusals and items", async () => {
       subscribe("last:0"),
       subscribe("yesterday"),
       subscribe("last:5", "empty"),
+      subscribe("first", "void"),
       subscribe("last:5", "no topic"),
     ];
     const [real, fake] = [await page.evaluate((all) => talk(false, all), frames), await page.evaluate((all) => talk(true, all), frames)];
     assert.deepEqual(fake, real);
-    assert.equal(real.items.length, 15);
+    assert.equal(real.items.length, 19);
     assert.deepEqual(said, []);
   } finally {
     await browser.close();
