@@ -58,7 +58,7 @@ export function newBatches({ url, fetch: ask, onFrame, onEnd }, token, signal) {
       // Subscriptions go on if only publishing needs a token, or if a newer token is in use.
       if (what === "give_up" || (what === "reauthenticate" && (!used || used !== token()))) return;
       queue = [];
-      onEnd(why);
+      onEnd({ ...why, unsent: why.code === "unreachable" });
     }
   }
 

@@ -16,7 +16,7 @@ import { ws } from "./ws.js";
  * `works`: it has delivered something. `asked`: the time of the last ping, which has `grace` milliseconds; until it `heard`
  * something after that, it is in doubt, unless the ping was `routine`. `offer`: a `refresh` without a response.
  * `retiring`: it closes once no message is in flight.
- * @typedef {{ via: To["via"], to: To, wire: import("../types/index.js").Wire, subs: Map<import("./subscriptions.js").Topic, { id: number, token: Token }>,
+ * @typedef {{ via: To["via"], to: To, wire: import("../types/index.js").Wire, subs: Map<import("./subscriptions.js").Topic, { id: number, token: Token, ended?: End }>,
  *   heard: number, works?: boolean, asked: number, grace: number, routine?: boolean, welcome?: any,
  *   token: Token, offer?: { id: number, token: Token, sent: number }, offerAt: number, retiring?: boolean }} Line
  */

@@ -5,8 +5,10 @@
  * Why a connection or request ended: what a node or proxy said, with the status of HTTP or the close code. The code is
  * `unreachable` if nothing was sent, and missing if it was cut without a word. `cause` is the platform's error, and
  * `local` means that this machine has no network. `moved`: a shared connection asks for another one at once.
+ * `unsent`: the messages in flight never left.
  * @typedef {{ code?: string, advice?: string, outcome?: string, status?: number, retry_after_ms?: number, detail?: string,
- *   field?: string, topic?: string, head?: string, cause?: unknown, local?: boolean, moved?: boolean }} End
+ *   field?: string, topic?: string, head?: string, cause?: unknown, local?: boolean, moved?: boolean,
+ *   unsent?: boolean }} End
  */
 
 /** A random time below min(30 s, 0.5 s × 2^tries). @param {number} tries @param {number} chance An integer. */

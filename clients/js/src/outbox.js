@@ -43,7 +43,7 @@ export function newOutbox(patience) {
       if (!row.out) continue;
       row.lane.out--;
       row.out = false;
-      row.unknown ||= why?.code !== "unreachable";
+      row.unknown ||= !why?.unsent;
       if (!row.unknown) row.first = undefined;
       row.tries++;
       row.at = now;

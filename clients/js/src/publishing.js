@@ -133,7 +133,7 @@ export function newPublishing(patience, { due, soon, id }, tokens, client) {
   function send(line, before, bytes) {
     const sent = outbox.sent(), ws = line.via === "ws";
     // A message that the old token does not allow must not be overtaken by one that the new token allows.
-    if (sent.length && (!ws || line.offer || sent[0].message.token !== line.token)) return;
+    if (line.offer || line.token.expires <= clock() || (sent.length && (!ws || sent[0].message.token !== line.token))) return;
     let room = sent.reduce((left, { message }) => left - message.size, bytes);
     /** @param {Row} row */
     const ready = ({ message }) => message.since < before && !message.loading && message.size <= room && tokens.allows(message.access, line.token);

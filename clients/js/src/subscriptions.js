@@ -197,14 +197,19 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
         for (const item of frame.items ?? [frame]) take(line, item);
         return;
       }
-      // An `unsubscribed` that comes before the response is about an earlier subscription.
-      const found = [...line.subs].find(([topic, sub]) => (id ? sub.id === id : topic.name === frame.topic && !(sub.id && type === "unsubscribed")));
+      const found = [...line.subs].find(([topic, sub]) => (id ? sub.id === id : topic.name === frame.topic));
       if (!found) return;
-      const [topic, sub] = found;
+      const [topic, sub] = found, newest = line.offer?.token ?? line.token;
       if (type === "subscribed") {
         sub.id = 0;
         subscribed(topic, frame);
-      } else if (frame.code) refused(line, topic, id ? sub.token : line.offer?.token ?? line.token, frame);
+      } else if (type === "unsubscribed" && sub.id) {
+        // Only the response tells whether this is about an earlier subscription.
+        if (frame.code) sub.ended = frame;
+      } else if (frame.code === "invalid_argument" && sub.ended) {
+        // That is how an older node responds when a new token has ended the subscription meanwhile.
+        refused(line, topic, newest, sub.ended);
+      } else if (frame.code) refused(line, topic, id ? sub.token : newest, frame);
     },
 
     /** @param {import("../types/index.js").Ack} ack */

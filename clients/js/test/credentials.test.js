@@ -210,6 +210,28 @@ test("a message that times out after a refusal that was not final is not reporte
   assert.deepEqual([code, cause.code], ["unreachable", "forbidden"]);
 });
 
+test("no message is sent while it is open which token the node would check it against", async () => {
+  const { client, socket } = await subscribed();
+  client.refreshToken();
+  await settle();
+  client.publish("news", 1);
+  await settle();
+  assert.deepEqual(socket.take("publish"), []);
+  await socket.refresh();
+  assert.equal((await socket.ack()).length, 1);
+});
+
+test("a subscription that a new token ends before its response is forbidden, also on an older node", async () => {
+  const { client, socket } = await subscribed();
+  const chat = client.subscribe("chat", () => {});
+  await settle();
+  client.refreshToken();
+  await settle();
+  await socket.say({ type: "unsubscribed", topic: "chat", ...FORBIDDEN });
+  await socket.refuse("subscribe", { code: "invalid_argument", advice: "give_up" });
+  await assert.rejects(chat.ready, { code: "forbidden" });
+});
+
 test("a forbidden join and a forbidden page are repeated with a new token", async () => {
   const { client, socket, requests } = await subscribed();
   const me = join(client, "chat.1"), page = client.page("chat.2");

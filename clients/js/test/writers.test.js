@@ -166,6 +166,19 @@ test("a proxy that forbids publishing fails the message, not the subscriptions",
   assert.equal(client.status.state, "live");
 });
 
+test("a message in flight may have been sent, even if a poll then finds no node", async () => {
+  const { client, requests } = scripted({ transports: ["poll"] });
+  client.subscribe("news", () => {});
+  await settle();
+  await requests[0].json({ topics: { news: { head: "7-0" } }, items: [] });
+  const failed = client.publish("news", 1).catch((error) => error);
+  await settle();
+  await requests[1].fail();
+  client.close();
+  await pass(5100);
+  assert.equal((await failed).outcome, "unknown");
+});
+
 test("a failed handshake is not_placed, and the error names its cause", async () => {
   const cause = new TypeError("fetch failed", { cause: Object.assign(new Error("self-signed certificate"), { code: "DEPTH_ZERO_SELF_SIGNED_CERT" }) });
   const { client } = scripted({ patience: 1000, fetch: () => Promise.reject(cause) });
