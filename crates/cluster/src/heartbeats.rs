@@ -141,9 +141,12 @@ impl Shared {
         let mut replicas = self.deps.replicas.borrow().clone();
         replicas.truncate(Heartbeat::MAX_REPLICAS);
         let store = self.deps.groups.store.log().store();
+        // A borrow inside the struct below would last until its end. Borrowing the view again meanwhile, as `view_hash`
+        // does, deadlocks if a new view is waiting to be published.
+        let view = self.views.borrow().version;
         Heartbeat {
             generation: self.member().map(|me| me.generation).unwrap_or_default(),
-            view: self.views.borrow().version,
+            view,
             leader: self.leader(),
             replicas,
             full: matches!(store, Store::Full | Store::Gone),
