@@ -1,6 +1,8 @@
 //! Credentials that the cluster keeps itself: API keys, by the digest of their text, and subjects whose
 //! tokens were revoked. By the newest view each node decides who may still do something.
 
+mod revocations;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -9,6 +11,7 @@ use crate::grant::{Grants, Rights};
 use crate::receipt::Refusal;
 
 pub use crate::grant::KeyDigest;
+pub use revocations::{Revocations, Revoked};
 
 /// An API key, without its text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +27,8 @@ pub struct ApiKey {
 impl ApiKey {
     /// Longest name, in bytes.
     pub const MAX_NAME: usize = 64;
-    /// Most patterns of one list.
+    /// Most patterns of one list. Tokens may have more, but every replica applies this limit to a command, so raising
+    /// it would make nodes of different releases disagree.
     pub const MAX_PATTERNS: usize = 64;
     /// Most bytes of all: every node keeps them, and gets them in one message.
     pub const MAX_BYTES: usize = 8 << 10;
@@ -64,22 +68,13 @@ impl ApiKey {
     }
 }
 
-/// Since when, and for how long, the tokens of a subject are refused. Both by the wall clock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Revoked {
-    /// Tokens that were issued up to this second are refused.
-    pub at_ms: u64,
-    /// By then all of them have expired.
-    pub until_ms: u64,
-}
-
 /// All that the metadata group keeps of credentials.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Credentials {
     /// Version of the view that changed them last.
     pub version: u64,
     pub keys: BTreeMap<KeyDigest, ApiKey>,
-    pub revoked: BTreeMap<Arc<str>, Revoked>,
+    pub revoked: Revocations,
 }
 
 impl Credentials {
@@ -108,6 +103,7 @@ impl Credentials {
             issued_ms: None,
             expires_ms: key.expires_ms,
             key: Some(digest),
+            signed_by: None,
         })
     }
 
@@ -178,7 +174,7 @@ mod tests {
             until_ms: NOW + DAY,
         };
         let known = Credentials {
-            revoked: [("anna".into(), row)].into(),
+            revoked: Revocations::from_iter([("anna".into(), row)]),
             ..Credentials::default()
         };
         let good = |subject, issued, at| known.check(&token(subject, issued), at).is_ok();

@@ -18,6 +18,16 @@ impl fmt::Debug for KeyDigest {
     }
 }
 
+/// Identifies a secret or public key that signs tokens: the beginning of its SHA-256.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct SigningKeyId(pub u64);
+
+impl fmt::Debug for SigningKeyId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SigningKeyId(…)")
+    }
+}
+
 /// What a credential allows, or the lack of one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Grants {
@@ -135,6 +145,8 @@ pub struct Rights {
     pub expires_ms: Option<u64>,
     /// The API key that was shown, if it was one.
     pub key: Option<KeyDigest>,
+    /// The key that signed the token, if it was one. The rights end when that key is withdrawn.
+    pub signed_by: Option<SigningKeyId>,
 }
 
 impl Rights {

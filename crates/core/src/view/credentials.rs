@@ -44,16 +44,18 @@ impl View {
         if old.is_some_and(|old| old.at_ms >= new.at_ms && old.until_ms >= new.until_ms) {
             return Ok(self.version);
         }
-        let is_left = |row: &Revoked| row.until_ms > new.at_ms;
-        let full = old.is_none() && known.len() >= Credentials::MAX_REVOKED;
-        if full && known.values().all(is_left) {
+        let full = old.is_none() && known.count() >= Credentials::MAX_REVOKED;
+        if full && !known.has_expired(new.at_ms) {
             return Err(Refusal::RevokedFull);
         }
         let revoked = &mut Arc::make_mut(&mut self.credentials).revoked;
-        revoked.retain(|_, row| is_left(row));
-        let row = revoked.entry(subject.into()).or_insert(new);
-        row.at_ms = row.at_ms.max(new.at_ms);
-        row.until_ms = row.until_ms.max(new.until_ms);
+        revoked.remove_expired(new.at_ms);
+        let old = revoked.get(subject).unwrap_or(new);
+        let row = Revoked {
+            at_ms: old.at_ms.max(new.at_ms),
+            until_ms: old.until_ms.max(new.until_ms),
+        };
+        revoked.insert(subject, row);
         Ok(self.credentials_changed())
     }
 
@@ -140,19 +142,19 @@ mod tests {
         assert_eq!(done(&mut view, &revoke("anna", 1_000)), version);
         done(&mut view, &revoke("anna", 5_000));
         done(&mut view, &revoke("anna", 2_000));
-        assert_eq!(view.credentials.revoked["anna"].at_ms, 5_000);
+        assert_eq!(view.credentials.revoked.get("anna").unwrap().at_ms, 5_000);
         let program = refused(&mut view, &revoke("$key.x", 1));
         assert_eq!(program, Refusal::BadSubject);
-        let mut full = view.credentials.revoked.clone();
-        let row = full["anna"];
+        let mut full = view.credentials.revoked.sorted();
+        let (_, row) = full[0];
         full.extend((1..Credentials::MAX_REVOKED).map(|n| (n.to_string().into(), row)));
-        Arc::make_mut(&mut view.credentials).revoked = full;
+        Arc::make_mut(&mut view.credentials).revoked = full.into_iter().collect();
         assert_eq!(
             refused(&mut view, &revoke("ben", 6_000)),
             Refusal::RevokedFull
         );
         done(&mut view, &revoke("anna", 6_000));
         done(&mut view, &revoke("ben", 5_000 + DAY));
-        assert_eq!(view.credentials.revoked.len(), 2);
+        assert_eq!(view.credentials.revoked.count(), 2);
     }
 }

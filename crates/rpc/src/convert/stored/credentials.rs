@@ -26,7 +26,7 @@ impl Wire<Option<pb::Credentials>> for Arc<Credentials> {
         (**self != Credentials::default()).then(|| pb::Credentials {
             version: *version,
             keys: keys.to_wire(),
-            revoked: revoked.to_wire(),
+            revoked: revoked.sorted().iter().map(Wire::to_wire).collect(),
         })
     }
 
@@ -39,7 +39,7 @@ impl Wire<Option<pb::Credentials>> for Arc<Credentials> {
         Ok(Self::new(Credentials {
             version,
             keys: Vec::of_wire(Each(keys))?.into_iter().collect(),
-            revoked: Wire::of_wire(revoked)?,
+            revoked: Vec::of_wire(revoked)?.into_iter().collect(),
         }))
     }
 

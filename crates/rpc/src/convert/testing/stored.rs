@@ -283,7 +283,7 @@ fn credentials() -> impl Strategy<Value = Credentials> {
     made!(Credentials {
         version: number(),
         keys: btree_map(id(KeyDigest), key(), 0..3),
-        revoked: btree_map(subject(), revoked(), 0..3),
+        revoked: vec((subject(), revoked()), 0..3).prop_map(FromIterator::from_iter),
     })
 }
 
