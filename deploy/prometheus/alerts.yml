@@ -393,8 +393,9 @@ groups:
           section: "Metrics to watch"
 
       # Raise or lower the days as yours are renewed: those of `fanfare cluster cert` are valid for five years.
+      # A short-lived certificate is only reported in the last third of its lifetime.
       - alert: FanfareCertificateExpires
-        expr: fanfare_certificate_left_seconds < 14 * 86400
+        expr: fanfare_certificate_left_seconds < 14 * 86400 unless fanfare_certificate_left_seconds >= fanfare_certificate_lifetime_seconds / 3
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -403,9 +404,20 @@ groups:
           do: "Put a new one in its place: `fanfare cluster cert --cluster CLUSTER NODE --renew --dir DIR`, with the directory that has `ca.key`, makes it, if that made the old one. Nodes read it within a minute."
           section: "A certificate expires"
 
+      # Nodes fetch the keys every 10 minutes, and every 30 s while that fails.
+      - alert: FanfareTokenKeysStale
+        expr: fanfare_token_keys_age_seconds > 900
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} has not been able to fetch the identity provider's keys for {{ $value | humanizeDuration }}"
+          description: "Tokens of new keys get not_ready, and withdrawn keys are still accepted. A node that never had the keys accepts none of the provider's tokens."
+          do: "`fanfare cluster status` shows why the fetch fails. Check `auth.jwks_url`, the provider, and the proxy settings."
+          section: "Is it well?"
+
       # What expires has its own alert.
       - alert: FanfareNodeRemarks
-        expr: fanfare_remarks > on (cluster, job, instance) (count by (cluster, job, instance) (fanfare_certificate_left_seconds < 14 * 86400) or 0 * fanfare_remarks)
+        expr: fanfare_remarks > on (cluster, job, instance) (count by (cluster, job, instance) (fanfare_certificate_left_seconds < 14 * 86400 unless fanfare_certificate_left_seconds >= fanfare_certificate_lifetime_seconds / 3) or 0 * fanfare_remarks)
         for: 5m
         labels: {severity: ticket}
         annotations:

@@ -1236,11 +1236,31 @@ tests:
               do: "`fanfare cluster status` shows the replicas that differ: choose the node that you trust least, and replace it."
               section: "Replicas differ"
 
+  - name: the keys of the identity provider cannot be fetched for a while
+    interval: 1m
+    input_series:
+      - {series: 'fanfare_token_keys_age_seconds{job="fanfare",instance="n1"}', values: '0+60x39 0+60x9'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: FanfareTokenKeysStale, exp_alerts: []}
+      - eval_time: 30m
+        alertname: FanfareTokenKeysStale
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: fanfare, instance: n1}
+            exp_annotations:
+              summary: "n1 has not been able to fetch the identity provider's keys for 30m 0s"
+              description: "Tokens of new keys get not_ready, and withdrawn keys are still accepted. A node that never had the keys accepts none of the provider's tokens."
+              do: "`fanfare cluster status` shows why the fetch fails. Check `auth.jwks_url`, the provider, and the proxy settings."
+              section: "Is it well?"
+      - {eval_time: 45m, alertname: FanfareTokenKeysStale, exp_alerts: []}
+
   - name: a certificate expires, and is renewed
     interval: 1m
     input_series:
       - {series: 'fanfare_certificate_left_seconds{job="fanfare",instance="n1",port="edge"}', values: '1209601x20 864000x40 157680000x20'}
       - {series: 'fanfare_certificate_left_seconds{job="fanfare",instance="n1",port="peer"}', values: '157680000x80'}
+      # This one is valid for six days, and has three of them left.
+      - {series: 'fanfare_certificate_left_seconds{job="fanfare",instance="n2",port="edge"}', values: '259200x80'}
+      - {series: 'fanfare_certificate_lifetime_seconds{job="fanfare",instance="n2",port="edge"}', values: '518400x80'}
     alert_rule_test:
       - {eval_time: 20m, alertname: FanfareCertificateExpires, exp_alerts: []}
       - eval_time: 40m

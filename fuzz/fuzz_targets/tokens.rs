@@ -14,8 +14,10 @@ const SECRET: &str = "a-secret-of-32-bytes-that-all-know";
 static KEYS: LazyLock<Keys> = LazyLock::new(|| Keys::secrets(SECRET).expect("a secret"));
 static RULES: LazyLock<TokenRules> = LazyLock::new(|| TokenRules {
     claim: "fanfare".to_owned(),
-    issuer: None,
-    audience: None,
+    subject_claim: "sub".to_owned(),
+    issuers: Vec::new(),
+    audiences: Vec::new(),
+    clock_skew: Duration::from_secs(10),
     max_lifetime: Duration::from_secs(86_400),
     user: Templates::default(),
 });

@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::args::{self, ConfigCheck, ConfigCommand, ConfigPrint, NodeFlags};
 use crate::failure::Failure;
 use crate::paint::{Ink, Paint};
-use crate::{output, text};
+use crate::{output, serve, text};
 
 pub fn run(args: &args::Config) -> Result<(), Failure> {
     match &args.command {
@@ -29,6 +29,9 @@ pub fn layers(file: Option<&Path>, env: bool, flags: &NodeFlags) -> Result<Layer
         let text = text::file(path);
         let text = text.map_err(|e| Failure::Usage(format!("cannot read {shown}: {e}")))?;
         layers.file(&shown, &text);
+        if let Some(dir) = path.parent() {
+            layers.locate_files(dir, Path::exists);
+        }
     }
     let data = layers.value("data");
     if env {
@@ -43,6 +46,9 @@ pub fn layers(file: Option<&Path>, env: bool, flags: &NodeFlags) -> Result<Layer
         ));
     }
     put_flags(&mut layers, flags);
+    if env {
+        serve::fit_budgets(&mut layers);
+    }
     Ok(layers)
 }
 

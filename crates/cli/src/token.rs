@@ -1,6 +1,7 @@
 //! `fanfare token …`: tokens that the nodes of a cluster take, and what one says.
 
 mod api_keys;
+mod environment;
 
 use std::io::Read as _;
 use std::path::Path;
@@ -24,6 +25,8 @@ use crate::paint::{Ink, Paint};
 use crate::table::inert;
 use crate::{configure, output, reach, runtime, text, token_file};
 
+pub use environment::or_node_secret;
+
 pub fn run(command: TokenCommand) -> Result<(), Failure> {
     match command {
         TokenCommand::Issue {
@@ -32,6 +35,7 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
             member_data,
             expires,
             config,
+            dev,
             json,
         } => {
             let member_data = member_data.as_deref().map(fanfare_client::member_data);
@@ -44,7 +48,13 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
                 let why = "--expires: must be at least 1s";
                 return Err(Failure::Usage(why.to_owned()));
             }
-            let auth = auth(config.as_deref())?;
+            let auth = match dev {
+                true => Auth {
+                    secret: Hidden(DEV_SECRET.to_owned()),
+                    ..Auth::default()
+                },
+                false => auth(config.as_deref(), environment::not_for_dev())?,
+            };
             if expires > auth.max_lifetime {
                 let most = text_of_days(auth.max_lifetime.as_secs());
                 let why = format!(
@@ -91,7 +101,14 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
             };
             inspect(token_file::bare(&token), config.as_deref(), json)
         }
-        TokenCommand::Revoke { subject, asked } => api_keys::revoke_subject(&subject, &asked),
+        TokenCommand::Revoke {
+            subject,
+            topic,
+            asked,
+        } => {
+            patterns("--topic", &topic)?;
+            api_keys::revoke_subject(&subject, &asked)
+        }
         TokenCommand::Key(command) => api_keys::run(command),
     }
 }
@@ -129,12 +146,19 @@ fn patterns(flag: &str, raw: &[String]) -> Result<Vec<TopicPattern>, Failure> {
     read.collect()
 }
 
-/// What a node would know of credentials: by its file and the environment, else as `fanfare dev` does.
-fn auth(config: Option<&Path>) -> Result<Auth, Failure> {
+/// What a node would know of credentials: by its file and the environment, else as `fanfare dev` does, unless
+/// `not_for_dev` gives a reason against that.
+fn auth(config: Option<&Path>, not_for_dev: Option<String>) -> Result<Auth, Failure> {
     let (auth, is_of_dev) = auth_or_dev(config)?;
     if let (true, Some(config)) = (is_of_dev, config) {
         let why = format!("{}: `auth` has no secret and no key", config.display());
         return Err(Failure::Usage(why));
+    }
+    if let (true, Some(reason)) = (is_of_dev, not_for_dev) {
+        return Err(Failure::Usage(format!(
+            "there is no secret to sign with, and {reason}: set FANFARE_AUTH__SECRET or --config, or add --dev \
+             for a token of `fanfare dev`"
+        )));
     }
     if is_of_dev {
         output::note(
@@ -178,7 +202,7 @@ fn inspect(token: &str, config: Option<&Path>, as_json: bool) -> Result<(), Fail
             "this is an API key, not a token: `fanfare token key list` shows what each key allows";
         return Err(Failure::Usage(why.to_owned()));
     }
-    let auth = auth(config)?;
+    let auth = auth(config, None)?;
     let (clock, connector) = (RealClock::new(), Arc::new(TcpConnector));
     let keys = keys::read_all(&auth, &RealDisk, &clock, connector);
     let keys = runtime::run(&mut Builder::new_current_thread(), keys)?;

@@ -2,18 +2,20 @@
 //! how much it touched.
 
 use std::fmt::Display;
-use std::net::SocketAddr;
 
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::grant::Rights;
 use fanfare_core::receipt::Refusal;
+use fanfare_host::escape_controls;
 use fanfare_rpc::public::Caller;
+
+use crate::auth::Bearer;
 
 /// A caller who may change the cluster, as far as the node knows.
 #[derive(Clone, Debug, Default)]
 pub struct Operator {
-    /// Where the call came from.
-    pub address: Option<SocketAddr>,
+    /// Where the call came from. An HTTP request has no port here, since it may have come through a proxy.
+    pub address: Option<String>,
     /// What the program says of itself.
     pub agent: Option<String>,
     pub rights: Rights,
@@ -24,10 +26,19 @@ pub struct Operator {
 impl Operator {
     pub(crate) fn new(caller: &Caller, rights: Rights) -> Self {
         Self {
-            address: caller.remote,
+            address: caller.remote.map(|remote| remote.to_string()),
             agent: caller.agent.clone(),
             rights,
             request_id: caller.request_id.clone(),
+        }
+    }
+
+    pub(crate) fn of_request(Bearer { rights, client }: Bearer, request_id: String) -> Self {
+        Self {
+            address: client.address.map(|address| address.to_string()),
+            agent: client.agent.as_deref().map(str::to_owned),
+            rights,
+            request_id,
         }
     }
 
@@ -49,15 +60,13 @@ impl Operator {
             }
             Err(_) => return,
         };
-        let none = || "-".to_owned();
-        let address = self.address.as_ref().map_or_else(none, ToString::to_string);
         tracing::info!(
             target: "fanfare::audit",
-            %what,
-            %touched,
-            from = address,
-            agent = self.agent.as_deref().unwrap_or("-"),
-            subject = self.rights.subject.as_deref().unwrap_or("-"),
+            what = %escape_controls(&what.to_string()),
+            touched = %escape_controls(&touched.to_string()),
+            from = self.address.as_deref().unwrap_or("-"),
+            agent = escape_controls(self.agent.as_deref().unwrap_or("-")),
+            subject = escape_controls(self.rights.subject.as_deref().unwrap_or("-")),
             request = self.request_id,
             "{act}{outcome}"
         );

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
-use fanfare_core::credential::KeyDigest;
+use fanfare_core::credential::{Credentials, KeyDigest};
 use fanfare_core::grant::{Act, Grants, Rights};
 use fanfare_core::level::AUTHORS;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::View;
-use fanfare_host::{Clock, Seldom};
+use fanfare_host::{Clock, Seldom, escape_controls};
 use fanfare_protocol::header;
 use fanfare_protocol::secret::Secret;
 use http::{HeaderMap, HeaderValue, Method, header as names};
@@ -21,7 +21,7 @@ use crate::client::Client;
 use crate::config::{AuthConfig, EdgeDeps, Tokens};
 use crate::metrics::Metrics;
 use crate::presence::check_level;
-use crate::token::{self, Keys};
+use crate::token::{self, BadToken, Keys};
 
 /// Who asks, as far as the node needs to know.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,15 +88,26 @@ impl Access {
         if let Some(digest) = token::key_digest(credential.expose()) {
             return self.rights_of_key(digest);
         }
-        let Some(Tokens { keys, rules, .. }) = &self.tokens else {
+        let Some(tokens) = &self.tokens else {
             return Err(Refusal::new(
                 Code::Unauthenticated,
                 "this node is open and has no key to check credentials with: do not send any",
             ));
         };
-        let keys = keys.borrow().clone();
-        let read = token::read(credential.expose(), &keys, rules, self.clock.wall_ms());
+        let keys = tokens.keys.borrow().clone();
+        let read = token::read(
+            credential.expose(),
+            &keys,
+            &tokens.rules,
+            self.clock.wall_ms(),
+        );
         let rights = read.map_err(|why| {
+            if let BadToken::UnknownKey { key, .. } = &why
+                && let Some(wait) = time_until_known(tokens, &keys, key)
+            {
+                let wait = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+                return Refusal::from(BadToken::Awaited).retry_after(wait);
+            }
             if self.refusals.is_due(self.clock.now()) {
                 tracing::info!(%why, "a token was refused");
             }
@@ -156,10 +167,26 @@ impl Access {
                 .is_none_or(same)
     }
 
-    /// Refuses rights that have ended, by time or by a revocation.
+    /// Refuses rights that have ended: by time, by a revocation, or because the key that signed them was withdrawn.
     pub(crate) fn check_still(&self, rights: &Rights) -> Result<(), Refusal> {
-        let view = self.view.borrow();
-        view.credentials.check(rights, self.clock.wall_ms())
+        let wall_ms = self.clock.wall_ms();
+        self.view.borrow().credentials.check(rights, wall_ms)?;
+        match (rights.signed_by, &self.tokens) {
+            (Some(key), Some(tokens)) if !tokens.keys.borrow().contains(key) => {
+                let why = "the key that signed this token was withdrawn: get a new token";
+                Err(Refusal::new(Code::Unauthenticated, why))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Follows the changes that may end rights before their time.
+    pub(crate) fn withdrawals(&self) -> Withdrawals {
+        Withdrawals {
+            credentials: Arc::clone(&self.view.borrow().credentials),
+            views: self.view.clone(),
+            keys: self.tokens.as_ref().map(|tokens| tokens.keys.clone()),
+        }
     }
 
     /// Whom a message is by that these rights publish: the subject of a token, once every binary of the
@@ -232,12 +259,57 @@ impl Access {
             let from = client
                 .address
                 .map_or_else(none, |address| address.to_string());
-            let agent = client.agent.as_deref().unwrap_or("-");
+            let agent = escape_controls(client.agent.as_deref().unwrap_or("-"));
             tracing::info!(
                 from,
                 agent,
                 "a client without a credential did something that only `insecure_open` allows"
             );
+        }
+    }
+}
+
+/// Requests a fetch for a key that is not among `used`, and returns when to try its token again. `None`: the token can
+/// be rejected.
+fn time_until_known(tokens: &Tokens, used: &Arc<Keys>, key: &str) -> Option<Duration> {
+    let issuer = tokens.issuer.as_ref()?;
+    // The fetch does not depend on anybody waiting for it.
+    drop(issuer.ask(key));
+    issuer.retry_after(key).or_else(|| {
+        // The fetch that decided may have ended after the token was checked.
+        let is_outdated = !Arc::ptr_eq(used, &tokens.keys.borrow());
+        is_outdated.then_some(Duration::from_secs(1))
+    })
+}
+
+/// See [`Access::withdrawals`].
+pub(crate) struct Withdrawals {
+    credentials: Arc<Credentials>,
+    views: watch::Receiver<Arc<View>>,
+    keys: Option<watch::Receiver<Arc<Keys>>>,
+}
+
+impl Withdrawals {
+    /// Completes once an API key or a subject was revoked, or the keys for tokens have changed.
+    pub(crate) async fn next(&mut self) {
+        loop {
+            let version = self.credentials.version;
+            let credentials = async {
+                let view = self
+                    .views
+                    .wait_for(|view| view.credentials.version != version);
+                Some(Arc::clone(&view.await.ok()?.credentials))
+            };
+            let keys = async { self.keys.as_mut()?.changed().await.ok() };
+            let now = tokio::select! { biased;
+                Some(()) = keys => return,
+                Some(now) = credentials => now,
+                else => std::future::pending().await,
+            };
+            let before = std::mem::replace(&mut self.credentials, now);
+            if self.credentials.takes_back(&before) {
+                return;
+            }
         }
     }
 }

@@ -71,9 +71,9 @@ impl Default for EdgeConfig {
 pub enum Origins {
     /// The origin whose host and port are those of the request.
     SameHost,
-    /// The same host, and loopback hosts on any port (`fanfare dev`).
+    /// The same host name and loopback hosts, on any port (`fanfare dev`).
     Loopback,
-    /// The same host, and these: `SCHEME://HOST[:PORT]`, compared exactly, in lower case.
+    /// The same host, and these: `SCHEME://HOST[:PORT]`, in lower case. A `*` stands for subdomains.
     Listed(Vec<String>),
     /// Every page, which then cannot send cookies.
     Any,
@@ -83,7 +83,7 @@ pub enum Origins {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hosts {
     Any,
-    /// `localhost`, loopback addresses, and these hosts, without ports, in lower case.
+    /// `localhost`, loopback addresses, and these hosts, without ports, in lower case. A `*` stands for subdomains.
     Listed(Vec<String>),
 }
 
@@ -137,7 +137,7 @@ impl AuthConfig {
         let Tokens { keys, issuer, .. } = self.tokens.as_ref()?;
         let (issuer, token) = (issuer.as_ref()?, credential?);
         let lacks = keys.borrow().lacks(token.expose());
-        lacks.then(|| issuer.ask())
+        lacks.map(|key| issuer.ask(&key))
     }
 
     /// The same, and waits for them.

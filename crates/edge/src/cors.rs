@@ -159,7 +159,9 @@ fn every_page(allowed: &Origins) -> Origin {
     match allowed {
         Origins::SameHost => Origin::Absent,
         Origins::Listed(listed) => match &**listed {
-            [only] => HeaderValue::try_from(only).map_or(Origin::Refused, Origin::Allowed),
+            [only] if !only.contains('*') => {
+                HeaderValue::try_from(only).map_or(Origin::Refused, Origin::Allowed)
+            }
             _ => Origin::Allowed(HeaderValue::from_static("*")),
         },
         Origins::Loopback | Origins::Any => Origin::Allowed(HeaderValue::from_static("*")),
@@ -208,7 +210,7 @@ fn host_allowed<B>(request: &Request<B>, hosts: &Hosts) -> bool {
             let host = authority.host().to_ascii_lowercase();
             // A name may end with the dot of the root.
             let host = host.strip_suffix('.').unwrap_or(&host);
-            host == "localhost" || address(host).is_some() || listed.iter().any(|ours| ours == host)
+            host == "localhost" || address(host).is_some() || is_listed(listed, host)
         }
     }
 }
@@ -237,26 +239,45 @@ fn may(origin: &HeaderValue, host: Option<Authority>, allowed: &Origins) -> bool
     let Ok(page) = authority.parse::<Authority>() else {
         return false;
     };
+    let same_name = host
+        .as_ref()
+        .is_some_and(|host| host.host().eq_ignore_ascii_case(page.host()));
     let same_host = || {
         let default = if scheme == "https" { 443 } else { 80 };
         let port = |of: &Authority| of.port_u16().unwrap_or(default);
-        host.is_some_and(|host| {
-            host.host().eq_ignore_ascii_case(page.host()) && port(&host) == port(&page)
-        })
+        same_name && host.as_ref().is_some_and(|host| port(host) == port(&page))
     };
     match allowed {
         Origins::Any => true,
         Origins::SameHost => same_host(),
-        Origins::Loopback => same_host() || is_loopback(&page.host().to_ascii_lowercase()),
+        Origins::Loopback => same_name || is_loopback(&page.host().to_ascii_lowercase()),
         Origins::Listed(listed) => {
             let text = text.to_ascii_lowercase();
-            same_host() || listed.contains(&text)
+            same_host() || is_listed(listed, &text)
         }
     }
 }
 
+/// True if an origin or a host matches an entry, in which a `*` stands for one or more labels of a name.
+fn is_listed(entries: &[String], text: &str) -> bool {
+    let is_labels = |part: &str| {
+        let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+        !part.is_empty() && part.bytes().all(allowed)
+    };
+    entries.iter().any(|entry| match entry.split_once('*') {
+        None => entry == text,
+        Some((before, after)) => {
+            let rest = text.strip_prefix(before);
+            rest.and_then(|rest| rest.strip_suffix(after))
+                .is_some_and(is_labels)
+        }
+    })
+}
+
 fn is_loopback(host: &str) -> bool {
-    host == "localhost" || address(host).is_some_and(|address| address.is_loopback())
+    host == "localhost"
+        || host.ends_with(".localhost")
+        || address(host).is_some_and(|address| address.is_loopback())
 }
 
 /// The address that a host is, if it is no name.
@@ -320,6 +341,11 @@ mod tests {
         ] {
             assert!(allowed(&loopback, "localhost:8080", page), "{page}");
         }
+        assert!(allowed(
+            &loopback,
+            "192.0.2.5:8081",
+            "http://192.0.2.5:8080"
+        ));
         assert!(!allowed(
             &loopback,
             "localhost:8080",
@@ -333,6 +359,33 @@ mod tests {
         assert!(allowed(&listed, "x", "https://app.example"));
         assert!(!allowed(&listed, "x", "http://app.example"));
         assert!(!allowed(&listed, "x", "https://app.example.evil.example"));
+    }
+
+    #[test]
+    fn apps_and_subdomains_can_be_listed() {
+        let entries = ["capacitor://localhost", "https://*.app.example"];
+        let listed = Origins::Listed(entries.map(str::to_owned).to_vec());
+        for page in ["capacitor://localhost", "https://pr-7.eu.app.example"] {
+            assert!(allowed(&listed, "x", page), "{page}");
+        }
+        for page in [
+            "tauri://localhost",
+            "https://app.example",
+            "https://otherapp.example",
+            "http://a.app.example",
+            "https://a.app.example:8443",
+            "https://a.app.example.other.example",
+        ] {
+            assert!(!allowed(&listed, "x", page), "{page}");
+        }
+        let only = Origins::Listed(vec![entries[1].to_owned()]);
+        assert_eq!(
+            every_page(&only),
+            Origin::Allowed(HeaderValue::from_static("*"))
+        );
+        let hosts = Hosts::Listed(vec!["*.example".to_owned()]);
+        assert!(host_allowed(&request("push.example:8443", None), &hosts));
+        assert!(!host_allowed(&request("push.example.org", None), &hosts));
     }
 
     #[test]

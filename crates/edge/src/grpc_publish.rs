@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::code::Code;
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::{Receipt, Refusal};
@@ -44,16 +43,7 @@ pub(crate) async fn bearer(state: &EdgeState, caller: &Caller) -> Result<Bearer,
 /// The same by the keys that are here now. While missing ones are fetched, the caller is told to come back.
 pub(crate) fn known(state: &EdgeState, caller: &Caller) -> Result<Bearer, Refusal> {
     let credential = credential(caller)?;
-    let newer = state.config.auth.newer_keys(credential.as_ref());
-    let awaited = newer.is_some_and(|fetched| fetched.now_or_never().is_none());
-    let rights = state.access.rights(credential.as_ref());
-    let rights = rights.map_err(|refusal| match awaited {
-        true => {
-            let why = "this node is still fetching the keys of the token's issuer";
-            Refusal::new(Code::NotReady, why).retry_after(1_000)
-        }
-        false => refusal,
-    })?;
+    let rights = state.access.rights(credential.as_ref())?;
     let client = Client::of_call(caller);
     Ok(Bearer { rights, client })
 }

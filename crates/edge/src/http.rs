@@ -28,6 +28,7 @@ mod asked;
 pub(crate) mod call;
 mod early;
 mod follow_up;
+mod revoke;
 use asked::Asked;
 use call::{Call, Front};
 pub use early::{Missing, early};
@@ -176,6 +177,7 @@ async fn routed(
             Route::Script(script) => script.answer(call.text(&header::IF_NONE_MATCH)),
             Route::Publish => single::publish(&call, request.into_body(), id).await,
             Route::Batch => batch::publish(&call, request.into_body(), id).await,
+            Route::Revoke => revoke::serve(&call, request.into_body(), id).await?,
             Route::Ws => {
                 let opening = call.reader(ReadRoute::Ws).await;
                 transport::ws::serve(sessions, request, &call.client, opening)?
@@ -235,9 +237,12 @@ impl Refused<'_> {
             Route::Poll => self.of_poll(&refusal, id),
             Route::Members => self.of_members(&refusal, id),
             Route::Ws => transport::ws::refused(&refusal, id),
-            Route::Home | Route::Ready | Route::Error(_) | Route::Script(_) | Route::Tail => {
-                problem(&refusal, id)
-            }
+            Route::Home
+            | Route::Ready
+            | Route::Error(_)
+            | Route::Script(_)
+            | Route::Tail
+            | Route::Revoke => problem(&refusal, id),
         }
     }
 

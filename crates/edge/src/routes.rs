@@ -18,6 +18,7 @@ pub(crate) enum Route {
     Tail,
     Poll,
     Members,
+    Revoke,
     /// What a code means.
     Error(Code),
     /// A file of the JavaScript client.
@@ -37,6 +38,7 @@ impl Route {
             "/v1/tail" => Self::Tail,
             "/v1/poll" => Self::Poll,
             "/v1/members" => Self::Members,
+            "/v1/revoke" => Self::Revoke,
             _ => match path.strip_prefix("/v1/client/") {
                 Some(name) => Self::Script(Script::named(name)?),
                 None => Self::Error(Code::by_name(path.strip_prefix("/v1/errors/")?)?),
@@ -47,7 +49,7 @@ impl Route {
     /// Its methods as `Allow` lists them. HEAD is not for streams: they have no end.
     pub(crate) fn allow(self) -> &'static str {
         match self {
-            Self::Publish | Self::Batch => "POST, OPTIONS",
+            Self::Publish | Self::Batch | Self::Revoke => "POST, OPTIONS",
             Self::Ws | Self::Sse | Self::Tail => "GET, OPTIONS",
             Self::Home
             | Self::Ready

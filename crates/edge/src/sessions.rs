@@ -248,23 +248,15 @@ impl Sessions {
     }
 
     /// Has every session look whether its rights still hold, spread over a second, whenever an API key or a
-    /// subject may have been revoked.
+    /// subject may have been revoked, or a signing key withdrawn.
     async fn look_again(self) {
         let deps = self.state.deps.clone();
-        let mut views = deps.view.clone();
-        let mut seen = Arc::clone(&views.borrow_and_update().credentials);
+        let mut withdrawals = self.state.access.withdrawals();
         loop {
-            let changed = tokio::select! {
+            tokio::select! {
                 biased;
                 () = deps.stop.cancelled() => return,
-                changed = views.wait_for(|view| view.credentials.version != seen.version) => {
-                    changed.map(|view| Arc::clone(&view.credentials))
-                }
-            };
-            let Ok(now) = changed else { return };
-            let before = std::mem::replace(&mut seen, now);
-            if !seen.takes_back(&before) {
-                continue;
+                () = withdrawals.next() => {}
             }
             for slot in self.shared.slots.iter() {
                 for row in slot.lock().values() {

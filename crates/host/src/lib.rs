@@ -5,7 +5,9 @@ mod chance;
 mod clock;
 mod count;
 mod disk;
+mod escape;
 mod faulty;
+#[cfg(unix)]
 pub mod golden;
 mod journal;
 mod memory;
@@ -22,10 +24,13 @@ mod volatile;
 pub use chance::{Rng, SeededRng, SystemRng};
 pub use clock::{Clock, FastClock, RealClock, within};
 pub use count::{Counter, Gauge, Histogram, Taken};
+#[cfg(unix)]
+pub use disk::RealDisk;
 pub use disk::{
-    DirLock, Disk, File, HeldDir, Open, RealDisk, Space, as_thread, begin, beside, beside_of,
-    create_anew, may_block, read_file, replace_file,
+    DirLock, Disk, File, HeldDir, Open, Space, as_thread, begin, beside, beside_of, create_anew,
+    may_block, read_file, replace_file,
 };
+pub use escape::escape_controls;
 pub use faulty::{Faults, FaultyDisk, Held, Operation};
 pub use journal::JournalDisk;
 pub use memory::MemDisk;

@@ -25,18 +25,30 @@ impl Shown {
 
     /// Until when it is good, since 1970; `None`: that cannot be read in it.
     pub fn ends(&self) -> Option<Duration> {
-        // Whoever judges it at the end of time says since when it has expired, before anything else of it.
-        let last = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
-        let parsed = ParsedCertificate::try_from(&self.0).ok()?;
-        let nobody = RootCertStore::empty();
-        let judged = verify_server_cert_signed_by_trust_anchor(&parsed, &nobody, &[], last, &[]);
-        let Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext {
-            not_after,
-            ..
-        })) = judged
-        else {
+        let CertificateError::ExpiredContext { not_after, .. } = self.error_at(u64::MAX)? else {
             return None;
         };
         Some(Duration::from_secs(not_after.as_secs()))
+    }
+
+    /// How long it is valid from its first day to its last; `None`: that cannot be read in it.
+    pub fn lifetime(&self) -> Option<Duration> {
+        let CertificateError::NotValidYetContext { not_before, .. } = self.error_at(0)? else {
+            return None;
+        };
+        let begins = Duration::from_secs(not_before.as_secs());
+        self.ends()?.checked_sub(begins)
+    }
+
+    /// rustls has no accessor for the dates, but it checks them before anything else and names them in its error.
+    fn error_at(&self, seconds: u64) -> Option<CertificateError> {
+        let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+        let parsed = ParsedCertificate::try_from(&self.0).ok()?;
+        let nobody = RootCertStore::empty();
+        let verified = verify_server_cert_signed_by_trust_anchor(&parsed, &nobody, &[], time, &[]);
+        let Err(rustls::Error::InvalidCertificate(error)) = verified else {
+            return None;
+        };
+        Some(error)
     }
 }

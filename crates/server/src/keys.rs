@@ -2,12 +2,15 @@
 
 mod follow;
 mod issuer;
+mod proxy;
+mod requests;
 
-use std::path::Path;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fanfare_edge::token::{BadKey, Keys, Templates, TokenRules};
-use fanfare_host::{Clock, Connector, Disk, Open, TlsConnector};
+use fanfare_edge::token::{Keys, Templates, TokenRules};
+use fanfare_host::{Clock, Connector, Disk};
 
 use crate::config::{Allowed, Auth, Problem, Source};
 use crate::text;
@@ -64,45 +67,108 @@ impl From<Unusable> for Problem {
     }
 }
 
-/// Reads all keys that are named but those of `auth.jwks_url`, and says what was passed over in them.
-pub fn read(auth: &Auth, disk: &dyn Disk) -> Result<(Keys, Vec<String>), Unusable> {
-    let mut passed = Vec::new();
-    let mut keys = Keys::default();
-    if !auth.secret.0.is_empty() {
-        let secret = Keys::secrets(&auth.secret.0);
-        let told = |why: BadKey| Unusable::of("auth.secret", why.to_string());
-        keys = keys.and(secret.map_err(told)?);
-    }
-    let file = |key, path: &Path, read: &mut dyn FnMut(&str) -> Result<Keys, String>| {
-        if path.as_os_str().is_empty() {
-            return Ok(Keys::default());
-        }
-        let text = text_of(disk, path);
-        let found = text.and_then(|text| read(&text));
-        found.map_err(|why| Unusable::of_file(key, path, why))
-    };
-    let told = |why: BadKey| why.to_string();
-    let secrets = file("auth.secret_file", &auth.secret_file, &mut |text| {
-        if text.lines().any(|line| line == DEV_SECRET) {
-            return Err(format!("a line {KNOWN_TO_ALL}"));
-        }
-        Keys::secrets(text).map_err(told)
-    })?;
-    let issuer = file("auth.public_key_file", &auth.public_key_file, &mut |text| {
-        Keys::public(text).map_err(told)
-    })?;
-    let set = file("auth.jwks_file", &auth.jwks_file, &mut |text| {
-        let (keys, others) = Keys::set(text).map_err(told)?;
-        passed.extend(others);
-        Ok(keys)
-    })?;
-    Ok((keys.and(secrets).and(issuer).and(set), passed))
+/// A file of keys that the configuration names.
+#[derive(Clone)]
+struct KeyFile {
+    setting: &'static str,
+    path: PathBuf,
+    format: Format,
 }
 
-/// True if there is a file of secrets without any.
-fn is_emptied(auth: &Auth, disk: &dyn Disk) -> bool {
-    let path = &auth.secret_file;
-    !path.as_os_str().is_empty() && text_of(disk, path).is_ok_and(|text| Keys::is_emptied(&text))
+#[derive(Clone, Copy)]
+enum Format {
+    Secrets,
+    Pem,
+    Set,
+}
+
+/// The contents of a [`KeyFile`].
+enum Found {
+    /// Nothing but white space and comments.
+    Empty,
+    /// Its keys, and those of a set that were skipped. A set may have no usable key.
+    Keys(Keys, Vec<String>),
+}
+
+impl KeyFile {
+    fn all(auth: &Auth) -> impl Iterator<Item = Self> {
+        let all = [
+            ("auth.secret_file", &auth.secret_file, Format::Secrets),
+            ("auth.public_key_file", &auth.public_key_file, Format::Pem),
+            ("auth.jwks_file", &auth.jwks_file, Format::Set),
+        ];
+        let named = all
+            .into_iter()
+            .filter(|(_, path, _)| !path.as_os_str().is_empty());
+        named.map(|(setting, path, format)| Self {
+            setting,
+            path: path.clone(),
+            format,
+        })
+    }
+
+    fn unusable(&self, why: &dyn Display) -> Unusable {
+        Unusable::of_file(self.setting, &self.path, why.to_string())
+    }
+
+    fn read(&self, disk: &dyn Disk) -> Result<Found, Unusable> {
+        let text = match self.format {
+            Format::Pem => pem_of(disk, &self.path),
+            Format::Secrets | Format::Set => text_of(disk, &self.path),
+        };
+        let text = text.map_err(|why| self.unusable(&why))?;
+        if Keys::is_emptied(&text) {
+            return Ok(Found::Empty);
+        }
+        let found = match self.format {
+            Format::Secrets if text.lines().any(|line| line == DEV_SECRET) => {
+                return Err(self.unusable(&format_args!("a line {KNOWN_TO_ALL}")));
+            }
+            Format::Secrets => Keys::secrets(&text).map(|keys| (keys, Vec::new())),
+            Format::Pem => Keys::public(&text).map(|keys| (keys, Vec::new())),
+            Format::Set => Keys::set(&text),
+        };
+        let (keys, skipped) = found.map_err(|why| self.unusable(&why))?;
+        Ok(Found::Keys(keys, skipped))
+    }
+
+    /// At the start, a file without a usable key is a mistake. Later it means that the keys were withdrawn.
+    fn read_at_start(&self, disk: &dyn Disk) -> Result<(Keys, Vec<String>), Unusable> {
+        match (self.read(disk)?, self.format) {
+            (Found::Empty, Format::Secrets) => Err(self.unusable(&"it contains no secret")),
+            (Found::Empty, Format::Pem | Format::Set) => Err(self.unusable(&"it is empty")),
+            (Found::Keys(keys, skipped), _) if keys.is_empty() => {
+                Err(self.unusable(&no_usable_key(&skipped)))
+            }
+            (Found::Keys(keys, skipped), _) => Ok((keys, skipped)),
+        }
+    }
+}
+
+fn no_usable_key(skipped: &[String]) -> String {
+    match skipped {
+        [] => "it has no keys".to_owned(),
+        _ => format!("none of its keys can be used: {}", skipped.join("; ")),
+    }
+}
+
+/// The key of `auth.secret`, if that is set.
+fn secret(auth: &Auth) -> Result<Keys, Unusable> {
+    if auth.secret.0.is_empty() {
+        return Ok(Keys::default());
+    }
+    Keys::secrets(&auth.secret.0).map_err(|why| Unusable::of("auth.secret", why.to_string()))
+}
+
+/// Reads all keys that are named but those of `auth.jwks_url`, and says what was passed over in them.
+pub fn read(auth: &Auth, disk: &dyn Disk) -> Result<(Keys, Vec<String>), Unusable> {
+    let (mut keys, mut passed) = (secret(auth)?, Vec::new());
+    for file in KeyFile::all(auth) {
+        let (more, skipped) = file.read_at_start(disk)?;
+        keys = keys.and(more);
+        passed.extend(skipped);
+    }
+    Ok((keys, passed))
 }
 
 /// The same, and those that an issuer publishes, fetched now.
@@ -117,7 +183,7 @@ pub async fn read_all(
         return Ok((keys, passed));
     }
     let unusable = |why: String| Unusable::of("auth.jwks_url", why);
-    let from = Endpoint::new(&auth.jwks_url, TlsConnector::new(connector));
+    let from = Endpoint::new(&auth.jwks_url, issuer::connector(&auth.jwks_url, connector));
     let from = from.map_err(|why| unusable(why.to_owned()))?;
     let (published, others) = from.fetch(clock).await.map_err(unusable)?;
     passed.extend(others);
@@ -138,23 +204,26 @@ pub fn secrets(auth: &Auth, disk: &dyn Disk) -> Result<Option<String>, Unusable>
     text.map_err(|why| Unusable::of_file("auth.secret_file", file, why))
 }
 
-pub(crate) fn text_of(disk: &dyn Disk, path: &Path) -> Result<String, String> {
-    let read = || {
-        let file = disk.open(path, Open::Read)?;
-        let mut bytes = vec![0; usize::try_from(file.len()?.min(LARGEST + 1)).unwrap_or(0)];
-        file.read_exact_at(&mut bytes, 0)?;
-        Ok(bytes)
-    };
-    let bytes = read().map_err(|why: std::io::Error| why.to_string())?;
-    if bytes.len() as u64 > LARGEST {
-        return Err("it is larger than 256 KiB".to_owned());
+fn bytes_of(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, String> {
+    let bytes = disk.read_configured(path, LARGEST + 1);
+    let bytes = bytes.map_err(|why| why.to_string())?;
+    match bytes.len() as u64 > LARGEST {
+        true => Err("it is larger than 256 KiB".to_owned()),
+        false => Ok(bytes),
     }
-    text::read(&bytes).map_err(|why| why.to_string())
+}
+
+fn text_of(disk: &dyn Disk, path: &Path) -> Result<String, String> {
+    text::read(&bytes_of(disk, path)?).map_err(|why| why.to_string())
+}
+
+/// The text of a file that should be in PEM format.
+pub(crate) fn pem_of(disk: &dyn Disk, path: &Path) -> Result<String, String> {
+    text::read_pem(&bytes_of(disk, path)?)
 }
 
 /// What a configuration asks of tokens.
 pub fn rules(auth: &Auth) -> TokenRules {
-    let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
     let Allowed {
         subscribe,
         publish,
@@ -163,8 +232,10 @@ pub fn rules(auth: &Auth) -> TokenRules {
     } = auth.user.clone();
     TokenRules {
         claim: auth.claim.clone(),
-        issuer: given(&auth.issuer),
-        audience: given(&auth.audience),
+        subject_claim: auth.subject_claim.clone(),
+        issuers: auth.issuer.0.clone(),
+        audiences: auth.audience.0.clone(),
+        clock_skew: auth.clock_skew,
         max_lifetime: auth.max_lifetime,
         user: Templates {
             subscribe,
@@ -177,7 +248,7 @@ pub fn rules(auth: &Auth) -> TokenRules {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_host::RealDisk;
+    use fanfare_host::{Open, RealDisk};
     use tempfile::TempDir;
 
     use super::*;
@@ -230,6 +301,25 @@ mod tests {
         };
         let why = read(&auth, &RealDisk).map(drop).unwrap_err().to_string();
         assert!(why.contains("which everybody knows"), "{why}");
+    }
+
+    #[test]
+    fn a_secret_in_a_pipe_is_read_to_its_end_and_kept() {
+        use std::io::Write as _;
+        use std::os::fd::AsRawFd as _;
+
+        let secret = "s".repeat(32);
+        let (reader, mut writer) = std::io::pipe().unwrap();
+        writer.write_all(secret.as_bytes()).unwrap();
+        drop(writer);
+        let auth = Auth {
+            secret_file: format!("/dev/fd/{}", reader.as_raw_fd()).into(),
+            ..Auth::default()
+        };
+        for _ in 0..2 {
+            let (keys, _) = read(&auth, &RealDisk).unwrap();
+            assert!(keys.is_same(&Keys::secrets(&secret).unwrap()));
+        }
     }
 
     #[test]

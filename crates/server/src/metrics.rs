@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_host::{Cleartext, Counter, Histogram, Taken};
+use fanfare_host::{Cleartext, Clock, Counter, Histogram, Taken};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
@@ -42,6 +42,10 @@ pub(crate) struct Metrics {
     pub(crate) cleartext: Arc<Cleartext>,
     /// How long the certificates of ports are good.
     pub(crate) certificates: Left,
+    /// How long they are valid in all.
+    pub(crate) certificate_lifetimes: Left,
+    /// Since the keys of `auth.jwks_url` were last fetched.
+    pub(crate) token_keys_age: Age,
     pub(crate) remarks: Remarks,
     /// Calls in the name of a node, over a connection with the certificate of another.
     pub(crate) impostors: Counter,
@@ -60,6 +64,29 @@ impl Left {
     pub(crate) fn set(&self, port: &'static str, left: Duration) {
         let mut all = self.0.lock();
         all.insert(port, left.as_secs());
+    }
+}
+
+/// The time since something last happened; zero if it is not measured.
+#[derive(Default)]
+pub(crate) struct Age(Mutex<Option<(Arc<dyn Clock>, Duration)>>);
+
+impl Age {
+    pub(crate) fn restart(&self, clock: &Arc<dyn Clock>) {
+        *self.0.lock() = Some((Arc::clone(clock), clock.now()));
+    }
+
+    pub(crate) fn seconds(&self) -> u64 {
+        match &*self.0.lock() {
+            Some((clock, since)) => clock.now().saturating_sub(*since).as_secs(),
+            None => 0,
+        }
+    }
+}
+
+impl fmt::Debug for Age {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.seconds().fmt(f)
     }
 }
 

@@ -110,7 +110,7 @@ async fn init(
         Ok(cluster) => {
             let agent = headers.get(header::USER_AGENT);
             let operator = Operator {
-                address: remote.map(|Extension(Remote(address))| address),
+                address: remote.map(|Extension(Remote(address))| address.to_string()),
                 agent: agent.and_then(|agent| Some(agent.to_str().ok()?.to_owned())),
                 ..Operator::default()
             };

@@ -82,6 +82,25 @@ pub fn read(bytes: &[u8]) -> Result<String, Foreign> {
     }
 }
 
+/// The same for a certificate or a key, which may have been saved in one of the binary formats instead of PEM.
+pub fn read_pem(bytes: &[u8]) -> Result<String, String> {
+    // Both formats are an ASN.1 sequence (0x30) and its length. PKCS#12 goes on with its version, the integer 3.
+    read(bytes).map_err(|why| match bytes {
+        [0x30, 0x82, _, _, 2, 1, 3, ..] | [0x30, 0x80, 2, 1, 3, ..] => {
+            "it is a PKCS#12 file (.p12, .pfx), not PEM: `openssl pkcs12 -in FILE -nodes -out server.pem` \
+             converts it to one file with the certificates and the key"
+                .to_owned()
+        }
+        [0x30, ..] => {
+            "it is in the binary DER format, not PEM: convert a certificate with `openssl x509 -inform der -in \
+             FILE -out cert.pem`, or a key with `openssl pkey -inform der -in FILE -out key.pem` (add `-pubin` \
+             for a public key)"
+                .to_owned()
+        }
+        _ => why.to_string(),
+    })
+}
+
 /// The line in which a text goes on after `before`, from 1.
 fn line(before: &[u8]) -> usize {
     before.iter().filter(|byte| **byte == b'\n').count() + 1

@@ -16,10 +16,11 @@ use fanfare_host::{
 };
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::bound::{Deps, Listeners};
 use crate::config::{Config, PeerTls, Tls};
-use crate::keys::{Unusable, text_of};
+use crate::keys::{Unusable, pem_of};
 use crate::metrics::Metrics;
 use crate::remarks::Remarks;
 pub use expiry::ends_soon;
@@ -93,7 +94,7 @@ pub fn check(
 }
 
 fn file(key: &'static str, path: &Path, disk: &dyn Disk) -> Result<String, Unusable> {
-    text_of(disk, path).map_err(|why| Unusable::of_file(key, path, why))
+    pem_of(disk, path).map_err(|why| Unusable::of_file(key, path, why))
 }
 
 /// Whatever is wrong with a certificate is said of the file that it stands in.
@@ -103,6 +104,7 @@ fn told(key: &'static str, cert: &Path) -> impl Fn(BadCertificate) -> Unusable {
 
 fn read(key: &'static str, tls: &Tls, disk: &dyn Disk) -> Result<Certificate, Unusable> {
     let (chain, secret) = (file(key, &tls.cert, disk)?, file(key, &tls.key, disk)?);
+    Certificate::check_key(&secret).map_err(told(key, &tls.key))?;
     Certificate::read(&chain, &secret).map_err(told(key, &tls.cert))
 }
 
@@ -376,14 +378,18 @@ impl Follow {
         Ok((Box::new(Secure { under, secured }), connector))
     }
 
-    /// Takes new certificates from the files as long as the node runs. Of broken files the old ones stay.
-    pub(crate) async fn run(mut self) {
+    /// Takes new certificates from the files as long as the node runs, and at once whenever `reload` changes. Of
+    /// broken files the old ones stay.
+    pub(crate) async fn run(mut self, mut reload: watch::Receiver<()>) {
         if self.files.is_empty() {
             return;
         }
         loop {
             self.tell();
-            self.clock.sleep(LOOK).await;
+            tokio::select! { biased;
+                Ok(()) = reload.changed() => {}
+                () = self.clock.sleep(LOOK) => {}
+            }
             if self.look().await.is_err() {
                 return;
             }

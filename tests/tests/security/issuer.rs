@@ -138,18 +138,19 @@ async fn story(issuer: &Issuer, url: &str) -> Result<()> {
         told.status.success() && text.contains("user.7f3a.>"),
         "{text}"
     );
-    // Keys that nobody has are asked for once, whoever makes them up; and none of these names leads anywhere.
+    // A key that nobody has is rejected after a fetch, and none of these names leads anywhere.
+    let made_up = ["unknown", "../../dev/null", "https://127.0.0.1:1/"];
     let asked = issuer.asked.load(Ordering::Relaxed);
-    for id in ["unknown", "../../dev/null", "https://127.0.0.1:1/"] {
-        let answer = read("user.7f3a.inbox", &token(id, &claims)?).await?;
-        ensure!(
-            code(&answer)? == "unauthenticated",
-            "{id}: {}",
-            answer.text()
-        );
-    }
-    let again = issuer.asked.load(Ordering::Relaxed) - asked;
-    ensure!(again <= 1, "asked {again} times");
+    until("rejections", SOON, || async {
+        let mut codes = Vec::new();
+        for id in made_up {
+            codes.push(code(&read("user.7f3a.inbox", &token(id, &claims)?).await?)?);
+        }
+        ensure!(codes == ["unauthenticated"; 3], "{codes:?}");
+        Ok(())
+    })
+    .await?;
+    ensure!(issuer.asked.load(Ordering::Relaxed) > asked);
     let mut strange = claims.clone();
     strange["aud"] = json!("shop");
     let answer = read("user.7f3a.inbox", &token("rsa", &strange)?).await?;

@@ -202,8 +202,8 @@ fn s13_s14_times_and_subjects_are_as_they_must_be() -> Result<()> {
 #[test]
 fn s14_an_issuer_and_an_audience_that_are_named_must_be_right() -> Result<()> {
     let mut setup = setup(1);
-    setup.auth.issuer = "https://login.example".to_owned();
-    setup.auth.audience = "push".to_owned();
+    setup.auth.issuer.0 = vec!["https://login.example".to_owned()];
+    setup.auth.audience.0 = vec!["push".to_owned()];
     Cluster::run_with(setup, async |cluster| {
         let cases = [
             ("iss", with("iss", json!("https://evil.example"))),
@@ -225,7 +225,7 @@ fn s14_an_issuer_and_an_audience_that_are_named_must_be_right() -> Result<()> {
 #[test]
 fn s15_a_claim_that_is_not_understood_is_refused() -> Result<()> {
     closed(1, async |cluster| {
-        let many: Vec<_> = (0..65).map(|n| format!("user.anna.{n}")).collect();
+        let many: Vec<_> = (0..101).map(|n| format!("user.anna.{n}")).collect();
         let cases = [
             (
                 "a member",

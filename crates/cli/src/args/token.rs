@@ -28,8 +28,10 @@ PATTERN is a topic or a pattern: `*` stands for one segment, a final `>` for all
 
 Without a pattern and without --admin, the token allows what `auth.user` gives every user.
 
-The token is signed with the secret of your nodes: set it with FANFARE_AUTH__SECRET, or name the \
-configuration file with --config. Without either, the token is valid for `fanfare dev` only.")]
+The token is signed with the secret of your nodes: set it with FANFARE_AUTH__SECRET or \
+FANFARE_AUTH__SECRET_FILE, or name the configuration file with --config. Without these, the token is valid for \
+`fanfare dev` only. That is an error if such a variable is empty, in the environment of a node, or if FANFARE_URL or \
+FANFARE_GRPC names another machine.")]
     Issue {
         /// ID of the user in your application.
         subject: String,
@@ -44,6 +46,9 @@ configuration file with --config. Without either, the token is valid for `fanfar
         /// Configuration file of a node, to read the secret from.
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
+        /// Sign with the public secret of `fanfare dev`, whatever the environment has.
+        #[arg(long, conflicts_with = "config")]
+        dev: bool,
         /// Print JSON: the token and when it expires.
         #[arg(long)]
         json: bool,
@@ -70,16 +75,25 @@ Exit code 1: the token is rejected.")]
     },
     /// Revoke all tokens of a user, and disconnect the clients that use them.
     #[command(after_help = "\
-Example:
+Examples:
   fanfare token revoke anna
+  fanfare token revoke anna --topic chat.7
 
-Takes effect on every node within seconds. Tokens issued later are valid again: to keep somebody out, your \
-application must stop issuing tokens to them.
+Takes effect on every node within 5 s, for all of the user's tokens and topics. Clients then ask your application for \
+a new token, and continue with the topics that it allows. To keep somebody out, change their permissions in your \
+application first.
+
+Tokens state their time of issue in whole seconds, so those issued in the same second as the revocation are revoked, \
+too. The command returns once that second is over: tokens issued afterwards are valid, unless the issuer's clock is \
+behind.
 
 For API keys, use `fanfare token key revoke`.")]
     Revoke {
         /// ID of the user: the `sub` of the tokens.
         subject: String,
+        /// Topics that the user has lost, separated by commas. They are only checked: all tokens are revoked either way.
+        #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
+        topic: Vec<String>,
         #[command(flatten)]
         asked: Asked,
     },

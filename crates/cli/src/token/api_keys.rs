@@ -80,6 +80,10 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
 pub fn revoke_subject(subject: &str, asked: &Asked) -> Result<(), Failure> {
     reach::administer(&asked.reach, async |_, admin| {
         let revoked_ms = admin.revoke_subject(subject).await?;
+        let clock = RealClock::new();
+        clock
+            .sleep(until_valid_again(revoked_ms, clock.wall_ms()))
+            .await;
         output::line(&match asked.json {
             true => json!({ "subject": subject, "revoked_ms": revoked_ms }).to_string(),
             false => {
@@ -92,6 +96,14 @@ pub fn revoke_subject(subject: &str, asked: &Asked) -> Result<(), Failure> {
             }
         })
     })
+}
+
+/// How long it takes until the second of a revocation is over, both on the node and on this machine, either of which
+/// may issue the next token. A clock that is far behind is not waited for.
+fn until_valid_again(revoked_ms: u64, local_ms: u64) -> Duration {
+    const LONGEST: Duration = Duration::from_secs(11);
+    let next_second_ms = (revoked_ms / 1_000 + 1) * 1_000;
+    Duration::from_millis(next_second_ms - revoked_ms.min(local_ms)).min(LONGEST)
 }
 
 fn shown_json(key: &KeyRow) -> Value {
@@ -125,4 +137,18 @@ fn cells(key: &KeyRow, now: u64) -> [String; 4] {
         ends,
         allows.join(", "),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revoke_waits_for_the_next_second_of_the_slower_clock() {
+        let wait = |local_ms| until_valid_again(60_300, local_ms).as_millis();
+        assert_eq!(
+            [65_000, 60_300, 58_000, 0].map(wait),
+            [700, 700, 3_000, 11_000]
+        );
+    }
 }

@@ -7,19 +7,20 @@ use fanfare_core::credential::check_subject;
 use fanfare_core::grant::{Grants, Rights};
 use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
+use fanfare_host::escape_controls;
 use fanfare_protocol::presence::member_data;
 use jsonwebtoken::{EncodingKey, Header, encode};
 use serde_json::{Map, Value, json};
 
 use super::keys::{Signer, part, secret_lines};
-use super::{BadKey, BadToken, Keys, quoted};
+use super::{BadKey, BadToken, Keys, check_size, quoted};
 
-/// By how much the clock of an issuer may be ahead.
-const LEEWAY_MS: u64 = 10_000;
 /// Most patterns of one list.
-const PATTERNS: usize = 64;
+const PATTERNS: usize = 100;
 /// Where a pattern of `auth.user` has the subject.
 const PLACE: &str = "{sub}";
+/// Where an issuer has the `tid` of the token, as Microsoft Entra ID writes it.
+const TENANT: &str = "{tenantid}";
 /// Beside the grants: the data with which the subject joins.
 const MEMBER_DATA: &str = "member_data";
 
@@ -28,9 +29,13 @@ const MEMBER_DATA: &str = "member_data";
 pub struct TokenRules {
     /// The claim that lists what a token allows.
     pub claim: String,
-    /// `iss` and `aud`, if they matter.
-    pub issuer: Option<String>,
-    pub audience: Option<String>,
+    /// The claim that names the user.
+    pub subject_claim: String,
+    /// The accepted values of `iss` and `aud`. An empty list accepts any.
+    pub issuers: Vec<String>,
+    pub audiences: Vec<String>,
+    /// By how much the clock of an issuer may be ahead.
+    pub clock_skew: Duration,
     /// Furthest end of a token from now.
     pub max_lifetime: Duration,
     /// What a token without that claim allows.
@@ -103,32 +108,34 @@ pub(super) fn read(
 ) -> Result<Rights, BadToken> {
     let claims: Map<String, Value> =
         part(raw).ok_or_else(|| wrong("the claims are not a JSON object in base64url"))?;
-    let subject = subject(&claims)?;
+    let subject = subject(&claims, &rules.subject_claim, by)?;
     let expires_ms = time(&claims, "exp")?.ok_or_else(|| wrong("`exp` is missing"))?;
     if expires_ms <= wall_ms {
         return Err(BadToken::Expired);
     }
-    let most = u64::try_from(rules.max_lifetime.as_millis()).unwrap_or(u64::MAX);
+    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let (most, skew) = (millis(rules.max_lifetime), millis(rules.clock_skew));
     // Who issues the longest one that is taken has a clock of its own, too.
-    if expires_ms - wall_ms > most.saturating_add(LEEWAY_MS) {
+    if expires_ms - wall_ms > most.saturating_add(skew) {
         let why = "`exp` is later than `auth.max_lifetime` allows";
         return Err(wrong(why));
     }
     let past = |name: &str| match time(&claims, name)? {
-        Some(at) if at > wall_ms.saturating_add(LEEWAY_MS) => {
-            Err(wrong(format!("`{name}` is in the future")))
-        }
+        Some(at) if at > wall_ms.saturating_add(skew) => Err(wrong(format!(
+            "`{name}` is in the future, by {} s: correct the clocks, or raise `auth.clock_skew`",
+            (at - wall_ms) / 1_000
+        ))),
         at => Ok(at),
     };
     past("nbf")?;
     let issued_ms = past("iat")?;
     // That its subject was revoked is remembered no longer than this.
-    let oldest = wall_ms.saturating_sub(most.saturating_add(LEEWAY_MS));
+    let oldest = wall_ms.saturating_sub(most.saturating_add(skew));
     if issued_ms.is_some_and(|at| at < oldest) {
         return Err(wrong("`iat` is longer ago than `auth.max_lifetime` allows"));
     }
-    meant(&claims, "iss", rules.issuer.as_deref(), by)?;
-    meant(&claims, "aud", rules.audience.as_deref(), by)?;
+    check_issuer(&claims, &rules.issuers, by)?;
+    check_audience(&claims, &rules.audiences, by)?;
     let grants = match claims.get(&rules.claim) {
         // That alone says nothing of topics.
         Some(granted)
@@ -150,18 +157,29 @@ pub(super) fn read(
         issued_ms,
         expires_ms: Some(expires_ms),
         key: None,
+        signed_by: Some(by.key),
     })
 }
 
-fn subject(claims: &Map<String, Value>) -> Result<&str, BadToken> {
-    let subject = match claims.get("sub") {
+fn subject<'a>(
+    claims: &'a Map<String, Value>,
+    name: &str,
+    by: Signer,
+) -> Result<&'a str, BadToken> {
+    // Tokens of `fanfare token issue` and of the client libraries only have `sub`, whatever an issuer uses.
+    let name = match by.is_secret && !claims.contains_key(name) {
+        true => "sub",
+        false => name,
+    };
+    let subject = match claims.get(name) {
         Some(Value::String(subject)) => subject,
         Some(_) => {
-            return Err(wrong("`sub` must be a string, even for a number: \"17\""));
+            let why = format!("`{name}` must be a string, even for a number: \"17\"");
+            return Err(wrong(why));
         }
-        None => return Err(wrong("`sub` is missing")),
+        None => return Err(wrong(format!("`{name}` is missing"))),
     };
-    check_subject(subject).map_err(|why| wrong(format!("`sub` {why}")))?;
+    check_subject(subject).map_err(|why| wrong(format!("`{name}` {why}")))?;
     Ok(subject)
 }
 
@@ -181,24 +199,62 @@ fn time(claims: &Map<String, Value>, name: &str) -> Result<Option<u64>, BadToken
     Ok(Some(at))
 }
 
-/// Whether a claim is or holds what the operator asks for. Who has the secret need not say it.
-fn meant(
+/// A token that was signed with the secret may leave `iss` out.
+fn check_issuer(
     claims: &Map<String, Value>,
-    name: &str,
-    wanted: Option<&str>,
+    wanted: &[String],
     by: Signer,
 ) -> Result<(), BadToken> {
-    let Some(wanted) = wanted else { return Ok(()) };
-    let good = match claims.get(name) {
-        None => by == Signer::Secret,
-        Some(Value::String(one)) => one == wanted,
-        Some(Value::Array(all)) => name == "aud" && all.iter().any(|one| one == wanted),
-        Some(_) => false,
-    };
-    match good {
-        true => Ok(()),
-        false => Err(wrong(format!("`{name}` must be {wanted:?}"))),
+    let found = claims.get("iss");
+    if wanted.is_empty() || found.is_none() && by.is_secret {
+        return Ok(());
     }
+    let tenant = claims.get("tid").and_then(Value::as_str);
+    let matches = |issuer: &String| {
+        let expected = match issuer.contains(TENANT) {
+            true => tenant.map(|tenant| issuer.replace(TENANT, tenant)),
+            false => Some(issuer.clone()),
+        };
+        expected.is_some_and(|expected| found.is_some_and(|found| *found == *expected))
+    };
+    match wanted.iter().any(matches) {
+        true => Ok(()),
+        false => Err(mismatch("iss", wanted, found)),
+    }
+}
+
+/// A token that was signed with the secret may leave `aud` out. An issuer's token without `aud` names its application
+/// in `client_id` (Amazon Cognito) or in `azp` (Clerk).
+fn check_audience(
+    claims: &Map<String, Value>,
+    wanted: &[String],
+    by: Signer,
+) -> Result<(), BadToken> {
+    if wanted.is_empty() || !claims.contains_key("aud") && by.is_secret {
+        return Ok(());
+    }
+    let mut names = ["aud", "client_id", "azp"].into_iter();
+    let name = names
+        .find(|name| claims.contains_key(*name))
+        .unwrap_or("aud");
+    let is_wanted = |found: &Value| wanted.iter().any(|audience| found == audience);
+    match claims.get(name) {
+        Some(Value::Array(all)) if name == "aud" && all.iter().any(is_wanted) => Ok(()),
+        Some(one) if is_wanted(one) => Ok(()),
+        found => Err(mismatch(name, wanted, found)),
+    }
+}
+
+fn mismatch(name: &str, wanted: &[String], found: Option<&Value>) -> BadToken {
+    // Issuers' URLs differ near their end, so more is shown than of other claims.
+    const SHOWN: usize = 200;
+    let wanted: Vec<_> = wanted.iter().map(|one| format!("{one:?}")).collect();
+    let found = found.map_or_else(|| "missing".to_owned(), Value::to_string);
+    let found = escape_controls(&found[..found.floor_char_boundary(SHOWN)]);
+    wrong(format!(
+        "`{name}` must be {}, but is {found}",
+        wanted.join(" or ")
+    ))
 }
 
 /// What the claim of ours allows. Whatever is not known in it may be a restriction.
@@ -234,14 +290,10 @@ fn grants(granted: &Value, claim: &str) -> Result<Grants, BadToken> {
     Ok(grants)
 }
 
-fn patterns(value: &Value) -> Result<Vec<TopicPattern>, String> {
+/// Reads a list of patterns. An error continues a sentence that begins with the name of the list.
+pub(crate) fn patterns(value: &Value) -> Result<Vec<TopicPattern>, String> {
     let rows = value.as_array().ok_or("must be a list of patterns")?;
-    if rows.len() > PATTERNS {
-        return Err(format!(
-            "has {} patterns; the limit is {PATTERNS}",
-            rows.len()
-        ));
-    }
+    check_count(rows.len())?;
     let pattern = |row: &Value| {
         let text = row.as_str().ok_or("must be a list of patterns")?;
         text.parse().map_err(|why| {
@@ -252,6 +304,13 @@ fn patterns(value: &Value) -> Result<Vec<TopicPattern>, String> {
         })
     };
     rows.iter().map(pattern).collect()
+}
+
+fn check_count(patterns: usize) -> Result<(), String> {
+    match patterns > PATTERNS {
+        true => Err(format!("has {patterns} patterns; the limit is {PATTERNS}")),
+        false => Ok(()),
+    }
 }
 
 /// A token that is to be issued.
@@ -269,6 +328,15 @@ impl Claims {
     /// [`Keys::secrets`] reads it. `claim`: see [`TokenRules::claim`].
     pub fn sign(&self, secrets: &str, claim: &str) -> Result<String, BadKey> {
         check_subject(&self.subject).map_err(|why| BadKey::new(format!("SUBJECT {why}")))?;
+        let grants = &self.grants;
+        for (name, list) in [
+            ("subscribe", &grants.subscribe),
+            ("publish", &grants.publish),
+            ("history", &grants.history),
+            ("presence", &grants.presence),
+        ] {
+            check_count(list.len()).map_err(|why| BadKey::new(format!("`{name}` {why}")))?;
+        }
         // What no node would take signs nothing either.
         Keys::secrets(secrets)?;
         let secret = secret_lines(secrets).next().map(|(_, line)| line);
@@ -283,7 +351,9 @@ impl Claims {
         }
         let key = EncodingKey::from_secret(secret.unwrap_or_default().as_bytes());
         let token = key.and_then(|key| encode(&Header::default(), &claims, &key));
-        token.map_err(|why| BadKey::new(why.to_string()))
+        let token = token.map_err(|why| BadKey::new(why.to_string()))?;
+        check_size(&token).map_err(|why| BadKey::new(format!("the token is too large: {why}")))?;
+        Ok(token)
     }
 }
 

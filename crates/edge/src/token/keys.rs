@@ -1,22 +1,22 @@
-//! Keys that tokens are checked with: secrets, public keys as PEM, and sets of public keys as JSON. A key has
-//! one algorithm, fixed when it is read, whatever a token claims.
+//! Keys that tokens are checked with: secrets and the public keys of issuers. A key's algorithms are fixed when it is
+//! read, whatever a token claims.
 
+mod public;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED, UnparsedPublicKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use fanfare_core::grant::SigningKeyId;
 use jsonwebtoken::crypto::verify;
 use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind};
 use serde_json::{Map, Value};
 
 use super::{BadToken, quoted};
+use public::is_public;
 
 /// Fewest bytes of a secret: what HMAC-SHA256 is as strong as.
 const SECRET: usize = 32;
-/// Fewest bytes of an RSA modulus.
-const MODULUS: usize = 256;
-/// What an RSA key of that size has at least, with all that stands around the modulus.
-const RSA_DER: usize = MODULUS + 12;
-/// An uncompressed point of P-256.
-const POINT: usize = 65;
 
 /// Why a text holds no key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,47 +33,68 @@ fn bad(why: impl Into<String>) -> BadKey {
     BadKey::new(why)
 }
 
-/// Who signed a token.
+/// The key that signed a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Signer {
-    /// Who shares a secret with the cluster.
-    Secret,
-    /// An issuer, known by a public key.
-    Issuer,
+pub(super) struct Signer {
+    pub(super) key: SigningKeyId,
+    /// It is a secret shared with the cluster, not the key of an issuer.
+    pub(super) is_secret: bool,
 }
 
-/// An algorithm and how tokens name it.
-type Named = (&'static str, Algorithm);
+/// Algorithms as the `alg` of a token names them.
+type Algorithms = &'static [&'static str];
 
-const HS256: Named = ("HS256", Algorithm::HS256);
-const RS256: Named = ("RS256", Algorithm::RS256);
-const ES256: Named = ("ES256", Algorithm::ES256);
-const EDDSA: Named = ("EdDSA", Algorithm::EdDSA);
-
-/// True if an algorithm is one of those that issuers sign with.
-fn is_public(named: &str) -> bool {
-    [RS256, ES256, EDDSA].iter().any(|one| one.0 == named)
-}
+const HS256: Algorithms = &["HS256"];
 
 #[derive(Clone, Debug)]
 struct Key {
     /// `kid`: tokens that name another key are none of this one's.
     id: Option<String>,
-    algorithm: Named,
+    algorithms: Algorithms,
     key: DecodingKey,
+    /// Depends on the key itself only, so it stays the same if the issuer renames it.
+    identity: SigningKeyId,
+}
+
+fn bytes_of(key: &DecodingKey) -> Vec<u8> {
+    match key.kind() {
+        DecodingKeyKind::SecretOrDer(bytes) => bytes.clone(),
+        DecodingKeyKind::RsaModulusExponent { n, e } => [&n[..], &e[..]].concat(),
+    }
 }
 
 impl Key {
+    fn new(id: Option<String>, algorithms: Algorithms, key: DecodingKey) -> Self {
+        let mut start = [0; 8];
+        start.copy_from_slice(&digest(&SHA256, &bytes_of(&key)).as_ref()[..8]);
+        Self {
+            id,
+            algorithms,
+            key,
+            identity: SigningKeyId(u64::from_be_bytes(start)),
+        }
+    }
+
     fn is_same(&self, other: &Self) -> bool {
-        let kind = match (self.key.kind(), other.key.kind()) {
-            (DecodingKeyKind::SecretOrDer(a), DecodingKeyKind::SecretOrDer(b)) => a == b,
-            (
-                DecodingKeyKind::RsaModulusExponent { n, e },
-                DecodingKeyKind::RsaModulusExponent { n: m, e: f },
-            ) => (n, e) == (m, f),
-            _ => false,
-        };
-        kind && self.id == other.id && self.algorithm == other.algorithm
+        (self.identity, &self.id, self.algorithms) == (other.identity, &other.id, other.algorithms)
+    }
+
+    fn is_secret(&self) -> bool {
+        self.algorithms == HS256
+    }
+
+    /// `algorithm` must be one of this key's.
+    fn verifies(&self, algorithm: &str, text: &[u8], signature: &str) -> bool {
+        let with = |algorithm| verify(signature, text, &self.key, algorithm).unwrap_or(false);
+        match algorithm {
+            // jsonwebtoken does not have P-521.
+            "ES512" => URL_SAFE_NO_PAD.decode(signature).is_ok_and(|signature| {
+                let key = UnparsedPublicKey::new(&ECDSA_P521_SHA512_FIXED, bytes_of(&self.key));
+                key.verify(text, &signature).is_ok()
+            }),
+            "Ed25519" => with(Algorithm::EdDSA),
+            other => other.parse().is_ok_and(with),
+        }
     }
 }
 
@@ -104,11 +125,18 @@ impl Keys {
     /// What the keys are made of.
     pub(super) fn bytes_of_keys(&self, with_public: bool) -> impl Iterator<Item = Vec<u8>> {
         let keys = self.all.iter();
-        let keys = keys.filter(move |key| with_public || !is_public(key.algorithm.0));
-        keys.map(|key| match key.key.kind() {
-            DecodingKeyKind::SecretOrDer(bytes) => bytes.clone(),
-            DecodingKeyKind::RsaModulusExponent { n, e } => [&n[..], &e[..]].concat(),
-        })
+        keys.filter(move |key| with_public || key.is_secret())
+            .map(|key| bytes_of(&key.key))
+    }
+
+    /// The `kid` of each key that has one.
+    pub fn ids(&self) -> impl Iterator<Item = &str> {
+        self.all.iter().filter_map(|key| key.id.as_deref())
+    }
+
+    /// False if the key that signed a token has been withdrawn.
+    pub(crate) fn contains(&self, identity: SigningKeyId) -> bool {
+        self.all.iter().any(|key| key.identity == identity)
     }
 
     /// Those of an issuer that are still to be fetched: until then nothing is said against its tokens.
@@ -119,19 +147,26 @@ impl Keys {
         }
     }
 
-    /// True if a token says that it was signed with a key of an issuer that is not among these.
-    pub(crate) fn lacks(&self, token: &str) -> bool {
-        let head = token.split_once('.').map(|(head, _)| head);
-        let head = head.filter(|_| token.len() <= super::LARGEST);
-        let head: Option<Map<String, Value>> = head.and_then(part);
-        let member = |name: &str| head.as_ref()?.get(name)?.as_str();
-        let (named, id) = (member("alg").unwrap_or_default(), member("kid"));
-        let known = |id: &str| self.all.iter().any(|key| key.id.as_deref() == Some(id));
-        // An issuer that names none of its keys has no other ones under a name.
-        let mut alike = self.all.iter().filter(|key| key.algorithm.0 == named);
-        let nameless =
-            alike.next().is_some_and(|key| key.id.is_none()) && alike.all(|key| key.id.is_none());
-        is_public(named) && !nameless && id.is_some_and(|id| !known(id))
+    /// The `kid` of a token that names a key of an issuer which is not among these.
+    pub(crate) fn lacks(&self, token: &str) -> Option<String> {
+        super::check_size(token).ok()?;
+        let head: Map<String, Value> = part(token.split_once('.')?.0)?;
+        let (named, id) = (head.get("alg")?.as_str()?, head.get("kid")?.as_str()?);
+        let may_verify = self.candidates(named, Some(id)).next().is_some();
+        let is_known = self.ids().any(|known| known == id);
+        (is_public(named) && !may_verify && !is_known).then(|| id.to_owned())
+    }
+
+    /// The keys that may have signed a token with this `alg` and `kid`.
+    fn candidates<'a>(
+        &'a self,
+        algorithm: &'a str,
+        id: Option<&'a str>,
+    ) -> impl Iterator<Item = &'a Key> {
+        self.all.iter().filter(move |key| {
+            let ids = key.id.as_deref().zip(id);
+            key.algorithms.contains(&algorithm) && ids.is_none_or(|(own, asked)| own == asked)
+        })
     }
 
     /// True if the others are these, in the same order.
@@ -171,70 +206,6 @@ impl Keys {
         secret_lines(text).next().is_none()
     }
 
-    /// The public key of an issuer: RSA (RS256), P-256 (ES256) or Ed25519 (EdDSA).
-    pub fn public(pem: &str) -> Result<Self, BadKey> {
-        if pem.contains("PRIVATE KEY") {
-            let why = "it is a private key, which only the issuer should have: `openssl pkey -pubout` \
-                       extracts the public key";
-            return Err(bad(why));
-        }
-        if pem.matches("-----BEGIN ").count() > 1 {
-            let why =
-                "it has several keys, and only one is allowed: use `auth.jwks_file` for a set";
-            return Err(bad(why));
-        }
-        let pem = pem.as_bytes();
-        let size = |key: &DecodingKey| key.try_get_as_bytes().map_or(0, <[u8]>::len);
-        let (algorithm, key) = if let Ok(key) = DecodingKey::from_rsa_pem(pem) {
-            if size(&key) < RSA_DER {
-                return Err(bad("an RSA key must have at least 2048 bits"));
-            }
-            (RS256, key)
-        } else if let Ok(key) = DecodingKey::from_ec_pem(pem) {
-            if size(&key) != POINT {
-                return Err(bad("the only supported elliptic curve is P-256 (ES256)"));
-            }
-            (ES256, key)
-        } else if let Ok(key) = DecodingKey::from_ed_pem(pem) {
-            (EDDSA, key)
-        } else {
-            let why = "it is not a public key in PEM format (`-----BEGIN PUBLIC KEY-----`) of type RSA, P-256 \
-                       or Ed25519";
-            return Err(bad(why));
-        };
-        let id = None;
-        Ok(vec![Key { id, algorithm, key }].into())
-    }
-
-    /// A JSON Web Key Set, and what was passed over in it, with the reason.
-    pub fn set(json: &str) -> Result<(Self, Vec<String>), BadKey> {
-        let set: Value = serde_json::from_str(json)
-            .map_err(|why| bad(format!("it is not a JSON Web Key Set: {why}")))?;
-        let rows = set.get("keys").and_then(Value::as_array);
-        let rows =
-            rows.ok_or_else(|| bad("it is not a JSON Web Key Set: the list `keys` is missing"))?;
-        if rows.len() > Self::MOST {
-            let (many, most) = (rows.len(), Self::MOST);
-            return Err(bad(format!("it has {many} keys; the limit is {most}")));
-        }
-        let (mut keys, mut passed) = (Vec::new(), Vec::new());
-        for (at, row) in rows.iter().enumerate() {
-            let text = |name: &str| row.get(name).and_then(Value::as_str);
-            match of_set(&text) {
-                Ok(key) => keys.push(key),
-                Err(why) => {
-                    let name = text("kid").map_or_else(|| format!("{}", at + 1), str::to_owned);
-                    passed.push(format!("key {}: {why}", name.escape_debug()));
-                }
-            }
-        }
-        if keys.is_empty() {
-            let why = passed.join("; ");
-            return Err(bad(format!("none of its keys can be used: {why}")));
-        }
-        Ok((keys.into(), passed))
-    }
-
     /// Who signed `text`, by what the head says and a key of ours confirms.
     pub(super) fn signer(
         &self,
@@ -256,29 +227,39 @@ impl Keys {
         let member = |name: &str| head.get(name).and_then(Value::as_str);
         let named = member("alg").unwrap_or_default();
         let id = member("kid");
-        let awaited = self.awaited && is_public(named);
-        let fits = |key: &&Key| {
-            let asked = key.id.as_deref().zip(id);
-            key.algorithm.0 == named && asked.is_none_or(|(own, asked)| own == asked)
+        let mut candidates = self.candidates(named, id);
+        if let Some(key) = candidates.find(|key| key.verifies(named, text.as_bytes(), signature)) {
+            return Ok(Signer {
+                key: key.identity,
+                is_secret: key.is_secret(),
+            });
+        }
+        if self.awaited && is_public(named) {
+            return Err(BadToken::Awaited);
+        }
+        let why = match self.candidates(named, id).next() {
+            Some(_) => "none of the keys made its signature".to_owned(),
+            None => self.no_key_for(named, id),
         };
-        let mut fitting = self.all.iter().filter(fits).peekable();
-        if fitting.peek().is_none() && !awaited {
-            let known: Vec<_> = self.all.iter().map(|key| key.algorithm.0).collect();
-            return Err(BadToken::unsigned(format!(
-                "there is no key for `alg` {}{}: the known ones are {}",
-                quoted(named),
-                id.map_or_else(String::new, |id| format!(" and `kid` {}", quoted(id))),
-                known.join(", "),
-            )));
+        if !is_public(named) || self.ids().any(|known| Some(known) == id) {
+            return Err(BadToken::Unsigned(why));
         }
-        let text = text.as_bytes();
-        let good = |key: &Key| verify(signature, text, &key.key, key.algorithm.1).unwrap_or(false);
-        match fitting.find(|key| good(key)) {
-            Some(key) if key.algorithm == HS256 => Ok(Signer::Secret),
-            Some(_) => Ok(Signer::Issuer),
-            None if awaited => Err(BadToken::Awaited),
-            None => Err(BadToken::unsigned("none of the keys made its signature")),
-        }
+        // Without a `kid`, only the signature tells the tokens of a new key from others.
+        let key = id.unwrap_or(signature).to_owned();
+        Err(BadToken::UnknownKey { key, why })
+    }
+
+    fn no_key_for(&self, algorithm: &str, id: Option<&str>) -> String {
+        let known: Vec<_> = self.all.iter().map(|key| key.algorithms[0]).collect();
+        let known = match known.is_empty() {
+            true => "there are no keys at all".to_owned(),
+            false => format!("the known ones are {}", known.join(", ")),
+        };
+        let id = id.map_or_else(String::new, |id| format!(" and `kid` {}", quoted(id)));
+        format!(
+            "there is no key for `alg` {}{id}: {known}",
+            quoted(algorithm)
+        )
     }
 }
 
@@ -315,50 +296,5 @@ fn secret(line: &str) -> Result<Key, String> {
         return Err("it is JSON: public keys belong in `auth.jwks_file`".to_owned());
     }
     let key = DecodingKey::from_secret(line.as_bytes()).map_err(|why| why.to_string())?;
-    Ok(Key {
-        id: None,
-        algorithm: HS256,
-        key,
-    })
-}
-
-/// A key of a set, whose members are texts.
-fn of_set<'a>(text: &impl Fn(&str) -> Option<&'a str>) -> Result<Key, String> {
-    let need = |name: &str| text(name).ok_or(format!("`{name}` is missing"));
-    if let Some(other) = text("use").filter(|used| *used != "sig") {
-        return Err(format!("its use is {other:?}"));
-    }
-    let (algorithm, key) = match (need("kty")?, text("crv")) {
-        ("RSA", _) => {
-            let (modulus, exponent) = (need("n")?, need("e")?);
-            let bytes = URL_SAFE_NO_PAD.decode(modulus).unwrap_or_default();
-            let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
-            if bytes.len() - zeros < MODULUS {
-                return Err("RSA keys must have at least 2048 bits".to_owned());
-            }
-            let key = DecodingKey::from_rsa_components(modulus, exponent);
-            (RS256, key)
-        }
-        ("EC", Some("P-256")) => {
-            let key = DecodingKey::from_ec_components(need("x")?, need("y")?);
-            (ES256, key)
-        }
-        ("OKP", Some("Ed25519")) => {
-            let key = DecodingKey::from_ed_components(need("x")?);
-            (EDDSA, key)
-        }
-        // A secret that everybody can fetch is none.
-        (kind, curve) => {
-            let curve = curve.map_or_else(String::new, |curve| format!(" {curve:?}"));
-            return Err(format!("{kind:?}{curve} is not supported"));
-        }
-    };
-    if let Some(other) = text("alg").filter(|named| *named != algorithm.0) {
-        return Err(format!("{other:?} is not supported"));
-    }
-    Ok(Key {
-        id: text("kid").map(str::to_owned),
-        algorithm,
-        key: key.map_err(|why| why.to_string())?,
-    })
+    Ok(Key::new(None, HS256, key))
 }

@@ -1,5 +1,7 @@
 //! Tokens of issuers, whose keys are public. What secrets sign is tried from outside, over HTTP.
 
+mod providers;
+
 use std::time::Duration;
 
 use fanfare_core::grant::Act;
@@ -13,8 +15,10 @@ const NOW: u64 = 1_800_000_000_000;
 fn rules() -> TokenRules {
     TokenRules {
         claim: "fanfare".to_owned(),
-        issuer: Some("https://login.example".to_owned()),
-        audience: None,
+        subject_claim: "sub".to_owned(),
+        issuers: vec!["https://login.example".to_owned()],
+        audiences: Vec::new(),
+        clock_skew: Duration::from_secs(10),
         max_lifetime: Duration::from_secs(86_400),
         user: Templates {
             subscribe: vec!["user.{sub}.>".to_owned()],
@@ -92,7 +96,7 @@ fn an_issuers_token_opens_the_topics_of_its_subject() {
         let other = token(algorithm, &private, Some("gone"), &claims());
         let why = read(&other, &set, &rules(), NOW).unwrap_err();
         assert!(
-            matches!(&why, BadToken::Unsigned(why) if why.contains("\"gone\"")),
+            matches!(&why, BadToken::UnknownKey { key, why } if key == "gone" && why.contains("\"gone\"")),
             "{why}"
         );
     }
@@ -108,7 +112,7 @@ fn an_issuer_must_say_who_it_is() {
     let why = read(&token, &keys, &rules(), NOW).unwrap_err();
     assert_eq!(
         why,
-        BadToken::Claims("`iss` must be \"https://login.example\"".to_owned())
+        BadToken::Claims("`iss` must be \"https://login.example\", but is missing".to_owned())
     );
 }
 
@@ -129,7 +133,6 @@ fn a_public_key_is_no_secret() {
 fn what_is_no_public_key_says_what_it_is() {
     let why = |pem: &str| Keys::public(pem).map(drop).unwrap_err().to_string();
     assert!(why(include_str!("../../testdata/rsa.key.pem")).contains("a private key"));
-    assert!(why(include_str!("../../testdata/p384.pem")).contains("is P-256"));
     assert!(why("ssh-ed25519 AAAA anna").contains("not a public key in PEM"));
     let two = format!(
         "{}{}",
@@ -142,7 +145,11 @@ fn what_is_no_public_key_says_what_it_is() {
     assert!(secret.contains("auth.jwks_file"), "{secret}");
     let set = |json: &str| Keys::set(json).map(drop).unwrap_err().to_string();
     assert!(set("{}").contains("the list `keys` is missing"));
-    assert!(set(r#"{"keys":[{"kty":"oct","k":"eHh4"}]}"#).contains("\"oct\" is not supported"));
+    assert!(set(r#"{"jwks_uri":"https://login.example/keys"}"#).contains("login.example/keys"));
+    assert!(set(r#"{"a1":"-----BEGIN CERTIFICATE-----"}"#).contains("/jwk/securetoken@"));
+    assert!(set(r#"{"keys":[{"kty":"#).contains("cut off"));
+    let (keys, skipped) = Keys::set(r#"{"keys":[{"kty":"oct","k":"eHh4"}]}"#).unwrap();
+    assert!(keys.is_empty() && skipped[0].contains("\"oct\" is not supported"));
     let many = json!({ "keys": vec![json!({}); 65] });
     assert!(set(&many.to_string()).contains("65 keys"));
 }

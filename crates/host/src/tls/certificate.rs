@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use rustls::Error::InconsistentKeys;
+use rustls::InconsistentKeys::Unknown;
 use rustls::RootCertStore;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::sign::CertifiedKey;
+use rustls::sign::{CertifiedKey, SigningKey};
 
 use crate::shown::Shown;
 
@@ -31,16 +33,17 @@ impl Certificate {
     /// Reads both out of PEM: the certificate first, then those of its issuers.
     pub fn read(chain: &str, key: &str) -> Result<Self, BadCertificate> {
         let chain = certificates(chain)?;
-        let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
-            .map_err(|_| bad("the key is not in PEM format (`-----BEGIN PRIVATE KEY-----`)"))?;
-        let both = CertifiedKey::from_der(chain, key, &provider());
-        let both = both.map_err(
-            |why| match matches!(why, rustls::Error::InconsistentKeys(_)) {
-                true => bad("the key does not belong to the certificate"),
-                false => bad(why.to_string()),
-            },
-        )?;
-        Ok(Self(Arc::new(both)))
+        let both = CertifiedKey::new(chain, signing_key(key)?);
+        match both.keys_match() {
+            Ok(()) | Err(InconsistentKeys(Unknown)) => Ok(Self(Arc::new(both))),
+            Err(InconsistentKeys(_)) => Err(mismatch(&both)),
+            Err(why) => Err(bad(why.to_string())),
+        }
+    }
+
+    /// Checks a private key alone, so that a problem can be reported with the name of the key's file.
+    pub fn check_key(key: &str) -> Result<(), BadCertificate> {
+        signing_key(key).map(drop)
     }
 
     /// True if the other one is this.
@@ -51,6 +54,39 @@ impl Certificate {
     /// What others are shown of it; `None`: nothing.
     pub fn shown(&self) -> Option<Shown> {
         self.0.cert.first().cloned().map(Shown)
+    }
+}
+
+fn signing_key(pem: &str) -> Result<Arc<dyn SigningKey>, BadCertificate> {
+    if pem.trim().is_empty() {
+        return Err(bad("the key file is empty"));
+    }
+    // PKCS#8 says so in its first line, and OpenSSL's older format in a header.
+    let encrypted = ["BEGIN ENCRYPTED PRIVATE KEY", "Proc-Type: 4,ENCRYPTED"];
+    if encrypted.iter().any(|mark| pem.contains(mark)) {
+        return Err(bad(
+            "the key is encrypted: `openssl pkey -in FILE -out key.pem` removes the passphrase",
+        ));
+    }
+    let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())
+        .map_err(|_| bad("the key is not in PEM format (`-----BEGIN PRIVATE KEY-----`)"))?;
+    let key = provider().key_provider.load_private_key(key);
+    key.map_err(|why| bad(format!("the key cannot be used: {why}")))
+}
+
+/// Explains why a key does not match the first certificate of a chain.
+fn mismatch(both: &CertifiedKey) -> BadCertificate {
+    let matches = |one: &CertificateDer<'static>| {
+        let alone = CertifiedKey::new(vec![one.clone()], Arc::clone(&both.key));
+        alone.keys_match().is_ok()
+    };
+    match both.cert.iter().position(matches) {
+        Some(at) => bad(format!(
+            "the key belongs to certificate {} of the file: the server's certificate must come first, \
+             followed by those of its issuers",
+            at + 1
+        )),
+        None => bad("the key does not belong to the certificate"),
     }
 }
 

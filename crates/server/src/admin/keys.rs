@@ -3,43 +3,24 @@
 use std::sync::Arc;
 
 use fanfare_core::code::Code;
-use fanfare_core::credential::{ApiKey, Revoked, check_subject};
+use fanfare_core::credential::ApiKey;
 use fanfare_core::grant::Grants;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::Command;
+use fanfare_edge::config::Revoker as _;
 use fanfare_edge::token;
 use fanfare_rpc::keys::{KeyAdmin, KeyRow, MadeKey, NewKey};
 use fanfare_rpc::public::{Caller, Reply};
 use futures_util::future::FutureExt as _;
 
-use super::Admin;
 use super::changes::record;
+use super::{Admin, checked_wall_ms};
 use crate::ground::millis;
 
-/// By how much this node's clock may differ from the others' when it says what is older than now.
-const CLOCK_OFF_MS: u64 = 10_000;
-
 impl Admin {
-    /// The wall clock, if it is not off.
-    fn now_ms(&self) -> Result<u64, Refusal> {
-        let ahead = self.handle.clocks();
-        let ahead = ahead.get(&self.handle.identity().node);
-        match ahead.filter(|ahead| ahead.unsigned_abs() >= CLOCK_OFF_MS) {
-            None => Ok(self.clock.wall_ms()),
-            Some(ahead) => {
-                let why = format!(
-                    "the clock of this node differs from the others by {} s, so it cannot tell when this \
-                     takes effect: ask another node, and correct the clock",
-                    ahead / 1_000
-                );
-                Err(Refusal::new(Code::NotReady, why))
-            }
-        }
-    }
-
     async fn make_key(&self, request: NewKey) -> Result<MadeKey, Refusal> {
-        let made_ms = self.now_ms()?;
+        let made_ms = checked_wall_ms(&self.handle, &*self.clock)?;
         let NewKey {
             name,
             subscribe,
@@ -70,22 +51,6 @@ impl Admin {
         let row = KeyRow::from(&key);
         record(&self.handle, Command::PutKey { digest, key }).await?;
         Ok(MadeKey::new(text, row))
-    }
-
-    async fn revoke(&self, subject: String) -> Result<u64, Refusal> {
-        let wrong = |why| {
-            let why = format!("the subject {why}");
-            Refusal::new(Code::InvalidArgument, why).field("subject")
-        };
-        check_subject(&subject).map_err(wrong)?;
-        let at_ms = self.now_ms()?;
-        // Who issues the longest token that is taken has a clock of its own, too.
-        let longest = millis(self.lifetime).saturating_add(CLOCK_OFF_MS);
-        let until_ms = at_ms.saturating_add(longest);
-        let row = Revoked { at_ms, until_ms };
-        let subject = subject.into();
-        record(&self.handle, Command::Revoke { subject, row }).await?;
-        Ok(at_ms)
     }
 }
 
@@ -152,15 +117,7 @@ impl KeyAdmin for Admin {
     }
 
     fn revoke_subject(&self, caller: Caller, subject: String) -> Reply<u64> {
-        let (admin, allowed) = (self.clone(), (self.gate)(&caller));
-        async move {
-            let operator = allowed?;
-            admin.knows_cluster()?;
-            let revoked = admin.revoke(subject.clone()).await;
-            let touched = "tokens issued until now are no longer valid";
-            operator.did("tokens revoked", &subject, &touched, &revoked);
-            revoked
-        }
-        .boxed()
+        let (revoker, allowed) = (self.revoker.clone(), (self.gate)(&caller));
+        async move { revoker.revoke(allowed?, subject, Vec::new()).await }.boxed()
     }
 }

@@ -4,6 +4,7 @@ mod audit;
 mod changes;
 mod keys;
 mod repair;
+mod revoke;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +36,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use changes::{alive, closed_by_stop};
+pub(crate) use revoke::SubjectRevoker;
 
 use crate::gauges::{applied, lags, told};
 use crate::health::Health;
@@ -85,6 +87,33 @@ fn no_cluster() -> Refusal {
     let why = "this node does not know a cluster yet: it is starting, or no cluster was created (`fanfare cluster \
          init`)";
     Refusal::new(Code::NotReady, why).retry_after(1_000)
+}
+
+fn knows_cluster(handle: &ClusterHandle) -> Result<(), Refusal> {
+    match handle.newest_view().is_bootstrapped() {
+        true => Ok(()),
+        false => Err(no_cluster()),
+    }
+}
+
+/// By how much this node's clock may differ from the others' when it says what is older than now.
+const CLOCK_OFF_MS: u64 = 10_000;
+
+/// The wall clock, unless it is too far from those of the other nodes.
+fn checked_wall_ms(handle: &ClusterHandle, clock: &dyn Clock) -> Result<u64, Refusal> {
+    let ahead = handle.clocks();
+    let ahead = ahead.get(&handle.identity().node);
+    match ahead.filter(|ahead| ahead.unsigned_abs() >= CLOCK_OFF_MS) {
+        None => Ok(clock.wall_ms()),
+        Some(ahead) => {
+            let why = format!(
+                "the clock of this node differs from the others by {} s, so it cannot tell when this takes \
+                 effect: ask another node, and correct the clock",
+                ahead / 1_000
+            );
+            Err(Refusal::new(Code::NotReady, why))
+        }
+    }
 }
 
 fn failed(why: ProposeFailed) -> Refusal {
@@ -169,17 +198,13 @@ pub(crate) struct Admin {
     pub(crate) health: Health,
     /// Makes API keys.
     pub(crate) rng: Arc<dyn Rng>,
-    /// Longest life of a token.
-    pub(crate) lifetime: Duration,
+    pub(crate) revoker: SubjectRevoker,
 }
 
 impl Admin {
     /// Refuses what changes a cluster while there is none.
     fn knows_cluster(&self) -> Result<(), Refusal> {
-        match self.handle.newest_view().is_bootstrapped() {
-            true => Ok(()),
-            false => Err(no_cluster()),
-        }
+        knows_cluster(&self.handle)
     }
 
     /// True once it has something to show: a node that starts has applied nothing yet.
@@ -264,6 +289,12 @@ impl ClusterAdmin for Admin {
             let over = loop {
                 let known = Arc::clone(&admin.handle.view().borrow().credentials);
                 if let Err(over) = known.check(&rights, admin.clock.wall_ms()) {
+                    break over;
+                }
+                // Only the gate knows whether the key that signed a token was withdrawn.
+                if rights.signed_by.is_some()
+                    && let Err(over) = (admin.gate)(&caller)
+                {
                     break over;
                 }
                 let status = admin.status();

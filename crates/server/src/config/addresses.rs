@@ -71,7 +71,7 @@ impl Config {
                 "the seed {seed} is the `{key}` port of this node: seeds are the `peer` addresses of nodes"
             ))
         });
-        each.collect()
+        each.chain(self.edge.origin_warnings()).collect()
     }
 
     fn listeners(&self) -> [(&'static str, SocketAddr, &str); 4] {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Keys of tokens, and what callers may do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,10 +21,16 @@ pub struct Auth {
     /// Where an issuer publishes such a set, https://…, fetched again every 10 minutes. Needs `issuer` and
     /// `audience`. Default: none.
     pub jwks_url: String,
-    /// `iss` that tokens of an issuer must have. Default: any.
-    pub issuer: String,
-    /// `aud` that tokens of an issuer must have. Default: any.
-    pub audience: String,
+    /// `iss` that tokens of an issuer must have, or a list of them. `{tenantid}` stands for the token's `tid`. Default:
+    /// any.
+    pub issuer: OneOrMany,
+    /// `aud` that tokens of an issuer must have, or a list of them. Default: any.
+    pub audience: OneOrMany,
+    /// The claim that names the user. Default: `sub`.
+    pub subject_claim: String,
+    /// By how much the clock of an issuer may be ahead. Default: `10s`.
+    #[serde(with = "humantime_serde")]
+    pub clock_skew: Duration,
     /// The claim that lists what a token allows. Default: `fanfare`.
     pub claim: String,
     /// Longest life of a token from now on. Default: `30d`.
@@ -73,8 +79,10 @@ impl Default for Auth {
             public_key_file: PathBuf::new(),
             jwks_file: PathBuf::new(),
             jwks_url: String::new(),
-            issuer: String::new(),
-            audience: String::new(),
+            issuer: OneOrMany::default(),
+            audience: OneOrMany::default(),
+            subject_claim: "sub".to_owned(),
+            clock_skew: Duration::from_secs(10),
             claim: "fanfare".to_owned(),
             max_lifetime: Duration::from_secs(30 * 86_400),
             author: true,
@@ -91,6 +99,38 @@ impl Auth {
         let texts = [&self.secret.0, &self.jwks_url];
         texts.iter().any(|text| !text.is_empty())
             || files.iter().any(|file| !file.as_os_str().is_empty())
+    }
+}
+
+/// A setting that takes one string or a list of them. An empty string means that it is not set.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OneOrMany(pub Vec<String>);
+
+impl Serialize for OneOrMany {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        match &*self.0 {
+            [] => to.serialize_str(""),
+            [one] => to.serialize_str(one),
+            many => many.serialize(to),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for OneOrMany {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        #[derive(Deserialize)]
+        #[serde(untagged, expecting = "expected a string in quotes, or a list of them")]
+        enum Written {
+            One(String),
+            Many(Vec<String>),
+        }
+
+        let all = match Written::deserialize(from)? {
+            Written::One(one) => vec![one],
+            Written::Many(many) => many,
+        };
+        let trimmed = all.iter().map(|one| one.trim().to_owned());
+        Ok(Self(trimmed.filter(|one| !one.is_empty()).collect()))
     }
 }
 

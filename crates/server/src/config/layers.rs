@@ -2,11 +2,12 @@
 //! the nearest name.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use toml::{Table, Value};
 
 use super::validate::{Problem, Problems, Source};
-use super::{Auth, Config, Logs, lines, validate};
+use super::{Auth, Config, Logs, lines, messages, validate};
 
 /// One key as a node would read it.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,20 +56,23 @@ impl Layers {
                 };
                 self.table("", table, &source);
             }
-            Err(e) => {
-                let line = e.span().map(|place| lines::line(text, &place));
-                let at = line.map_or_else(String::new, |line| format!("line {line}: "));
-                let twice = e.message().contains("duplicate key");
-                let what = e.span().and_then(|place| text.get(place)).map(str::trim);
-                let more = match what.filter(|_| twice) {
-                    Some(what) => format!(
-                        ": `{what}` is already in the file, further up; put these lines below the first one, \
-                         or remove one of the two"
-                    ),
-                    None => String::new(),
-                };
-                self.problems
-                    .push(Problem::new(name, format!("{at}{}{more}", e.message())));
+            Err(error) => {
+                let what = messages::of_syntax(text, &error);
+                self.problems.push(Problem::new(name, what));
+            }
+        }
+    }
+
+    /// Makes the relative paths of keys and certificates in the file relative to its directory, `dir`. A path that
+    /// `exists` from the working directory is kept, since existing setups rely on that.
+    pub fn locate_files(&mut self, dir: &Path, exists: impl Fn(&Path) -> bool) {
+        for (key, (value, source)) in &mut self.values {
+            let names_file = key.ends_with("_file") || key.contains(".tls.");
+            if let (true, Value::String(path), Source::File { .. }) = (names_file, value, source)
+                && !path.is_empty()
+                && !exists(Path::new(path))
+            {
+                *path = dir.join(&*path).display().to_string();
             }
         }
     }
@@ -92,6 +96,12 @@ impl Layers {
     /// Puts a flag over what is there.
     pub fn flag(&mut self, key: &str, value: impl Into<Value>) {
         self.set(key.to_owned(), value.into(), Source::Flag);
+    }
+
+    /// Replaces the default of a key, unless a layer has set it.
+    pub fn default_to(&mut self, key: &str, value: impl Into<Value>) {
+        let entry = self.values.entry(key.to_owned());
+        entry.or_insert_with(|| (value.into(), Source::Default));
     }
 
     /// A key's value, if it has one that is not its default.
@@ -167,19 +177,29 @@ impl Layers {
             .iter()
             .map(|(key, (_, source))| (key.clone(), source.clone()))
             .collect();
-        for (key, (value, _)) in std::mem::take(&mut self.values) {
+        for (key, (value, source)) in std::mem::take(&mut self.values) {
             if known(&key) {
                 let mut trial = root.clone();
-                put(&mut trial, &key, value);
+                put(&mut trial, &key, value.clone());
                 match deserialize(trial.clone()) {
                     Ok(_) => root = trial,
-                    Err(why) => self.problems.push(Problem::new(&key, why)),
+                    Err(why) => {
+                        let quoted = value
+                            .as_str()
+                            .filter(|_| matches!(source, Source::File { .. }));
+                        self.problems
+                            .push(Problem::new(&key, messages::of_value(&why, quoted)));
+                    }
                 }
             } else {
                 self.problems.push(Problem::unknown(&key, nearest(&key)));
             }
         }
-        let config = deserialize(root).map_err(|why| Problems(vec![Problem::new("", why)]))?;
+        let mut config = deserialize(root).map_err(|why| Problems(vec![Problem::new("", why)]))?;
+        // A value that comes from a file, such as a Kubernetes Secret, often ends with a newline.
+        for text in [&mut config.ops.token.0, &mut config.auth.jwks_url] {
+            *text = text.trim().to_owned();
+        }
         let mut unsound = Vec::new();
         check(&config, &mut unsound);
         // In place of a value that was refused there is the default, which nobody wrote.
@@ -244,21 +264,7 @@ fn is_of_kubernetes(rest: &str, raw: &str) -> bool {
 
 fn deserialize(table: Table) -> Result<Config, String> {
     let result: Result<Config, _> = serde_path_to_error::deserialize(Value::Table(table));
-    result.map_err(|e| with_example(e.into_inner().message()))
-}
-
-/// What the readers of values say, with what is to be written.
-fn with_example(message: &str) -> String {
-    let example = match message {
-        all if all.contains("invalid socket address syntax") => {
-            "an IP address and a port, such as `127.0.0.1:8080`"
-        }
-        all if all.contains("expected a duration") => {
-            "a number with its unit in quotes, such as `\"60s\"`"
-        }
-        all => return all.to_owned(),
-    };
-    format!("{message}: write {example}")
+    result.map_err(|e| e.into_inner().message().to_owned())
 }
 
 fn defaults() -> Table {
@@ -337,16 +343,21 @@ fn put(root: &mut Table, key: &str, value: Value) {
 /// A variable's text as the kind of value its key has by default.
 fn parse_scalar(key: &str, raw: &str) -> Value {
     let text = || Value::String(raw.to_owned());
+    let list = || {
+        let items = raw
+            .split(',')
+            .map(str::trim)
+            .filter(|item| !item.is_empty());
+        Value::Array(items.map(|item| Value::String(item.to_owned())).collect())
+    };
+    // These take one value or a list. The commas of a distinguished name (`CN=a,O=b`) do not make it a list.
+    let is_list =
+        matches!(key, "auth.issuer" | "auth.audience") && raw.contains(',') && !raw.contains('=');
     match default_of(key) {
-        Some(Value::Integer(_)) => raw.parse().map_or_else(|_| text(), Value::Integer),
-        Some(Value::Boolean(_)) => raw.parse().map_or_else(|_| text(), Value::Boolean),
-        Some(Value::Array(_)) => {
-            let items = raw
-                .split(',')
-                .map(str::trim)
-                .filter(|item| !item.is_empty());
-            Value::Array(items.map(|item| Value::String(item.to_owned())).collect())
-        }
+        Some(Value::Integer(_)) => raw.trim().parse().map_or_else(|_| text(), Value::Integer),
+        Some(Value::Boolean(_)) => raw.trim().parse().map_or_else(|_| text(), Value::Boolean),
+        Some(Value::Array(_)) => list(),
+        _ if is_list => list(),
         _ => text(),
     }
 }

@@ -5,6 +5,8 @@ mod addresses;
 mod auth;
 mod layers;
 mod lines;
+mod messages;
+pub(crate) mod origins;
 mod size;
 mod tls;
 mod validate;
@@ -13,9 +15,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use fanfare_edge::config::SessionLimits;
 use serde::{Deserialize, Serialize};
 
-pub use auth::{Allowed, Auth, Hidden};
+pub use auth::{Allowed, Auth, Hidden, OneOrMany};
 pub use layers::{Layers, Setting};
 pub use size::bytes;
 pub use tls::{PeerTls, Tls};
@@ -142,21 +145,26 @@ pub struct Edge {
     pub tls: Tls,
     /// With `tls`, take connections without it too. Default: `false`.
     pub cleartext: bool,
-    /// Origins (`https://app.example`) whose pages may connect. Default: the same host only.
+    /// Origins (`https://app.example`, `https://*.app.example`, `capacitor://localhost`) whose pages may connect.
+    /// Default: the same host only.
     pub allowed_origins: Vec<String>,
     /// `Host` names answered beside `localhost`, loopback, and the addresses listened on or advertised.
     /// Default: none.
     pub allowed_hosts: Vec<String>,
     /// Most sessions of this node; one more is told `overloaded`. Default: `100000`.
     pub max_sessions: usize,
-    /// Bytes of drafts in flight; more is told `overloaded`. Default: 64 MiB.
+    /// Most topics of a session or poll, 1–1000. Give all nodes the same. Default: `100`.
+    pub max_topics: usize,
+    /// Bytes of drafts in flight; more is told `overloaded`. Default: 64 MiB, or a 32nd of the memory limit if that is
+    /// less.
     #[serde(with = "size")]
     pub publish_bytes: usize,
-    /// Bytes of recent messages kept for subscribers, over all topics. Default: 128 MiB.
+    /// Bytes of recent messages kept for subscribers, over all topics. Default: 128 MiB, or a 16th of the memory
+    /// limit if that is less.
     #[serde(with = "size")]
     pub tail_bytes: usize,
     /// Bytes that may wait for slow subscribers, over all of them. Beyond it each takes its messages a few at
-    /// a time; none is lost by it. Default: 128 MiB.
+    /// a time; none is lost by it. Default: 128 MiB, or a 16th of the memory limit if that is less.
     #[serde(with = "size")]
     pub waiting_bytes: usize,
     /// Time from accept to a whole first request head. Default: `5s`.
@@ -264,7 +272,8 @@ pub struct Raft {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct History {
-    /// Bytes of memory for history over all replicas of this node. Default: 1 GiB.
+    /// Bytes of memory for history over all replicas of this node. Default: 1 GiB, or a quarter of the memory limit if
+    /// that is less.
     #[serde(with = "size")]
     pub budget: u64,
 }
@@ -274,7 +283,7 @@ pub struct History {
 #[serde(default, deny_unknown_fields)]
 pub struct Presence {
     /// Bytes of memory for the members that are connected to this node. As many again are for those of the shards that it
-    /// leads, and as many for their lists. Default: 64 MiB.
+    /// leads, and as many for their lists. Default: 64 MiB, or a 32nd of the memory limit if that is less.
     #[serde(with = "size")]
     pub bytes: u64,
 }
@@ -382,6 +391,7 @@ impl Default for Edge {
             allowed_origins: Vec::new(),
             allowed_hosts: Vec::new(),
             max_sessions: 100_000,
+            max_topics: SessionLimits::DEFAULT_TOPICS,
             publish_bytes: 64 << 20,
             tail_bytes: 128 << 20,
             waiting_bytes: 128 << 20,

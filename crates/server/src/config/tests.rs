@@ -1,5 +1,7 @@
 //! Configurations as operators write them, well and badly.
 
+mod written;
+
 use super::*;
 
 const GOOD: &str = r#"

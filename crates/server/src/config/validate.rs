@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use fanfare_cluster::StartError;
 use fanfare_core::name::TopicPattern;
+use fanfare_edge::config::SessionLimits;
 use fanfare_edge::limits::Network;
 use fanfare_edge::token::{Keys, is_template};
 use fanfare_host::Disk;
 use tracing_subscriber::EnvFilter;
 
-use super::Config;
+use super::{Config, origins};
 use crate::codec;
 use crate::keys::{DEV_SECRET, KNOWN_TO_ALL, check_url};
 use crate::tls::is_label;
@@ -219,13 +220,16 @@ pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
         "must have at least 16 printable ASCII characters, without spaces",
     );
     for origin in &config.edge.allowed_origins {
-        let good = origin.starts_with("http://") || origin.starts_with("https://");
-        must(
-            good && !origin.ends_with('/'),
-            "edge.allowed_origins",
-            &format!("`{origin}` is not an origin such as https://app.example"),
-        );
+        if let Some(why) = origins::refused(origin) {
+            let what = format!("`{origin}` is not an origin: {why}");
+            must(false, "edge.allowed_origins", &what);
+        }
     }
+    must(
+        (1..=SessionLimits::MAX_TOPICS).contains(&config.edge.max_topics),
+        "edge.max_topics",
+        &format!("must be from 1 to {}", SessionLimits::MAX_TOPICS),
+    );
     must(
         config.edge.max_sessions > 0,
         "edge.max_sessions",
@@ -334,7 +338,7 @@ pub(super) fn check_auth(config: &Config, out: &mut Vec<Problem>) {
         ] {
             let why = "required with `auth.jwks_url`: otherwise tokens that this issuer made for other \
                        services would be accepted here";
-            must(!value.is_empty(), key, why);
+            must(!value.0.is_empty(), key, why);
         }
     }
     must(
@@ -342,7 +346,17 @@ pub(super) fn check_auth(config: &Config, out: &mut Vec<Problem>) {
         "auth.max_lifetime",
         "must be at least 1m",
     );
+    must(
+        auth.clock_skew <= Duration::from_secs(3_600),
+        "auth.clock_skew",
+        "must be at most 1h",
+    );
     let claim = &auth.claim;
+    must(
+        !auth.subject_claim.is_empty() && (auth.subject_claim != *claim || claim == "sub"),
+        "auth.subject_claim",
+        "must be the name of the claim that identifies the user, such as `sub`, `oid` or `uid`",
+    );
     let registered = ["iss", "sub", "aud", "exp", "nbf", "iat", "jti"];
     must(
         !claim.is_empty() && !registered.contains(&claim.as_str()),

@@ -1,50 +1,56 @@
-//! The keys of a node that runs: files are read again each minute, an issuer is asked every few minutes, so
-//! that keys change without a restart. Whatever fails, the old ones stay.
+//! The keys of a running node: files are read again each minute, and an issuer is asked every few minutes, so that
+//! keys change without a restart. A source that fails keeps its old keys, and does not hold up the others.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_edge::config::Tokens;
 use fanfare_edge::token::Keys;
 use fanfare_host::{Clock, Connector, Disk, TlsConnector, beside};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
-use super::issuer::{Asked, Endpoint, Waits};
-use super::{Unusable, is_emptied, read, rules};
+use super::issuer::{self, Endpoint};
+use super::requests::FetchRequests;
+use super::{Found, KeyFile, Unusable, no_usable_key, rules, secret};
 use crate::config::Auth;
+use crate::metrics::Metrics;
 
 /// Between two looks at the files.
 const LOOK: Duration = Duration::from_secs(60);
-/// Between two fetches; after one that failed; and while there were no keys yet.
+/// Between two fetches; after one that failed or found no key; and while there were no keys yet.
 const FETCH: Duration = Duration::from_secs(600);
 const AGAIN: Duration = Duration::from_secs(30);
 const FIRST: Duration = Duration::from_secs(4);
+const URL: &str = "auth.jwks_url";
 
 /// The keys of a node, now and later. Only this side is told of new ones.
 pub(crate) struct Follow {
-    auth: Auth,
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
     keys: watch::Sender<Arc<Keys>>,
-    /// What the files held when they could last be read.
-    files: Keys,
+    /// `auth.secret`, which never changes.
+    secret: Keys,
+    files: Vec<Watched>,
     issuer: Option<Issued>,
-    /// What was last said to be wrong with the files.
-    wrong: Option<String>,
-    /// The last look found no secret in the file of secrets.
-    emptied: bool,
+}
+
+/// A file of keys.
+struct Watched {
+    file: KeyFile,
+    /// What it held when it could last be read.
+    keys: Keys,
+    /// The last look found no key in it.
+    was_empty: bool,
 }
 
 /// Keys of an issuer that are fetched.
 struct Issued {
     from: Endpoint,
-    asked: Arc<Asked>,
-    fetches: mpsc::Receiver<Waits>,
-    /// Once there were any.
+    requests: Arc<FetchRequests>,
+    /// Once a fetch has succeeded.
     keys: Option<Keys>,
     due: Duration,
-    wrong: Option<String>,
 }
 
 /// Reads the keys of a node that starts; `None`: it has none. Those of an issuer come later.
@@ -53,9 +59,10 @@ pub(crate) fn of(
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
     connector: Arc<dyn Connector>,
+    metrics: Arc<Metrics>,
 ) -> Result<Option<(Tokens, Follow)>, Unusable> {
-    let connector = TlsConnector::new(connector);
-    begin(auth, disk, clock, connector)
+    let connector = issuer::connector(&auth.jwks_url, connector);
+    begin(auth, disk, clock, connector, metrics)
 }
 
 fn begin(
@@ -63,12 +70,22 @@ fn begin(
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
     connector: TlsConnector,
+    metrics: Arc<Metrics>,
 ) -> Result<Option<(Tokens, Follow)>, Unusable> {
     if !auth.has_key() {
         return Ok(None);
     }
-    let (files, passed) = read(auth, &*disk)?;
-    note("auth.jwks_file", &passed);
+    let secret = secret(auth)?;
+    let mut files = Vec::new();
+    for file in KeyFile::all(auth) {
+        let (keys, skipped) = file.read_at_start(&*disk)?;
+        note_skipped(file.setting, &skipped);
+        files.push(Watched {
+            file,
+            keys,
+            was_empty: false,
+        });
+    }
     if !auth.secret.0.is_empty() && !auth.secret_file.as_os_str().is_empty() {
         tracing::warn!(
             "both `auth.secret` (FANFARE_AUTH__SECRET) and `auth.secret_file` are set, and tokens of either \
@@ -78,104 +95,95 @@ fn begin(
     let issuer = match &*auth.jwks_url {
         "" => None,
         url => {
-            let from = Endpoint::new(url, connector);
-            let from = from.map_err(|why| Unusable::of("auth.jwks_url", why))?;
-            let (asked, fetches) = Asked::new(Arc::clone(&clock));
+            metrics.token_keys_age.restart(&clock);
             Some(Issued {
-                from,
-                asked,
-                fetches,
+                from: Endpoint::new(url, connector).map_err(|why| Unusable::of(URL, why))?,
+                requests: Arc::new(FetchRequests::new(Arc::clone(&clock))),
                 keys: None,
                 due: clock.now(),
-                wrong: None,
             })
         }
     };
     let (sender, keys) = watch::channel(Arc::default());
-    let asked = issuer.as_ref().map(|issuer| Arc::clone(&issuer.asked) as _);
     let tokens = Tokens {
         keys,
         rules: rules(auth),
-        issuer: asked,
+        issuer: issuer.as_ref().map(|one| Arc::clone(&one.requests) as _),
     };
     let follow = Follow {
-        auth: auth.clone(),
         disk,
         clock,
+        metrics,
         keys: sender,
+        secret,
         files,
         issuer,
-        wrong: None,
-        emptied: false,
     };
     follow.keys.send_replace(Arc::new(follow.now()));
     Ok(Some((tokens, follow)))
 }
 
-fn note(key: &str, passed: &[String]) {
-    for what in passed {
-        tracing::warn!("skipped in `{key}`: {what}");
+fn note_skipped(setting: &str, skipped: &[String]) {
+    for what in skipped {
+        tracing::warn!("skipped in `{setting}`: {what}");
     }
 }
 
 impl Follow {
-    /// Takes new keys as long as the node runs.
-    pub(crate) async fn run(mut self) {
+    /// Takes new keys as long as the node runs, and at once whenever `reload` changes.
+    pub(crate) async fn run(mut self, mut reload: watch::Receiver<()>) {
         let clock = Arc::clone(&self.clock);
         let mut look = clock.now().saturating_add(LOOK);
         loop {
             tokio::select! { biased;
-                waits = due(&mut self.issuer, &*clock) => {
+                Ok(()) = reload.changed() => {
+                    self.look(true).await;
                     self.fetch().await;
-                    drop(waits);
                 }
                 () = clock.sleep_until(look) => {
-                    self.look().await;
+                    self.look(false).await;
                     look = clock.now().saturating_add(LOOK);
                 }
+                () = due(self.issuer.as_ref(), &*clock) => self.fetch().await,
             }
         }
     }
 
-    /// Reads the files again.
-    async fn look(&mut self) {
-        let (mut auth, disk) = (self.auth.clone(), Arc::clone(&self.disk));
-        let before = self.emptied;
-        let found = beside(&*self.disk, move || {
-            let emptied = is_emptied(&auth, &*disk);
-            // Twice: it is not just being written. Whoever takes the last secret out means it.
-            if emptied && before {
-                auth.secret_file = PathBuf::new();
-            }
-            (emptied, read(&auth, &*disk))
-        })
-        .await;
-        let found = found.map(|(emptied, found)| {
-            self.emptied = emptied;
-            found
-        });
-        let why = match found {
-            Ok(Ok((keys, passed))) => {
-                if self.emptied && !self.files.is_same(&keys) {
-                    let why =
-                        "it no longer has a secret: tokens that were signed with one are refused";
-                    tracing::error!("`auth.secret_file`: {why}");
+    /// Reads the files again. An empty one may be in the middle of being written, so it only counts at the second look,
+    /// or if the operator has asked for this one (`requested`).
+    async fn look(&mut self, requested: bool) {
+        for watched in &mut self.files {
+            let (file, disk) = (watched.file.clone(), Arc::clone(&self.disk));
+            let setting = file.setting;
+            let found = match beside(&*self.disk, move || file.read(&*disk)).await {
+                Ok(found) => found.map_err(|why| why.to_string()),
+                // The next look may be luckier, and fixing the file must not need a restart.
+                Err(why) => Err(format!("{why}. This is a bug: please report it")),
+            };
+            let is_empty = matches!(found, Ok(Found::Empty));
+            let was_empty = std::mem::replace(&mut watched.was_empty, is_empty);
+            let problem = match found {
+                Ok(Found::Empty) if !was_empty && !requested => continue,
+                Ok(Found::Empty) => {
+                    watched.keys = Keys::default();
+                    Some(format!(
+                        "`{setting}` is empty: tokens that were signed with its keys are refused"
+                    ))
                 }
-                self.files = keys;
-                if self.tell() {
-                    note("auth.jwks_file", &passed);
+                Ok(Found::Keys(keys, skipped)) => {
+                    if !keys.is_same(&watched.keys) {
+                        note_skipped(setting, &skipped);
+                    }
+                    watched.keys = keys;
+                    all_withdrawn(setting, &watched.keys, &skipped)
                 }
-                self.wrong = None;
-                return;
-            }
-            Ok(Err(why)) => why.to_string(),
-            // The next look may be luckier, and whoever fixes the file must not have to restart.
-            Err(why) => format!("{why}. This is a bug: please report it"),
-        };
-        if self.wrong.as_ref() != Some(&why) {
-            tracing::error!(%why, "the token keys cannot be read: the old ones stay in use");
+                Err(why) => Some(format!(
+                    "the token keys cannot be read, and the old ones stay in use: {why}"
+                )),
+            };
+            report(&self.metrics, setting, problem.as_deref());
         }
-        self.wrong = Some(why);
+        self.tell();
     }
 
     /// Asks the issuer.
@@ -183,40 +191,44 @@ impl Follow {
         let Some(issuer) = &mut self.issuer else {
             return;
         };
-        issuer.asked.begin(true);
+        let requests = Arc::clone(&issuer.requests);
+        requests.begin();
         let fetched = issuer.from.fetch(&*self.clock).await;
         let pause = match (&fetched, &issuer.keys) {
-            (Ok(_), _) => FETCH,
-            (Err(_), Some(_)) => AGAIN,
+            (Ok((keys, _)), _) if !keys.is_empty() => FETCH,
+            (Ok(_), _) | (Err(_), Some(_)) => AGAIN,
             (Err(_), None) => FIRST,
         };
         issuer.due = self.clock.now().saturating_add(pause);
         match fetched {
-            Ok((keys, passed)) => {
-                issuer.keys = Some(keys);
-                issuer.wrong = None;
+            Ok((keys, skipped)) => {
+                let problem = all_withdrawn(URL, &keys, &skipped);
+                report(&self.metrics, URL, problem.as_deref());
+                self.metrics.token_keys_age.restart(&self.clock);
+                let previous = issuer.keys.replace(keys).unwrap_or_default();
                 if self.tell() {
-                    note("auth.jwks_url", &passed);
+                    note_skipped(URL, &skipped);
                 }
+                requests.succeeded(previous.ids());
             }
             Err(why) => {
-                if issuer.wrong.as_ref() != Some(&why) {
-                    let old = match issuer.keys {
-                        Some(_) => "the old ones stay in use",
-                        None => "until they can, clients with its tokens get `not_ready`",
-                    };
-                    tracing::error!(%why, "the keys of `auth.jwks_url` cannot be fetched: {old}");
-                }
-                issuer.wrong = Some(why);
+                let effect = match issuer.keys {
+                    Some(_) => "the old ones stay in use",
+                    None => "until they can, clients with its tokens get `not_ready`",
+                };
+                let problem = format!("the keys of `{URL}` cannot be fetched: {effect}: {why}");
+                report(&self.metrics, URL, Some(&problem));
+                requests.failed();
             }
         }
     }
 
     /// All that there are now.
     fn now(&self) -> Keys {
+        let files = self.files.iter().map(|watched| watched.keys.clone());
         let issued = self.issuer.as_ref();
         let issued = issued.map(|issuer| issuer.keys.clone().unwrap_or_else(Keys::awaited));
-        self.files.clone().and(issued.unwrap_or_default())
+        files.chain(issued).fold(self.secret.clone(), Keys::and)
     }
 
     /// Has tokens checked with them; false: nothing has changed.
@@ -236,14 +248,32 @@ impl Follow {
     }
 }
 
-/// Completes when the issuer is to be asked, with whoever waits for it.
-async fn due(issuer: &mut Option<Issued>, clock: &dyn Clock) -> Option<Waits> {
+/// The problem to report if a valid set has no key left.
+fn all_withdrawn(setting: &str, keys: &Keys, skipped: &[String]) -> Option<String> {
+    keys.is_empty().then(|| {
+        let why = no_usable_key(skipped);
+        format!("all tokens of `{setting}` are refused: {why}")
+    })
+}
+
+/// Keeps a remark for as long as a source of keys has a problem, and logs each problem once.
+fn report(metrics: &Metrics, setting: &str, problem: Option<&str>) {
+    if metrics.remarks.note(setting, problem.map(str::to_owned)) {
+        match problem {
+            Some(problem) => tracing::error!("{problem}"),
+            None => tracing::info!("the keys of `{setting}` are up to date again"),
+        }
+    }
+}
+
+/// Completes when the issuer is to be asked.
+async fn due(issuer: Option<&Issued>, clock: &dyn Clock) {
     let Some(issuer) = issuer else {
         return std::future::pending().await;
     };
     tokio::select! { biased;
-        waits = issuer.fetches.recv() => waits,
-        () = clock.sleep_until(issuer.due) => None,
+        () = issuer.requests.due() => {}
+        () = clock.sleep_until(issuer.due) => {}
     }
 }
 

@@ -1,58 +1,77 @@
-//! Where an issuer publishes its keys, and how they are fetched: by https from the one address that the
-//! configuration names, within bounds. Nothing that a token or an answer says leads anywhere else.
+//! Where an issuer publishes its keys, and how they are fetched: from the one address that the configuration names,
+//! within bounds. Nothing that a token or a response says leads anywhere else.
 
-use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_edge::token::{Issuer, Keys};
+use fanfare_edge::token::Keys;
 use fanfare_host::{Clock, Connector, TlsConnector};
-use futures_util::future::{BoxFuture, FutureExt as _, Shared};
-use http::{Request, StatusCode, Uri, header, uri};
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper::body::Bytes;
+use futures_util::future::FutureExt as _;
+use http::{Request, Response, StatusCode, Uri, header, uri};
+use http_body_util::{BodyExt as _, Empty, LengthLimitError, Limited};
+use hyper::body::{Bytes, Incoming};
+use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::TokioIo;
-use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+
+use super::proxy::Proxied;
+use crate::text;
 
 /// How long a fetch may take, and a request wait for one.
-const WITHIN: Duration = Duration::from_secs(5);
+pub(super) const WITHIN: Duration = Duration::from_secs(5);
 /// Most bytes of a set.
 const LARGEST: usize = 256 << 10;
-/// For the sake of tokens with an unknown key, keys are fetched once in this time at most.
-const PAUSE: Duration = Duration::from_secs(30);
 
 /// An address that keys are fetched from.
 #[derive(Clone)]
 pub(super) struct Endpoint {
     at: Uri,
-    /// `HOST:PORT`.
-    host: String,
+    /// `https://HOST:PORT`, or `HOST:PORT` without TLS.
+    address: String,
     connector: TlsConnector,
 }
 
-/// Why a text is no address of keys, if so.
+/// Parses the URL of a key set. Returns it with the address to connect to.
 pub(crate) fn check_url(url: &str) -> Result<(Uri, String), &'static str> {
     let at: Uri = url.parse().map_err(|_| "is not a URL")?;
-    if at.scheme() != Some(&uri::Scheme::HTTPS) {
-        return Err(
-            "must begin with https://: anybody who could change the keys in transit could sign tokens",
-        );
-    }
     let host = at.authority().filter(|host| !host.as_str().contains('@'));
-    let host = host.ok_or("must have a host, and no user name")?;
-    let port = host.port_u16().unwrap_or(443);
-    let host = format!("{}:{port}", host.host());
-    Ok((at, host))
+    let host =
+        host.ok_or("must be a URL such as https://login.example/keys, without a user name")?;
+    let (name, port) = (host.host(), host.port_u16());
+    let address = match at.scheme_str() {
+        Some("https") => format!("https://{name}:{}", port.unwrap_or(443)),
+        Some("http") if is_loopback(name) => format!("{name}:{}", port.unwrap_or(80)),
+        Some(_) | None => {
+            return Err(
+                "must begin with https://: anybody who could change the keys in transit could sign tokens. \
+                 http:// is allowed for localhost and loopback addresses only",
+            );
+        }
+    };
+    Ok((at, address))
+}
+
+fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
+}
+
+/// The connector for a key set's URL. Cleartext must not leave this machine, so it never goes through a proxy.
+pub(super) fn connector(url: &str, direct: Arc<dyn Connector>) -> TlsConnector {
+    let has_tls = check_url(url).is_ok_and(|(at, _)| at.scheme() == Some(&uri::Scheme::HTTPS));
+    match has_tls {
+        true => TlsConnector::new(Arc::new(Proxied::new(direct, Matcher::from_env()))),
+        false => TlsConnector::new(direct),
+    }
 }
 
 impl Endpoint {
     /// `url` was checked with the configuration.
     pub(super) fn new(url: &str, connector: TlsConnector) -> Result<Self, &'static str> {
-        let (at, host) = check_url(url)?;
+        let (at, address) = check_url(url)?;
         Ok(Self {
             at,
-            host,
+            address,
             connector,
         })
     }
@@ -62,7 +81,7 @@ impl Endpoint {
         let text = tokio::select! { biased;
             text = self.text() => text?,
             () = clock.sleep(WITHIN) => {
-                return Err(format!("no answer within {} s", WITHIN.as_secs()));
+                return Err(format!("no response within {} s", WITHIN.as_secs()));
             }
         };
         Keys::set(&text).map_err(|why| why.to_string())
@@ -70,8 +89,7 @@ impl Endpoint {
 
     async fn text(&self) -> Result<String, String> {
         let told = |why: hyper::Error| why.to_string();
-        let address = format!("https://{}", self.host);
-        let stream = self.connector.connect(&address).await;
+        let stream = self.connector.connect(&self.address).await;
         let stream = stream.map_err(|why| why.to_string())?;
         let shaken = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
         let (mut requests, connection) = shaken.map_err(told)?;
@@ -80,96 +98,41 @@ impl Endpoint {
         let request = Request::get(path)
             .header(header::HOST, host)
             .header(header::ACCEPT, "application/json")
+            .header(header::ACCEPT_ENCODING, "identity")
             .header(header::USER_AGENT, format!("fanfare/{}", crate::VERSION))
             .body(Empty::<Bytes>::new())
             .map_err(|why| why.to_string())?;
-        let answer = async {
-            let answer = requests.send_request(request).await.map_err(told)?;
-            match answer.status() {
-                StatusCode::OK => {}
-                // Where it would lead is not for the other end to say.
-                other if other.is_redirection() => {
-                    return Err(format!(
-                        "{other}: redirects are not followed, use the final address"
-                    ));
-                }
-                other => return Err(other.to_string()),
-            }
-            let body = Limited::new(answer.into_body(), LARGEST).collect().await;
-            let body = body.map_err(|why| format!("{why}: at most 256 KiB are accepted"))?;
-            String::from_utf8(body.to_bytes().into()).map_err(|why| why.to_string())
-        };
-        // What ends the connection ends the answer, too.
+        let response = async { body_of(requests.send_request(request).await.map_err(told)?).await };
+        // What ends the connection ends the response, too.
         let connection = connection.then(|_| std::future::pending::<()>());
         tokio::select! { biased;
-            text = answer => text,
+            text = response => text,
             () = connection => Err("the connection was closed".to_owned()),
         }
     }
 }
 
-/// Who waits for a fetch.
-pub(super) type Waits = oneshot::Sender<()>;
-
-/// Asks for newer keys, on behalf of requests.
-pub(super) struct Asked {
-    clock: Arc<dyn Clock>,
-    /// From when on the next fetch may be asked for.
-    next: Mutex<Duration>,
-    /// The fetch that was asked for last: whoever comes meanwhile waits for it, too.
-    last: Mutex<Option<Shared<BoxFuture<'static, ()>>>>,
-    fetches: mpsc::Sender<Waits>,
-}
-
-impl Asked {
-    pub(super) fn new(clock: Arc<dyn Clock>) -> (Arc<Self>, mpsc::Receiver<Waits>) {
-        let (fetches, asked) = mpsc::channel(1);
-        let asks = Self {
-            clock,
-            next: Mutex::default(),
-            last: Mutex::default(),
-            fetches,
-        };
-        (Arc::new(asks), asked)
-    }
-
-    /// Keys are fetched now, whoever wants them. False: they were not long ago.
-    pub(super) fn begin(&self, again: bool) -> bool {
-        let now = self.clock.now();
-        let mut next = self.next.lock();
-        let may = now >= *next;
-        if may || again {
-            *next = now.saturating_add(PAUSE);
+async fn body_of(response: Response<Incoming>) -> Result<String, String> {
+    match response.status() {
+        StatusCode::OK => {}
+        // Where it would lead is not for the other end to say.
+        other if other.is_redirection() => {
+            return Err(format!(
+                "{other}: redirects are not followed, use the final address"
+            ));
         }
-        may
+        other => return Err(other.to_string()),
     }
-}
-
-impl Issuer for Asked {
-    fn ask(&self) -> BoxFuture<'static, ()> {
-        let mut last = self.last.lock();
-        if let Some(fetch) = last.as_ref().filter(|fetch| fetch.peek().is_none()) {
-            return fetch.clone().boxed();
-        }
-        let (waits, fetched) = oneshot::channel();
-        if !self.begin(false) || self.fetches.try_send(waits).is_err() {
-            return std::future::ready(()).boxed();
-        }
-        let over = self.clock.sleep(WITHIN);
-        let fetch = async move {
-            tokio::select! { biased;
-                _ = fetched => {}
-                () = over => {}
-            }
-        };
-        let fetch = fetch.boxed().shared();
-        *last = Some(fetch.clone());
-        fetch.boxed()
+    let encoding = response.headers().get(header::CONTENT_ENCODING);
+    if let Some(encoding) = encoding.filter(|encoding| *encoding != "identity") {
+        return Err(format!(
+            "the response is compressed ({encoding:?}), although the request had `Accept-Encoding: identity`"
+        ));
     }
-}
-
-impl fmt::Debug for Asked {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Asked")
-    }
+    let body = Limited::new(response.into_body(), LARGEST).collect().await;
+    let body = body.map_err(|why| match why.is::<LengthLimitError>() {
+        true => "the response is too large: at most 256 KiB are accepted".to_owned(),
+        false => format!("the response was cut off: {why}"),
+    })?;
+    text::read(&body.to_bytes()).map_err(|_| "the response is not UTF-8 text".to_owned())
 }

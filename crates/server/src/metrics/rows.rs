@@ -181,6 +181,10 @@ impl Metrics {
             self.cleartext.open.get() => Gauge "cleartext_connections",
                 "Connections without TLS at ports that use it";
             self.certificates.get() => ByPort "certificate_left_seconds", "Time until the certificate of a port expires";
+            self.certificate_lifetimes.get() => ByPort "certificate_lifetime_seconds",
+                "Time from the start to the end of that certificate's validity";
+            self.token_keys_age.seconds() => Gauge "token_keys_age_seconds",
+                "Time since the keys of `auth.jwks_url` were last fetched, or since the start; 0 without that setting";
             self.impostors.get() => Counter "impostors",
                 "Requests refused because they came in the name of a node with the certificate of another one";
             self.pauses.get() => Times "pause_seconds", "Time during which the process did not run, each time";

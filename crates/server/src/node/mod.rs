@@ -77,6 +77,7 @@ pub struct Node {
     addresses: Addresses,
     fatal: watch::Receiver<Option<Fatal>>,
     up: watch::Receiver<Option<Arc<up::Up>>>,
+    reload: watch::Sender<()>,
 }
 
 impl Node {
@@ -93,11 +94,11 @@ impl Node {
         let addresses = shared::addresses(&config, &deps.listeners)?;
         let (fatal_tx, fatal) = watch::channel(None);
         let (up_tx, up) = watch::channel(None);
-        let (of_keys, dials) = (Arc::clone(&deps.disk), Arc::clone(&deps.connector));
-        let keys = keys::of(&config.auth, of_keys, Arc::clone(&deps.clock), dials)?;
-        let (tokens, follow) = keys.unzip();
         let (clock, rng) = (Arc::clone(&deps.clock), Arc::clone(&deps.rng));
         let base = Base::new(clock, rng, &mode, fatal_tx);
+        let (of_keys, dials) = (Arc::clone(&deps.disk), Arc::clone(&deps.connector));
+        let (clock, metrics) = (Arc::clone(&deps.clock), Arc::clone(&base.metrics));
+        let (tokens, follow) = keys::of(&config.auth, of_keys, clock, dials, metrics)?.unzip();
         let (deps, certificates) = tls::over(deps, &config, Arc::clone(&base.metrics))?;
         let Deps {
             disk,
@@ -130,10 +131,11 @@ impl Node {
         })?);
         shared.run(pauses::watch(Arc::clone(&shared)));
         shared.run(memory::watch(Arc::clone(&shared)));
+        let reload = watch::Sender::new(());
         if let Some(follow) = follow {
-            shared.run(follow.run());
+            shared.run(follow.run(reload.subscribe()));
         }
-        shared.run(certificates.run());
+        shared.run(certificates.run(reload.subscribe()));
         let extra = mode.routes.clone().unwrap_or_default();
         shared.health.knows(shared.cluster.clone());
         listeners::serve_inner(ground, &shared, peer, &operators, extra);
@@ -145,7 +147,15 @@ impl Node {
             addresses,
             fatal,
             up,
+            reload,
         })
+    }
+
+    /// Rereads certificates, secrets and keys now, and fetches `auth.jwks_url`. It returns at once; the log has the
+    /// results. Whatever cannot be read stays as it was.
+    pub fn reload(&self) {
+        tracing::info!("reloading certificates and token keys");
+        self.reload.send_replace(());
     }
 
     /// Where the node is reached.

@@ -24,7 +24,7 @@ use super::early::Public;
 use super::shared::Shared;
 use super::up::Up;
 use super::{Mode, leave, listeners, readiness, settings};
-use crate::admin::{Admin, Rules, alive};
+use crate::admin::{Admin, Rules, SubjectRevoker, alive};
 use crate::codec;
 use crate::gauges::{applied, told};
 use crate::health::Condition;
@@ -320,6 +320,7 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Broker> 
 async fn edge(shared: &Arc<Shared>, mode: &Mode, handle: &ClusterHandle) -> Result<Edge> {
     let mut settings = settings::edge(&shared.config, mode)?;
     settings.auth.tokens.clone_from(&shared.tokens);
+    settings.auth.revoker = Some(Arc::new(revoker(shared, handle)));
     settings.presence.restarted = handle.identity().generation.0 > 1;
     let health = shared.health.clone();
     let deps = EdgeDeps {
@@ -338,6 +339,11 @@ async fn edge(shared: &Arc<Shared>, mode: &Mode, handle: &ClusterHandle) -> Resu
     Edge::build(settings, deps)
         .await
         .context("the edge failed to start")
+}
+
+fn revoker(shared: &Shared, handle: &ClusterHandle) -> SubjectRevoker {
+    let clock = Arc::clone(&shared.clock);
+    SubjectRevoker::new(handle.clone(), clock, &shared.config.auth)
 }
 
 fn services(
@@ -361,7 +367,7 @@ fn services(
         clock: Arc::clone(&shared.clock),
         health: shared.health.clone(),
         rng: Arc::clone(&shared.rng),
-        lifetime: shared.config.auth.max_lifetime,
+        revoker: revoker(shared, handle),
     };
     let services = PublicServices {
         publisher: edge.grpc_publisher(),

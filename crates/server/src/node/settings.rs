@@ -12,7 +12,7 @@ use fanfare_edge::limits::{Connections, Network, Rate};
 use fanfare_edge::token::Keys;
 
 use super::Mode;
-use crate::config::{Allowed, Auth, Config, Edge};
+use crate::config::{Allowed, Auth, Config, Edge, OneOrMany, origins};
 
 /// All but the keys that tokens are checked with.
 pub(super) fn edge(config: &Config, mode: &Mode) -> Result<EdgeConfig> {
@@ -21,6 +21,7 @@ pub(super) fn edge(config: &Config, mode: &Mode) -> Result<EdgeConfig> {
         anonymous: grants(&config.auth.anonymous)?,
         tokens: None,
         author: config.auth.author,
+        revoker: None,
     };
     // A page of a stranger that has another name lead here does what its visitor may do without a credential.
     let open = config.insecure_open || config.auth.anonymous != Allowed::default();
@@ -36,7 +37,7 @@ pub(super) fn edge(config: &Config, mode: &Mode) -> Result<EdgeConfig> {
     let origins = match (mode.loopback_origins, config.allowed_origins.is_empty()) {
         (true, _) => Origins::Loopback,
         (false, true) => Origins::SameHost,
-        (false, false) => Origins::Listed(lower(&config.allowed_origins)),
+        (false, false) => Origins::Listed(normalized(&config.allowed_origins, origins::origin)),
     };
     Ok(EdgeConfig {
         auth,
@@ -56,6 +57,7 @@ pub(super) fn edge(config: &Config, mode: &Mode) -> Result<EdgeConfig> {
         },
         sessions: SessionLimits {
             sessions: config.max_sessions,
+            topics: config.max_topics,
             per_address: config.per_ip.sessions,
             per_subject: config.per_subject.sessions,
             hello_timeout: config.hello_timeout,
@@ -91,12 +93,18 @@ fn who_is_let_in(config: &Config) -> String {
         jwks_url,
         issuer,
         audience,
+        subject_claim,
+        clock_skew,
         claim,
         max_lifetime,
         author,
         anonymous,
         user,
     } = &config.auth;
+    let sorted = |OneOrMany(values): &OneOrMany| {
+        let values: BTreeSet<&str> = values.iter().map(String::as_str).collect();
+        Vec::from_iter(values).join(" ")
+    };
     let mut all = vec![
         format!(
             "{} {author} {}",
@@ -105,8 +113,8 @@ fn who_is_let_in(config: &Config) -> String {
         ),
         // Each site may have its own way to one issuer.
         (!jwks_url.is_empty()).to_string(),
-        issuer.clone(),
-        audience.clone(),
+        sorted(issuer),
+        sorted(audience),
         claim.clone(),
     ];
     for allowed in [anonymous, user] {
@@ -122,6 +130,11 @@ fn who_is_let_in(config: &Config) -> String {
             let list: BTreeSet<&str> = list.iter().map(String::as_str).collect();
             all.push(list.into_iter().collect::<Vec<_>>().join(" "));
         }
+    }
+    // With the defaults, the text is that of releases which do not have these settings.
+    let defaults = Auth::default();
+    if (subject_claim, clock_skew) != (&defaults.subject_claim, &defaults.clock_skew) {
+        all.push(format!("{subject_claim} {}", clock_skew.as_millis()));
     }
     all.join("\n")
 }
@@ -157,8 +170,11 @@ fn networks(list: &[String]) -> Result<Vec<Network>> {
         .context("edge.trusted_proxies")
 }
 
-fn lower(list: &[String]) -> Vec<String> {
-    list.iter().map(|item| item.to_lowercase()).collect()
+/// The entries that can match. [`Config::doubts`] reports the others.
+fn normalized(list: &[String], normalize: fn(&str) -> Result<String, &'static str>) -> Vec<String> {
+    list.iter()
+        .filter_map(|entry| normalize(entry).ok())
+        .collect()
 }
 
 /// The hosts that requests may name beside loopback: those that are allowed, and the node's own. Operators and
@@ -168,7 +184,7 @@ fn hosts(config: &Edge) -> Vec<String> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         host.trim_matches(['[', ']']).to_lowercase()
     };
-    let mut hosts = lower(&config.allowed_hosts);
+    let mut hosts = normalized(&config.allowed_hosts, origins::host);
     hosts.push(config.listen.ip().to_string());
     if !config.advertise.is_empty() {
         hosts.push(name(&config.advertise));

@@ -11,7 +11,7 @@ use crate::config::Config;
 use crate::metrics::Metrics;
 
 const DAY: Duration = Duration::from_secs(86_400);
-/// Certificates that end sooner are told of.
+/// A certificate is reported this long before it expires, or in the last third of its lifetime if that is shorter.
 const SOON: Duration = Duration::from_secs(14 * 86_400);
 
 /// Since 1970.
@@ -27,7 +27,10 @@ pub fn ends_soon(shown: &Shown, now: Duration) -> Option<String> {
         return Some(format!("it expired on {}", date()));
     }
     let left = ends - now;
-    (left < SOON).then(|| match left.as_secs() / DAY.as_secs() {
+    let soon = shown
+        .lifetime()
+        .map_or(SOON, |lifetime| SOON.min(lifetime / 3));
+    (left < soon).then(|| match left.as_secs() / DAY.as_secs() {
         0 => format!("it expires within a day, on {}", date()),
         1 => format!("it expires in 1 day, on {}", date()),
         days => format!("it expires in {days} days, on {}", date()),
@@ -93,8 +96,12 @@ impl Ending {
     pub(super) fn look(&mut self, clock: &dyn Clock, metrics: &Metrics) {
         let (now, at) = (now(clock), clock.now());
         let port = self.key.split('.').next().unwrap_or(self.key);
-        if let Some(ends) = self.certificate.shown().and_then(|shown| shown.ends()) {
+        let shown = self.certificate.shown();
+        if let Some(ends) = shown.as_ref().and_then(Shown::ends) {
             metrics.certificates.set(port, ends.saturating_sub(now));
+        }
+        if let Some(lifetime) = shown.as_ref().and_then(Shown::lifetime) {
+            metrics.certificate_lifetimes.set(port, lifetime);
         }
         let word = self.word(now);
         let remark = word.as_ref();

@@ -1,5 +1,7 @@
 //! Certificates in files, as operators replace and break them.
 
+mod files;
+
 use std::path::PathBuf;
 
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,7 @@
 //! An issuer of the test's own on loopback, and a clock that is moved by hand.
 
+mod rotation;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -119,8 +121,6 @@ impl Published {
     fn auth(&self) -> Auth {
         Auth {
             jwks_url: format!("https://{}/keys", self.address),
-            issuer: "https://login.example".to_owned(),
-            audience: "push".to_owned(),
             ..Auth::default()
         }
     }
@@ -157,21 +157,31 @@ impl Hands {
 struct Node {
     hands: Hands,
     tokens: Tokens,
+    metrics: Arc<Metrics>,
+    reload: watch::Sender<()>,
     over: CancellationToken,
 }
 
 impl Node {
     fn begin(auth: &Auth, disk: Arc<dyn Disk>) -> Self {
+        Self::begin_with(auth, disk, Arc::new(TcpConnector))
+    }
+
+    fn begin_with(auth: &Auth, disk: Arc<dyn Disk>, connector: Arc<dyn Connector>) -> Self {
         let (hands, ground) = Hands::ground();
-        let connector = TlsConnector::trusting(Arc::new(TcpConnector), CA).unwrap();
-        let (tokens, follow) = begin(auth, disk, ground.clock, connector).unwrap().unwrap();
+        let connector = TlsConnector::trusting(connector, CA).unwrap();
+        let (metrics, (reload, reloads)) = (Arc::<Metrics>::default(), watch::channel(()));
+        let begun = begin(auth, disk, ground.clock, connector, Arc::clone(&metrics));
+        let (tokens, follow) = begun.unwrap().unwrap();
         let over = CancellationToken::new();
         ground
             .tracker
-            .spawn(over.clone().run_until_cancelled_owned(follow.run()));
+            .spawn(over.clone().run_until_cancelled_owned(follow.run(reloads)));
         Self {
             hands,
             tokens,
+            metrics,
+            reload,
             over,
         }
     }
@@ -203,41 +213,13 @@ impl Drop for Node {
 }
 
 #[tokio::test]
-async fn s20_a_new_key_of_an_issuer_is_fetched_for_the_first_token_that_names_it() {
-    let (old, new) = (only("rsa", "old"), only("p256", "new"));
-    let issuer = Published::open(Some(answer("200 OK", &old))).await;
-    let mut node = Node::begin(&issuer.auth(), Arc::new(RealDisk));
-    node.has(&old).await;
-    issuer.says(Some(answer("200 OK", &new)));
-    // They were fetched not long ago: nobody waits, whatever keys are made up.
-    node.hands.jump(Duration::from_secs(29));
-    for _ in 0..1_000 {
-        node.issuer().ask().await;
-    }
-    assert_eq!(issuer.times(), 1);
-    node.hands.jump(Duration::from_secs(1));
-    let (first, others) = (node.issuer().ask(), (0..1_000).map(|_| node.issuer().ask()));
-    futures_util::future::join_all(others).await;
-    first.await;
-    assert!(
-        node.tokens
-            .keys
-            .borrow()
-            .is_same(&Keys::set(&new).unwrap().0),
-        "whoever has them fetched waits for them"
-    );
-    assert_eq!(issuer.times(), 2);
-}
-
-#[tokio::test]
-async fn s21_whatever_an_issuer_answers_the_old_keys_serve() {
+async fn s21_the_old_keys_stay_in_use_while_an_issuer_sends_no_valid_set() {
     let good = only("rsa", "good");
     let issuer = Published::open(Some(answer("200 OK", &good))).await;
     let mut node = Node::begin(&issuer.auth(), Arc::new(RealDisk));
     node.has(&good).await;
     let key: serde_json::Value = serde_json::from_str(&good).unwrap();
     let many = serde_json::json!({ "keys": vec![key["keys"][0].clone(); 65] }).to_string();
-    let secret = only("secret", "secret");
     for (what, says) in [
         ("a redirect", answer("302 Found", "")),
         (
@@ -249,7 +231,6 @@ async fn s21_whatever_an_issuer_answers_the_old_keys_serve() {
             answer("200 OK", &format!("{good}{}", " ".repeat(1 << 20))),
         ),
         ("65 keys", answer("200 OK", &many)),
-        ("a secret alone", answer("200 OK", &secret)),
         ("garbage", answer("200 OK", "<html>")),
         ("nothing", String::new()),
     ] {

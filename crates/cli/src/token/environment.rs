@@ -1,0 +1,158 @@
+//! Signing tokens with what the environment offers: the secret of the node that a command runs next to, as under
+//! `kubectl exec`, or else that of `fanfare dev`.
+
+use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use fanfare_client::{Address, Admin, AdminError, Code, Endpoints, Machine, Secret, Tokens};
+use fanfare_core::grant::Grants;
+use fanfare_host::RealDisk;
+use fanfare_server::keys;
+use fanfare_server::token::Claims;
+use futures_util::future::{BoxFuture, FutureExt as _};
+
+use super::auth_or_dev;
+use crate::output;
+
+/// The subject that the audit log shows for a command that signed its own token.
+const SUBJECT: &str = "fanfare-command";
+const LIFETIME: Duration = Duration::from_secs(3_600);
+
+fn variable(name: &str) -> Option<String> {
+    Some(std::env::var_os(name)?.to_string_lossy().into_owned())
+}
+
+fn is_loopback(address: &Address) -> bool {
+    let host = address
+        .as_str()
+        .rsplit_once(':')
+        .map_or("", |(host, _)| host);
+    let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified())
+}
+
+/// Why a token of `fanfare dev` is not what the user wants, if the environment shows that.
+pub(super) fn not_for_dev() -> Option<String> {
+    for name in ["FANFARE_AUTH__SECRET", "FANFARE_AUTH__SECRET_FILE"] {
+        if variable(name).is_some() {
+            return Some(format!("{name} is empty"));
+        }
+    }
+    if variable("FANFARE_NAME").is_some() {
+        return Some("this is the environment of a node (FANFARE_NAME)".to_owned());
+    }
+    ["FANFARE_URL", "FANFARE_GRPC"]
+        .into_iter()
+        .find_map(|name| {
+            let urls = variable(name)?;
+            let mut addresses = urls
+                .split(',')
+                .filter_map(|url| Address::read(url.trim()).ok());
+            let is_remote = addresses.any(|address| !is_loopback(&address));
+            is_remote.then(|| format!("{name} names another machine"))
+        })
+}
+
+/// Lets an administrator without a credential fall back on the secret in the environment. Unless that is a node's own
+/// environment, the token is only sent to this machine, because the secret may belong to another cluster.
+pub fn or_node_secret(machine: Machine, endpoints: &Endpoints) -> Machine {
+    let is_local = variable("FANFARE_NAME").is_some() || endpoints.grpc.iter().all(is_loopback);
+    if !is_local {
+        return machine;
+    }
+    let tokens = Arc::new(NodeSecret(Arc::new(Fallback {
+        machine: machine.clone(),
+        endpoints: endpoints.clone(),
+        signer: OnceLock::new(),
+        needs_token: OnceLock::new(),
+    })));
+    Machine { tokens, ..machine }
+}
+
+struct NodeSecret(Arc<Fallback>);
+
+struct Fallback {
+    /// Has the credential that the user gave, if any.
+    machine: Machine,
+    endpoints: Endpoints,
+    /// Read at the first request without a credential. `None`: there is no secret.
+    signer: OnceLock<Option<Signer>>,
+    /// Set once a node has shown whether it asks for a credential.
+    needs_token: OnceLock<bool>,
+}
+
+struct Signer {
+    secrets: String,
+    claim: String,
+    lifetime: Duration,
+}
+
+impl Signer {
+    fn from_environment() -> Option<Self> {
+        let (auth, _) = auth_or_dev(None).ok().filter(|(_, is_of_dev)| !is_of_dev)?;
+        let secrets = keys::secrets(&auth, &RealDisk);
+        Some(Self {
+            secrets: secrets
+                .map_err(|why| output::note(&why.to_string()))
+                .ok()??,
+            claim: auth.claim,
+            lifetime: LIFETIME.min(auth.max_lifetime),
+        })
+    }
+}
+
+impl Fallback {
+    /// An open node that has no key yet refuses every token, so one is only sent after a request without it was refused.
+    async fn needs_token(&self) -> bool {
+        if let Some(known) = self.needs_token.get() {
+            return *known;
+        }
+        let anonymous = Admin::new(self.machine.clone(), &self.endpoints);
+        let is_refused = match anonymous.keys().await {
+            Ok(_) => false,
+            Err(AdminError::Refused(told))
+                if told.problem.code.known() == Some(Code::Unauthenticated) =>
+            {
+                true
+            }
+            // The node may be starting, so it is asked again before the next request.
+            Err(_) => return false,
+        };
+        *self.needs_token.get_or_init(|| is_refused)
+    }
+
+    async fn token(&self, renew: bool) -> Option<Secret> {
+        if let Some(given) = self.machine.tokens.token(renew).await {
+            return Some(given);
+        }
+        let signer = self.signer.get_or_init(Signer::from_environment).as_ref()?;
+        if !self.needs_token().await {
+            return None;
+        }
+        let claims = Claims {
+            subject: SUBJECT.to_owned(),
+            grants: Grants {
+                admin: true,
+                ..Grants::default()
+            },
+            issued_ms: self.machine.clock.wall_ms(),
+            lifetime: signer.lifetime,
+        };
+        claims
+            .sign(&signer.secrets, &signer.claim)
+            .ok()
+            .map(Secret::new)
+    }
+}
+
+impl Tokens for NodeSecret {
+    fn token(&self, renew: bool) -> BoxFuture<'static, Option<Secret>> {
+        let fallback = Arc::clone(&self.0);
+        async move { fallback.token(renew).await }.boxed()
+    }
+
+    fn taken(&self) {
+        self.0.machine.tokens.taken();
+    }
+}

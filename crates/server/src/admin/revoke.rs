@@ -1,0 +1,78 @@
+//! Revokes the tokens of a subject, for `POST /v1/revoke` and for gRPC.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fanfare_cluster::ClusterHandle;
+use fanfare_core::code::Code;
+use fanfare_core::credential::{Revoked, check_subject};
+use fanfare_core::name::TopicPattern;
+use fanfare_core::receipt::Refusal;
+use fanfare_core::view::Command;
+use fanfare_edge::Operator;
+use fanfare_edge::config::Revoker;
+use fanfare_host::Clock;
+use fanfare_rpc::public::Reply;
+use futures_util::future::FutureExt as _;
+
+use super::changes::record;
+use super::{CLOCK_OFF_MS, checked_wall_ms, knows_cluster};
+use crate::config::Auth;
+use crate::ground::millis;
+
+/// Records revocations in the metadata group.
+#[derive(Clone)]
+pub(crate) struct SubjectRevoker {
+    handle: ClusterHandle,
+    clock: Arc<dyn Clock>,
+    /// How long a node accepts a token after the time at which it was issued.
+    token_age: Duration,
+}
+
+impl SubjectRevoker {
+    pub(crate) fn new(handle: ClusterHandle, clock: Arc<dyn Clock>, auth: &Auth) -> Self {
+        let skew = auth.clock_skew.max(Duration::from_millis(CLOCK_OFF_MS));
+        Self {
+            handle,
+            clock,
+            token_age: auth.max_lifetime.saturating_add(skew),
+        }
+    }
+
+    async fn record(&self, subject: &str) -> Result<u64, Refusal> {
+        knows_cluster(&self.handle)?;
+        check_subject(subject).map_err(|why| {
+            Refusal::new(Code::InvalidArgument, format!("the subject {why}")).field("subject")
+        })?;
+        let at_ms = checked_wall_ms(&self.handle, &*self.clock)?;
+        let until_ms = at_ms.saturating_add(millis(self.token_age));
+        let row = Revoked { at_ms, until_ms };
+        let subject = subject.into();
+        record(&self.handle, Command::Revoke { subject, row }).await?;
+        Ok(at_ms)
+    }
+}
+
+impl Revoker for SubjectRevoker {
+    fn revoke(&self, operator: Operator, subject: String, topics: Vec<TopicPattern>) -> Reply<u64> {
+        let revoker = self.clone();
+        async move {
+            let revoked = revoker.record(&subject).await;
+            let mut touched = "tokens issued until now are no longer valid".to_owned();
+            if !topics.is_empty() {
+                let topics: Vec<_> = topics.iter().map(TopicPattern::as_str).collect();
+                touched.push_str(&format!("; topics: {}", topics.join(" ")));
+            }
+            operator.did("tokens revoked", &subject, &touched, &revoked);
+            revoked
+        }
+        .boxed()
+    }
+}
+
+impl fmt::Debug for SubjectRevoker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SubjectRevoker")
+    }
+}

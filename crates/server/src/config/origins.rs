@@ -1,0 +1,161 @@
+//! Brings the entries of `edge.allowed_origins` and `edge.allowed_hosts` into the form that browsers send.
+
+use super::Edge;
+
+/// An origin as `SCHEME://HOST[:PORT]` in lower case, without a default port or a path. An error says why no browser
+/// would send it.
+pub(crate) fn origin(entry: &str) -> Result<String, &'static str> {
+    let entry = entry.trim().to_ascii_lowercase();
+    let is_scheme = |scheme: &str| {
+        let allowed = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);
+        scheme.starts_with(|c: char| c.is_ascii_alphabetic()) && scheme.chars().all(allowed)
+    };
+    let parts = entry.split_once("://").filter(|parts| is_scheme(parts.0));
+    let (scheme, rest) = parts.ok_or(
+        "an origin is SCHEME://HOST[:PORT], such as https://app.example or capacitor://localhost",
+    )?;
+    let (name, port) = authority(rest)?;
+    let default_port = match scheme {
+        "http" => Some(80),
+        "https" => Some(443),
+        _ => None,
+    };
+    // Firefox and Safari give an extension a different host in each installation.
+    if name != "*" || default_port.is_some() {
+        check_name(name)?;
+    }
+    if name.strip_prefix("*.").is_some_and(is_top_level) {
+        return Err("a wildcard for a whole top-level domain would allow anybody's pages");
+    }
+    Ok(match port.filter(|port| Some(*port) != default_port) {
+        Some(port) => format!("{scheme}://{name}:{port}"),
+        None => format!("{scheme}://{name}"),
+    })
+}
+
+/// A host name in lower case, without a scheme, a port, a path or a final dot.
+pub(crate) fn host(entry: &str) -> Result<String, &'static str> {
+    let entry = entry.trim().to_ascii_lowercase();
+    if entry.parse::<std::net::IpAddr>().is_ok() {
+        return Ok(entry);
+    }
+    let rest = entry.split_once("://").map_or(&*entry, |(_, rest)| rest);
+    let name = authority(rest)?.0.trim_end_matches('.');
+    check_name(name)?;
+    Ok(name.to_owned())
+}
+
+/// Splits what follows the scheme into host and port, and drops the path.
+fn authority(rest: &str) -> Result<(&str, Option<u16>), &'static str> {
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
+    match authority.rsplit_once(':') {
+        Some((name, port)) if !authority.ends_with(']') => {
+            let port = port.parse().map_err(|_| "its port is not a number")?;
+            Ok((name, Some(port)))
+        }
+        Some(_) | None => Ok((authority, None)),
+    }
+}
+
+fn check_name(name: &str) -> Result<(), &'static str> {
+    let domain = name.strip_prefix("*.").unwrap_or(name);
+    let allowed = |c: char| c.is_ascii_alphanumeric() || "-._[]:".contains(c);
+    if !domain.is_ascii() {
+        Err(
+            "browsers send international names in their ASCII form (Punycode, `xn--…`), so write that",
+        )
+    } else if domain.contains('*') {
+        Err("`*` can only stand for the subdomains of a name, as in `*.app.example`")
+    } else if domain.is_empty() || !domain.chars().all(allowed) {
+        Err("it has no valid host name")
+    } else {
+        Ok(())
+    }
+}
+
+fn is_top_level(domain: &str) -> bool {
+    !domain.trim_end_matches('.').contains('.') && domain != "localhost"
+}
+
+/// Why an entry stops a node from starting. Existing configurations may have web origins that never match, so those
+/// only get a warning.
+pub(super) fn refused(entry: &str) -> Option<&'static str> {
+    let is_web = entry.starts_with("http://") || entry.starts_with("https://");
+    origin(entry).err().filter(|_| !is_web)
+}
+
+impl Edge {
+    /// Warnings about entries that can never match, or that allow more than they seem to.
+    pub(super) fn origin_warnings(&self) -> Vec<String> {
+        let never = |key, entry, why| format!("`{key}`: `{entry}` never matches: {why}");
+        let mut warnings = Vec::new();
+        for entry in &self.allowed_origins {
+            let has_path = entry.trim().trim_end_matches('/').matches('/').count() > 2;
+            match origin(entry) {
+                Err(why) => warnings.push(never("edge.allowed_origins", entry, why)),
+                Ok(origin) if has_path => warnings.push(format!(
+                    "`edge.allowed_origins`: `{entry}` allows all pages of {origin}, because an origin has no path"
+                )),
+                Ok(_) => {}
+            }
+        }
+        for entry in &self.allowed_hosts {
+            if let Err(why) = host(entry) {
+                warnings.push(never("edge.allowed_hosts", entry, why));
+            }
+        }
+        warnings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn origins_are_written_as_browsers_send_them() {
+        for (entry, sent) in [
+            ("capacitor://localhost", "capacitor://localhost"),
+            ("chrome-extension://abcdef/", "chrome-extension://abcdef"),
+            ("moz-extension://*", "moz-extension://*"),
+            (" HTTPS://App.example:443", "https://app.example"),
+            ("http://app.example:443/shop?a=b", "http://app.example:443"),
+            ("http://[::1]:80", "http://[::1]"),
+            ("https://*.app.example", "https://*.app.example"),
+        ] {
+            assert_eq!(origin(entry).as_deref(), Ok(sent));
+        }
+        for entry in [
+            "Push.example:8443",
+            "https://push.example/v1",
+            "push.example.",
+        ] {
+            assert_eq!(host(entry).as_deref(), Ok("push.example"));
+        }
+    }
+
+    #[test]
+    fn an_entry_that_never_matches_is_reported_and_only_refused_if_it_is_no_web_origin() {
+        for entry in ["*", "null", "app.example", "file://"] {
+            assert!(refused(entry).is_some(), "{entry}");
+        }
+        for (entry, warning) in [
+            ("https://bücher.example", "Punycode"),
+            ("https://*", "subdomains"),
+            ("https://*.com", "top-level domain"),
+            ("https://pr-*.app.example", "subdomains"),
+            ("http://localhost:*", "port"),
+            (
+                "https://app.example/shop",
+                "all pages of https://app.example,",
+            ),
+        ] {
+            let edge = Edge {
+                allowed_origins: vec![entry.to_owned()],
+                ..Edge::default()
+            };
+            assert_eq!(refused(entry), None);
+            assert!(edge.origin_warnings()[0].contains(warning), "{entry}");
+        }
+    }
+}

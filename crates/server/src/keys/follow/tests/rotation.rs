@@ -1,0 +1,172 @@
+//! Keys that appear and are withdrawn, issuers that fail, reloads, and proxies.
+
+use hyper_util::client::proxy::matcher::Matcher;
+
+use super::*;
+use crate::keys::check_url;
+use crate::keys::proxy::Proxied;
+use crate::keys::requests::PAUSE;
+
+const NO_KEYS: &str = r#"{"keys":[]}"#;
+
+/// An issuer with one key, `old`, and a node that has fetched it.
+async fn started() -> (Published, Node) {
+    let old = only("rsa", "old");
+    let issuer = Published::open(Some(answer("200 OK", &old))).await;
+    let mut node = Node::begin(&issuer.auth(), Arc::new(RealDisk));
+    node.has(&old).await;
+    (issuer, node)
+}
+
+impl Node {
+    fn remarks(&self) -> String {
+        self.metrics.remarks.get(|_| true).join("\n")
+    }
+
+    /// Lets the rate limit pass, and waits for the fetch that a token of this key causes.
+    async fn fetch_for(&self, key: &str) {
+        self.hands.jump(PAUSE);
+        self.issuer().ask(key).await;
+    }
+}
+
+#[tokio::test]
+async fn s20_a_new_key_is_fetched_at_once_for_the_first_token_that_names_it() {
+    let (issuer, node) = started().await;
+    let new = only("p256", "new");
+    issuer.says(Some(answer("200 OK", &new)));
+    futures_util::future::join_all((0..1_000).map(|_| node.issuer().ask("new"))).await;
+    let keys = node.tokens.keys.borrow().clone();
+    assert!(keys.is_same(&Keys::set(&new).unwrap().0));
+    assert_eq!(issuer.times(), 2);
+    assert_eq!(node.issuer().retry_after("old"), None, "it was withdrawn");
+}
+
+#[tokio::test]
+async fn an_unknown_key_is_only_rejected_after_a_later_fetch_and_fetches_are_limited() {
+    let (issuer, mut node) = started().await;
+    node.issuer().ask("made up").await;
+    assert_eq!(node.issuer().retry_after("made up"), None);
+    let new = only("p256", "new");
+    issuer.says(Some(answer("200 OK", &new)));
+    for key in (0..1_000).map(|n| n.to_string()).chain(["new".to_owned()]) {
+        node.issuer().ask(&key).await;
+        assert_eq!(node.issuer().retry_after(&key), Some(PAUSE));
+    }
+    assert_eq!(issuer.times(), 2);
+    // The fetch is made when the rate limit allows it, without another token.
+    node.hands.jump(PAUSE);
+    node.has(&new).await;
+    assert_eq!(node.issuer().retry_after("999"), None);
+    assert_eq!(issuer.times(), 3);
+}
+
+#[tokio::test]
+async fn a_failing_issuer_is_reported_and_its_new_key_is_not_rejected() {
+    let (issuer, node) = started().await;
+    let cut = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n{\r\nx";
+    let gzip = "HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\nContent-Length: 0\r\n\r\n";
+    for (response, cause) in [
+        (answer("503 Service Unavailable", ""), "503"),
+        (cut.to_owned(), "cut off"),
+        (gzip.to_owned(), "compressed"),
+    ] {
+        issuer.says(Some(response));
+        node.fetch_for("new").await;
+        assert!(node.issuer().retry_after("new").is_some());
+        let remarks = node.remarks();
+        assert!(
+            remarks.contains("`auth.jwks_url`") && remarks.contains(cause),
+            "{remarks}"
+        );
+    }
+    assert_eq!(node.metrics.token_keys_age.seconds(), 3 * PAUSE.as_secs());
+    issuer.says(Some(answer("200 OK", &only("p256", "new"))));
+    node.fetch_for("new").await;
+    assert_eq!(node.remarks(), "");
+    assert_eq!(node.metrics.token_keys_age.seconds(), 0);
+}
+
+#[tokio::test]
+async fn a_set_without_a_usable_key_withdraws_the_old_ones() {
+    for set in [NO_KEYS.to_owned(), only("secret", "secret")] {
+        let (issuer, mut node) = started().await;
+        issuer.says(Some(answer("200 OK", &set)));
+        node.reload.send_replace(());
+        node.has(NO_KEYS).await;
+        assert!(node.remarks().contains("are refused"), "{}", node.remarks());
+    }
+}
+
+#[tokio::test]
+async fn a_reload_withdraws_the_keys_of_one_file_although_another_is_unreadable() {
+    let dir = TempDir::new().unwrap();
+    let write = |name: &str, text: &str| {
+        let path = dir.path().join(name);
+        fanfare_host::replace_file(&RealDisk, dir.path(), &path, text.as_bytes()).unwrap();
+        path
+    };
+    let secret = "s".repeat(32);
+    let auth = Auth {
+        secret_file: write("secrets", &secret),
+        jwks_file: write("keys", &only("rsa", "leaked")),
+        ..Auth::default()
+    };
+    let mut node = Node::begin(&auth, Arc::new(RealDisk));
+    write("secrets", "too short");
+    write("keys", NO_KEYS);
+    node.reload.send_replace(());
+    let left = Keys::secrets(&secret).unwrap();
+    let withdrawn = node.tokens.keys.wait_for(|keys| keys.is_same(&left));
+    drop(tokio::time::timeout(SOON, withdrawn).await.unwrap());
+    assert!(node.remarks().contains("`auth.secret_file`"));
+}
+
+/// Accepts one tunnel, relays it to `target` whatever it asks for, and returns its request.
+async fn relay_once(proxy: &TcpListener, target: &str) -> String {
+    let (mut client, _) = proxy.accept().await.unwrap();
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        head.push(client.read_u8().await.unwrap());
+    }
+    let mut server = TcpConnector.connect(target).await.unwrap();
+    client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+    drop(tokio::io::copy_bidirectional(&mut client, &mut server).await);
+    String::from_utf8(head).unwrap()
+}
+
+#[tokio::test]
+async fn an_issuer_is_reached_through_a_proxy_unless_it_is_excluded() {
+    let set = only("rsa", "only");
+    let issuer = Published::open(Some(answer("200 OK", &set))).await;
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://anna:pw@{}", proxy.local_addr().unwrap());
+    let begin = |no_proxy: &str| {
+        let rules = Matcher::builder().https(url.as_str()).no(no_proxy).build();
+        let connector = Arc::new(Proxied::new(Arc::new(TcpConnector), rules));
+        Node::begin_with(&issuer.auth(), Arc::new(RealDisk), connector)
+    };
+    // Nobody serves the proxy yet, so this only works directly.
+    begin("127.0.0.0/8").has(&set).await;
+    let mut node = begin("other.example");
+    let both = async { tokio::join!(relay_once(&proxy, &issuer.address), node.has(&set)) };
+    let (request, ()) = tokio::time::timeout(SOON, both).await.unwrap();
+    assert!(request.starts_with(&format!("CONNECT {} ", issuer.address)));
+    assert!(request.contains("Basic YW5uYTpwdw=="), "{request}");
+}
+
+#[test]
+fn cleartext_is_allowed_for_loopback_only() {
+    for (url, address) in [
+        ("http://localhost/keys", "localhost:80"),
+        ("http://127.0.0.1:8180/keys", "127.0.0.1:8180"),
+        ("http://[::1]:8180/keys", "[::1]:8180"),
+        ("https://login.example/a@b", "https://login.example:443"),
+    ] {
+        assert_eq!(check_url(url).unwrap().1, address);
+    }
+    for host in ["login.example", "localhost.example", "192.0.2.1"] {
+        let why = check_url(&format!("http://{host}/keys")).unwrap_err();
+        assert!(why.contains("must begin with https://"));
+    }
+}
