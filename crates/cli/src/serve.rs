@@ -4,11 +4,11 @@ use std::pin::pin;
 use std::process;
 
 use fanfare_core::view::Addresses;
-use fanfare_server::config::Config;
-use fanfare_server::node::{Deps, Mode, Node, Removed};
+use fanfare_server::config::{Config, Layers};
+use fanfare_server::node::{Budgets, Deps, Mode, Node, Removed};
 use fanfare_server::telemetry;
 use tokio::runtime::Builder;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::args::Serve;
 use crate::failure::Failure;
@@ -33,9 +33,18 @@ pub fn run(args: &Serve) -> Result<(), Failure> {
     )?
 }
 
+/// Lowers the defaults of the memory budgets to what fits the memory limit of this process.
+pub fn fit_budgets(layers: &mut Layers) {
+    for (key, bytes) in Budgets::here(1).lowered() {
+        layers.default_to(key, i64::try_from(bytes).unwrap_or(i64::MAX));
+    }
+}
+
 async fn serve(config: Config, single: bool) -> Result<(), Failure> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    // From here on SIGHUP cannot end the process, even while the node starts or stops.
+    let hangup = signal(SignalKind::hangup())?;
     let stop = async move {
         tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
     };
@@ -50,7 +59,7 @@ async fn serve(config: Config, single: bool) -> Result<(), Failure> {
         false => "http",
     });
     let listening = |told: &Addresses| output::note(&line(&bound, told, schemes));
-    until(stop, config, deps, mode, listening).await
+    until(stop, hangup, config, deps, mode, listening).await
 }
 
 /// Where the node listens, and where others are told to find it if that is another address.
@@ -73,9 +82,10 @@ fn usage(error: &anyhow::Error) -> Failure {
     Failure::Usage(format!("{error:#}"))
 }
 
-/// Runs a node until `stop`, or until it must end.
+/// Runs a node until `stop`, or until it must end. At each `hangup` it reads its certificates and keys again.
 async fn until(
     stop: impl Future<Output = ()>,
+    mut hangup: Signal,
     config: Config,
     deps: Deps,
     mode: Mode,
@@ -92,9 +102,12 @@ async fn until(
         node = Box::pin(Node::start(config, deps, mode)) => node.map_err(|error| usage(&error))?,
     };
     listening(node.addresses());
-    let fatal = tokio::select! { biased;
-        fatal = node.ended() => Some(fatal),
-        () = stop => None,
+    let fatal = loop {
+        tokio::select! { biased;
+            fatal = node.ended() => break Some(fatal),
+            () = &mut stop => break None,
+            Some(()) = hangup.recv() => node.reload(),
+        }
     };
     match fatal {
         // What a node cannot trust it does not write out either: no stages.

@@ -7,9 +7,20 @@ use fanfare_core::view::{Command, View};
 
 use crate::shared::Shared;
 
-/// Proposes this node's budget until the view of this run has it, and again if it is lost.
+/// Keeps this node's current budget in the view.
 pub(crate) async fn tell(shared: Arc<Shared>, me: Identity) {
-    let history = shared.config.history_budget;
+    let mut budget = shared.history_budget.subscribe();
+    loop {
+        let history = *budget.borrow_and_update();
+        tokio::select! { biased;
+            _ = budget.changed() => {}
+            () = propose(&shared, me, history) => return,
+        }
+    }
+}
+
+/// Proposes a budget until the view of this run has it, and again if it is lost.
+async fn propose(shared: &Arc<Shared>, me: Identity, history: u64) {
     let told = Command::SetBudget {
         node: me.node,
         generation: me.generation,

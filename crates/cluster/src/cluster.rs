@@ -36,6 +36,12 @@ impl Cluster {
         Arc::new(self.clone())
     }
 
+    /// Changes how many bytes of history this node may hold. The leaders of its shards trim them to fit, on all
+    /// replicas.
+    pub fn set_history_budget(&self, bytes: u64) {
+        self.shared.history_budget.send_replace(bytes);
+    }
+
     /// How far the node is; `None` before `start` has looked for the marker.
     #[must_use]
     pub fn stage(&self) -> Option<Stage> {

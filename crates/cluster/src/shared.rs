@@ -57,6 +57,7 @@ pub(crate) struct Shared {
     pub(crate) detector: Mutex<Detector>,
     /// The last heartbeat of each node.
     pub(crate) heartbeats: Mutex<BTreeMap<NodeId, Heartbeat>>,
+    pub(crate) view_hash: Mutex<CachedHash>,
     /// Nodes whose addresses lead to another cluster.
     pub(crate) astray: Mutex<BTreeSet<NodeId>>,
     /// Addresses that have not answered the last call.
@@ -71,16 +72,27 @@ pub(crate) struct Shared {
     pub(crate) ahead: Mutex<BTreeMap<NodeId, i64>>,
     /// True while nobody who was asked knows of a cluster.
     pub(crate) no_cluster: watch::Sender<bool>,
+    /// Bytes of history that this node may hold at present.
+    pub(crate) history_budget: watch::Sender<u64>,
     pub(crate) renewals: Renewals,
     pub(crate) namesakes: Namesakes,
     /// What the data directory told of its renewals when this run began.
     pub(crate) renewed: OnceLock<Option<Renewed>>,
 }
 
+/// The hash of one version of the view, once it is computed.
+#[derive(Debug, Default)]
+pub(crate) struct CachedHash {
+    pub(crate) version: u64,
+    pub(crate) since: std::time::Duration,
+    pub(crate) crc: Option<u32>,
+}
+
 impl Shared {
     pub(crate) fn new(config: Config, deps: Deps) -> Self {
         let detector = Detector::new(config.times.suspect, config.times.away);
         Self {
+            history_budget: watch::Sender::new(config.history_budget),
             config,
             deps,
             stage: watch::Sender::new(None),
@@ -98,6 +110,7 @@ impl Shared {
             hint_file: Turns::default(),
             detector: Mutex::new(detector),
             heartbeats: Mutex::new(BTreeMap::new()),
+            view_hash: Mutex::default(),
             astray: Mutex::default(),
             missed: Mutex::default(),
             not_met: watch::Sender::new(None),

@@ -32,7 +32,7 @@ use crate::auth::Access;
 use crate::client::Client;
 use crate::config::{EdgeDeps, PublishLimits};
 use crate::directory::{Directory, no_shards};
-use crate::limits::Subjects;
+use crate::limits::{Pressure, Subjects};
 use crate::metrics::Metrics;
 use crate::publishers::{Publishers, Sent, Who};
 use dispatcher::{Inbox, Input};
@@ -64,6 +64,7 @@ struct Shared {
     subjects: Subjects,
     access: Arc<Access>,
     backlog: Arc<Backlog>,
+    pressure: Arc<Pressure>,
 }
 
 impl Publisher {
@@ -93,6 +94,7 @@ impl Publisher {
             publishers: Publishers::default(),
             access,
             backlog: deps.backlog.clone(),
+            pressure: deps.pressure.clone(),
         };
         Self {
             shared: Arc::new(shared),
@@ -385,6 +387,10 @@ impl PublishStream {
         let subjects = &self.shared.subjects;
         let within = subjects.publish(now, rights.subject.as_ref(), draft.cost());
         within.map_err(|refusal| refusal.topic(topic.clone()))?;
+        if !self.shared.pressure.admit(draft.cost()) {
+            let refusal = self.overloaded("this node is low on memory");
+            return Err(refusal.topic(topic.clone()));
+        }
         self.shared.directory.shard_of(topic).ok_or_else(|| {
             let refusal = no_shards().as_publish();
             refusal.topic(topic.clone())

@@ -57,7 +57,8 @@ impl Process {
                     ..Mode::default()
                 };
                 let listening = |at: &Addresses| says.send(at.clone()).unwrap();
-                until(told, config, deps, mode, listening).await
+                let hangup = signal(SignalKind::hangup())?;
+                until(told, hangup, config, deps, mode, listening).await
             };
             let ended = runtime::run(&mut Builder::new_multi_thread(), node);
             ends.send(ended.unwrap()).unwrap();

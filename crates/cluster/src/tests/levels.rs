@@ -115,6 +115,19 @@ async fn a_cluster_of_the_first_level_is_told_nothing_that_its_binaries_cannot_r
 }
 
 #[tokio::test]
+async fn a_budget_that_changes_while_a_node_runs_reaches_the_others() {
+    let mut world = World::of(&THREE, 25);
+    world.history_budget = 7_000;
+    let nodes = world.found(1).await;
+    let (node, handle) = &nodes[2];
+    let id = handle.identity().node;
+    for budget in [3_000, 7_000] {
+        node.cluster.set_history_budget(budget);
+        until(&nodes[0].1, |view| view.nodes[&id].history_budget == budget).await;
+    }
+}
+
+#[tokio::test]
 async fn the_first_level_ends_only_when_no_replica_is_on_its_way() {
     let shard = ShardId(0);
     let mut world = World::of(&["n1"], 24);

@@ -1,23 +1,51 @@
-//! Whether the node is short of memory: then it takes no more sessions, before it is ended for it. Publishes go
-//! on: they have bounds of their own, and for each of them the oldest of a full history goes.
+//! Whether the node is short of memory. Then it takes no more sessions, and only as many bytes of messages as it
+//! has room for, before the system kills it.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
 
+const UNLIMITED: u64 = u64::MAX;
+
 /// Set by who watches the memory, asked by who would use it.
-#[derive(Debug, Default)]
-pub struct Pressure(AtomicBool);
+#[derive(Debug)]
+pub struct Pressure {
+    high: AtomicBool,
+    /// Bytes that may be published until the memory is measured again.
+    allowance: AtomicU64,
+}
+
+impl Default for Pressure {
+    fn default() -> Self {
+        Self {
+            high: AtomicBool::new(false),
+            allowance: AtomicU64::new(UNLIMITED),
+        }
+    }
+}
 
 impl Pressure {
-    /// True if that is news.
-    pub fn set(&self, high: bool) -> bool {
-        self.0.swap(high, Ordering::Relaxed) != high
+    pub fn set(&self, high: bool) {
+        self.high.store(high, Ordering::Relaxed);
     }
 
     pub fn is_high(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+        self.high.load(Ordering::Relaxed)
+    }
+
+    /// Limits the bytes that may be published from now on; `None` lifts the limit.
+    pub fn allow(&self, bytes: Option<u64>) {
+        let bytes = bytes.unwrap_or(UNLIMITED);
+        self.allowance.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Takes a message's bytes from the allowance, or returns false if it is used up. The last message may exceed
+    /// what is left, so that large messages are not refused for good.
+    pub(crate) fn admit(&self, bytes: u64) -> bool {
+        let take = |left: u64| (left != UNLIMITED && left > 0).then(|| left.saturating_sub(bytes));
+        let order = Ordering::Relaxed;
+        self.allowance.fetch_update(order, order, take) != Err(0)
     }
 }
 

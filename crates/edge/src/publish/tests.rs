@@ -79,6 +79,20 @@ async fn drafts_of_a_stream_are_placed_in_the_order_of_submission() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_that_is_low_on_memory_takes_only_its_allowance() {
+    let world = World::default();
+    let (edge, deps, _view) = world.edge(EdgeConfig::default()).await;
+    let publish = |text| submit(&edge.publisher().stream(), draft(text, None));
+    deps.pressure.allow(Some(1));
+    assert_eq!(offset(publish("a").await), 1);
+    let refused = code(publish("b").await);
+    assert_eq!(refused, (Code::Overloaded, Outcome::NotPlaced));
+    deps.pressure.allow(None);
+    assert_eq!(offset(publish("c").await), 2);
+    assert_eq!(world.placed("news"), ["a", "c"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_moved_leader_is_followed_in_order() {
     let world = World::default();
     let (edge, ..) = world.edge(EdgeConfig::default()).await;

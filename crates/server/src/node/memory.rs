@@ -1,60 +1,84 @@
-//! Looks how much memory the process takes. A node that is near the end of it refuses what would take more,
-//! before the system ends it with all that it holds.
+//! Measures how much memory the process takes. A node that is near its limit refuses what would take more, and has
+//! its history trimmed, before the system kills it.
+
+mod budgets;
+mod guard;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use fanfare_host::{MemoryUse, memory_use};
 
 use super::shared::Shared;
+pub use budgets::Budgets;
+use guard::{Decision, Guard};
 
-/// Between two looks.
-const LOOK: Duration = Duration::from_secs(1);
-/// Of what there is, in percent.
-const MOST: u64 = 90;
+/// The percentage of the limit at which the log reports recovery. It is lower than that of the warning, so that a node
+/// that stays near its limit does not flood the log.
+const RECOVERED: u64 = 85;
 
-/// Looks as long as the node runs.
+/// Measures as long as the node runs.
 pub(super) async fn watch(shared: Arc<Shared>) {
+    // Nothing is known of it on some systems.
+    let Some(mut memory) = memory_use() else {
+        return;
+    };
+    if let Some(warning) = budgets::exceeding(&shared.config, memory.most) {
+        tracing::warn!("{warning}");
+    }
+    let mut budget = shared.config.history.budget;
+    let mut guard = Guard::new(budget);
+    let mut warned = false;
     loop {
-        // Nothing is known of it on some systems.
-        let Some(used) = memory_use() else { return };
-        look(&shared, used);
-        shared.clock.sleep(LOOK).await;
+        let decision = guard.measured(shared.clock.now(), memory);
+        apply(&shared, memory, decision);
+        warned = report(warned, decision.high, memory);
+        if decision.history_budget != budget {
+            change_budget(&shared, budget, decision.history_budget);
+            budget = decision.history_budget;
+        }
+        shared.clock.sleep(decision.next).await;
+        // A measurement fails while the process has no file descriptor left.
+        memory = memory_use().unwrap_or(memory);
     }
 }
 
-fn look(shared: &Shared, MemoryUse { resident, most }: MemoryUse) {
+fn apply(shared: &Shared, MemoryUse { resident, most }: MemoryUse, decision: Decision) {
     let gauges = &shared.metrics.gauges;
     gauges.memory.set(resident);
     gauges.memory_limit.set(most);
-    let high = is_high(resident, most);
-    if !shared.pressure.set(high) {
-        return;
-    }
+    gauges.history_budget.set(decision.history_budget);
+    shared.pressure.allow(decision.allowance);
+    shared.pressure.set(decision.high);
+}
+
+/// Logs when memory gets short and when that is over, and returns whether the warning still stands.
+fn report(warned: bool, high: bool, MemoryUse { resident, most }: MemoryUse) -> bool {
     let (mib, of) = (resident >> 20, most >> 20);
-    match high {
-        true => tracing::warn!(
+    if high && !warned {
+        tracing::warn!(
             mib,
             of,
-            "memory is almost full: new sessions are refused. Lower the budgets (`history.budget`, \
-             `edge.tail_bytes`, `edge.waiting_bytes`), or give the node more memory"
-        ),
-        false => tracing::info!(mib, of, "memory is available again"),
+            "memory is almost full: new sessions are refused, and publishes may be. Lower the budgets \
+             (`history.budget`, `edge.tail_bytes`, `edge.waiting_bytes`), or give the node more memory"
+        );
+        return true;
     }
+    if warned && resident < most / 100 * RECOVERED {
+        tracing::info!(mib, of, "memory is available again");
+        return false;
+    }
+    warned
 }
 
-fn is_high(resident: u64, most: u64) -> bool {
-    resident / MOST >= most / 100
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nine_tenths_are_too_much() {
-        let gib = |tenths: u64| (tenths << 30) / 10;
-        assert!(!is_high(gib(89) / 10, gib(10)));
-        assert!(is_high(gib(91) / 10, gib(10)));
+fn change_budget(shared: &Shared, from: u64, to: u64) {
+    shared.cluster.set_history_budget(to);
+    let mib = to >> 20;
+    match to < from {
+        true => tracing::warn!(
+            mib,
+            "`history.budget` does not fit the memory limit and is lowered for now: the oldest messages are \
+             dropped, on all replicas of this node's shards"
+        ),
+        false => tracing::info!(mib, "the history budget is raised again"),
     }
 }

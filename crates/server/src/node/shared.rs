@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 use super::base::{Base, fail};
 use super::settings::access;
 use super::up::Begun;
-use super::{Listeners, Mode};
+use super::{Budgets, Listeners, Mode};
 use crate::codec;
 use crate::config::Config;
 use crate::health::Condition;
@@ -216,9 +216,11 @@ async fn open_store(
     options.snapshot_after = config.log.snapshot_after;
     options.log_budget = config.log.budget;
     let index = (config.log.budget / INDEX_SHARE).max(LEAST_INDEX);
-    options.index_bytes = usize::try_from(index).unwrap_or(usize::MAX);
+    let budgets = Budgets::here(1);
+    options.index_bytes = budgets.log_index(usize::try_from(index).unwrap_or(usize::MAX));
     options.metrics = Arc::clone(&base.metrics.store);
-    options.cache_bytes = mode.log_cache.unwrap_or(options.cache_bytes);
+    let cache = budgets.log_cache(options.cache_bytes);
+    options.cache_bytes = mode.log_cache.unwrap_or(cache);
     if config.log.reserve > 0 {
         options.reserve = Reserve {
             bytes: config.log.reserve,
