@@ -1,6 +1,7 @@
 //! `fanfare dev`: whole nodes in this process and a list of what to try.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use fanfare_server::config::{Edge, LogFormat, Logs};
@@ -32,7 +33,7 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
     })
     .map_err(usage)?;
     let nodes: Option<Vec<Addresses>> = (1..=args.nodes)
-        .map(|i| Addresses::of(i, args.port_offset))
+        .map(|i| Some(Addresses::of(i, args.port_offset)?.listening_on(args.listen)))
         .collect();
     let nodes = nodes
         .ok_or_else(|| Failure::Usage("--port-offset: too large, ports end at 65535".to_owned()))?;
@@ -55,7 +56,10 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         trials: Vec::new(),
         auth: token::auth_or_dev(None)?.0,
         closed: false,
-        edge: Edge::default(),
+        edge: Edge {
+            allowed_hosts: args.allow_host.clone(),
+            ..Edge::default()
+        },
     };
     output::note(&format!(
         "starting {}, data in {} …",
@@ -64,7 +68,14 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
     ));
     let cluster = Cluster::start(&plan).map_err(usage)?;
     // The cluster is there, whether anybody reads so or not.
-    output::line(&welcome(&plan)).ok();
+    output::line(&welcome(&plan, in_container())).ok();
+    if !args.listen.is_loopback() {
+        output::note(&format!(
+            "warning: the nodes listen on {} without authentication. Everybody who can reach these ports can read, \
+             publish and delete, so do not expose them to a network that you do not trust",
+            args.listen
+        ));
+    }
     let ended = runtime::run(&mut Builder::new_current_thread(), until_told(&cluster))??;
     output::note("stopping …");
     cluster.stop();
@@ -90,23 +101,46 @@ async fn until_told(cluster: &Cluster) -> Result<Option<String>, Failure> {
     }
 }
 
-fn welcome(plan: &Plan) -> String {
+/// Docker and Podman each leave a file in their containers.
+fn in_container() -> bool {
+    let marks = ["/.dockerenv", "/run/.containerenv"];
+    marks.iter().any(|mark| Path::new(mark).exists())
+}
+
+/// Says who can reach the nodes, and how to let others in.
+fn access(plan: &Plan, in_container: bool) -> &'static str {
+    let loopback = plan.nodes.iter().all(|node| node.edge.ip().is_loopback());
+    match (loopback, in_container) {
+        (true, false) => "Everybody on this machine can publish and subscribe.",
+        (true, true) => {
+            "Only this container can reach the nodes. For `docker run -p`, add --listen 0.0.0.0.\n\
+             Everybody on this machine can publish and subscribe."
+        }
+        (false, _) => {
+            "From elsewhere, use an IP address, or a name that you allow with --allow-host.\n\
+             In a container, publish the ports of all nodes under the same numbers."
+        }
+    }
+}
+
+fn welcome(plan: &Plan, in_container: bool) -> String {
+    let nodes: Vec<_> = plan.nodes.iter().map(|node| node.reachable()).collect();
     let mut text = String::from("\nfanfare is up.\n\n");
-    for (i, node) in plan.nodes.iter().enumerate() {
+    for (i, node) in nodes.iter().enumerate() {
         let number = i + 1;
         text += &format!(
             "  n{number}   http://{}   grpc {}   ops http://{}\n",
             node.edge, node.grpc, node.ops
         );
     }
-    let (first, last) = (plan.nodes.first(), plan.nodes.last());
+    let (first, last) = (nodes.first(), nodes.last());
     let (Some(first), Some(last)) = (first, last) else {
         return text;
     };
     // Else the commands find them by themselves.
     if Addresses::of(1, 0).is_some_and(|usual| usual.edge != first.edge) {
         let all = |at: fn(&Addresses) -> SocketAddr| {
-            let urls = plan.nodes.iter().map(|node| format!("http://{}", at(node)));
+            let urls = nodes.iter().map(|node| format!("http://{}", at(node)));
             urls.collect::<Vec<_>>().join(",")
         };
         text += &format!(
@@ -131,12 +165,14 @@ Open http://{first}/ in a browser to see it at work. Or try this in another term
   curl 'http://{last}/v1/poll?topic=news'
   curl -X POST 'http://{first}/dev/nodes/{n}/kill'    # and …/start; also stop, pause, resume
 
-Everybody on this machine can publish and subscribe. To try out permissions, use tokens: fanfare token issue --help
+{access}
+To try out permissions, use tokens: fanfare token issue --help
 Press Ctrl-C to stop. The data is kept in {dir}.
 ",
         first = first.edge,
         last = last.edge,
-        n = plan.nodes.len(),
+        n = nodes.len(),
+        access = access(plan, in_container),
         dir = plan.dir.display(),
     );
     text

@@ -1,13 +1,14 @@
 //! Whole nodes in one process, each with a runtime of its own, to be killed and started again: for
 //! `fanfare dev` and for tests. No other mode has this.
 
+mod callers;
 mod host;
 mod metadata;
 mod page;
 mod picture;
 mod routes;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -20,7 +21,9 @@ use fanfare_host::{Disk as _, Faults, Open, RealDisk, Trials};
 use parking_lot::Mutex;
 
 use crate::config::{Auth, Config, Edge};
-use crate::node::{Look, Mode};
+use crate::crowd::Room;
+use crate::node::{Budgets, Look, Mode};
+use callers::Callers;
 use host::Host;
 
 /// Shards of a dev cluster.
@@ -51,6 +54,27 @@ impl Addresses {
             peer: local(7069)?,
             ops: local(9099)?,
         })
+    }
+
+    /// The same with the ports for clients on another address. Those for nodes and operators stay on loopback.
+    #[must_use]
+    pub fn listening_on(mut self, ip: IpAddr) -> Self {
+        self.edge.set_ip(ip);
+        self.grpc.set_ip(ip);
+        self
+    }
+
+    /// The addresses to connect to: a port that listens on all addresses is reached on loopback.
+    #[must_use]
+    pub fn reachable(mut self) -> Self {
+        for address in [&mut self.edge, &mut self.grpc] {
+            match address.ip() {
+                IpAddr::V4(Ipv4Addr::UNSPECIFIED) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
+                IpAddr::V6(Ipv6Addr::UNSPECIFIED) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
+                IpAddr::V4(_) | IpAddr::V6(_) => {}
+            }
+        }
+        self
     }
 }
 
@@ -148,6 +172,10 @@ impl Cluster {
         let seeds = plan.nodes.iter().take(founders);
         let seeds: Vec<String> = seeds.map(|n| n.peer.to_string()).collect();
         let edges: Vec<SocketAddr> = plan.nodes.iter().map(|n| n.edge).collect();
+        let callers = match edges.iter().all(|edge| edge.ip().is_loopback()) {
+            true => Callers::local(&plan.edge.allowed_hosts),
+            false => Callers::remote(&plan.edge.allowed_hosts),
+        };
         let cluster = Arc::new_cyclic(|weak: &Weak<Self>| {
             let host = |(at, addresses): (usize, &Addresses)| {
                 let config = config(at + 1, addresses, &seeds, plan);
@@ -155,8 +183,8 @@ impl Cluster {
                 let host = Host::new(
                     config,
                     Mode {
-                        routes: Some(routes::router(weak.clone())),
-                        page: Some(page::router(&edges)),
+                        routes: Some(routes::router(weak.clone(), callers.clone())),
+                        page: Some(page::router(&edges, callers.clone())),
                         loopback_origins: true,
                         init,
                         times: plan.times,
@@ -169,7 +197,7 @@ impl Cluster {
                     plan.faults.get(at).cloned(),
                 );
                 Slot {
-                    edge: addresses.edge,
+                    edge: page::address(addresses.edge),
                     host: Mutex::new(host),
                     seen: Mutex::new(Seen {
                         phase: Phase::Down,
@@ -285,6 +313,14 @@ fn config(number: usize, addresses: &Addresses, seeds: &[String], plan: &Plan) -
     config.grpc.listen = addresses.grpc;
     config.peer.listen = addresses.peer;
     config.ops.listen = addresses.ops;
+    let reachable = addresses.reachable();
+    if reachable != *addresses {
+        config.edge.advertise = reachable.edge.to_string();
+        config.grpc.advertise = reachable.grpc.to_string();
+    }
+    // Nobody chose these limits, so they are fitted to the machine without a warning.
+    config.edge.max_sessions = config.edge.max_sessions.min(Room::here().sessions);
+    Budgets::here(plan.nodes.len() as u64).lower(&mut config);
     // Small segments: three logs of a laptop's dev cluster should not take half a gigabyte.
     config.log.segment = 8 << 20;
     if let Some(logs) = plan.logs {
@@ -354,6 +390,15 @@ mod tests {
         assert_eq!((first.peer.port(), first.ops.port()), (7070, 9100));
         assert_eq!(Addresses::of(3, 100).unwrap().edge.port(), 8182);
         assert!(Addresses::of(9, 60_000).is_none());
+    }
+
+    #[test]
+    fn only_the_ports_for_clients_leave_loopback() {
+        let usual = Addresses::of(1, 0).unwrap();
+        let open = usual.listening_on(Ipv4Addr::UNSPECIFIED.into());
+        assert!(open.edge.ip().is_unspecified() && open.grpc.ip().is_unspecified());
+        assert_eq!((open.peer, open.ops), (usual.peer, usual.ops));
+        assert_eq!(open.reachable(), usual);
     }
 
     #[test]

@@ -2,12 +2,15 @@
 //! fetch nothing from elsewhere; what the page does is in `page/`.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
-use http::{HeaderValue, StatusCode, header};
+use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+
+use super::Callers;
 
 struct File {
     name: &'static str,
@@ -53,21 +56,47 @@ const FILES: &[File] = files! {
 };
 
 /// `/` and `/dev/page/NAME`. The page may talk to these edges and to nobody else.
-pub(super) fn router(edges: &[SocketAddr]) -> Router {
-    let policy = HeaderValue::try_from(policy(edges)).ok();
+pub(super) fn router(edges: &[SocketAddr], callers: Callers) -> Router {
+    let edges = edges.into();
     Router::new()
         .route("/", get(index))
         .route("/dev/page/{name}", get(file))
-        .with_state(policy)
+        .with_state(Site { edges, callers })
 }
 
-async fn index(State(policy): State<Option<HeaderValue>>) -> Response {
-    serve(&INDEX, policy)
+/// An edge's address as the page is told it. The page takes 127.0.0.1 to mean the host that it was loaded from.
+pub(super) fn address(edge: SocketAddr) -> SocketAddr {
+    match edge.ip().is_unspecified() {
+        true => SocketAddr::from(([127, 0, 0, 1], edge.port())),
+        false => edge,
+    }
 }
 
-async fn file(State(policy): State<Option<HeaderValue>>, Path(name): Path<String>) -> Response {
+#[derive(Clone)]
+struct Site {
+    edges: Arc<[SocketAddr]>,
+    callers: Callers,
+}
+
+impl Site {
+    fn policy(&self, uri: &Uri, headers: &HeaderMap) -> Option<HeaderValue> {
+        let host = self.callers.host(uri, headers);
+        policy(&self.edges, host.as_deref()).try_into().ok()
+    }
+}
+
+async fn index(State(site): State<Site>, uri: Uri, headers: HeaderMap) -> Response {
+    serve(&INDEX, site.policy(&uri, &headers))
+}
+
+async fn file(
+    State(site): State<Site>,
+    Path(name): Path<String>,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Response {
     match FILES.iter().find(|file| file.name == name) {
-        Some(file) => serve(file, policy),
+        Some(file) => serve(file, site.policy(&uri, &headers)),
         None => (StatusCode::NOT_FOUND, "there is no such file\n").into_response(),
     }
 }
@@ -91,19 +120,23 @@ fn serve(file: &File, policy: Option<HeaderValue>) -> Response {
 }
 
 /// No inline script or style, nothing of other machines, and no frame around it: another page must
-/// not trick a hand into its buttons.
-fn policy(edges: &[SocketAddr]) -> String {
+/// not trick a hand into its buttons. `own` is the host under which the page was requested.
+fn policy(edges: &[SocketAddr], own: Option<&str>) -> String {
     let mut policy = String::from(
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
          base-uri 'none'; form-action 'none'; frame-ancestors 'none'; connect-src 'self'",
     );
     for edge in edges {
         let port = edge.port();
-        let mut hosts = vec![edge.ip().to_string()];
-        if edge.ip().is_loopback() {
-            hosts.push("localhost".to_owned());
-        }
+        let mut hosts = match edge.ip() {
+            ip if ip.is_unspecified() => Vec::new(),
+            ip if ip.is_loopback() => vec![ip.to_string(), "localhost".to_owned()],
+            ip => vec![ip.to_string()],
+        };
+        hosts.extend(own.map(str::to_owned).filter(|own| !hosts.contains(own)));
         for host in hosts {
+            // A policy has no syntax for an IPv6 address.
+            let host = if host.contains(':') { "*" } else { &host };
             policy += &format!(" http://{host}:{port} ws://{host}:{port}");
         }
     }
@@ -157,11 +190,17 @@ mod tests {
 
     #[test]
     fn the_policy_names_the_edges_and_nobody_else() {
-        let policy = policy(&["127.0.0.1:8080".parse().unwrap()]);
+        let policy = policy(&["127.0.0.1:8080".parse().unwrap()], Some("localhost"));
         assert!(policy.ends_with(
             "connect-src 'self' http://127.0.0.1:8080 ws://127.0.0.1:8080 \
              http://localhost:8080 ws://localhost:8080"
         ));
         assert!(!policy.contains('*') && !policy.contains("unsafe"));
+    }
+
+    #[test]
+    fn edges_that_listen_everywhere_are_named_as_the_page_was() {
+        let policy = policy(&["0.0.0.0:8081".parse().unwrap()], Some("192.0.2.7"));
+        assert!(policy.ends_with("'self' http://192.0.2.7:8081 ws://192.0.2.7:8081"));
     }
 }

@@ -1,5 +1,5 @@
 //! `GET /dev/cluster` and `POST /dev/nodes/{i}/{kill,start,stop,pause,resume}`: only in `dev`, only
-//! for this machine's own pages and programs.
+//! for its own pages and for programs.
 
 use std::sync::Weak;
 
@@ -11,29 +11,23 @@ use axum::{Json, Router};
 use http::{HeaderValue, StatusCode, header};
 use serde::Deserialize;
 
-use super::{Act, Cluster, picture};
-use crate::ops::{host_is_local, is_local};
+use super::{Act, Callers, Cluster, picture};
 
 /// The routes, which act on a cluster as long as it is there.
-pub(super) fn router(cluster: Weak<Cluster>) -> Router {
+pub(super) fn router(cluster: Weak<Cluster>, callers: Callers) -> Router {
     Router::new()
         .route("/dev/cluster", get(cluster_now))
         .route("/dev/nodes/{node}/{act}", post(act))
         .with_state(cluster)
-        .route_layer(middleware::from_fn(only_here))
+        .route_layer(middleware::from_fn_with_state(callers, only_here))
 }
 
-/// Refuses pages of other machines: any page can send a request to loopback. Those of this machine
-/// may come from any port: a node's page goes on when its node is gone.
-async fn only_here(request: Request, next: Next) -> Response {
-    let headers = request.headers();
-    let origin = headers.get(header::ORIGIN).cloned();
-    let local_page = origin.as_ref().is_none_or(|origin| {
-        let name = origin.to_str().ok().and_then(|o| o.split_once("://"));
-        name.is_some_and(|(_, host)| is_local(host))
-    });
-    if !local_page || !host_is_local(headers) {
-        let why = "origin_not_allowed: only pages and programs on this machine may do this\n";
+/// Refuses foreign pages.
+async fn only_here(State(callers): State<Callers>, request: Request, next: Next) -> Response {
+    let origin = request.headers().get(header::ORIGIN).cloned();
+    if !callers.allow(request.uri(), request.headers()) {
+        let why = "origin_not_allowed: only pages and programs on this machine may do this; \
+                   see `--listen` and `--allow-host` in `fanfare dev --help`\n";
         return (StatusCode::FORBIDDEN, why).into_response();
     }
     let mut response = next.run(request).await;

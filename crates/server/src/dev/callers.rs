@@ -1,0 +1,100 @@
+//! Which pages and programs may control the nodes of a dev cluster. Any web page can send a request to it, also under
+//! a name of its own that it has pointed at this machine (DNS rebinding), so `Host` and `Origin` are checked.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use http::uri::Authority;
+use http::{HeaderMap, Uri, header};
+
+use crate::ops::{host_is_local, is_local};
+
+#[derive(Clone, Debug)]
+pub(super) struct Callers {
+    /// The cluster listens beyond loopback, so requests may name any IP address.
+    remote: bool,
+    /// The host names that requests may use besides `localhost`.
+    names: Arc<[String]>,
+}
+
+impl Callers {
+    pub(super) fn local(names: &[String]) -> Self {
+        let (remote, names) = (false, names.into());
+        Self { remote, names }
+    }
+
+    pub(super) fn remote(names: &[String]) -> Self {
+        let (remote, names) = (true, names.into());
+        Self { remote, names }
+    }
+
+    /// The host that a request names, without its port, if it is one of this cluster.
+    pub(super) fn host(&self, uri: &Uri, headers: &HeaderMap) -> Option<String> {
+        let named = || headers.get(header::HOST)?.to_str().ok()?.parse().ok();
+        let authority: Authority = uri.authority().cloned().or_else(named)?;
+        let host = authority.host().to_ascii_lowercase();
+        let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+        let is_listed = self
+            .names
+            .iter()
+            .any(|name| name.eq_ignore_ascii_case(&host));
+        (is_local(&host) || is_listed || (self.remote && is_address)).then_some(host)
+    }
+
+    /// True for programs, pages on loopback, and pages of the same host. A page may come from any port, because it goes
+    /// on when its own node is killed.
+    pub(super) fn allow(&self, uri: &Uri, headers: &HeaderMap) -> bool {
+        let host = match self.host(uri, headers) {
+            Some(host) => host,
+            // A program may name no host at all.
+            None if uri.authority().is_none() && host_is_local(headers) => String::new(),
+            None => return false,
+        };
+        headers.get(header::ORIGIN).is_none_or(|origin| {
+            let page = origin.to_str().ok().and_then(|text| text.split_once("://"));
+            let page = page.and_then(|(_, rest)| rest.parse::<Authority>().ok());
+            page.is_some_and(|page| {
+                is_local(page.host()) || page.host().eq_ignore_ascii_case(&host)
+            })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn allows(callers: &Callers, host: &str, origin: Option<&str>) -> bool {
+        let mut headers = HeaderMap::new();
+        headers.insert(header::HOST, host.parse().unwrap());
+        headers.extend(origin.map(|origin| (header::ORIGIN, origin.parse().unwrap())));
+        callers.allow(&Uri::from_static("/dev/cluster"), &headers)
+    }
+
+    #[test]
+    fn a_cluster_on_loopback_takes_only_local_callers() {
+        let local = Callers::local(&[]);
+        assert!(allows(&local, "localhost:8080", Some("http://[::1]:5173")));
+        assert!(!allows(&local, "192.0.2.7:8080", None));
+        assert!(!allows(&local, "localhost:8080", Some("null")));
+    }
+
+    #[test]
+    fn a_cluster_beyond_loopback_still_refuses_foreign_pages() {
+        let remote = Callers::remote(&["fanfare".to_owned()]);
+        for (host, origin, allowed) in [
+            ("192.0.2.7:8081", Some("http://192.0.2.7:8080"), true),
+            ("fanfare:8081", Some("http://fanfare:8080"), true),
+            ("fanfare:8080", None, true),
+            ("192.0.2.7:8080", Some("http://192.0.2.8:8080"), false),
+            ("localhost:8080", Some("https://other.example"), false),
+            (
+                "other.example:8080",
+                Some("http://other.example:8080"),
+                false,
+            ),
+        ] {
+            assert_eq!(allows(&remote, host, origin), allowed, "{host} {origin:?}");
+        }
+    }
+}
