@@ -64,11 +64,13 @@ impl Found {
                     row.address.filter(|_| wanted(ClientPart::Address)),
                     row.agent.clone().filter(|_| wanted(ClientPart::Agent)),
                     row.subject.clone().filter(|_| wanted(ClientPart::Subject)),
+                    row.name.clone().filter(|_| wanted(ClientPart::Agent)),
                 );
-                let (address, agent, subject) = key.clone();
+                let (address, agent, subject, name) = key.clone();
                 let sum = sums
                     .entry(key)
                     .or_insert_with(|| ClientRow::named(address, agent, subject));
+                sum.name = name;
                 sum.sessions += row.sessions;
                 sum.delivered += row.delivered;
                 sum.waiting_bytes += row.waiting_bytes;
@@ -95,7 +97,7 @@ impl Found {
 }
 
 fn print_table(page: &ClientsPage, more: bool) -> Result<(), Failure> {
-    let head = "ADDRESS|SUBJECT|PROGRAM|>SESSIONS|>DELIVERED|>WAITING|>PUBLISHED/s|>BYTES/s";
+    let head = "ADDRESS|SUBJECT|PROGRAM|>SESSIONS|>DELIVERED|>WAITING|>PUBLISHED/s|>BYTES/s|NAME";
     let rows: Vec<_> = page.clients.iter().map(cells).collect();
     output::table(head, &rows)?;
     let (shown, all) = (rows.len() as u64, page.total);
@@ -107,7 +109,7 @@ fn print_table(page: &ClientsPage, more: bool) -> Result<(), Failure> {
     })
 }
 
-fn cells(row: &ClientRow) -> [String; 8] {
+fn cells(row: &ClientRow) -> [String; 9] {
     let none = || "-".to_owned();
     let (messages, sent) = row.published.per_second();
     [
@@ -123,6 +125,7 @@ fn cells(row: &ClientRow) -> [String; 8] {
         bytes(row.waiting_bytes),
         format!("{messages:.1}"),
         bytes(sent as u64),
+        row.name.as_deref().map_or_else(none, |name| tame(name, 40)),
     ]
 }
 
@@ -131,6 +134,7 @@ fn as_json(row: &ClientRow) -> Value {
     json!({
         "address": row.address,
         "agent": row.agent,
+        "name": row.name,
         "subject": row.subject,
         "sessions": row.sessions,
         "delivered": row.delivered,
@@ -152,6 +156,7 @@ mod tests {
         let address = Some(address.parse().unwrap());
         let mut row = ClientRow::named(address, Some(agent.to_owned()), None);
         row.sessions = 1;
+        row.name = Some("checkout".to_owned());
         row.published = Pace {
             messages,
             bytes: messages * 100,
@@ -184,12 +189,13 @@ mod tests {
         let wanted = [
             "192.0.2.1",
             "-",
-            "shop/1?[2J",
+            r"shop/1\u001b[2J",
             "2",
             "0",
             "0 B",
             "15.0",
             "1500 B",
+            "checkout",
         ];
         assert_eq!(cells(&page.clients[0]), wanted);
         assert_eq!(as_json(&page.clients[0])["published_per_second"], 15.0);

@@ -7,12 +7,29 @@ use fanfare_server::telemetry;
 
 use crate::args::Version;
 use crate::failure::Failure;
-use crate::paint::{Ink, Paint};
+use crate::paint::{self, Ink, Paint};
 use crate::table;
 
-/// Writes a line to stdout at once.
+/// Writes a line to stdout at once, as [`printable`] text.
 pub fn line(text: &str) -> Result<(), Failure> {
-    self::text(&format!("{text}\n"))
+    self::text(&format!("{}\n", printable(text)))
+}
+
+/// Makes text [`inert`](table::inert), except for line feeds, tabs and the colours of [`Paint`]. Every line passes through
+/// this, so that no command can hand a terminal what a client or a proxy wrote. JSON keeps its meaning.
+fn printable(mut text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    while let Some(at) = text.find(['\n', '\t', '\x1b']) {
+        let (before, rest) = text.split_at(at);
+        out.push_str(&table::inert(before));
+        let (special, after) = rest.split_at(paint::code_length(rest).unwrap_or(1));
+        match special {
+            "\x1b" => out.push_str(&table::inert(special)),
+            _ => out.push_str(special),
+        }
+        text = after;
+    }
+    out + &table::inert(text)
 }
 
 /// Writes text to stdout as it is.
@@ -34,7 +51,8 @@ pub fn table<const N: usize>(head: &str, rows: &[[String; N]]) -> Result<(), Fai
 
 /// Writes a line to stderr, in its log if the process has one; there is nobody to tell if that fails.
 pub fn note(text: &str) {
-    if !telemetry::note(text) {
+    let text = printable(text);
+    if !telemetry::note(&text) {
         drop(writeln!(io::stderr(), "{text}"));
     }
 }
@@ -45,7 +63,7 @@ pub fn error(failure: &Failure) {
         return;
     }
     let name = Paint::stderr().ink(Ink::Bad, "fanfare:");
-    let text = failure.text();
+    let text = printable(&failure.text());
     if !telemetry::error(&name, &text) {
         drop(writeln!(io::stderr(), "{name} {text}"));
     }
@@ -62,5 +80,26 @@ pub fn version(args: &Version) -> Result<(), Failure> {
         line(&format!(
             "fanfare {version} (protocol fanfare.v1, feature level {level})"
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_layout_and_colours_reach_the_terminal() {
+        let painted = "a\tb\n\x1b[31mno\x1b[0m é";
+        assert_eq!(printable(painted), painted);
+        let foreign = "\x1b[2J\x1b[8m\r\u{9b}\u{202e}";
+        assert_eq!(printable(foreign), r"\u001b[2J\u001b[8m\u000d\u009b\u202e");
+    }
+
+    #[test]
+    fn a_line_of_json_keeps_its_meaning() {
+        let row = serde_json::json!({ "agent": "\x1b[31m\u{9b}2J\u{202e}\n" });
+        let line = printable(&row.to_string());
+        assert!(line.is_ascii(), "{line}");
+        assert_eq!(line.parse::<serde_json::Value>().unwrap(), row);
     }
 }

@@ -64,6 +64,13 @@ impl Paint {
     }
 }
 
+/// The length of the escape sequence that `text` begins with, if it is one that [`Paint::ink`] writes.
+pub fn code_length(text: &str) -> Option<usize> {
+    let (code, _) = text.strip_prefix("\x1b[")?.split_once('m')?;
+    let ours = ["0", "1", "2", "31", "32", "33"].contains(&code);
+    ours.then_some(code.len() + "\x1b[m".len())
+}
+
 /// One line on stderr that the next one takes the place of; nothing without a terminal.
 #[derive(Debug)]
 pub struct Progress {

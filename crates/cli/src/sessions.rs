@@ -5,7 +5,7 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use fanfare_client::{
-    Admin, Everywhere, Overview, SESSIONS_PAGE, SessionInfo, SessionsAsked, Target, Whom,
+    Admin, Everywhere, Overview, SESSIONS_PAGE, SessionInfo, SessionsAsked, Target, TopicName, Whom,
 };
 use serde_json::{Value, json};
 
@@ -138,9 +138,9 @@ async fn collect(
         let wanted = page.sessions.into_iter();
         // Older nodes do not know addresses, and list everybody.
         let wanted = wanted.filter(|row| {
-            let (subject, agent) = (row.subject.as_deref(), row.agent.as_deref());
+            let means = |agent| whom.means(row.subject.as_deref(), row.address, agent);
             let lags = args.lagging.is_none_or(|least| row.lag >= least);
-            lags && whom.means(subject, row.address, agent)
+            lags && (means(row.agent.as_deref()) || means(row.name.as_deref()))
         });
         for row in wanted {
             if found.rows.len() >= limit {
@@ -177,8 +177,7 @@ impl Found {
     }
 
     fn print_table(&self, most: usize) -> Result<(), Failure> {
-        let head =
-            "SESSION|NODE|TRANSPORT|ADDRESS|SUBJECT|>LAG|>WAITING|>DELIVERED|>HEARD|>AGE|TOPICS";
+        let head = "SESSION|NODE|TRANSPORT|ADDRESS|SUBJECT|>LAG|>WAITING|>DELIVERED|>HEARD|>AGE|TOPICS|JOINS|NAME";
         let rows = self.rows.iter().take(most).map(|row| self.cells(row));
         let rows: Vec<_> = rows.collect();
         output::table(head, &rows)?;
@@ -190,17 +189,8 @@ impl Found {
         output::line(&format!("\n{count}"))
     }
 
-    fn cells(&self, row: &SessionInfo) -> [String; 11] {
-        let mut topics: Vec<String> = row
-            .topics
-            .iter()
-            .take(3)
-            .map(|t| tame(t.topic.as_str(), 40))
-            .collect();
-        let shown = u32::try_from(topics.len()).unwrap_or(u32::MAX);
-        if row.topic_count > shown {
-            topics.push(format!("+{}", row.topic_count - shown));
-        }
+    fn cells(&self, row: &SessionInfo) -> [String; 13] {
+        let topics = row.topics.iter().map(|topic| &topic.topic);
         let none = || "-".to_owned();
         [
             tame(&row.session, 40),
@@ -215,7 +205,9 @@ impl Found {
             row.delivered.to_string(),
             row.quiet.map_or_else(none, age),
             age(row.age),
-            topics.join(" "),
+            first_of(topics, row.topic_count as usize),
+            first_of(row.joins.iter(), row.joins.len()),
+            row.name.as_deref().map_or_else(none, |name| tame(name, 40)),
         ]
     }
 
@@ -242,8 +234,22 @@ impl Found {
             "age_ms": millis(row.age),
             "address": row.address,
             "agent": row.agent,
+            "name": row.name,
+            "joins": row.joins.iter().map(TopicName::as_str).collect::<Vec<_>>(),
             "quiet_ms": row.quiet.map(millis),
         })
+    }
+}
+
+/// The first few of `count` topics, and how many more there are.
+fn first_of<'a>(topics: impl Iterator<Item = &'a TopicName>, count: usize) -> String {
+    let mut shown: Vec<String> = topics.take(3).map(|name| tame(name.as_str(), 40)).collect();
+    if count > shown.len() {
+        shown.push(format!("+{}", count - shown.len()));
+    }
+    match shown.is_empty() {
+        true => "-".to_owned(),
+        false => shown.join(" "),
     }
 }
 
@@ -362,6 +368,8 @@ mod tests {
         let mut row = SessionInfo::from(row);
         row.address = Some("192.0.2.7".parse().unwrap());
         row.quiet = Some(Duration::from_secs(45));
+        row.name = Some("shop\u{202e}".to_owned());
+        row.joins = vec!["room.1".parse().unwrap()];
         let node = NodeOverview {
             id: NodeId(2),
             name: "n2".to_owned(),
@@ -389,13 +397,15 @@ mod tests {
             "n2",
             "ws",
             "192.0.2.7",
-            "alice?[2J",
+            r"alice\u001b[2J",
             "36",
             "20 KiB",
             "42",
             "45s",
             "10m",
             "a b c +9",
+            "room.1",
+            r"shop\u202e",
         ];
         assert_eq!(cells, wanted);
     }
@@ -411,5 +421,7 @@ mod tests {
             (&json!(600_000), &json!(45_000))
         );
         assert_eq!(json["address"], "192.0.2.7");
+        assert_eq!(json["name"], "shop\u{202e}");
+        assert_eq!(json["joins"], json!(["room.1"]));
     }
 }

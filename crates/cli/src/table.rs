@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// The one function that escapes text for a terminal. The log uses it, too.
+pub use fanfare_host::escape_controls as inert;
+
 /// Columns under their names, which `head` has between `|`; no line ends with spaces. Behind a `>` a column
 /// is of numbers.
 pub fn table<const N: usize>(head: &str, rows: &[[String; N]]) -> Vec<String> {
@@ -56,13 +59,9 @@ pub fn bytes(count: u64) -> String {
     format!("{left} {}", UNITS[unit])
 }
 
-/// Text of strangers (names of topics, subjects) without what a terminal would obey, cut to `most`
-/// characters.
+/// Text from clients (subjects, names of programs) made [`inert`], and cut to `most` characters.
 pub fn tame(text: &str, most: usize) -> String {
-    let shown: String = text
-        .chars()
-        .map(|c| if c.is_control() { '?' } else { c })
-        .collect();
+    let shown = inert(text);
     match shown.chars().count() > most {
         true => {
             let kept: String = shown.chars().take(most.saturating_sub(1)).collect();
@@ -70,19 +69,6 @@ pub fn tame(text: &str, most: usize) -> String {
         }
         false => shown,
     }
-}
-
-/// The same text with JSON's escapes in the place of control characters, and of those that turn the direction of
-/// writing. JSON without white space means what it meant.
-pub fn inert(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
-            true => out.push_str(&format!("\\u{:04x}", u32::from(c))),
-            false => out.push(c),
-        }
-    }
-    out
 }
 
 #[cfg(test)]
@@ -107,7 +93,7 @@ mod tests {
             [9_000, 65_536, 3 << 30].map(bytes),
             ["9000 B", "64 KiB", "3072 MiB"]
         );
-        assert_eq!(tame("a\x1b[2Jb", 20), "a?[2Jb");
+        assert_eq!(tame("a\x1b[2J\u{202e}b", 20), r"a\u001b[2J\u202eb");
         assert_eq!(tame("abcdef", 4), "abc…");
     }
 

@@ -2,11 +2,12 @@
 
 mod change;
 mod rates;
+mod retention;
 
 use std::time::Duration;
 
 use fanfare_client::{Admin, AdminError, Code, PatternRules, Spelled as _, TopicInfo, TopicRow};
-use fanfare_core::name::{TopicName, TopicPattern};
+use fanfare_core::name::{BadTopicName, TopicName, TopicPattern};
 use fanfare_core::rule::{Class, Html, RuleLayer, Slow};
 use serde_json::{Value, json};
 
@@ -55,7 +56,9 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
                 {
                     output::note(&format!("to change its rules: fanfare topic set {name} …"));
                 }
-                output::line(&self::made(made?, !there, asked.json))
+                let made = made?;
+                retention::warn(&layer(&rules), &made.rules);
+                output::line(&self::made(made, !there, asked.json))
             })
         }
         TopicCommand::Set {
@@ -93,7 +96,8 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
 }
 
 fn name(raw: &str) -> Result<TopicName, Failure> {
-    typed(&format!("TOPIC `{raw}`"), raw.parse())
+    let name = raw.parse().map_err(|bad: BadTopicName| bad.explain(raw));
+    typed(&format!("TOPIC `{raw}`"), name)
 }
 
 pub fn pattern(raw: &str) -> Result<TopicPattern, Failure> {

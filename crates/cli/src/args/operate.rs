@@ -57,7 +57,7 @@ pub struct Whom {
     /// Only sessions from this IP address, or from a network such as 10.0.0.0/8.
     #[arg(long)]
     pub address: Option<String>,
-    /// Only sessions whose `User-Agent` contains this text, in upper or lower case.
+    /// Only sessions whose client name or `User-Agent` contains this text, in upper or lower case.
     #[arg(long, value_name = "TEXT")]
     pub agent: Option<String>,
 }

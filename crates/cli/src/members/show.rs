@@ -69,7 +69,7 @@ impl Heading {
 
 pub fn cells(member: &Member) -> [String; 2] {
     let data = member.data.as_deref().unwrap_or("-");
-    [inert(&member.id), tame(&inert(data), DATA)]
+    [inert(&member.id), tame(data, DATA)]
 }
 
 /// A line for each member, after a word.

@@ -5,9 +5,10 @@ use fanfare_client::{
     Admin, AdminError, Code, PatternRules, RuleChange, RuleLayer, Toll, TopicName, TopicPattern,
     TopicRow,
 };
+use fanfare_core::rule::Rules;
 use serde_json::{Value, json};
 
-use super::{rule, rules_json};
+use super::{retention, rule, rules_json};
 use crate::ask::{count, sure};
 use crate::failure::Failure;
 use crate::output;
@@ -38,6 +39,7 @@ pub async fn set(
     if let Some(from) = from {
         output::note(&format!("the other rules are those of `{from}`"));
     }
+    retention::warn(&typed.rules, &rules.rules.over(&Rules::default()));
     told(toll, &rule(pattern, &rules, json), json)
 }
 
@@ -103,6 +105,7 @@ async fn own(
     let toll = weigh(admin, &change).await?;
     ask(toll, yes).await?;
     let row = admin.set_rules(name, rules, whole).await?;
+    retention::warn(rules, &row.info.rules);
     let rules = PatternRules::from(row.own);
     let line = match json {
         true => json!({ "topic": name.as_str(), "rules": rules_json(&rules) }).to_string(),

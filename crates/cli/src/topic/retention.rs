@@ -1,0 +1,61 @@
+//! Warns when a topic's limit in bytes keeps it from ever holding as many messages as its limit in count.
+
+use fanfare_core::message::Content;
+use fanfare_core::rule::{RuleLayer, Rules};
+
+use crate::output;
+use crate::table::bytes;
+
+/// The size of the messages that the advice assumes.
+const TYPICAL_PAYLOAD: u64 = 100;
+
+/// Prints the warning for the `rules` that apply after a change, if the change (`typed`) set one of the two limits.
+pub fn warn(typed: &RuleLayer, rules: &Rules) {
+    if let Some(warning) = warning(typed, rules) {
+        output::note(&warning);
+    }
+}
+
+fn warning(typed: &RuleLayer, rules: &Rules) -> Option<String> {
+    typed.retain_count.or(typed.retain_bytes)?;
+    let empty = Content {
+        payload: Vec::new().into(),
+        meta: std::sync::Arc::default(),
+    };
+    let (overhead, count) = (empty.cost(), rules.retain_count);
+    let most = rules.retain_bytes / overhead;
+    let needed = count.saturating_mul(overhead + TYPICAL_PAYLOAD);
+    (most < count).then(|| {
+        format!(
+            "warning: --retain-count {count} cannot be reached: --retain-bytes is {}, and a message counts as its \
+             payload plus about {overhead} bytes, so at most {most} are kept. For messages of {TYPICAL_PAYLOAD} \
+             bytes, set --retain-bytes {}MiB",
+            bytes(rules.retain_bytes),
+            needed.div_ceil(1 << 20),
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(retain_count: Option<u64>, retain_bytes: Option<u64>) -> Option<String> {
+        let typed = RuleLayer {
+            retain_count,
+            retain_bytes,
+            ..RuleLayer::default()
+        };
+        warning(&typed, &typed.over(&Rules::default()))
+    }
+
+    #[test]
+    fn a_count_that_the_bytes_cannot_hold_is_pointed_out() {
+        let warning = after(Some(20_000), None).unwrap();
+        assert!(warning.contains("set --retain-bytes 5MiB"), "{warning}");
+        assert_eq!(after(Some(20_000), Some(5 << 20)), None);
+        assert_eq!(after(Some(1_000), None), None);
+        assert!(after(None, Some(64 << 10)).is_some());
+        assert_eq!(after(None, None), None);
+    }
+}
