@@ -111,6 +111,8 @@ def test_after_a_sleep_a_silent_connection_is_replaced_without_a_ping(
         news = push.subscribe("news")
         await (await played.accept()).admit("news", "latest", "7-0", "7-0")
         await news.ready()
+        # The client has to be idle, with its timers set, when the clock jumps.
+        await asyncio.sleep(0.1)
         woken = _clock.now() / 1000 + 3_600
         monkeypatch.setattr("time.clock_gettime", lambda _: woken + asyncio.get_running_loop().time())
         # Without the check for sleep the next timer is the heartbeat's, later than `accept` waits.
