@@ -5,20 +5,27 @@
 
 use std::collections::HashMap;
 use std::future::{Ready, ready};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use fanfare_client::{
-    Ack, Client, Delivery, Error, Item, Payload, Position, Publish, Subscription, Transport,
+    Ack, Acked, Client, Delivery, Endpoints, Error, Item, Machine, Payload, Position, Publish,
+    Since, Subscription, TokenRequest, Transport,
 };
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 type Failed = Box<dyn std::error::Error>;
+/// What a call of the token function returns.
+type Token = Result<Option<String>, &'static str>;
 
 // One thread: what is asked for first is begun first.
 #[tokio::main(flavor = "current_thread")]
@@ -53,32 +60,91 @@ struct Driver {
     tasks: TaskTracker,
     /// Ends a subscription.
     ends: HashMap<String, CancellationToken>,
+    /// Lets the readers that hang continue.
+    released: CancellationToken,
+    endpoint: Arc<TokenEndpoint>,
+    patience: Duration,
+}
+
+/// A token function that prints each call, and returns what the command `token` says.
+#[derive(Default)]
+struct TokenEndpoint {
+    calls: Mutex<Vec<Option<oneshot::Sender<Token>>>>,
+}
+
+impl TokenEndpoint {
+    fn ask(&self, request: &TokenRequest) -> impl Future<Output = Token> + use<> {
+        let (sender, token) = oneshot::channel();
+        let mut calls = self.calls.lock();
+        calls.push(Some(sender));
+        let topics: Vec<&str> = request.topics.iter().map(|topic| topic.as_str()).collect();
+        say(
+            &json!({"saw": "token", "call": calls.len(), "why": request.reason.as_str(), "topics": topics}),
+        );
+        async { token.await.unwrap_or(Err("the driver has ended")) }
+    }
+
+    fn respond(&self, command: &Value) -> Option<()> {
+        let index = usize::try_from(command["call"].as_u64()?)
+            .ok()?
+            .checked_sub(1)?;
+        let call = self.calls.lock().get_mut(index)?.take()?;
+        // The client may have abandoned this call.
+        drop(call.send(match command["throw"] == true {
+            true => Err("there is no token now"),
+            false => Ok(text(command, "token").map(ToOwned::to_owned)),
+        }));
+        Some(())
+    }
 }
 
 impl Driver {
     fn connect(command: &Value) -> Result<Self, Failed> {
         let urls: Vec<&str> = list(command, "urls").filter_map(Value::as_str).collect();
-        let mut client = Client::new(&urls.join(","))?;
+        let grpc: Vec<&str> = list(command, "grpc").filter_map(Value::as_str).collect();
+        let mut client = Client::with(Machine::real(), Endpoints::read(&urls, &grpc)?);
+        let (endpoint, asks) = (Arc::<TokenEndpoint>::default(), command["ask"] == true);
+        if asks {
+            let endpoint = Arc::clone(&endpoint);
+            client = client.token_with(move |request| endpoint.ask(&request));
+        }
         if let Some(tokens) = command["tokens"].as_array() {
             client = client.token_from(tokens_of(tokens.clone()));
         }
         let transports = list(command, "transports").filter_map(Value::as_str);
         let transports: Vec<Transport> = transports
-            .map(|name| if name == "poll" { "longpoll" } else { name }.parse())
+            .map(|name| match name {
+                "poll" => Ok(Transport::LongPoll),
+                "shortpoll" => Ok(Transport::Poll),
+                name => name.parse(),
+            })
             .collect::<Result<_, _>>()?;
         if !transports.is_empty() {
             client = client.transports(transports);
         }
-        if let Some(patience) = millis(command, "patience") {
+        let patience = millis(command, "patience");
+        if let Some(patience) = patience {
             client = client.patience(patience);
         }
         if let Some(heartbeat) = millis(command, "heartbeat") {
             client = client.heartbeat(heartbeat);
         }
+        let tasks = TaskTracker::new();
+        if asks {
+            let client = client.clone();
+            tasks.spawn(async move {
+                let code = client.closed().await.code().to_owned();
+                say(&json!({"saw": "status", "state": "closed", "code": code}));
+            });
+            say(&json!({"saw": "started"}));
+        }
         Ok(Self {
             client,
-            tasks: TaskTracker::new(),
+            tasks,
             ends: HashMap::new(),
+            released: CancellationToken::new(),
+            endpoint,
+            patience: patience.unwrap_or_default(),
         })
     }
 
@@ -88,17 +154,21 @@ impl Driver {
         match what {
             "subscribe" => {
                 let since = text(command, "from").map(str::parse).transpose()?;
-                let wanted = self
-                    .client
-                    .subscribe(topic)
-                    .since(since.unwrap_or_default());
+                let persists = (command["persists"] == true).then_some(self.patience);
+                let wanted = subscribe(
+                    self.client.clone(),
+                    topic.to_owned(),
+                    since.unwrap_or_default(),
+                    persists,
+                );
+                let hangs = (command["hangs"] == true).then(|| self.released.clone());
                 let slow = millis(command, "slow").unwrap_or_default();
                 let end = CancellationToken::new();
                 self.ends.insert(name.clone(), end.clone());
                 self.tasks.spawn(async move {
                     let read = async {
                         match wanted.await {
-                            Ok(subscription) => read(&name, subscription, slow).await,
+                            Ok(subscription) => read(&name, subscription, slow, hangs).await,
                             Err(error) => error,
                         }
                     };
@@ -112,16 +182,62 @@ impl Driver {
             }
             "publish" => {
                 let wanted = publish(&self.client, topic, command)?;
+                self.tasks
+                    .spawn(async move { say(&outcome(&name, wanted.await)) });
+            }
+            "bulk" => {
+                let one = |message| {
+                    publish(
+                        &self.client,
+                        text(message, "topic").unwrap_or_default(),
+                        message,
+                    )
+                };
+                let messages: Vec<Publish> = list(command, "messages")
+                    .map(one)
+                    .collect::<Result<_, _>>()?;
+                let client = self.client.clone();
                 self.tasks.spawn(async move {
-                    say(&match wanted.await {
-                        Ok(acked) => json!({
-                            "saw": "acked", "as": name, "position": acked.position.map(|at| at.to_string()),
-                            "reached": acked.reached.as_str(), "duplicate": acked.duplicate,
-                        }),
+                    let results = match client.publish_many(messages).await {
+                        Ok(acks) => acks.into_iter().map(Ok).collect(),
+                        Err(error) => error.results,
+                    };
+                    let results: Vec<Value> = results
+                        .into_iter()
+                        .map(|result| outcome(&name, result))
+                        .collect();
+                    say(&json!({"saw": "results", "as": name, "results": results}));
+                });
+            }
+            "stream" => {
+                let mut words: Vec<Payload> = list(command, "messages")
+                    .map(payload)
+                    .collect::<Result<_, _>>()?;
+                let last = words.pop().ok_or("a stream needs a message")?;
+                let (client, topic) = (self.client.clone(), topic.to_owned());
+                let (every, writer) = (
+                    millis(command, "every").unwrap_or_default(),
+                    command["writer"] == true,
+                );
+                self.tasks.spawn(async move {
+                    let result = match writer {
+                        true => write(&client, &topic, words, last, every).await,
+                        false => submit(&client, &topic, words, last, every).await,
+                    };
+                    say(&outcome(&name, result));
+                });
+            }
+            "token" => self.endpoint.respond(command).ok_or("no such call waits")?,
+            "refresh" => {
+                let client = self.client.clone();
+                self.tasks.spawn(async move {
+                    say(&match client.refresh_token().await {
+                        Ok(()) => json!({"saw": "refreshed", "as": name}),
                         Err(error) => failure("failed", &name, &error),
                     });
                 });
             }
+            "release" => self.released.cancel(),
             "page" => {
                 let mut wanted = self.client.page(topic);
                 if let Some(last) = command["last"].as_u64() {
@@ -158,8 +274,65 @@ impl Driver {
     }
 }
 
+/// Subscribes. If it `persists`, it tries again after each failure that took as long as that timeout.
+async fn subscribe(
+    client: Client,
+    topic: String,
+    since: Since,
+    persists: Option<Duration>,
+) -> Result<Subscription, Error> {
+    loop {
+        let mut attempt = client.subscribe(&topic).since(since).into_future();
+        let Some(patience) = persists else {
+            return attempt.await;
+        };
+        if let Ok(result) = timeout(patience * 9 / 10, &mut attempt).await {
+            return result;
+        }
+        if let Ok(subscription) = attempt.await {
+            return Ok(subscription);
+        }
+    }
+}
+
+/// Streams with a writer.
+async fn write(
+    client: &Client,
+    topic: &str,
+    words: Vec<Payload>,
+    last: Payload,
+    every: Duration,
+) -> Result<Acked, Error> {
+    let mut writer = client.stream(topic);
+    for word in words {
+        writer.write(word).await?;
+        sleep(every).await;
+    }
+    writer.end(last).await
+}
+
+/// Streams without a writer, and awaits only the ack of the last message.
+async fn submit(
+    client: &Client,
+    topic: &str,
+    words: Vec<Payload>,
+    last: Payload,
+    every: Duration,
+) -> Result<Acked, Error> {
+    for word in words {
+        drop(client.publish(topic, word).submit().await?);
+        sleep(every).await;
+    }
+    client.publish(topic, last).await
+}
+
 /// Says what a subscription hands out, and why it ended.
-async fn read(name: &str, mut subscription: Subscription, slow: Duration) -> Error {
+async fn read(
+    name: &str,
+    mut subscription: Subscription,
+    slow: Duration,
+    hangs: Option<CancellationToken>,
+) -> Error {
     say(&json!({"saw": "ready", "as": name, "head": subscription.head().to_string()}));
     loop {
         match subscription.next().await {
@@ -170,7 +343,10 @@ async fn read(name: &str, mut subscription: Subscription, slow: Duration) -> Err
             })),
             Err(error) => return error,
         }
-        tokio::time::sleep(slow).await;
+        sleep(slow).await;
+        if let Some(released) = &hangs {
+            released.cancelled().await;
+        }
     }
 }
 
@@ -180,6 +356,9 @@ fn shown(name: &str, message: &Delivery) -> Value {
         "position": message.position.to_string(), "backlog": message.backlog,
     });
     let meta = &message.content.meta;
+    if let Some(by) = message.by() {
+        line["by"] = json!(by);
+    }
     if let Some(event) = message.event() {
         line["event"] = json!(event);
     }
@@ -192,11 +371,11 @@ fn shown(name: &str, message: &Delivery) -> Value {
     }
     match (meta.content_type.is_json(), message.text()) {
         (true, _) => line["data"] = message.json().unwrap_or_default(),
-        (false, Ok(text)) => {
+        (false, Ok(text)) if message.content_type().starts_with("text/") => {
             line["content_type"] = json!(message.content_type());
             line["data"] = json!(text);
         }
-        (false, Err(_)) => {
+        (false, _) => {
             line["content_type"] = json!(message.content_type());
             line["data_base64"] = json!(BASE64.encode(message.bytes()));
         }
@@ -204,15 +383,21 @@ fn shown(name: &str, message: &Delivery) -> Value {
     line
 }
 
-fn publish(client: &Client, topic: &str, command: &Value) -> Result<Publish, Failed> {
+fn payload(command: &Value) -> Result<Payload, Failed> {
+    if let Some(bytes) = text(command, "data_base64") {
+        return Ok(BASE64.decode(bytes)?.into());
+    }
     let data = &command["data"];
-    let payload = match (text(command, "type"), data.as_str()) {
+    Ok(match (text(command, "type"), data.as_str()) {
         (None, Some(text)) => text.into(),
         (None, None) => data.into(),
         (Some(kind), Some(text)) if !kind.contains("json") => Payload::new(kind, text.to_owned())?,
         (Some(kind), _) => Payload::new(kind, data.to_string())?,
-    };
-    let mut wanted = client.publish(topic, payload);
+    })
+}
+
+fn publish(client: &Client, topic: &str, command: &Value) -> Result<Publish, Failed> {
+    let mut wanted = client.publish(topic, payload(command)?);
     if let Some(key) = text(command, "key") {
         wanted = wanted.key(key);
     }
@@ -232,7 +417,7 @@ fn publish(client: &Client, topic: &str, command: &Value) -> Result<Publish, Fai
 }
 
 /// A function that returns the tokens of a command, one a call, and then the last one again and again.
-fn tokens_of(tokens: Vec<Value>) -> impl Fn() -> Ready<Result<Option<String>, &'static str>> {
+fn tokens_of(tokens: Vec<Value>) -> impl Fn() -> Ready<Token> {
     let calls = AtomicUsize::new(0);
     move || {
         let call = calls.fetch_add(1, Ordering::Relaxed);
@@ -245,8 +430,18 @@ fn tokens_of(tokens: Vec<Value>) -> impl Fn() -> Ready<Result<Option<String>, &'
     }
 }
 
+fn outcome(name: &str, result: Result<Acked, Error>) -> Value {
+    match result {
+        Ok(acked) => json!({
+            "saw": "acked", "as": name, "position": acked.position.map(|at| at.to_string()),
+            "reached": acked.reached.as_str(), "duplicate": acked.duplicate,
+        }),
+        Err(error) => failure("failed", name, &error),
+    }
+}
+
 fn failure(saw: &str, name: &str, error: &Error) -> Value {
-    json!({"saw": saw, "as": name, "code": error.code(), "outcome": error.outcome().as_str()})
+    json!({"saw": saw, "as": name, "code": error.code(), "outcome": error.outcome().as_str(), "detail": error.to_string()})
 }
 
 fn say(line: &Value) {

@@ -51,7 +51,12 @@ impl Record {
         match self.call.kind {
             CallKind::Page(_) | CallKind::Refresh => plain,
             CallKind::Publish | CallKind::Bulk if unsent => plain,
-            CallKind::Publish | CallKind::Bulk => plain + UNKNOWN,
+            CallKind::Publish => plain + UNKNOWN,
+            // The timeout of a message that waits for room begins when it gets some.
+            CallKind::Bulk => {
+                let chunks = self.call.drafts.chunks(ROOM / 2);
+                chunks.map(|_| plain + UNKNOWN).sum()
+            }
             CallKind::Stream(writing) => plain + UNKNOWN + writing,
         }
     }
@@ -176,7 +181,10 @@ impl Calls {
                     "invalid_topic" => topic.kind == TopicKind::Invalid,
                     "forbidden" | "unauthenticated" => denied,
                     "signed_out" => logged_out,
-                    "outcome_unknown" => denied || logged_out,
+                    // A message that is refused after an attempt without a response has this code.
+                    "outcome_unknown" => {
+                        denied || logged_out || oversized || topic.kind == TopicKind::Invalid
+                    }
                     "too_many" => full,
                     "earlier_failed" => record.is_stream() && (oversized || full),
                     _ => false,

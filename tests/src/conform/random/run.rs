@@ -1,12 +1,13 @@
 //! One scenario over one transport: passes commands, lines and tokens between the driver, the nodes and the checker.
 
 mod steps;
+mod tokens;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use fanfare_checker::Position;
 use fanfare_checker::application::{Checker, Event, Report, Stored, Timeouts, Topic, Totals};
 use serde_json::{Value, json};
@@ -15,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use super::backend::Backend;
-use super::issuer::{Issuer, Response};
+use super::issuer::Issuer;
 use super::journal::Journal;
 use super::lines;
 use super::names::{CHANGING, FORBIDDEN, HOME, Names};
@@ -211,7 +212,7 @@ impl Run<'_> {
         }
         self.tell(connect);
         let once = self.busy_topics();
-        self.publish(std::iter::repeat_n(once, 4).flatten(), 600);
+        self.publish(std::iter::repeat_n(once, 3).flatten(), 600);
         self.until("the driver to start", |run| run.started && !run.publishing)
             .await
     }
@@ -313,7 +314,9 @@ impl Run<'_> {
         self.flush().await?;
         if !self.publishing && self.traffic.is_some_and(|next| next <= Instant::now()) {
             self.traffic = Some(Instant::now() + TRAFFIC);
-            self.publish(self.busy_topics(), 40);
+            let mut topics = self.busy_topics();
+            topics.retain(|topic| self.subscribed.values().any(|other| other == topic));
+            self.publish(topics, 40);
         }
         tokio::select! { biased;
             line = self.lines.recv() => self.hear(&line.context("the driver has ended")?)?,
@@ -355,57 +358,15 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Responds to a call of the token function.
-    fn respond(&mut self, line: &Value) -> Result<()> {
-        if let Some(waiting) = &mut self.revoking {
-            waiting.push(line.clone());
-            return Ok(());
-        }
-        let (Some(call), Some(topics)) = (line["call"].as_u64(), line["topics"].as_array()) else {
-            bail!("`call` or `topics` is missing in {line}");
-        };
-        let topics: Vec<&str> = topics.iter().filter_map(Value::as_str).collect();
-        match self.issuer.call(&topics, self.began.elapsed())? {
-            Response::Token { token, user, delay } if delay.is_zero() => {
-                self.hand_over(call, token, user)
-            }
-            Response::Token { token, user, delay } => {
-                self.totals.count("token calls that lagged");
-                self.tasks.spawn(async move {
-                    tokio::time::sleep(delay).await;
-                    Ok(Completed::Token { call, token, user })
-                });
-            }
-            Response::Page => {
-                self.totals.count("token calls that returned a page");
-                self.tell(json!({"do": "token", "call": call, "token": "<p>Please\nlog in</p>"}));
-            }
-            Response::Error => {
-                self.totals.count("token calls that threw");
-                self.tell(json!({"do": "token", "call": call, "throw": true}));
-            }
-            Response::Never => {
-                self.totals.count("token calls that hung");
-                self.note(&format!("call {call} of the token function hangs"));
-            }
-        }
-        Ok(())
-    }
-
-    fn hand_over(&mut self, call: u64, token: Option<String>, user: Option<String>) {
-        self.note(&format!("call {call} returns a token of {user:?}"));
-        self.commands
-            .push(json!({"do": "token", "call": call, "token": Value::from(token)}));
-        self.holder.clone_from(&user);
-        self.see(Event::Token { call, user });
-    }
-
     /// Publishes a message to each of these topics, as the application's server.
     fn publish(&mut self, topics: impl IntoIterator<Item = Topic>, size: usize) {
         let messages: Vec<Message> = topics
             .into_iter()
             .map(|topic| self.message('b', topic, size))
             .collect();
+        if messages.is_empty() {
+            return;
+        }
         let mut batch = Vec::new();
         for message in &messages {
             let (draft, mut line) = message.make();
