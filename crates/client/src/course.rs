@@ -13,6 +13,8 @@ const LONGEST: Duration = Duration::from_secs(30);
 /// For so long a wish to hurry holds: until a dead session was found out, and an attempt after it.
 const HURRY: Duration = Duration::from_secs(10);
 const FIRST: Duration = Duration::from_millis(500);
+/// The time that the last attempt before a deadline gets.
+const LAST_ATTEMPT: Duration = Duration::from_millis(500);
 /// While this machine has no network, an attempt loads no node, and the next one follows after at most this time.
 pub(crate) const OFFLINE_RETRY: Duration = Duration::from_secs(1);
 
@@ -22,6 +24,25 @@ pub fn back_off(tries: u32, chance: u64) -> Duration {
     let bound = FIRST.saturating_mul(factor).min(LONGEST);
     let bound_ms = u64::try_from(bound.as_millis()).unwrap_or(u64::MAX);
     Duration::from_millis(chance % (bound_ms + 1))
+}
+
+/// Shortens the wait after `ending` so that a last attempt fits in before the deadline. `None` if none does.
+pub(crate) fn wait_before(
+    deadline: Duration,
+    now: Duration,
+    after: Duration,
+    ending: &Ending,
+) -> Option<Duration> {
+    let asked = match ending {
+        Ending::Told(told) => told.retry_after(),
+        Ending::NotConnected(_) | Ending::Cut(_) => Duration::ZERO,
+    };
+    let left = deadline.saturating_sub(now);
+    let after = match left > LAST_ATTEMPT {
+        true => after.min(left - LAST_ATTEMPT).max(asked.min(after)),
+        false => after,
+    };
+    (after < left).then_some(after)
 }
 
 /// What to do after an end.
@@ -273,6 +294,16 @@ mod tests {
             course.on_end(&expired, 2 * S, 0),
             Next::Again { renew: true, .. }
         ));
+    }
+
+    #[test]
+    fn a_long_back_off_leaves_room_for_a_last_attempt() {
+        let wait = |now, after| wait_before(10 * S, now, after, &cut());
+        assert_eq!(wait(S, 2 * S), Some(2 * S));
+        assert_eq!(wait(S, 30 * S), Some(17 * S / 2));
+        assert_eq!(wait(19 * S / 2, 30 * S), None);
+        let busy = told(r#"{"code":"overloaded","retry_after_ms":20000}"#);
+        assert_eq!(wait_before(10 * S, S, 21 * S, &busy), None);
     }
 
     #[test]

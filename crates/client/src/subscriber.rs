@@ -13,7 +13,7 @@ use fanfare_core::name::TopicName;
 use fanfare_protocol::json::Received;
 use fanfare_rpc::client::PublicClient;
 
-use crate::course::{Course, Next};
+use crate::course::{Course, Next, wait_before};
 use crate::credential::{Cause, Credential};
 use crate::endpoint::Endpoints;
 use crate::ladder::Ladder;
@@ -65,6 +65,8 @@ pub struct Subscriber {
     began: Duration,
     contacted: bool,
     was_attached: bool,
+    /// What to report at the deadline of the first contact, if there is no time for another attempt.
+    last_error: Option<Ending>,
     credential: Credential,
     /// Nothing was heard since somebody wanted it to hurry: the session may be dead.
     hurried: bool,
@@ -137,6 +139,7 @@ impl Subscriber {
             began: now,
             contacted: false,
             was_attached: false,
+            last_error: None,
             hurried: false,
             one_from: false,
             node: 0,
@@ -347,7 +350,7 @@ impl Subscriber {
 
     fn on_said(&mut self, said: SessionEvent) -> Result<Option<Event>, Stopped> {
         said.inform(&mut self.credential);
-        self.contacted = true;
+        (self.contacted, self.last_error) = (true, None);
         self.course.on_good(self.heard_at);
         self.good = true;
         self.hurried = false;
@@ -413,22 +416,27 @@ impl Subscriber {
             .course
             .on_end(&ending, now, self.machine.chance.next_u64());
         let Next::Again {
-            after, elsewhere, ..
+            mut after,
+            elsewhere,
+            ..
         } = next
         else {
             return Err(stopped(ending));
         };
         self.node = self.node.wrapping_add(usize::from(elsewhere));
         self.turn = self.turn.wrapping_add(1);
-        self.connect_at = now.saturating_add(after);
         // A node that refuses for now is one, and says when to come back.
         if let Ending::Told(told) = &ending {
             self.contacted |= told.problem.code.known().is_some();
         }
-        let late = |limit: Duration| self.connect_at >= self.began.saturating_add(limit);
-        if !self.contacted && self.options.first_contact.is_some_and(late) {
-            return Err(stopped(ending));
+        if let Some(deadline) = self.first_contact_deadline().filter(|_| !self.contacted) {
+            let Some(shorter) = wait_before(deadline, now, after, &ending) else {
+                (self.connect_at, self.last_error) = (deadline, Some(ending));
+                return Ok(None);
+            };
+            after = shorter;
         }
+        self.connect_at = now.saturating_add(after);
         Ok(Some(Event::Resuming { why: ending, after }))
     }
 }
@@ -441,5 +449,7 @@ fn stopped(ending: Ending) -> Stopped {
     }
 }
 
+#[cfg(test)]
+mod refusal_tests;
 #[cfg(test)]
 mod tests;

@@ -12,6 +12,8 @@ use fanfare_protocol::ws::{AfterClose, after_close};
 use fanfare_rpc::received::{CallError, GrpcDisconnect, OtherRefusal};
 use http::{HeaderMap, Response, header};
 
+use crate::machine::NO_TOKEN;
+
 /// The longest wait that is asked for and kept: a client that does nothing for hours is taken for dead.
 const LONGEST: Duration = Duration::from_secs(300);
 /// The code of what a cluster is too old for. No node says it.
@@ -227,6 +229,12 @@ impl fmt::Display for Told {
 }
 
 impl Ending {
+    /// The reason for a timeout while waiting for a token to replace a refused one. It is not the refusal itself, which
+    /// would look permanent.
+    pub(crate) fn no_token_after(refusal: &dyn fmt::Display) -> Self {
+        Self::NotConnected(format!("{NO_TOKEN}: the last one was refused: {refusal}"))
+    }
+
     /// True if this machine has no network or no DNS, so that an attempt costs the nodes nothing. Connectors report
     /// errors as text, so these are the words of the standard library and the operating systems.
     pub(crate) fn is_local(&self) -> bool {

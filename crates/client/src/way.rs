@@ -8,7 +8,7 @@ use fanfare_core::name::TopicName;
 use http::Request;
 use http_body_util::Full;
 
-use crate::course::{Course, Next};
+use crate::course::{Course, Next, wait_before};
 use crate::credential::{Cause, Credential};
 use crate::endpoint::{Address, Endpoints};
 use crate::error::Error;
@@ -56,8 +56,8 @@ impl Way {
                     token.map_err(Error::Refused)?
                 }
                 () = machine.clock.sleep_until(limit) => {
-                    let why = denied.map_or_else(|| self.tokens.why_missing(), |(why, _)| why);
-                    return Err(why.into());
+                    let denial = denied.as_ref().map(|(why, _)| why);
+                    return Err(self.tokens.why_missing(denial).into());
                 }
             };
             let header = token.header();
@@ -87,15 +87,18 @@ impl Way {
             }
             let now = machine.clock.now();
             let next = course.on_end(&ending, now, machine.chance.next_u64());
-            match next {
-                Next::Again {
-                    after, elsewhere, ..
-                } if now.saturating_add(after) < limit => {
-                    node = node.wrapping_add(usize::from(elsewhere));
-                    machine.clock.sleep(after).await;
-                }
-                Next::Again { .. } | Next::GiveUp => return Err(ending.into()),
-            }
+            let Next::Again {
+                after, elsewhere, ..
+            } = next
+            else {
+                return Err(ending.into());
+            };
+            let Some(after) = wait_before(limit, now, after, &ending) else {
+                machine.clock.sleep_until(limit).await;
+                return Err(ending.into());
+            };
+            node = node.wrapping_add(usize::from(elsewhere));
+            machine.clock.sleep(after).await;
         }
     }
 

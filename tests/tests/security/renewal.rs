@@ -1,13 +1,15 @@
 //! Whose tokens are taken back goes on with the next one, once it is there.
 
+mod client;
+
 use std::fs;
 use std::process::Stdio;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::process::binary;
-use fanfare_tests::wait::soon;
+use fanfare_tests::wait::{soon, until};
 use serde_json::json;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Command;
 
 use super::keys::done;
@@ -60,6 +62,55 @@ fn a_subscriber_that_is_revoked_goes_on_with_the_next_token_in_its_file() -> Res
         let second = soon("the second message", SOON, printed.next_line()).await??;
         ensure!(second.is_some_and(|line| line.ends_with("hello")));
         ensure!(soon("its end", SOON, sub.wait()).await??.success());
+        Ok(())
+    })
+}
+
+#[test]
+fn pub_and_sub_survive_one_revocation_after_another() -> Result<()> {
+    closed(1, async |cluster| {
+        let dir = tempfile::tempdir()?;
+        let file = dir.path().join("token");
+        fs::write(&file, issued(now()))?;
+        let start = |args: &[&str]| -> Result<_> {
+            let mut command = Command::new(binary()?);
+            command.args(args).arg("--token-file").arg(&file);
+            command.env("FANFARE_URL", format!("http://{}", cluster.node(0).edge));
+            command.env_remove("FANFARE_TOKEN");
+            let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped());
+            Ok(piped.kill_on_drop(true).spawn()?)
+        };
+        let mut sub = start(&["sub", "user.anna.log", "--from=earliest", "--count=3"])?;
+        let mut publish = start(&["pub", "user.anna.log", "-"])?;
+        let mut input = publish.stdin.take().context("no stdin")?;
+        let mut printed = BufReader::new(sub.stdout.take().context("no stdout")?).lines();
+
+        for (number, line) in ["one", "two", "three"].into_iter().enumerate() {
+            if number > 0 {
+                // The file is empty for a while, as when a shell redirects into it.
+                fs::write(&file, "")?;
+                done(cluster, 0, &["token", "revoke", "anna"]).await?;
+                fs::write(&file, issued(now() + 1))?;
+                // The next revocation must come after this token's time of issue.
+                let second = now();
+                let is_later =
+                    || std::future::ready((now() > second).then_some(()).context("not yet"));
+                until("the next second", SOON, is_later).await?;
+            }
+            input.write_all(format!("{line}\n").as_bytes()).await?;
+            let got = soon("a message", SOON, printed.next_line()).await??;
+            ensure!(
+                got.as_ref().is_some_and(|got| got.ends_with(line)),
+                "{got:?}"
+            );
+        }
+        drop(input);
+        ensure!(
+            soon("the end of pub", SOON, publish.wait())
+                .await??
+                .success()
+        );
+        ensure!(soon("the end of sub", SOON, sub.wait()).await??.success());
         Ok(())
     })
 }

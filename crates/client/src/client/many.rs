@@ -11,7 +11,7 @@ use fanfare_protocol::json::ack::Acked;
 use super::publish::Series;
 use super::{Client, Publish};
 use crate::error::Error;
-use crate::outbox::earlier_failed;
+use crate::outbox::{PublishError, earlier_failed};
 use crate::payload::Payload;
 use crate::pending::Pending;
 
@@ -135,7 +135,7 @@ impl Bulk<'_> {
         let submitted = self.client.submit_patiently(draft, series, self.acked_at);
         submitted.await.inspect_err(|error| {
             if let Error::Refused(told) = error {
-                let failure = crate::PublishError::Refused(told.clone());
+                let failure = PublishError::Refused(told.clone());
                 series.chain.on_broken(&failure);
             }
         })

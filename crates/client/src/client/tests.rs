@@ -1,5 +1,8 @@
 //! The client against fake edges, over a fast clock. None of them speaks WebSocket.
 
+mod holes;
+mod recovery;
+
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use serde_json::{Value, json};
@@ -16,6 +19,10 @@ const SUBSCRIBED: &str = "event: $subscribed\ndata: {\"type\":\"subscribed\",\"t
 
 fn client(edges: &[&FakeEdge]) -> Client {
     Client::with(machine(), FakeEdge::endpoints(edges))
+}
+
+fn over_http(machine: Machine, edge: &FakeEdge) -> Client {
+    Client::with(machine, FakeEdge::endpoints(&[edge])).transports([Transport::Sse])
 }
 
 fn message(offset: u64) -> String {

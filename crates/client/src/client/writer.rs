@@ -5,8 +5,10 @@ use std::future::IntoFuture;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use fanfare_core::message::Content;
 use fanfare_core::position::Position;
 use fanfare_protocol::json::ack::Acked;
+use fanfare_protocol::json::is_json;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 
@@ -42,7 +44,7 @@ pub struct Writer {
     series: Series,
     /// A failure of a message that was never queued, or the end of the stream.
     failure: Option<Error>,
-    /// The last message has `expect`, so it may well be refused, and the next one has to wait for it.
+    /// The last message may well be refused, because of `expect` or malformed JSON, so the next one has to wait for it.
     is_conditional: bool,
 }
 
@@ -79,7 +81,9 @@ impl Writer {
         }
         let submitted = async {
             let draft = message.draft()?;
-            self.is_conditional = draft.expect.is_some();
+            let Content { payload, meta } = &draft.content;
+            let is_malformed = meta.content_type.is_json() && !is_json(payload);
+            self.is_conditional = draft.expect.is_some() || is_malformed;
             let now = self.client.0.reach.machine.clock.now();
             self.client.submit_patiently(draft, &self.series, now).await
         };

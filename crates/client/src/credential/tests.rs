@@ -145,12 +145,16 @@ async fn who_never_gets_a_token_hears_so_once_patience_is_over() {
         client.publish("news", "hi").await.unwrap_err(),
         client.page("news").await.unwrap_err(),
     ] {
-        let told = "no node could be reached: the function that fetches the token has not returned one: the login service is down";
-        assert_eq!(
-            (error.code(), error.to_string().as_str()),
-            ("unreachable", told)
-        );
+        let told =
+            "no node could be reached: the function that fetches the token has not returned one";
+        assert_eq!(error.code(), "unreachable");
+        assert!(error.to_string().starts_with(told), "{error}");
     }
+    let failed = client.refresh_token().await.unwrap_err();
+    assert_eq!(
+        failed.to_string(),
+        "token_failed: the token function failed: the login service is down"
+    );
 }
 
 #[tokio::test]

@@ -36,6 +36,7 @@ impl Outbox {
         if !row.unknown && row.age_ms == 0 {
             row.first_sent = None;
         }
+        row.last = row.last.map(|refusal| Ending::no_token_after(&refusal));
         (row.held, row.at) = (true, now);
         self.lanes.on_failure(&row.draft.topic, Duration::ZERO);
         self.waiting.insert(id, row);

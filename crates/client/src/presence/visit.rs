@@ -18,6 +18,7 @@ use super::visitor::{DataUpdate, Standing, Visitor};
 use crate::error::Error;
 use crate::stamp::Stamp;
 use crate::subscription::Word;
+use crate::told::Told;
 use crate::transport::Transport;
 use crate::way::Way;
 
@@ -158,7 +159,7 @@ impl Visit {
     /// the client is closed. Safe to cancel.
     pub async fn ended(&self) -> Error {
         let over = self.until(|standing| standing.ended.is_some()).await;
-        over.ended.unwrap_or(Error::Ended)
+        over.ended.unwrap_or_else(runtime_gone)
     }
 
     async fn answer(&self, number: u64) -> Result<(), Error> {
@@ -166,7 +167,7 @@ impl Visit {
         let standing = self.until(is_over).await;
         match standing.answered >= number {
             true => standing.refused.map_or(Ok(()), Err),
-            false => Err(standing.ended.unwrap_or(Error::Ended)),
+            false => Err(standing.ended.unwrap_or_else(runtime_gone)),
         }
     }
 
@@ -176,4 +177,10 @@ impl Visit {
         standing.wait_for(is_so).await.ok();
         standing.borrow().clone()
     }
+}
+
+/// The visitor's task is gone without having said why.
+fn runtime_gone() -> Error {
+    let why = "the runtime on which the topic was joined was shut down: join it again";
+    Error::Refused(Told::local("closed", why).into())
 }

@@ -96,7 +96,7 @@ pub(super) struct Visitor {
     /// The login during which the topic was joined.
     login: u64,
     /// A refusal that a newer token may lift, and the call of the token that got it.
-    denied: Option<(Error, u64)>,
+    denied: Option<(Ending, u64)>,
     /// When waiting for a token ends, until the member has joined once.
     token_deadline: Duration,
     awake: Stamp,
@@ -273,7 +273,7 @@ impl Visitor {
         let token = tokio::select! { biased;
             token = tokens.token(|token| token.call > call.unwrap_or(0)) => token.map_err(Error::Refused)?,
             () = sleep(&*self.way.machine.clock, deadline) => {
-                return Err(denial.unwrap_or_else(|| tokens.why_missing().into()));
+                return Err(tokens.why_missing(denial.as_ref()).into());
             }
         };
         match token.login == self.login {
@@ -363,7 +363,8 @@ impl Visitor {
                 if end.code == Some(Named::Known(Code::Forbidden))
                     && self.credential.may_retry(&self.interest) =>
             {
-                self.denied = Some((end.into(), self.credential.call()));
+                let denial = Told::local(Code::Forbidden.as_str(), end.detail);
+                self.denied = Some((denial.into(), self.credential.call()));
                 return Err(Over::Replaced);
             }
             SessionEvent::Left(end) => return Err(Over::ForGood(end.into())),

@@ -19,7 +19,7 @@ use crate::transport::{self, Endpoint, Session, SessionRequest, Transport};
 const OPEN: Duration = Duration::from_secs(15);
 
 impl Subscriber {
-    fn first_contact_deadline(&self) -> Option<Duration> {
+    pub(super) fn first_contact_deadline(&self) -> Option<Duration> {
         Some(self.began.saturating_add(self.options.first_contact?))
     }
 
@@ -58,6 +58,11 @@ impl Subscriber {
         if self.connect_at > clock.now() {
             clock.sleep_until(self.connect_at).await;
         }
+        if let Some(error) = &self.last_error
+            && Some(self.connect_at) == self.first_contact_deadline()
+        {
+            return Err(stopped(error.clone()));
+        }
         let all_parked = self.requested().next().is_none();
         let deadline = self.first_contact_deadline().filter(|_| !self.was_attached);
         tokio::select! { biased;
@@ -65,8 +70,8 @@ impl Subscriber {
                 token.map_err(Stopped::Told)
             }
             () = sleep(clock, deadline) => {
-                let denial = self.denial.clone().filter(|_| all_parked);
-                Err(stopped(denial.unwrap_or_else(|| tokens.why_missing())))
+                let denial = self.denial.as_ref().filter(|_| all_parked);
+                Err(stopped(tokens.why_missing(denial)))
             }
         }
     }

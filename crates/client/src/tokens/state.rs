@@ -20,8 +20,9 @@ use crate::told::Told;
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time between calls that refusals cause. It outlasts a revocation, which covers its whole second.
 const SPACING: Duration = Duration::from_secs(1);
-/// The shortest and the longest pause after a call that brought nothing new.
+/// The shortest pause after a call that failed.
 const LEAST_PAUSE: Duration = Duration::from_millis(250);
+/// The longest pause after a call that brought no usable token.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// If the source keeps returning an unusable token, it is tried again after this time: a clock may have been wrong.
 const RETRY_SAME: Duration = Duration::from_secs(5);
@@ -137,14 +138,15 @@ impl State {
         let Some(current) = &mut self.current else {
             return;
         };
-        if current.renew_at.take_if(|due| *due <= at.now).is_some() && self.reason.is_none() {
-            self.wanted = self.calls + 1;
-            self.reason = Some(TokenReason::Expiring);
-        }
+        let is_due = current.renew_at.take_if(|due| *due <= at.now).is_some();
         let age = at.since(current.received);
         if current.lifetime.take_if(|most| age > *most).is_some() {
             current.unusable_since.get_or_insert(at.now);
             self.reason.get_or_insert(TokenReason::Expiring);
+        }
+        if is_due && !self.needs_call() {
+            self.reason = None;
+            self.want(TokenReason::Expiring);
         }
     }
 
@@ -298,7 +300,9 @@ impl State {
             return current.plan(now, chance);
         };
         let refusal = self.refusal.as_ref();
-        let has_expired = refusal.is_some_and(|told| told.is(Code::TokenExpired));
+        // An expiry is certain only if a node confirms what the token says itself.
+        let has_expired =
+            current.ends_at.is_some() && refusal.is_some_and(|told| told.is(Code::TokenExpired));
         if !has_expired && now.saturating_sub(since) >= RETRY_SAME {
             token.serial += 1;
             (current.unusable_since, current.lifetime) = (None, None);
@@ -309,7 +313,7 @@ impl State {
             Some(_) => SPACING,
             None => LONGEST_PAUSE,
         };
-        let pause = LEAST_PAUSE + back_off(self.failures, chance);
+        let pause = SPACING + back_off(self.failures, chance);
         self.not_before = now.saturating_add(pause.min(longest));
         self.failures = self.failures.saturating_add(1);
 

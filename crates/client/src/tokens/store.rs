@@ -152,13 +152,14 @@ impl Store {
         told.or_else(|| state.refusal.clone()).map(Error::Refused)
     }
 
-    /// The reason to report when an operation has waited for a token in vain.
-    pub(crate) fn why_missing(&self) -> Ending {
+    /// The reason to report when an operation has waited for a token in vain, maybe after a topic was refused.
+    pub(crate) fn why_missing(&self, denial: Option<&Ending>) -> Ending {
         let state = self.state.lock();
-        match (&state.failure, &state.refusal) {
-            (Some(why), _) => Ending::NotConnected(format!("{NO_TOKEN}: {why}")),
-            (None, Some(told)) => Ending::Told(told.clone()),
-            (None, None) => Ending::NotConnected(NO_TOKEN.to_owned()),
+        match (&state.failure, &state.refusal, denial) {
+            (Some(why), ..) => Ending::NotConnected(format!("{NO_TOKEN}: {why}")),
+            (None, Some(told), _) => Ending::no_token_after(told),
+            (None, None, Some(denial)) => Ending::no_token_after(denial),
+            (None, None, None) => Ending::NotConnected(NO_TOKEN.to_owned()),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{DataUpdate, Visitor};
-use crate::course::Next;
+use crate::course::{Next, wait_before};
 use crate::credential::Cause;
 use crate::error::Error;
 use crate::told::{Ending, Told};
@@ -22,7 +22,7 @@ impl Visitor {
         match self.credential.on_error(&ending) {
             Cause::Token => return Ok(Duration::ZERO),
             Cause::Denied if self.credential.may_retry(&self.interest) => {
-                self.denied = Some((ending.into(), self.credential.call()));
+                self.denied = Some((ending, self.credential.call()));
                 return Ok(Duration::ZERO);
             }
             Cause::Denied => return Err(ending.into()),
@@ -79,10 +79,13 @@ impl Visitor {
             true => soon(after, chance).max(asked.min(after)),
             false => after,
         };
-        let is_late = |until| now.saturating_add(after) >= until;
-        if self.patient_until.is_some_and(is_late) {
+        let after = match self.patient_until {
+            Some(deadline) => wait_before(deadline, now, after, &ending),
+            None => Some(after),
+        };
+        let Some(after) = after else {
             return Err(ending.into());
-        }
+        };
         tracing::debug!(topic = %self.join.topic, why = %ending, ?after, "joining again");
         Ok(after)
     }

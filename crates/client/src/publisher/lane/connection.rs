@@ -67,12 +67,19 @@ impl Lane {
 
     /// Gives the drafts that wait for a token the reason to fail with.
     pub(super) fn explain_missing_token(&mut self) {
-        if self.awaits_token && self.denied_call == 0 {
-            let why = self.setup.tokens.why_missing();
-            self.outbox.on_unreachable(&why);
-            self.setup.trouble.on_failure(why.to_string(), false);
-            self.unreachable = Some(why);
+        if !self.awaits_token {
+            return;
         }
+        let tokens = &self.setup.tokens;
+        let why = match tokens.current() {
+            Ok(Some(token)) if token.call > self.denied_call => {
+                Ending::NotConnected("no node has responded yet".to_owned())
+            }
+            Ok(_) | Err(_) => tokens.why_missing(None),
+        };
+        self.outbox.on_unreachable(&why);
+        self.setup.trouble.on_failure(why.to_string(), false);
+        self.unreachable = Some(why);
     }
 
     /// Fails the drafts of a user who has logged out.

@@ -1,0 +1,112 @@
+//! No message is published behind one that is missing, unless the application knows.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::*;
+use crate::testing::patient;
+
+const NO_QUORUM: &str = r#"{"code":"no_quorum","outcome":"not_placed","advice":"retry_later"}"#;
+
+/// An edge without a quorum until the flag is set, and a client that publishes to it over HTTP.
+async fn outage() -> (FakeEdge, Client, Arc<AtomicBool>) {
+    let is_over = Arc::new(AtomicBool::new(false));
+    let flag = is_over.clone();
+    let edge = FakeEdge::start(move |_| match flag.load(Ordering::SeqCst) {
+        true => answer(200, &ack_json("news", 45)),
+        false => answer(503, NO_QUORUM),
+    })
+    .await;
+    let client = over_http(patient(), &edge).patience(Duration::from_millis(1_500));
+    (edge, client, is_over)
+}
+
+fn was_sent(edge: &FakeEdge, text: &str) -> bool {
+    edge.asked().iter().any(|asked| asked.body == text)
+}
+
+async fn settled(client: &Client) {
+    let publisher = client.0.publisher.get().unwrap();
+    publisher.drafts.open.earlier().await;
+}
+
+#[tokio::test]
+async fn a_failure_that_nobody_saw_stops_the_next_message_of_its_topic_once() {
+    let (edge, client, is_over) = outage().await;
+    // The future is dropped after its first poll, as by a timeout or a `select!`.
+    assert!(
+        client
+            .publish("news", "lost")
+            .into_future()
+            .now_or_never()
+            .is_none()
+    );
+    settled(&client).await;
+    is_over.store(true, Ordering::SeqCst);
+
+    let done = client.publish("news", "done").submit().await.err().unwrap();
+    assert_eq!(
+        (done.code(), done.outcome()),
+        ("earlier_failed", Outcome::NotPlaced)
+    );
+    assert!(!was_sent(&edge, "done"));
+    assert!(client.flush().await.is_err());
+    client.publish("news", "again").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_writer_sends_nothing_after_a_failure() {
+    let (edge, client, is_over) = outage().await;
+    let mut writer = client.stream("news");
+    writer.write("lost").await.unwrap();
+    settled(&client).await;
+    is_over.store(true, Ordering::SeqCst);
+
+    let failure = writer.write("later").await.unwrap_err();
+    assert_eq!(writer.end("done").event("done").await, Err(failure));
+    assert!(!was_sent(&edge, "later") && !was_sent(&edge, "done"));
+    client.flush().await.expect("the writer has reported it");
+}
+
+#[tokio::test]
+async fn a_message_that_is_too_large_fails_alone_but_ends_a_stream() {
+    let (edge, client, is_over) = outage().await;
+    is_over.store(true, Ordering::SeqCst);
+    let client = client.patience(Duration::from_secs(60));
+    let large = "x".repeat(70_000);
+    let messages = [("news", "a"), ("news", &large), ("a b", "c"), ("news", "d")];
+    let failed = client.publish_many(messages).await.unwrap_err();
+    let codes: Vec<_> = failed
+        .failures()
+        .map(|(at, why)| (at, why.code()))
+        .collect();
+    assert_eq!(codes, [(1, "payload_too_large"), (2, "invalid_topic")]);
+
+    let mut writer = client.stream("news");
+    assert_eq!(
+        writer.write(&large).await.unwrap_err().code(),
+        "payload_too_large"
+    );
+    assert!(writer.end("done").await.is_err());
+    assert!(!was_sent(&edge, "done") && !was_sent(&edge, &large));
+}
+
+#[tokio::test]
+async fn in_an_outage_publish_many_does_not_try_every_message() {
+    let (edge, client, _) = outage().await;
+    let messages = (0..5_000).map(|n| (format!("user.{n}"), n.to_string()));
+    let failed = client.publish_many(messages).await.unwrap_err();
+    assert_eq!(failed.failures().count(), 5_000);
+    assert!(failed.failures().all(|(_, why)| why.code() != "too_many"));
+    assert!(!was_sent(&edge, "4999"));
+}
+
+#[tokio::test]
+async fn the_413_of_a_proxy_is_final_and_not_placed() {
+    let edge = FakeEdge::start(|_| answer(413, "<h1>Too large</h1>")).await;
+    let client = over_http(patient(), &edge);
+    let error = client.publish("news", "hi").await.unwrap_err();
+    assert_eq!(
+        (error.code(), error.outcome()),
+        ("payload_too_large", Outcome::NotPlaced)
+    );
+}

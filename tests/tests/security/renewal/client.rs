@@ -1,0 +1,184 @@
+//! The Rust client while permissions and users change, on every transport.
+
+use std::sync::Arc;
+
+use anyhow::{Result, bail, ensure};
+use fanfare_client::{
+    Client, Endpoints, Event, FixedToken, Item, Machine, Secret, Since, SubscribeOptions,
+    Subscriber, Subscription, TokenRequest, Transport,
+};
+use fanfare_tests::cluster::Cluster;
+use fanfare_tests::wait::soon;
+use serde_json::json;
+use tokio::sync::watch;
+
+use crate::security::keys::done;
+use crate::security::{SOON, closed, now, signed, token};
+
+const TRANSPORTS: [Transport; 6] = [
+    Transport::Ws,
+    Transport::Sse,
+    Transport::Tail,
+    Transport::LongPoll,
+    Transport::Poll,
+    Transport::Grpc,
+];
+
+/// A client with a gRPC address publishes over gRPC, so only that transport gets one.
+fn endpoints(cluster: &Cluster, transport: Transport) -> Result<Endpoints> {
+    let node = cluster.node(0);
+    let grpc = (transport == Transport::Grpc).then(|| format!("http://{}", node.grpc));
+    let edges = [format!("http://{}", node.edge)];
+    Ok(Endpoints::read(&edges, grpc.as_slice())?)
+}
+
+fn backend(cluster: &Cluster) -> Result<Client> {
+    let all = token("backend", json!({"publish": [">"], "subscribe": [">"]}));
+    Ok(Client::new(&format!("http://{}", cluster.node(0).edge))?.token(all))
+}
+
+/// What the application knows: who is logged in, and the rooms of that user.
+#[derive(Clone, Default)]
+struct Account {
+    user: Option<String>,
+    rooms: Vec<String>,
+}
+
+/// A client whose tokens grant those of the requested topics that are rooms of the user.
+fn client_of(cluster: &Cluster, transport: Transport) -> Result<(Client, watch::Sender<Account>)> {
+    let (account, known) = watch::channel(Account::default());
+    let issue = move |request: TokenRequest| {
+        let Account { user, mut rooms } = known.borrow().clone();
+        rooms.retain(|room| request.topics.iter().any(|topic| topic.as_str() == room));
+        let grants = json!({"subscribe": rooms, "publish": rooms, "presence": rooms});
+        let claims = json!({"sub": user, "iat": now(), "exp": now() + 3_600, "fanfare": grants});
+        let token = user.map(|_| signed(&json!({"alg": "HS256"}), &claims));
+        std::future::ready(Ok::<_, String>(token.unwrap_or_default()))
+    };
+    let client = Client::with(Machine::real(), endpoints(cluster, transport)?);
+    let client = client.transports([transport]).patience(SOON);
+    Ok((client.token_with(issue), account))
+}
+
+/// The next message as text, or the code of the error.
+async fn next(subscription: &mut Subscription) -> Result<String> {
+    match soon("an item", SOON, subscription.next()).await? {
+        Ok(Item::Message(message)) => Ok(message.text()?.to_owned()),
+        Ok(gap @ Item::Gap(_)) => bail!("{gap}"),
+        Err(error) => Ok(error.code().to_owned()),
+    }
+}
+
+async fn rooms_come_and_go(cluster: &Cluster, transport: Transport) -> Result<()> {
+    let (backend, (client, account)) = (backend(cluster)?, client_of(cluster, transport)?);
+    let user = format!("anna-{transport}");
+    let [news, kept, lost, own] =
+        ["public", "kept", "lost", "own"].map(|name| format!("{name}.{transport}"));
+    let mut public = client.subscribe(&news).await?;
+    let refused = client.subscribe(&kept).await.err();
+    ensure!(refused.is_some_and(|error| error.code() == "unauthenticated"));
+
+    // She logs in and gains rooms. The client fetches the tokens for them by itself.
+    account.send_replace(Account {
+        user: Some(user.clone()),
+        rooms: vec![kept.clone(), lost.clone(), own.clone()],
+    });
+    client.refresh_token().await?;
+    let (mut keeps, mut loses) = (
+        client.subscribe(&kept).await?,
+        client.subscribe(&lost).await?,
+    );
+    let visit = client.join(&kept).await?;
+    let mut writer = client.stream(&own);
+    for word in 1..20 {
+        writer.write(word.to_string()).await?;
+    }
+    writer.end("20").await?;
+    let page = backend.page(&own).await?;
+    let words: Vec<String> = page.items.iter().map(ToString::to_string).collect();
+    let in_order = (1..=20)
+        .zip(&words)
+        .all(|(n, word)| word.ends_with(&format!(" {n}")));
+    ensure!(words.len() == 20 && in_order, "{words:?}");
+
+    // She is removed from one room.
+    account.send_modify(|account| account.rooms.retain(|room| *room != lost));
+    done(cluster, 0, &["token", "revoke", &user]).await?;
+    ensure!(next(&mut loses).await? == "forbidden");
+    client.publish(&kept, "still here").await?;
+    ensure!(next(&mut keeps).await? == "still here");
+
+    // She logs out, and keeps what is public.
+    backend.publish(&news, "before").await?;
+    account.send_replace(Account::default());
+    client.refresh_token().await?;
+    backend
+        .publish_many([(&kept, "private"), (&news, "after")])
+        .await?;
+    ensure!(next(&mut keeps).await? == "unauthenticated");
+    ensure!(soon("the visit's end", SOON, visit.ended()).await?.code() == "signed_out");
+    ensure!([next(&mut public).await?, next(&mut public).await?] == ["before", "after"]);
+    Ok(())
+}
+
+#[test]
+fn a_user_logs_in_gains_and_loses_rooms_and_logs_out_with_one_client() -> Result<()> {
+    closed(1, async |cluster| {
+        let story = async |transport| {
+            let told = Box::pin(rooms_come_and_go(cluster, transport)).await;
+            told.map_err(|error| error.context(transport))
+        };
+        futures_util::future::try_join_all(TRANSPORTS.map(story)).await?;
+        Ok(())
+    })
+}
+
+#[test]
+fn one_forbidden_topic_among_many_long_ones_fails_alone() -> Result<()> {
+    closed(1, async |cluster| {
+        let mut names: Vec<String> = (0..60).map(|n| format!("room.{n:0240}")).collect();
+        let messages = names.iter().map(|name| (name, "hello"));
+        backend(cluster)?.publish_many(messages).await?;
+        names.insert(30, "secret".to_owned());
+        let topics: Vec<_> = names
+            .iter()
+            .map(|name| name.parse())
+            .collect::<Result<_, _>>()?;
+        let token = Secret::new(token("anna", json!({"subscribe": ["room.*"]})));
+        let machine = Machine {
+            tokens: Arc::new(FixedToken(Some(token))),
+            ..Machine::real()
+        };
+        for transport in TRANSPORTS {
+            let options = SubscribeOptions {
+                from: Since::FIRST,
+                transports: vec![transport],
+                ..SubscribeOptions::new(topics.clone())
+            };
+            let mut subscriber =
+                Subscriber::new(machine.clone(), endpoints(cluster, transport)?, options);
+            let (mut messages, mut refused) = (0, Vec::new());
+            while messages < 60 || refused.is_empty() {
+                match soon("an event", SOON, subscriber.next()).await?? {
+                    Event::Message(_) => messages += 1,
+                    Event::TopicEnded(end) => refused.push(end.topic.to_string()),
+                    Event::Gap(gap) => bail!("{transport}: {gap:?}"),
+                    Event::Attached(_) | Event::Resuming { .. } => {}
+                }
+            }
+            ensure!(refused == ["secret"], "{transport}: {refused:?}");
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn more_messages_than_may_wait_are_published_in_one_call() -> Result<()> {
+    closed(1, async |cluster| {
+        let topics: Vec<String> = (0..1_500).map(|n| format!("user.{n}.inbox")).collect();
+        let messages = topics.iter().map(|topic| (topic, "hello"));
+        let acks = backend(cluster)?.publish_many(messages).await?;
+        ensure!(acks.iter().map(|ack| ack.topic.as_str()).eq(&topics));
+        Ok(())
+    })
+}
