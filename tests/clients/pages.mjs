@@ -14,6 +14,7 @@ export const ROWS = [
     "docs/protocol.md",
     "docs/configuration.md",
     "docs/security.md",
+    "docs/identity-providers.md",
     "docs/deploy.md",
     "docs/disks.md",
     "docs/bench.md",
