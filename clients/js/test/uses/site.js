@@ -59,12 +59,13 @@ function tunnel(edges, from, near, head, at = 0) {
   near.on("close", () => far.destroy());
 }
 
-/** Serves the pages of this directory, and the nodes at `edges`, if there are any. */
-export async function serve(edges = []) {
+/** Serves the pages of this directory, and the nodes at `edges`, if there are any. `routes` make the text of other paths from their query. */
+export async function serve(edges = [], routes = {}) {
   const server = createServer(async (from, to) => {
     try {
-      const { pathname } = new URL(from.url, "http://site");
+      const { pathname, searchParams } = new URL(from.url, "http://site");
       const [, folder, name] = /^\/([^/]*)\/?(.*)$/.exec(pathname);
+      if (Object.hasOwn(routes, folder)) return to.end(await routes[folder](searchParams));
       if (folder === "v1") {
         const chunks = [];
         for await (const chunk of from) chunks.push(chunk);

@@ -1,41 +1,18 @@
 // Tokens for users, as a closed node takes them.
 
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { until } from "../../../../tests/browser/cluster.js";
 import { connect } from "../../src/index.js";
 import { grant, segment } from "../../src/token.js";
+import { SECRET, startClosed } from "./closed.js";
 
-const SECRET = "correct horse battery staple, and more";
-const dir = mkdtempSync(join(tmpdir(), "fanfare-token-"));
-let [url, node] = [];
-
-/** Free ports: all are held until the last is found, so that no two are one. */
-async function ports(count) {
-  const held = Array.from({ length: count }, () => createServer());
-  const found = await Promise.all(held.map((one) => new Promise((told) => one.listen(0, "127.0.0.1", () => told(one.address().port)))));
-  await Promise.all(held.map((one) => new Promise((closed) => one.close(closed))));
-  return found;
-}
-
+let cluster, url;
 before(async () => {
-  const [edge, grpc, peer, ops] = (await ports(4)).map((port) => `127.0.0.1:${port}`);
-  url = `http://${edge}`;
-  node = spawn(process.env.FANFARE_BIN, ["serve", "--single-node", "--cluster", "demo", "--name", "n1", "--data", join(dir, "data"), "--edge", edge, "--grpc", grpc, "--peer", peer, "--ops", ops], {
-    env: { ...process.env, FANFARE_AUTH__SECRET: SECRET, FANFARE_AUTH__USER__SUBSCRIBE: "user.{sub}.>" },
-    stdio: "ignore",
-  });
-  await until("the node", () => fetch(`${url}/v1/ready`).then(({ ok }) => ok, () => false));
+  cluster = await startClosed(1, { FANFARE_AUTH__USER__SUBSCRIBE: "user.{sub}.>" });
+  [url] = cluster.edges;
 });
-after(() => {
-  node?.kill();
-  rmSync(dir, { recursive: true, force: true });
-});
+after(() => cluster?.stop());
 
 /** A client of a user, and what it receives of a topic. */
 async function signedIn(t, topic, ...granted) {

@@ -1,0 +1,53 @@
+// Real nodes that require tokens.
+
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { until } from "../../../../tests/browser/cluster.js";
+
+export const SECRET = "correct horse battery staple, and more";
+
+const isFree = (port) => new Promise((done) => {
+  const server = createServer().once("error", () => done(false));
+  server.listen(port, "127.0.0.1", () => server.close(() => done(true)));
+});
+
+/** Free addresses, with ports below those that the system gives to outgoing connections. */
+async function addresses(count) {
+  const found = [];
+  for (let port = 10_000 + Math.floor(Math.random() * 20_000); found.length < count; port += 1) {
+    if (await isFree(port)) found.push(`127.0.0.1:${port}`);
+  }
+  return found;
+}
+
+/** Starts a cluster of the binary in FANFARE_BIN. `settings` are added to the nodes' environment. */
+export async function startClosed(count, settings = {}) {
+  const dir = mkdtempSync(join(tmpdir(), "fanfare-closed-"));
+  const free = await addresses(4 * count);
+  const [edges, grpcs, peers, ops] = [0, 1, 2, 3].map((kind) => free.slice(kind * count, (kind + 1) * count));
+  const env = { ...process.env, FANFARE_AUTH__SECRET: SECRET, ...settings };
+  const nodes = edges.map((edge, index) => {
+    const flags = { cluster: "demo", name: `n${index + 1}`, data: join(dir, `${index}`), edge, grpc: grpcs[index], peer: peers[index], ops: ops[index], seeds: peers };
+    return spawn(process.env.FANFARE_BIN, ["serve", ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`)], { env, stdio: "ignore" });
+  });
+  const ended = Promise.all(nodes.map((node) => once(node, "exit")));
+  async function stop() {
+    for (const node of nodes) node.kill("SIGKILL");
+    await ended;
+    rmSync(dir, { recursive: true, force: true });
+  }
+  const succeeds = (url, init) => fetch(url, init).then(({ ok }) => ok, () => false);
+  try {
+    for (const address of ops) await until("a node to start", () => succeeds(`http://${address}/healthz`));
+    await until("the cluster to be created", async () => (await succeeds(`http://${ops[0]}/cluster/init?shards=4`, { method: "POST" })) || succeeds(`http://${ops[0]}/readyz`));
+    for (const edge of edges) await until("a node to be ready", () => succeeds(`http://${edge}/v1/ready`));
+  } catch (error) {
+    await stop();
+    throw error;
+  }
+  return { edges: edges.map((edge) => `http://${edge}`), stop };
+}
