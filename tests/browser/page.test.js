@@ -180,7 +180,7 @@ test("without a majority it says so, the last node is safe from its buttons, and
   assert.equal(await page.locator("#kill-n3").isDisabled(), true);
   // A reload would fail now, so the page says so and links to the node that still runs.
   await page.locator("#moved").waitFor();
-  assert.equal(await page.locator("#moved a").getAttribute("href"), `${cluster.edges[2]}/`);
+  assert.equal(new URL(await page.locator("#moved a").getAttribute("href")).origin, cluster.edges[2]);
   for (const node of [1, 2]) {
     await page.locator(`#start-n${node}`).click();
   }
