@@ -1239,7 +1239,7 @@ tests:
   - name: the keys of the identity provider cannot be fetched for a while
     interval: 1m
     input_series:
-      - {series: 'fanfare_token_keys_age_seconds{job="fanfare",instance="n1"}', values: '0+60x39 0+60x9'}
+      - {series: 'fanfare_token_keys_age_seconds{job="fanfare",instance="n1"}', values: '600x19 1800x19 60x9'}
     alert_rule_test:
       - {eval_time: 15m, alertname: FanfareTokenKeysStale, exp_alerts: []}
       - eval_time: 30m
