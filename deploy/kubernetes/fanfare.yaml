@@ -67,11 +67,19 @@ spec:
         fsGroup: 65532
         runAsNonRoot: true
         seccompProfile: {type: RuntimeDefault}
-      # Two nodes on one machine are lost together.
+      # Two nodes on one machine are lost together, so a pod stays pending until there are three machines. For kind or
+      # minikube, remove `minDomains`.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
+          minDomains: 3
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: {app: fanfare}
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: fanfare}
       containers:
@@ -81,16 +89,16 @@ spec:
             - name: FANFARE_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - {name: FANFARE_CLUSTER, value: kubernetes}
-            - name: FANFARE_AUTH__SECRET
-              valueFrom: {secretKeyRef: {name: fanfare, key: secret}}
+            # A file, so that the secret can be rotated without a restart.
+            - {name: FANFARE_AUTH__SECRET_FILE, value: /etc/fanfare/secret/secret}
             - {name: FANFARE_PEER__CLEARTEXT, value: "true"}
             - {name: FANFARE_SEEDS, value: "fanfare-0.fanfare-nodes:7070,fanfare-1.fanfare-nodes:7070,fanfare-2.fanfare-nodes:7070"}
             - {name: FANFARE_PEER__ADVERTISE, value: "$(FANFARE_NAME).fanfare-nodes:7070"}
             - {name: FANFARE_GRPC__ADVERTISE, value: "$(FANFARE_NAME).fanfare-nodes:9090"}
             - {name: FANFARE_EDGE__ADVERTISE, value: "$(FANFARE_NAME).fanfare-nodes:8080"}
             - {name: FANFARE_EDGE__ALLOWED_HOSTS, value: "fanfare,push.example"}
-            # A quarter of the memory; the same on all nodes.
-            - {name: FANFARE_HISTORY__BUDGET, value: "536870912"}
+            # For pods with IPv6 addresses, also set FANFARE_EDGE__LISTEN to "[::]:8080", FANFARE_GRPC__LISTEN to
+            # "[::]:9090" and FANFARE_PEER__LISTEN to "[::]:7070".
           ports:
             - {name: edge, containerPort: 8080}
             - {name: grpc, containerPort: 9090}
@@ -108,6 +116,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
+          # The memory budgets follow the limit.
           resources:
             requests: {cpu: "1", memory: 2Gi}
             limits: {memory: 2Gi}
@@ -117,6 +126,9 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/fanfare}
+            - {name: secret, mountPath: /etc/fanfare/secret, readOnly: true}
+      volumes:
+        - {name: secret, secret: {secretName: fanfare, defaultMode: 0440}}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

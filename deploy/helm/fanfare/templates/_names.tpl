@@ -1,7 +1,8 @@
 {{/* What several templates write: names, labels, the image, and where its secrets are. */}}
 
+{{/* A StatefulSet's name may have 52 characters, because a label of its pods appends a hash to it. */}}
 {{- define "fanfare.name" -}}
-{{ if contains "fanfare" .Release.Name }}{{ .Release.Name }}{{ else }}{{ .Release.Name }}-fanfare{{ end }}
+{{ contains "fanfare" .Release.Name | ternary .Release.Name (printf "%s-fanfare" .Release.Name) | trunc 52 | trimSuffix "-" }}
 {{- end }}
 
 {{- define "fanfare.select" -}}

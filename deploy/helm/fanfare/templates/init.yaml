@@ -1,39 +1,40 @@
+{{- define "fanfare.initSpec" -}}
+restartPolicy: OnFailure
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext: {{- include "fanfare.user" . | nindent 2 }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets: {{ range . }}
+  - name: {{ . }}{{ end }}
+{{- end }}
+containers:
+  - name: init
+    image: {{ include "fanfare.image" . | quote }}
+    imagePullPolicy: {{ .Values.image.pullPolicy }}
+    args: [cluster, init, --shards, {{ .Values.shards | quote }}, --wait, 5m]
+    env:
+      - {name: FANFARE_OPS, value: "http://{{ include "fanfare.name" . }}-0.{{ include "fanfare.domain" . }}:9100"}
+      - name: FANFARE_OPS_TOKEN
+        valueFrom: {secretKeyRef: {name: {{ include "fanfare.secret" . }}, key: ops-token}}
+    resources:
+      requests: {cpu: 10m, memory: 32Mi}
+      limits: {memory: 128Mi}
+    securityContext: {{- include "fanfare.confined" . | nindent 6 }}
+{{- end }}
 {{- define "fanfare.init" -}}
 metadata:
   labels: {{- include "fanfare.select" . | nindent 4 }}
     app.kubernetes.io/component: init
-spec:
-  restartPolicy: OnFailure
-  automountServiceAccountToken: false
-  enableServiceLinks: false
-  securityContext: {{- include "fanfare.user" . | nindent 4 }}
-  {{- with .Values.image.pullSecrets }}
-  imagePullSecrets: {{ range . }}
-    - name: {{ . }}{{ end }}
-  {{- end }}
-  {{- with .Values.pod }}
-  {{- toYaml . | nindent 2 }}
-  {{- end }}
-  containers:
-    - name: init
-      image: {{ include "fanfare.image" . | quote }}
-      imagePullPolicy: {{ .Values.image.pullPolicy }}
-      args: [cluster, init, --shards, {{ .Values.shards | quote }}, --wait, 5m]
-      env:
-        - {name: FANFARE_OPS, value: "http://{{ include "fanfare.name" . }}-0.{{ include "fanfare.domain" . }}:9100"}
-        - name: FANFARE_OPS_TOKEN
-          valueFrom: {secretKeyRef: {name: {{ include "fanfare.secret" . }}, key: ops-token}}
-      resources:
-        requests: {cpu: 10m, memory: 32Mi}
-        limits: {memory: 128Mi}
-      securityContext: {{- include "fanfare.confined" . | nindent 8 }}
+{{- /* A sidecar would keep the job from ending. */}}
+{{- $pod := omit (.Values.pod | default dict) "containers" }}
+spec: {{- include "fanfare.merge" (dict "spec" (include "fanfare.initSpec" . | fromYaml) "pod" $pod) | nindent 2 }}
 {{- end }}
 # Creates the cluster, once; later it finds that it is there. No hook: those wait until the nodes are ready, which they
 # are only after this. A job cannot be changed, so one that does something else has another name.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "fanfare.name" . }}-init-{{ include "fanfare.init" . | sha256sum | trunc 8 }}
+  name: {{ include "fanfare.name" . | trunc 49 | trimSuffix "-" }}-init-{{ include "fanfare.init" . | sha256sum | trunc 8 }}
   labels: {{- include "fanfare.labels" . | nindent 4 }}
 spec:
   backoffLimit: 10

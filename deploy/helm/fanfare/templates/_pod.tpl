@@ -1,0 +1,120 @@
+{{/*
+How the values `pod`, `settings` and `extraEnv` are merged with what the chart sets itself.
+
+`helm upgrade --reuse-values` takes its defaults from the installed chart, so any newer value may be missing.
+*/}}
+
+{{/* Prints the pod spec `.spec` with `.pod` merged into it. */}}
+{{- define "fanfare.merge" -}}
+{{- $spec := .spec }}
+{{- with $spec.Error }}{{ fail . }}{{ end }}
+{{- range $key, $value := .pod }}
+  {{- $own := get $spec $key }}
+  {{- if not (and $own $value) }}
+    {{- $_ := set $spec $key $value }}
+  {{- else if eq $key "topologySpreadConstraints" }}
+    {{- $keys := list }}
+    {{- range $value }}{{ $keys = append $keys .topologyKey }}{{ end }}
+    {{- range $own }}{{ if not (has .topologyKey $keys) }}{{ $value = append $value . }}{{ end }}{{ end }}
+    {{- $_ := set $spec $key $value }}
+  {{- else if eq $key "securityContext" }}
+    {{- if eq (toString $value.runAsUser) "0" }}{{ $_ := unset $own "runAsNonRoot" }}{{ end }}
+    {{- range $name, $field := $value }}
+      {{- if kindIs "invalid" $field }}{{ $_ := unset $own $name }}{{ else }}{{ $_ := set $own $name $field }}{{ end }}
+    {{- end }}
+  {{- else if kindIs "slice" $own }}
+    {{- $_ := set $spec $key (concat $own $value | uniq) }}
+  {{- else }}
+    {{- $_ := set $spec $key $value }}
+  {{- end }}
+{{- end }}
+{{- toYaml $spec }}
+{{- end }}
+
+{{/* The keys of docs/configuration.md that the chart sets, unless `settings` does. */}}
+{{- define "fanfare.defaults" -}}
+{{- $name := include "fanfare.name" . }}
+{{- $domain := include "fanfare.domain" . }}
+{{- $any := ternary "[::]" "0.0.0.0" (.Values.ipv6 | default false) }}
+cluster: {{ .Values.cluster | quote }}
+data: /var/lib/fanfare
+# The first three form the cluster, and the others join them: the list stays when nodes are added.
+seeds: {{ range until (int (min 3 .Values.nodes)) }}{{ if . }},{{ end }}{{ $name }}-{{ . }}.{{ $domain }}:7070{{ end }}
+peer.listen: "{{ $any }}:7070"
+peer.advertise: "$(FANFARE_NAME).{{ $domain }}:7070"
+grpc.listen: "{{ $any }}:9090"
+edge.listen: "{{ $any }}:8080"
+ops.listen: "{{ $any }}:9100"
+shutdown.grace: {{ .Values.grace }}s
+{{- if not (hasKey (.Values.settings | default dict) "auth.secret") }}
+auth.secret_file: /etc/fanfare/secret/secret
+{{- end }}
+{{- if .Values.tls.nodes }}
+{{- range $port := list "peer" "grpc" "edge" }}
+{{- if not (and (eq $port "edge") $.Values.tls.edge) }}
+{{ $port }}.tls.cert: /etc/fanfare/tls/{{ if $.Values.tls.certManager }}tls.crt{{ else }}$(FANFARE_NAME).pem{{ end }}
+{{ $port }}.tls.key: /etc/fanfare/tls/{{ if $.Values.tls.certManager }}tls.key{{ else }}$(FANFARE_NAME).key{{ end }}
+{{- end }}
+{{- end }}
+peer.tls.ca: {{ include "fanfare.ca" . }}
+{{- else }}
+peer.cleartext: true
+{{- end }}
+{{- if .Values.tls.edge }}
+edge.tls.cert: /etc/fanfare/edge/tls.crt
+edge.tls.key: /etc/fanfare/edge/tls.key
+{{- end }}
+{{- end }}
+
+{{- define "fanfare.ca" -}}
+/etc/fanfare/tls/{{ if .Values.tls.certManager }}ca.crt{{ else }}ca.pem{{ end }}
+{{- end }}
+
+{{/* A node's environment, with each name once: `extraEnv` wins over `settings`, and those win over the defaults. */}}
+{{- define "fanfare.env" -}}
+{{- $token := dict "secretKeyRef" (dict "name" (include "fanfare.secret" .) "key" "ops-token") }}
+{{- $env := dict "FANFARE_OPS__TOKEN" (dict "valueFrom" $token) }}
+{{- if .Values.tls.nodes }}
+  {{- /* Commands under `kubectl exec` read these two. */}}
+  {{- $_ := set $env "FANFARE_GRPC" (dict "value" (printf "https://$(FANFARE_NAME).%s:9090" (include "fanfare.domain" .))) }}
+  {{- $_ := set $env "FANFARE_CA" (dict "value" (include "fanfare.ca" .)) }}
+{{- end }}
+{{- range $layer := list (include "fanfare.defaults" . | fromYaml) (.Values.settings | default dict) }}
+  {{- range $key, $value := $layer }}
+    {{- if kindIs "float64" $value }}{{ $value = int64 $value }}{{ end }}
+    {{- $_ := set $env (printf "FANFARE_%s" ($key | replace "." "__" | upper)) (dict "value" (toString $value)) }}
+  {{- end }}
+{{- end }}
+{{- /* A variable can only refer to those before it. */}}
+{{- $rows := list (dict "name" "FANFARE_NAME" "valueFrom" (dict "fieldRef" (dict "fieldPath" "metadata.name"))) }}
+{{- range .Values.extraEnv }}
+  {{- $rows = append $rows . }}
+  {{- $_ := unset $env .name }}
+{{- end }}
+{{- range $name, $row := $env }}{{ $rows = append $rows (set $row "name" $name) }}{{ end }}
+{{- toYaml $rows }}
+{{- end }}
+
+{{/* The seconds over which a node closes its sessions: `grace`, or `shutdown.grace` of `settings` if that is longer. */}}
+{{- define "fanfare.grace" -}}
+{{- $start := toDate "2006-01-02" "2000-01-01" }}
+{{- $end := dateModify (get (.Values.settings | default dict) "shutdown.grace" | toString | nospace) $start }}
+{{- max .Values.grace (sub (unixEpoch $end) (unixEpoch $start)) }}
+{{- end }}
+
+{{/*
+Prints "true" if an installation without `minDomains` already has two of its first three nodes on one machine. With
+`minDomains`, an upgrade would leave one of them pending for good.
+*/}}
+{{- define "fanfare.crowded" -}}
+{{- $name := include "fanfare.name" . }}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if and $installed (not (contains "minDomains" (toJson $installed.spec))) }}
+  {{- $machines := list }}
+  {{- range until 3 }}
+    {{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .) }}
+    {{- with dig "spec" "nodeName" "" $pod }}{{ $machines = append $machines . }}{{ end }}
+  {{- end }}
+  {{- if lt (len (uniq $machines)) (len $machines) }}true{{ end }}
+{{- end }}
+{{- end }}
