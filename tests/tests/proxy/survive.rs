@@ -42,6 +42,7 @@ fn story<P>(
 
 async fn survive(cluster: &mut Processes, edge: &str) -> Result<()> {
     let position = http::publish(edge, "others", "first").await?;
+    long_request(edge).await?;
     let (epoch, _) = position.split_once('-').context("no position")?;
     let never = format!("/v1/poll?topic=others&min_position={epoch}-999999");
     tokio::select! { biased;
@@ -60,6 +61,18 @@ async fn survive(cluster: &mut Processes, edge: &str) -> Result<()> {
             others(edge, ROUNDS).await
         } => served.context("with a dead node")?,
     }
+    Ok(())
+}
+
+/// A poll of 100 topics with long names passes, with a header as large as the largest token. (These nodes are open,
+/// and would refuse a real one.)
+async fn long_request(edge: &str) -> Result<()> {
+    let topics = (0..100).map(|n| format!("topic=org.{n:036}.doc.{n:036}.comments.{n:036}"));
+    let path = format!("/v1/poll?{}", topics.collect::<Vec<_>>().join("&"));
+    let token = "x".repeat(16 << 10);
+    let headers = [("x-token", token.as_str())];
+    let polled = http::send(edge, Method::GET, &path, &headers, Bytes::new()).await?;
+    ensure!(polled.status == 200, "{}: {}", polled.status, polled.text());
     Ok(())
 }
 
