@@ -83,7 +83,12 @@ impl<K: Ord + Clone> Holds<K> {
 
     /// A draft was refused.
     pub fn note(&mut self, of: &K, turn: Turn, refusal: &Refusal) {
-        if !refusal.may_pass() || !turn.answered {
+        // A new token may allow it, and may arrive before the drafts behind it are checked.
+        let needs_token = matches!(
+            refusal.code,
+            Code::TokenExpired | Code::Unauthenticated | Code::Forbidden
+        );
+        if !(refusal.may_pass() || needs_token) || !turn.answered {
             return;
         }
         let refused = Refused {
@@ -214,6 +219,17 @@ mod tests {
         let mut holds = Holds::new(10);
         holds.note(&"news", next(1), &refusal(Code::PayloadTooLarge));
         assert_eq!(holds.admit(&"news", next(2)), Ok(()));
+    }
+
+    #[test]
+    fn a_draft_that_a_new_token_may_allow_is_not_overtaken() {
+        for code in [Code::TokenExpired, Code::Unauthenticated, Code::Forbidden] {
+            let mut holds = Holds::new(10);
+            holds.note(&"news", first(1), &refusal(code));
+            let behind = holds.admit(&"news", next(2)).unwrap_err();
+            assert_eq!((behind.code, behind.outcome), (code, Outcome::NotPlaced));
+            assert_eq!(holds.admit(&"news", first(3)), Ok(()));
+        }
     }
 
     #[test]

@@ -4,15 +4,14 @@
 mod credentials;
 mod presence;
 mod publish;
+mod subscribe;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
-use fanfare_core::gap::Since;
-use fanfare_core::grant::Act;
 use fanfare_core::level;
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
@@ -24,7 +23,6 @@ use fanfare_protocol::json::server_frame::{
 };
 use tokio::sync::oneshot;
 
-use super::attach::{AttachRequest, Attached, attach};
 use super::common::Common;
 use super::delivery::SessionOutput;
 use super::mailbox::{Address, Hear, Wait};
@@ -61,6 +59,8 @@ pub(crate) struct State {
     /// Attachments on their way: an answer with another serial is an old one's.
     attaching: BTreeMap<TopicName, u64>,
     serial: u64,
+    /// Serials of attachments that a `refresh` has disallowed while they were on their way.
+    disallowed: BTreeSet<u64>,
     stream: Option<Arc<PublishStream>>,
     /// Each with its `id`, and whether it is `in_order`.
     drafts: VecDeque<(u64, Draft, bool)>,
@@ -156,6 +156,7 @@ impl State {
             permits: BTreeMap::new(),
             attaching: BTreeMap::new(),
             serial: 0,
+            disallowed: BTreeSet::new(),
             stream: None,
             drafts: VecDeque::new(),
             closing: None,
@@ -163,10 +164,11 @@ impl State {
             over: false,
         };
         state.on_joins_changed();
-        for one in opening.attached {
+        let count = opening.attached.len();
+        for (number, one) in (1..).zip(opening.attached) {
             state.control.on_subscribe(&one.topic).ok();
             state.is_let_in_to(&one.topic);
-            state.deliver(None, one);
+            state.deliver(None, one, number == count);
         }
         if opening.requests.is_empty() {
             return state;
@@ -270,137 +272,6 @@ impl State {
             limits: WelcomeLimits::from(&self.common.state.limits()),
             features: features.map(|(name, _)| name.to_owned()).collect(),
         }));
-    }
-
-    fn subscribe(&mut self, myself: &SessionRef, subscribe: Subscribe) {
-        let Subscribe {
-            id,
-            topic,
-            cursor,
-            from,
-            min_position,
-        } = subscribe;
-        let presented = match &cursor {
-            Some(own) => own.get(&topic),
-            None => self.cursor.as_ref().and_then(|hello| hello.get(&topic)),
-        };
-        let since = presented
-            .map(Since::After)
-            .or(from)
-            .unwrap_or(Since::Latest);
-        let request = AttachRequest::stream(topic.clone(), since, min_position);
-        match self.request(myself, Some(id), request) {
-            Err(refusal) => self.refuse(Some(id), refusal),
-            // Other topics may be answered before, and the last cursor is what a client comes back with.
-            Ok(()) => {
-                if let Some(at) = since.position() {
-                    self.output.present(&topic, at);
-                }
-            }
-        }
-    }
-
-    /// Begins an attachment.
-    fn request(
-        &mut self,
-        myself: &SessionRef,
-        id: Option<u64>,
-        request: AttachRequest,
-    ) -> Result<(), Refusal> {
-        let rights = self.control.rights();
-        let access = &self.common.state.access;
-        access.check(rights, self.vitals.client(), Act::Subscribe, &request.topic)?;
-        self.control.on_subscribe(&request.topic)?;
-        self.is_let_in_to(&request.topic);
-        self.serial += 1;
-        let (serial, topic) = (self.serial, request.topic.clone());
-        self.attaching.insert(topic.clone(), serial);
-        let (common, myself) = (self.common.clone(), myself.clone());
-        let attached = async move { attach(&common, request).await.map(Box::new) };
-        let tasks = self.common.state.deps.tracker.apart();
-        tasks.spawn_for(attached, move |result| {
-            let internal = |_| Err(Refusal::new(Code::Internal, Code::Internal.title()));
-            let result = result.unwrap_or_else(internal);
-            // A session that ended meanwhile wants no answer.
-            myself.tell(Msg::Attached {
-                serial,
-                id,
-                topic,
-                result,
-            });
-        });
-        Ok(())
-    }
-
-    fn attached(
-        &mut self,
-        serial: u64,
-        id: Option<u64>,
-        topic: &TopicName,
-        result: Result<Box<Attached>, Refusal>,
-    ) {
-        if self.attaching.get(topic) != Some(&serial) {
-            let detail = "unsubscribed before the subscription was ready";
-            let refusal = Refusal::new(Code::InvalidArgument, detail).topic(topic.clone());
-            return self.refuse(id, refusal);
-        }
-        self.attaching.remove(topic);
-        match result {
-            Ok(attached) => {
-                if let Some(cursor) = &mut self.cursor {
-                    cursor.remove(topic.hash64());
-                }
-                self.deliver(id, *attached);
-                self.answered(id);
-            }
-            Err(refusal) => {
-                self.control.on_detached(topic);
-                match id {
-                    Some(_) => {
-                        self.let_go(topic, &refusal);
-                        self.refuse(id, refusal);
-                    }
-                    None => self.end(refusal),
-                }
-            }
-        }
-    }
-
-    /// Ends a topic. Where its client may ask again, cursors keep its place: the socket may be cut before that.
-    fn let_go(&self, topic: &TopicName, why: &Refusal) {
-        if why.may_pass() {
-            self.output.leave(topic);
-        } else {
-            self.output.end(topic);
-        }
-    }
-
-    fn deliver(&mut self, id: Option<u64>, attached: Attached) {
-        let Attached {
-            topic,
-            source,
-            resumed,
-        } = attached;
-        if !self.control.on_attached(&topic) {
-            return;
-        }
-        if matches!(resumed.answer, fanfare_core::gap::Answer::Recovered(_)) {
-            self.vitals.resumed.fetch_add(1, Ordering::Relaxed);
-        }
-        self.output.clone().begin(id, &topic, source, &resumed);
-    }
-
-    fn lost(&mut self, sub: u64, why: Refusal) {
-        let Some(topic) = self.output.topic_of(sub) else {
-            return;
-        };
-        if !self.vitals.answers_requests {
-            return self.end(why);
-        }
-        self.let_go(&topic, &why);
-        self.control.on_detached(&topic);
-        let end = Unsubscribed::new(None, topic, Some(why));
-        self.tell(ServerFrame::Unsubscribed(end));
     }
 
     fn tick(&mut self) {

@@ -9,6 +9,7 @@ use fanfare_core::link::ResumeRequest;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
+use futures_util::future::try_join_all;
 
 use super::common::Common;
 use super::sink::Source;
@@ -83,11 +84,23 @@ pub(crate) async fn resume_from(
     common.reading.resume_from(resume, request.wait).await
 }
 
-/// The answers to several requests, asked for at once; the first refusal refuses all.
+/// The answers to several requests; the first refusal refuses all.
 pub(crate) async fn attach_all(
     common: &Common,
     requests: Vec<AttachRequest>,
 ) -> Result<Vec<Attached>, Refusal> {
     let all = requests.into_iter().map(|request| attach(common, request));
-    futures_util::future::try_join_all(all).await
+    in_batches(all).await
+}
+
+/// Runs the attachments in batches, so that those of a large request do not time out waiting behind each other.
+pub(crate) async fn in_batches(
+    mut all: impl ExactSizeIterator<Item = impl Future<Output = Result<Attached, Refusal>>>,
+) -> Result<Vec<Attached>, Refusal> {
+    const BATCH: usize = 100;
+    let mut attached = try_join_all(all.by_ref().take(BATCH)).await?;
+    while all.len() > 0 {
+        attached.extend(try_join_all(all.by_ref().take(BATCH)).await?);
+    }
+    Ok(attached)
 }

@@ -33,13 +33,14 @@ const TURNS: usize = 16;
 pub(crate) trait SessionOutput: LiveReader {
     /// Says something that is no item. After [`SessionEvent::Disconnect`] nothing is said any more.
     fn say(&self, event: &SessionEvent);
-    /// The answer to an attachment: says it, then delivers.
+    /// The answer to an attachment: says it, with the session's cursor if `with_cursor`, then delivers.
     fn begin(
         self: Arc<Self>,
         id: Option<u64>,
         topic: &TopicName,
         source: Source,
         resumed: &Resumed,
+        with_cursor: bool,
     );
     /// A position was presented for a topic: cursors carry it until the topic has its answer.
     fn present(&self, topic: &TopicName, at: Position);
@@ -326,6 +327,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         topic: &TopicName,
         source: Source,
         resumed: &Resumed,
+        with_cursor: bool,
     ) {
         let mut core = Subscription::default();
         let at = core.begin(resumed);
@@ -340,15 +342,13 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         state.next_sub += 1;
         let hash = topic.hash64();
         state.cursor.set(hash, at);
-        if W::ANNOUNCES_TOPICS {
-            let subscribed = SessionEvent::Subscribed {
-                id,
-                topic: topic.clone(),
-                resumed: resumed.clone(),
-                cursor: state.cursor.to_string(),
-            };
-            self.put(&mut state, &subscribed);
-        }
+        let subscribed = SessionEvent::Subscribed {
+            id,
+            topic: topic.clone(),
+            resumed: resumed.clone(),
+            cursor: with_cursor.then(|| state.cursor.to_string()),
+        };
+        self.put(&mut state, &subscribed);
         // From here on runs are offered; what came before is in the tail, where the pump looks.
         let reader: Weak<dyn LiveReader> = Arc::downgrade(&(self.clone() as Arc<dyn LiveReader>));
         let (place, refused) = match &source {

@@ -26,7 +26,7 @@ pub(crate) enum SessionEvent {
         id: Option<u64>,
         topic: TopicName,
         resumed: Resumed,
-        cursor: String,
+        cursor: Option<String>,
     },
     Heartbeat,
     /// The last word; what follows on the wire is its own way to end.
@@ -152,9 +152,6 @@ pub(crate) enum Flush {
 
 /// One transport's way to say things.
 pub(crate) trait Wire: Send + 'static {
-    /// False if it ignores [`SessionEvent::Subscribed`], whose cursor is costly to encode once for each of many topics.
-    const ANNOUNCES_TOPICS: bool = true;
-
     /// Takes messages of `run`, those of `range`, which is not empty, from the first on; says how many.
     fn run(&mut self, place: &Place<'_>, span: &Span, run: &Arc<EdgeRun>, range: Range<u32>)
     -> u32;

@@ -123,7 +123,7 @@ impl Wire for GrpcWire {
                     class: resumed.policy.class,
                     answer: resumed.answer,
                     head: resumed.head,
-                    cursor: cursor.clone(),
+                    cursor: cursor.clone().unwrap_or_default(),
                 }));
             }
             SessionEvent::Heartbeat => self.events.push_back(Event::Heartbeat),

@@ -29,7 +29,7 @@ use crate::answers::{Found, Topic};
 use crate::auth::{Bearer, Seen};
 use crate::presence::Visits;
 use crate::reading::READY_WITHIN;
-use crate::session::attach::{AttachRequest, Attached, attach_all, resume_from};
+use crate::session::attach::{AttachRequest, Attached, attach_all, in_batches, resume_from};
 use crate::session::delivery::{Delivery, SessionOutput as _, Taken};
 use crate::session::fetch::Fetch;
 use crate::session::sink::Source;
@@ -84,7 +84,7 @@ pub(crate) async fn serve(
         false => requests.iter().map(AttachRequest::resume).collect(),
     };
     let stands = requests.into_iter().map(|request| short(sessions, request));
-    let resumed = futures_util::future::try_join_all(stands);
+    let resumed = in_batches(stands);
     let attached = guarded(&sessions.state, &bearer.rights, OnDrain::Continue, resumed).await?;
     let found = gather(sessions, &bearer.rights, attached, query.limit, None).await?;
     let again = match asks.is_empty() {
@@ -238,7 +238,9 @@ pub(super) async fn gather(
         resumed,
     } in attached
     {
-        delivery.clone().begin(None, &topic, source, &resumed);
+        delivery
+            .clone()
+            .begin(None, &topic, source, &resumed, false);
         topics.push(Topic { topic, resumed });
     }
     let mut fetch = Fetch::new(sessions.reading().clone(), deps.clock.clone());

@@ -18,6 +18,7 @@ mod outside;
 mod places;
 mod poll;
 mod pulse;
+mod refresh;
 mod relay;
 mod repeated;
 mod short;

@@ -12,6 +12,7 @@ use fanfare_protocol::json::client_frame::{ClientFrame, Hello};
 use fanfare_protocol::json::server_frame::Refreshed;
 use futures_util::future::BoxFuture;
 
+use super::subscribe::no_longer_allowed;
 use super::{ServerFrame, State, Unsubscribed};
 use crate::sessions::admission::OfSubject;
 
@@ -106,11 +107,9 @@ impl State {
         self.vitals.set_rights(self.control.rights());
         self.logged_in(place);
         for topic in lost {
-            self.attaching.remove(&topic);
+            self.disallowed.extend(self.attaching.remove(&topic));
             self.output.end(&topic);
-            let detail = "the new credentials do not allow this topic";
-            let why = Refusal::new(Code::Forbidden, detail);
-            let end = Unsubscribed::new(None, topic, Some(why));
+            let end = Unsubscribed::new(None, topic, Some(no_longer_allowed()));
             self.tell(ServerFrame::Unsubscribed(end));
         }
         self.check_visits();

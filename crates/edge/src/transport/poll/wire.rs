@@ -53,8 +53,6 @@ impl PollWire {
 }
 
 impl Wire for PollWire {
-    const ANNOUNCES_TOPICS: bool = false;
-
     fn has_room(&self) -> bool {
         !self.full
     }

@@ -1,10 +1,11 @@
 //! Requests with many topics: how many are allowed, and which one a refusal names.
 
+use fanfare_core::cursor::Cursor;
 use fanfare_protocol::json::server_frame::ServerFrame;
 use fanfare_protocol::poll::PollBody;
 use serde_json::Value;
 
-use super::client::{Socket, get};
+use super::client::{Events, Socket, get};
 use super::signed_in::SignedIn;
 use crate::config::{EdgeConfig, SessionLimits};
 use crate::session::fake_cluster::Fixture;
@@ -73,7 +74,7 @@ async fn a_refusal_names_the_topic_as_it_was_sent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_most_topics_can_be_polled_and_resumed_on_a_websocket() {
+async fn the_most_topics_can_be_polled_streamed_and_resumed_on_a_websocket() {
     const MOST: usize = SessionLimits::MAX_TOPICS;
     let mut config = EdgeConfig::default();
     config.sessions.topics = MOST;
@@ -85,6 +86,18 @@ async fn the_most_topics_can_be_polled_and_resumed_on_a_websocket() {
     )
     .await;
     let cursor = PollBody::read(polled.body.as_bytes()).unwrap().cursor;
+    let mut events = Events::open(
+        &fixture,
+        &format!("/v1/sse?{}", numbered("topic", MOST)),
+        &[],
+    )
+    .await;
+    for _ in 0..MOST {
+        assert!(matches!(events.frame().await, ServerFrame::Subscribed(_)));
+    }
+    let streamed: Cursor = events.last_id().parse().unwrap();
+    assert_eq!(streamed.rows().len(), MOST);
+    drop(events);
     let missed = fixture.cluster.publish("t999", "missed");
 
     let mut socket = Socket::open(&fixture, "/v1/ws").await;
@@ -102,7 +115,13 @@ async fn the_most_topics_can_be_polled_and_resumed_on_a_websocket() {
     let subscribe = |n| format!(r#"{{"type":"subscribe","id":1,"topic":"t{n}"}}"#);
     for n in 0..MOST {
         socket.say(&subscribe(n)).await;
-        assert!(matches!(socket.frame().await, ServerFrame::Subscribed(_)));
+        let ServerFrame::Subscribed(subscribed) = socket.frame().await else {
+            panic!("not subscribed")
+        };
+        assert_eq!(
+            subscribed.cursor.is_some(),
+            n < SessionLimits::DEFAULT_TOPICS
+        );
     }
     assert_eq!(socket.one_item().await, format!("{missed} missed"));
     socket.say(&subscribe(MOST)).await;

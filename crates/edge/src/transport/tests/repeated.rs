@@ -70,9 +70,12 @@ async fn a_poll_is_not_repeated_after_its_subject_was_revoked() {
 
 #[tokio::test(start_paused = true)]
 async fn a_poll_is_not_repeated_after_the_secret_has_changed() {
-    let mut poller = Poller::valid().await;
-    poller.user.replace_secret();
-    assert_eq!(poller.repeat().await, (false, false));
+    // Any change has the token verified again, also one that leaves it valid.
+    for change in [SignedIn::replace_secret, SignedIn::add_secret] {
+        let mut poller = Poller::valid().await;
+        change(&poller.user);
+        assert_eq!(poller.repeat().await, (false, false));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::credential::{Revocations, Revoked};
+use fanfare_core::grant::Grants;
 use tokio::sync::watch;
 
 use crate::config::{EdgeConfig, Tokens};
@@ -13,6 +14,17 @@ use crate::token::{Claims, Keys, Templates, TokenRules};
 const SECRET: &str = "a secret of at least thirty-two bytes";
 /// How long the token is valid.
 pub(super) const LIFETIME: Duration = Duration::from_secs(10);
+
+/// A token of Anna's.
+pub(super) fn token(fixture: &Fixture, grants: Grants) -> String {
+    let claims = Claims {
+        subject: "anna".to_owned(),
+        grants,
+        issued_ms: fixture.deps.clock.wall_ms(),
+        lifetime: LIFETIME,
+    };
+    claims.sign(SECRET, "fanfare").unwrap()
+}
 
 /// Anna may read `news`.
 pub(super) struct SignedIn {
@@ -44,13 +56,7 @@ impl SignedIn {
             issuer: None,
         });
         let fixture = Fixture::open(config).await;
-        let claims = Claims {
-            subject: "anna".to_owned(),
-            grants: fanfare_core::grant::Grants::default(),
-            issued_ms: fixture.deps.clock.wall_ms(),
-            lifetime: LIFETIME,
-        };
-        let bearer = format!("Bearer {}", claims.sign(SECRET, "fanfare").unwrap());
+        let bearer = format!("Bearer {}", token(&fixture, Grants::default()));
         Self {
             fixture,
             bearer,

@@ -1,0 +1,164 @@
+//! The topics of one session: how they are attached, and how they end without a request.
+
+use std::sync::atomic::Ordering;
+
+use fanfare_core::code::Code;
+use fanfare_core::gap::Since;
+use fanfare_core::grant::Act;
+use fanfare_core::name::TopicName;
+use fanfare_core::receipt::Refusal;
+use fanfare_protocol::json::client_frame::Subscribe;
+
+use super::{Msg, ServerFrame, SessionRef, State, Unsubscribed};
+use crate::config::SessionLimits;
+use crate::session::attach::{AttachRequest, Attached, attach};
+
+/// Why a topic ends after a `refresh`.
+pub(super) fn no_longer_allowed() -> Refusal {
+    Refusal::new(
+        Code::Forbidden,
+        "the new credentials do not allow this topic",
+    )
+}
+
+impl State {
+    pub(super) fn subscribe(&mut self, myself: &SessionRef, subscribe: Subscribe) {
+        let Subscribe {
+            id,
+            topic,
+            cursor,
+            from,
+            min_position,
+        } = subscribe;
+        let presented = match &cursor {
+            Some(own) => own.get(&topic),
+            None => self.cursor.as_ref().and_then(|hello| hello.get(&topic)),
+        };
+        let since = presented
+            .map(Since::After)
+            .or(from)
+            .unwrap_or(Since::Latest);
+        let request = AttachRequest::stream(topic.clone(), since, min_position);
+        match self.request(myself, Some(id), request) {
+            Err(refusal) => self.refuse(Some(id), refusal),
+            // Other topics may be answered before, and the last cursor is what a client comes back with.
+            Ok(()) => {
+                if let Some(at) = since.position() {
+                    self.output.present(&topic, at);
+                }
+            }
+        }
+    }
+
+    /// Begins an attachment.
+    pub(super) fn request(
+        &mut self,
+        myself: &SessionRef,
+        id: Option<u64>,
+        request: AttachRequest,
+    ) -> Result<(), Refusal> {
+        let rights = self.control.rights();
+        let access = &self.common.state.access;
+        access.check(rights, self.vitals.client(), Act::Subscribe, &request.topic)?;
+        self.control.on_subscribe(&request.topic)?;
+        self.is_let_in_to(&request.topic);
+        self.serial += 1;
+        let (serial, topic) = (self.serial, request.topic.clone());
+        self.attaching.insert(topic.clone(), serial);
+        let (common, myself) = (self.common.clone(), myself.clone());
+        let attached = async move { attach(&common, request).await.map(Box::new) };
+        let tasks = self.common.state.deps.tracker.apart();
+        tasks.spawn_for(attached, move |result| {
+            let internal = |_| Err(Refusal::new(Code::Internal, Code::Internal.title()));
+            let result = result.unwrap_or_else(internal);
+            // A session that ended meanwhile wants no answer.
+            myself.tell(Msg::Attached {
+                serial,
+                id,
+                topic,
+                result,
+            });
+        });
+        Ok(())
+    }
+
+    pub(super) fn attached(
+        &mut self,
+        serial: u64,
+        id: Option<u64>,
+        topic: &TopicName,
+        result: Result<Box<Attached>, Refusal>,
+    ) {
+        if self.attaching.get(topic) != Some(&serial) {
+            let detail = "unsubscribed before the subscription was ready";
+            let refusal = match self.disallowed.remove(&serial) {
+                true => no_longer_allowed(),
+                false => Refusal::new(Code::InvalidArgument, detail),
+            };
+            return self.refuse(id, refusal.topic(topic.clone()));
+        }
+        self.attaching.remove(topic);
+        match result {
+            Ok(attached) => {
+                if let Some(cursor) = &mut self.cursor {
+                    cursor.remove(topic.hash64());
+                }
+                let wants_cursors = self.vitals.cursors.load(Ordering::Relaxed);
+                self.deliver(id, *attached, wants_cursors && self.attaching.is_empty());
+                self.answered(id);
+            }
+            Err(refusal) => {
+                self.control.on_detached(topic);
+                match id {
+                    Some(_) => {
+                        self.let_go(topic, &refusal);
+                        self.refuse(id, refusal);
+                    }
+                    None => self.end(refusal),
+                }
+            }
+        }
+    }
+
+    /// Ends a topic. Where its client may ask again, cursors keep its place: the socket may be cut before that.
+    fn let_go(&self, topic: &TopicName, why: &Refusal) {
+        if why.may_pass() {
+            self.output.leave(topic);
+        } else {
+            self.output.end(topic);
+        }
+    }
+
+    /// Starts delivery. A cursor for each of many topics would add up to megabytes, so beyond the default number of topics
+    /// `subscribed` has one only if `needs_cursor`.
+    pub(super) fn deliver(&mut self, id: Option<u64>, attached: Attached, needs_cursor: bool) {
+        let Attached {
+            topic,
+            source,
+            resumed,
+        } = attached;
+        if !self.control.on_attached(&topic) {
+            return;
+        }
+        if matches!(resumed.answer, fanfare_core::gap::Answer::Recovered(_)) {
+            self.vitals.resumed.fetch_add(1, Ordering::Relaxed);
+        }
+        let few = self.control.topics().count() <= SessionLimits::DEFAULT_TOPICS;
+        self.output
+            .clone()
+            .begin(id, &topic, source, &resumed, few || needs_cursor);
+    }
+
+    pub(super) fn lost(&mut self, sub: u64, why: Refusal) {
+        let Some(topic) = self.output.topic_of(sub) else {
+            return;
+        };
+        if !self.vitals.answers_requests {
+            return self.end(why);
+        }
+        self.let_go(&topic, &why);
+        self.control.on_detached(&topic);
+        let end = Unsubscribed::new(None, topic, Some(why));
+        self.tell(ServerFrame::Unsubscribed(end));
+    }
+}
