@@ -110,9 +110,9 @@ pub struct Dev {
     /// Delete the data of earlier runs first. Refused if the directory holds anything else.
     #[arg(long)]
     pub fresh: bool,
-    /// What to log, such as `info` or `fanfare=debug`.
-    #[arg(long, default_value = "warn,openraft=error")]
-    pub log: String,
+    /// What to log, such as `info` or `fanfare=debug`. By default, only warnings that need your attention.
+    #[arg(long)]
+    pub log: Option<String>,
 }
 
 fn listen_address(raw: &str) -> Result<std::net::IpAddr, &'static str> {

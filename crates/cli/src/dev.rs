@@ -18,6 +18,10 @@ use crate::{output, runtime, token};
 /// Nodes on a machine that builds things meanwhile are slower to answer than servers.
 const ELECTION: Duration = Duration::from_secs(1);
 
+/// The default log filter. It leaves out what nodes say when they are stopped or killed, which the user does on purpose.
+const QUIET: &str =
+    "warn,openraft=off,fanfare_server::node::readiness=error,fanfare_server::node::stop=error";
+
 /// Threads of each node: together no more than there are CPUs, since they would only wake each other.
 fn workers(nodes: usize) -> usize {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
@@ -28,7 +32,10 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
     let usage = |e: anyhow::Error| Failure::Usage(format!("{e:#}"));
     telemetry::init(&Logs {
         // Who plays with topics needs no record of it.
-        filter: format!("fanfare::audit=warn,{}", args.log),
+        filter: format!(
+            "fanfare::audit=warn,{}",
+            args.log.as_deref().unwrap_or(QUIET)
+        ),
         format: LogFormat::Text,
     })
     .map_err(usage)?;

@@ -8,6 +8,7 @@ mod members;
 mod operator;
 mod pty;
 mod running;
+mod running_nodes;
 mod runs;
 mod saved;
 mod starting;
