@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -286,8 +286,9 @@ async fn subscribe(
         let Some(patience) = persists else {
             return attempt.await;
         };
-        if let Ok(result) = timeout(patience * 9 / 10, &mut attempt).await {
-            return result;
+        tokio::select! { biased;
+            () = sleep(patience * 9 / 10) => {}
+            result = &mut attempt => return result,
         }
         if let Ok(subscription) = attempt.await {
             return Ok(subscription);
