@@ -15,10 +15,10 @@ import { ws } from "./ws.js";
  * A connection. `subs`: its topics, with the id of the `subscribe` (0 once the node has responded) and the token that it was sent with.
  * `works`: it has delivered something. `asked`: the time of the last ping, which has `grace` milliseconds; until it `heard`
  * something after that, it is in doubt, unless the ping was `routine`. `offer`: a `refresh` without a response.
- * `retiring`: it closes once no message is in flight.
+ * Once no message is in flight, it closes if it is `retiring`, and gets a new token if it is `draining`.
  * @typedef {{ via: To["via"], to: To, wire: import("../types/index.js").Wire, subs: Map<import("./subscriptions.js").Topic, { id: number, token: Token, ended?: End }>,
  *   heard: number, works?: boolean, asked: number, grace: number, routine?: boolean, welcome?: any,
- *   token: Token, offer?: { id: number, token: Token, sent: number }, offerAt: number, retiring?: boolean }} Line
+ *   token: Token, offer?: { id: number, token: Token, sent: number }, offerAt: number, retiring?: boolean, draining?: boolean }} Line
  */
 
 /** A ping follows so long after a missed heartbeat, and this is the time for its response. */
@@ -141,15 +141,18 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
     client.onFrame(one, frame);
   }
 
-  /** Gives the connection the newest token. @param {Line} one @param {Token | undefined} token */
-  function refresh(one, token) {
+  /** Gives the connection the newest token. @param {Line} one @param {Token | undefined} token @param {boolean} inFlight */
+  function refresh(one, token, inFlight) {
+    one.draining = false;
     if (one.offer) return due(one.offer.sent + REQUEST_TIMEOUT) && ended(one, {});
     if (!token || token === one.token) return;
-    if (token.text === one.token.text) one.token = token;
-    else if (due(one.offerAt)) {
-      one.offer = { id: id(), token, sent: clock() };
-      one.wire.send({ type: "refresh", id: one.offer.id, token: token.text });
-    }
+    if (token.text === one.token.text) return void (one.token = token);
+    if (!due(one.offerAt)) return;
+    // A node may check messages in flight against either token, and a later one could overtake one that is refused.
+    one.draining = inFlight && one === line && one.via === "ws";
+    if (one.draining) return;
+    one.offer = { id: id(), token, sent: clock() };
+    one.wire.send({ type: "refresh", id: one.offer.id, token: token.text });
   }
 
   /** @param {Line} one @param {number} grace @param {boolean} [routine] */
@@ -197,7 +200,7 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
         upgrade = clock() + (upgradePause = Math.min(upgradePause * 10, 36e5));
         rival = open(transports[0], token);
       }
-      for (const one of lines()) refresh(one, token);
+      for (const one of lines()) refresh(one, token, inFlight);
       if (!line) return;
 
       const able = line.works || line.via === "post", overtaken = rival?.works && ![...rival.subs.values()].some((sub) => sub.id);
@@ -215,7 +218,7 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
 
     /** The connection on which messages may be published now. */
     writable() {
-      if (!line || line.retiring) return undefined;
+      if (!line || line.retiring || line.draining) return undefined;
       // If all topics are paused or wait for a token, nothing will arrive that shows that the line works.
       const empty = !line.subs.size && !hasJoins();
       if (line.via === "ws") return line.works || (empty && line.welcome) ? line : undefined;

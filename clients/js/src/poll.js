@@ -7,6 +7,15 @@ const SOON = 4000;
 /** A request without a response is given up after this time. */
 const TIMEOUT = 15_000;
 
+/** A proxy's page has no members. @param {string} text */
+function parse(text) {
+  try {
+    return JSON.parse(text) ?? {};
+  } catch {
+    return {};
+  }
+}
+
 /** The parameters by which each poll joins. @param {string} topic @param {number} every @param {import("../types/poll.js").PollOptions["join"]} join */
 function joining(topic, every, join) {
   if (!join) return "";
@@ -57,7 +66,7 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refus
     end.signal.addEventListener("abort", abort);
     try {
       const answer = await fetch(`${url.replace(/\/$/, "")}/v1/poll?${new URLSearchParams(query)}${joins}${age}`, { signal: attempt.signal });
-      return { answer, body: await answer.json().catch(() => ({})) };
+      return { answer, body: parse(await answer.text()) };
     } finally {
       clearTimeout(timeout);
       end.signal.removeEventListener("abort", abort);

@@ -21,13 +21,19 @@ export const ending = (error) => (error?.name ? { cause: error } : { ...error })
 /** The end that an error response stands for. @param {Response} response @param {string | null | undefined} token @returns {Promise<End>} */
 async function refusal(response, token) {
   const { status } = response, header = response.headers.get("retry-after") ?? "";
-  const text = (await response.text().catch(() => "")).trim();
+  let text;
+  try {
+    text = (await response.text()).trim();
+  } catch (cause) {
+    // Without its body, a node's refusal of one topic would pass for a proxy's refusal of everything.
+    return { cause };
+  }
   const end = { code: `http_${status}`, status, retry_after_ms: Number(header) * 1e3 || Date.parse(header) - Date.now() };
   try {
     const problem = JSON.parse(text);
     if (typeof problem.code === "string") return { ...end, ...problem, status };
-  } catch {
-    // It is the page of a proxy, or plain text.
+  } catch (cause) {
+    if (response.headers.get("content-type")?.includes("problem+json")) return { cause };
   }
   // A proxy may repeat the request's headers.
   const quotable = /^[^<]{1,300}$/.test(text) && !(token && text.includes(token.slice(-16)));

@@ -210,13 +210,15 @@ test("a message that times out after a refusal that was not final is not reporte
   assert.deepEqual([code, cause.code], ["unreachable", "forbidden"]);
 });
 
-test("no message is sent while it is open which token the node would check it against", async () => {
+test("no message is in flight while the token is replaced", async () => {
   const { client, socket } = await subscribed();
-  client.refreshToken();
-  await settle();
   client.publish("news", 1);
   await settle();
-  assert.deepEqual(socket.take("publish"), []);
+  client.refreshToken();
+  await settle();
+  client.publish("news", 2);
+  await settle();
+  assert.deepEqual([socket.take("refresh"), (await socket.ack()).length, socket.take("publish")], [[], 1, []]);
   await socket.refresh();
   assert.equal((await socket.ack()).length, 1);
 });

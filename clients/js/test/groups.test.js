@@ -93,6 +93,16 @@ test("a proxy's refusal is final only after every transport was tried", async ()
   assert.deepEqual([client.status.state, client.status.why.message], ["closed", "http_400: this port speaks TLS"]);
 });
 
+test("a refusal that is cut inside its body is repeated", async () => {
+  const bodies = [new ReadableStream({ pull: (stream) => stream.error(new TypeError("terminated")) }), '{"code":"forb'];
+  const headers = { "content-type": "application/problem+json" };
+  const fetch = async () => (bodies.length ? new Response(bodies.shift(), { status: 403, headers }) : new Promise(() => {}));
+  const { client } = scripted({ transports: ["poll"], fetch });
+  client.subscribe("news", () => {});
+  await pass(2000);
+  assert.deepEqual([bodies.length, client.status.state], [0, "connecting"]);
+});
+
 test("each poll of a join tells the age of its data, unless the node does not know that parameter", async () => {
   const { client, requests } = scripted({ transports: ["poll"] });
   const me = join(client, "chat", { member: "anna", data: "away" });
