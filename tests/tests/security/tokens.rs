@@ -132,7 +132,7 @@ fn s09_no_byte_of_a_token_can_be_changed() -> Result<()> {
 #[test]
 fn s10_s11_s12_a_head_names_no_key_and_no_algorithm_but_ours() -> Result<()> {
     closed(1, async |cluster| {
-        let long = "k".repeat(10 << 10);
+        let long = "k".repeat(16 << 10);
         let heads = [
             ("RS256", json!({ "alg": "RS256" })),
             ("HS512", json!({ "alg": "HS512" })),

@@ -57,15 +57,17 @@ pub(super) fn not_for_dev() -> Option<String> {
 /// Lets an administrator without a credential fall back on the secret in the environment. Unless that is a node's own
 /// environment, the token is only sent to this machine, because the secret may belong to another cluster.
 pub fn or_node_secret(machine: Machine, endpoints: &Endpoints) -> Machine {
-    let is_local = variable("FANFARE_NAME").is_some() || endpoints.grpc.iter().all(is_loopback);
-    if !is_local {
-        return machine;
-    }
+    let needs_token = match variable("FANFARE_NAME") {
+        // The node has this very secret, so it accepts the token even if it is open.
+        Some(_) => OnceLock::from(true),
+        None if endpoints.grpc.iter().all(is_loopback) => OnceLock::new(),
+        None => return machine,
+    };
     let tokens = Arc::new(NodeSecret(Arc::new(Fallback {
         machine: machine.clone(),
         endpoints: endpoints.clone(),
         signer: OnceLock::new(),
-        needs_token: OnceLock::new(),
+        needs_token,
     })));
     Machine { tokens, ..machine }
 }
@@ -78,7 +80,7 @@ struct Fallback {
     endpoints: Endpoints,
     /// Read at the first request without a credential. `None`: there is no secret.
     signer: OnceLock<Option<Signer>>,
-    /// Set once a node has shown whether it asks for a credential.
+    /// Set once it is known whether to send a token.
     needs_token: OnceLock<bool>,
 }
 
