@@ -18,9 +18,10 @@ use crate::{output, runtime, token};
 /// Nodes on a machine that builds things meanwhile are slower to answer than servers.
 const ELECTION: Duration = Duration::from_secs(1);
 
-/// The default log filter. It leaves out what nodes say when they are stopped or killed, which the user does on purpose.
-const QUIET: &str =
-    "warn,openraft=off,fanfare_server::node::readiness=error,fanfare_server::node::stop=error";
+/// The default log filter. It leaves out what nodes say when they are stopped, killed or paused, which the user does on
+/// purpose.
+const QUIET: &str = "warn,openraft=off,fanfare_server::node::readiness=error,\
+                     fanfare_server::node::stop=error,fanfare_server::node::pauses=error";
 
 /// Threads of each node: together no more than there are CPUs, since they would only wake each other.
 fn workers(nodes: usize) -> usize {
