@@ -111,8 +111,14 @@ impl Http {
     pub(crate) async fn refusal(&self, response: Response<Incoming>) -> Ending {
         let (parts, body) = response.into_parts();
         let read = Limited::new(body, MAX_BODY).collect().await;
-        let bytes = read.map(|body| body.to_bytes()).unwrap_or_default();
-        let response = Response::from_parts(parts, bytes);
+        // Without its body, a node's refusal would look like a proxy's, which is final.
+        let response = match read {
+            Ok(body) => Response::from_parts(parts, body.to_bytes()),
+            Err(error) => {
+                let status = parts.status.as_u16();
+                return Ending::Cut(format!("the response (HTTP {status}) was cut: {error}"));
+            }
+        };
         Told::of_answer(&response, self.machine.clock.wall_ms()).into()
     }
 }

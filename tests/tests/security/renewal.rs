@@ -78,18 +78,25 @@ fn pub_and_sub_survive_one_revocation_after_another() -> Result<()> {
             command.env("FANFARE_URL", format!("http://{}", cluster.node(0).edge));
             command.env_remove("FANFARE_TOKEN");
             let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped());
-            Ok(piped.kill_on_drop(true).spawn()?)
+            Ok(piped.stderr(Stdio::piped()).kill_on_drop(true).spawn()?)
         };
         let mut sub = start(&["sub", "user.anna.log", "--from=earliest", "--count=3"])?;
         let mut publish = start(&["pub", "user.anna.log", "-"])?;
         let mut input = publish.stdin.take().context("no stdin")?;
         let mut printed = BufReader::new(sub.stdout.take().context("no stdout")?).lines();
+        let mut notes = BufReader::new(sub.stderr.take().context("no stderr")?).lines();
 
         for (number, line) in ["one", "two", "three"].into_iter().enumerate() {
             if number > 0 {
                 // The file is empty for a while, as when a shell redirects into it.
                 fs::write(&file, "")?;
                 done(cluster, 0, &["token", "revoke", "anna"]).await?;
+                loop {
+                    let note = soon("the wish for a token", SOON, notes.next_line()).await??;
+                    if note.context("sub has ended")?.contains("for a new one") {
+                        break;
+                    }
+                }
                 fs::write(&file, issued(now() + 1))?;
                 // The next revocation must come after this token's time of issue.
                 let second = now();

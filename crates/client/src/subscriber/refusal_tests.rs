@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::testing::{Answer, FakeEdge, answer, patient, silent_after};
+use crate::testing::{Answer, FakeEdge, answer, cut_after, patient, silent_after};
 
 fn topics_of(uri: &str) -> Vec<&str> {
     let pairs = uri.split(['?', '&']);
@@ -78,4 +78,23 @@ async fn the_403_of_a_proxy_is_not_final_before_every_transport_was_tried() {
     .await;
     let transports = [Transport::Ws, Transport::Tail, Transport::Sse];
     assert_eq!(outcome(&edge, &transports, &["news".to_owned()]).await.0, 1);
+}
+
+#[tokio::test]
+async fn a_refusal_whose_body_is_cut_is_not_final() {
+    let edge = FakeEdge::routes(|number, uri| match number {
+        0 => {
+            let mut refusal = cut_after(&[r#"{"code":"token_ex"#]);
+            *refusal.status_mut() = http::StatusCode::UNAUTHORIZED;
+            refusal
+        }
+        _ => subscribed(uri),
+    })
+    .await;
+    assert_eq!(
+        outcome(&edge, &[Transport::Sse], &["news".to_owned()])
+            .await
+            .0,
+        1
+    );
 }
