@@ -147,7 +147,9 @@ export function newTokens(source, { due, soon }, client) {
     notBefore = Math.max(now + pause, token.accepted ? token.call.began + PAUSE : 0);
     refusedText = token.text;
     problem = failure(end);
-    const isNew = token.text && !repeated && !token.accepted && !token.stale && now - token.fetched < NEW_FOR;
+    // A short token may expire while a slow node holds the request.
+    const { iat = -Infinity, exp = Infinity } = token.claims, newFor = Math.min(NEW_FOR, Math.max((exp - iat) / 2, PAUSE));
+    const isNew = token.text && !repeated && !token.accepted && !token.stale && now - token.fetched < newFor;
     // A revocation covers all tokens of its second, so those that `retry()` fetched during the pause do not count.
     if (isNew && token.call.began >= nextStrike) {
       nextStrike = notBefore;

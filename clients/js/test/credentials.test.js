@@ -81,6 +81,18 @@ test("a function that keeps returning the refused token is called again without 
   assert.equal((await reconnected(sockets, 5500)).take("hello")[0].token, "new");
 });
 
+test("short tokens that expire while a slow node holds the request do not close the client", async () => {
+  const { client, socket, sockets } = await subscribed(() => jwt({ sub: "anna", iat: seconds(), exp: seconds() + 6 }));
+  await pass(1000);
+  await socket.say(EXPIRED);
+  for (let n = 0; n < 4; n++) {
+    const slow = await reconnected(sockets, 3000);
+    await pass(3200);
+    await slow.say(EXPIRED);
+  }
+  assert.equal(client.status.state, "connecting");
+});
+
 test("a fixed token that is refused closes the client", async () => {
   const { client, socket } = await subscribed(undefined, { token: "t" });
   await socket.say(EXPIRED);
