@@ -62,6 +62,8 @@ pub(super) struct State {
     /// The source is a token function, for which no token always means that the user has signed out.
     is_function: bool,
     retry_limit: Option<Duration>,
+    /// There is no client that could sign out, so no token is how a `Tokens` reports that it failed.
+    pub(super) is_standalone: bool,
     pub(super) topics: Topics,
     current: Option<Current>,
     /// The `sub` of the user who is logged in.
@@ -203,6 +205,9 @@ impl State {
             return;
         }
         let secret = match fetched {
+            Ok(None) if self.is_standalone && self.had_token => {
+                Err("it returned no token".to_owned())
+            }
             Ok(None) if self.is_function || self.had_token => {
                 self.ended = Some(Told::signed_out().into());
                 return;
@@ -370,7 +375,9 @@ impl State {
         let Some(current) = self.with_serial(token) else {
             return;
         };
-        let is_strike = counts && !current.excused && at.since(current.received) < FRESH;
+        // A short-lived token may expire while a slow node holds the request.
+        let fresh = current.lifetime.map_or(FRESH, |most| FRESH.min(most / 2));
+        let is_strike = counts && !current.excused && at.since(current.received) < fresh;
         let is_news = current.unusable_since.is_none();
         current.unusable_since.get_or_insert(at.now);
         current.excused = true;

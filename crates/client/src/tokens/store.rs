@@ -100,7 +100,8 @@ impl Store {
 
     pub(crate) fn new(machine: &Machine, source: Source, closing: Option<Closing>) -> Arc<Self> {
         let limit = source.retry_limit();
-        let state = State::new(matches!(source, Source::Function(_)), limit);
+        let mut state = State::new(matches!(source, Source::Function(_)), limit);
+        state.is_standalone = closing.is_none();
         let store = Arc::new(Self {
             machine: machine.clone(),
             source,

@@ -231,3 +231,26 @@ fn a_result_that_is_no_credential_is_a_failure_that_does_not_repeat_it() {
     let failure = story.state.failure.clone().unwrap();
     assert!(!failure.contains("secret") && story.state.needs_call());
 }
+
+#[test]
+fn tokens_that_expire_while_a_slow_node_holds_the_request_are_no_strikes() {
+    let mut story = Story::new();
+    for issued in 0..5 {
+        story.fetch(&jwt(&json!({"iat": issued, "exp": issued + 6})));
+        story.pass(5 * S);
+        story.refuse("token_expired");
+    }
+    assert_eq!(story.ended(), None);
+}
+
+#[test]
+fn without_a_client_a_missing_token_is_a_failure_and_no_sign_out() {
+    let mut story = Story::of(State::new(false, None));
+    story.state.is_standalone = true;
+    story.fetch("t1");
+    story.refuse("token_expired");
+    story.begin();
+    story.state.on_result(2, Vec::new(), Ok(None), story.at, 0);
+    story.fetch("t2");
+    assert_eq!(story.token().header().unwrap(), "Bearer t2");
+}
