@@ -50,7 +50,7 @@ impl Origin {
         let mut values = request.headers().get_all(header::ORIGIN).iter();
         match (values.next(), values.next()) {
             (None, _) => Self::Absent,
-            (Some(origin), None) if may(origin, host(request), allowed) => match allowed {
+            (Some(origin), None) if may(origin, host(request).as_ref(), allowed) => match allowed {
                 Origins::Any => Self::Allowed(HeaderValue::from_static("*")),
                 Origins::SameHost | Origins::Loopback | Origins::Listed(_) => {
                     Self::Allowed(origin.clone())
@@ -228,7 +228,7 @@ fn host<B>(request: &Request<B>) -> Option<Authority> {
     request.uri().authority().cloned().or_else(named)
 }
 
-fn may(origin: &HeaderValue, host: Option<Authority>, allowed: &Origins) -> bool {
+fn may(origin: &HeaderValue, host: Option<&Authority>, allowed: &Origins) -> bool {
     let Ok(text) = origin.to_str() else {
         return false;
     };
@@ -239,13 +239,11 @@ fn may(origin: &HeaderValue, host: Option<Authority>, allowed: &Origins) -> bool
     let Ok(page) = authority.parse::<Authority>() else {
         return false;
     };
-    let same_name = host
-        .as_ref()
-        .is_some_and(|host| host.host().eq_ignore_ascii_case(page.host()));
+    let same_name = host.is_some_and(|host| host.host().eq_ignore_ascii_case(page.host()));
     let same_host = || {
         let default = if scheme == "https" { 443 } else { 80 };
         let port = |of: &Authority| of.port_u16().unwrap_or(default);
-        same_name && host.as_ref().is_some_and(|host| port(host) == port(&page))
+        same_name && host.is_some_and(|host| port(host) == port(&page))
     };
     match allowed {
         Origins::Any => true,

@@ -128,7 +128,7 @@ fn first_is_sent_so_that_older_nodes_refuse_it() {
         })
     };
     assert_eq!(with(sent.at, true), Ok(start.clone()));
-    assert_eq!(with(None, true), Ok(start.clone()));
+    assert_eq!(with(None, true), Ok(start));
     // This is what a node sees that does not know the field.
     assert_eq!(with(sent.at, false).unwrap_err().field, "after");
     assert_eq!(
