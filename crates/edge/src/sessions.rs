@@ -372,10 +372,12 @@ impl Drop for Guard {
             .clock
             .now()
             .saturating_sub(self.row.vitals.opened);
+        let name = self.row.vitals.name();
+        let client = name.as_deref().map(fanfare_host::escape_controls);
         tracing::info!(
             target: "fanfare::session",
             session = %self.sessions.name(self.id),
-            client = self.row.vitals.name().as_deref(),
+            client = client.as_deref(),
             transport = self.row.vitals.transport,
             code = self.row.output.ended_by().map_or("client", Code::as_str),
             delivered = self.row.output.delivered(),

@@ -22,6 +22,9 @@ use crate::session::messages::Msg;
 /// Sessions that are looked at for one page, wanted or not.
 const LOOKED_AT: usize = 2_000;
 
+/// A page ends once its joins have this many bytes, so that it stays below the 4 MiB that gRPC clients accept.
+const JOIN_BYTES: usize = 1 << 20;
+
 /// The list of this edge's sessions.
 #[derive(Clone)]
 pub struct Roster(pub(crate) Sessions);
@@ -32,14 +35,20 @@ impl Roster {
         let numbers = self.0.numbers(asked.after, LOOKED_AT);
         let all = numbers.len() < LOOKED_AT;
         let mut page = SessionsPage::default();
+        let mut join_bytes = 0;
         for number in numbers {
-            if page.sessions.len() >= asked.limit {
+            if page.sessions.len() >= asked.limit || join_bytes >= JOIN_BYTES {
                 return page;
             }
             page.next = Some(number);
             if let Some(row) = self.0.row(number)
                 && let Some(row) = self.describe(number, &row, &asked.whom)
             {
+                join_bytes += row
+                    .joins
+                    .iter()
+                    .map(|topic| topic.as_str().len())
+                    .sum::<usize>();
                 page.sessions.push(row);
             }
         }
