@@ -63,6 +63,8 @@ class Batch:
         )
         # The deadline before which the back-off was cut short for a last attempt.
         self._hurried_for = 0
+        # The longest wait that a rate limit has asked for in the current request.
+        self._asked = 0
         self._callbacks: dict[int, OnResult] = {}
 
     def send_one(self, draft: Draft) -> Ack | Failure:
@@ -127,6 +129,7 @@ class Batch:
 
     def _send(self, batch: list[Due], used: Credential) -> None:
         waiting = dict(enumerate(batch))
+        self._asked = 0
         try:
             ending = self._try_nodes(waiting, used)
         except (KeyError, TypeError) as error:
@@ -136,6 +139,8 @@ class Batch:
             return
         for due in waiting.values():
             self._on_answer(due, ending, used)
+        # Waiting as a node asks is not a failure, so it does not count toward the timeout.
+        self._deadline += self._asked
 
     def _try_nodes(self, waiting: dict[int, Due], used: Credential) -> Ending:
         """Removes the drafts that get a response from `waiting`, and returns why the others got none."""
@@ -166,6 +171,8 @@ class Batch:
             self._deadline = now() + self._patience
             self._callbacks.pop(due.id)(ack, False)
             return
+        if answer.code == "rate_limited":
+            self._asked = max(self._asked, answer.retry_after)
         with self._nodes.tokens.lock:
             verdict: Verdict = self._credentials.on_error_for(
                 ("publish", due.draft.topic), self._since, used, answer, now()

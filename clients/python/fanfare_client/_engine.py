@@ -95,7 +95,7 @@ class Engine:
                     raise request.without_token()
                 try:
                     address = urls[url % len(urls)] + path
-                    body = await self.http.get(address, params, used.text, request.timeout(now()))
+                    body = await self.http.get(address, request.params, used.text, request.timeout(now()))
                 except Ended as ended:
                     again = request.on_end(used, ended.ending, now(), chance())
                 else:

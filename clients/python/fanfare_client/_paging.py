@@ -72,6 +72,13 @@ class Request:
         self._credentials = credentials
         self._since = credentials.calls
         self._course = Course(addresses)
+        self._params = params
+        self._is_node_behind = False
+
+    @property
+    def params(self) -> Params:
+        """`wait` also holds back a page that is empty, so it is sent only after a node was behind."""
+        return [param for param in self._params if param[0] != "wait" or self._is_node_behind]
 
     def timeout(self, now: int) -> float:
         """Returns the seconds that the next attempt may take."""
@@ -83,8 +90,10 @@ class Request:
         verdict = self._credentials.on_error_for(self.need, self._since, used, ending, now)
         if ending.kind != "told":
             self._credentials.on_offline()
+        self._is_node_behind = ending.code == "not_ready"
         again = None
-        if verdict is None:
+        # The same URL would be too long again.
+        if verdict is None and not ending.is_url_too_long:
             again = self._course.on_end(ending, now, chance)
         elif verdict == "retry":
             # The next attempt waits for a new token.

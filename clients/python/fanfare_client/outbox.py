@@ -96,7 +96,8 @@ class _Lane:
 
 def leaves_hole(failure: Failure, verdict: Verdict) -> bool:
     """Whether a final refusal is not the fault of the message, so that later ones must not follow it."""
-    return failure.outcome == "unknown" or verdict == "fail_all"
+    is_from_proxy = failure.code.startswith("http_") and failure.code != "http_413"
+    return failure.outcome == "unknown" or verdict == "fail_all" or is_from_proxy
 
 
 class BatchLimit:

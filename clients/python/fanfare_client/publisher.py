@@ -164,7 +164,7 @@ class Publisher:
             if used is None:
                 raise request.without_token()
             try:
-                body = nodes.http.get(nodes.url + path, params, used.text, request.timeout(now()))
+                body = nodes.http.get(nodes.url + path, request.params, used.text, request.timeout(now()))
             except Ended as ended:
                 ending = nodes.note(ended.ending)
             else:

@@ -19,6 +19,8 @@ class Proxy:
     largest_body: int = 1_000_000
     # Responses are changed to those of a node that does not name refused topics or know `data_age_ms`.
     imitates_old_node: bool = False
+    # The next request is refused by a rate limit that asks to wait this many milliseconds.
+    retry_after: int = 0
     paths: list[str] = field(default_factory=list)
     refusals: int = 0
 
@@ -42,6 +44,9 @@ def proxy(target: str, settings: Proxy) -> Iterator[Proxy]:
             if len(self.path) > settings.longest_url or len(body) > settings.largest_body:
                 settings.refusals += 1
                 return 413 if body else 414, b"<h1>Too large</h1>"
+            if settings.retry_after:
+                wait, settings.retry_after = settings.retry_after, 0
+                return 429, b'{"code":"rate_limited","outcome":"not_placed","retry_after_ms":%d}' % wait
             if not self.path.startswith(f"{settings.base_path}/v1/"):
                 return 404, b""
             path = self.path.removeprefix(settings.base_path)

@@ -52,6 +52,24 @@ def test_words_that_nobody_awaits_stop_at_the_first_failure(guarded: ClosedNode)
     assert stored(guarded, topic) == ["again"]
 
 
+def test_a_word_that_a_proxy_refuses_stops_the_later_ones(guarded: ClosedNode) -> None:
+    topic = fresh("public")
+
+    async def story(ingress: Proxy) -> None:
+        async with connect(ingress.url) as push:
+            # An ingress without backends responds with 404.
+            ingress.base_path = "/elsewhere"
+            push.publish(topic, "lost")
+            assert await code_of(push.publish("public.other", "same request")) == "http_404"
+            ingress.base_path = ""
+            with pytest.raises(Failure, match="earlier_failed"):
+                await push.publish(topic, "done")
+
+    with proxy(guarded.url, Proxy()) as ingress:
+        run(story(ingress))
+    assert stored(guarded, topic) == []
+
+
 def test_too_many_is_a_result_for_a_program_that_gathers(guarded: ClosedNode) -> None:
     topic = fresh("public")
 

@@ -12,7 +12,8 @@ import pytest
 
 from fanfare_client import Failure, Publisher
 
-from .cluster import Cluster, another, nobody, silent
+from .cluster import ClosedNode, Cluster, another, nobody, silent
+from .proxy import Proxy, proxy
 
 
 def test_threads_share_a_publisher(nodes: Cluster) -> None:
@@ -100,6 +101,25 @@ def test_a_wrong_address_is_told_at_once() -> None:
     assert (failure.value.code, failure.value.outcome) == ("http_404", "not_placed")
     assert url in failure.value.message
     assert time.monotonic() - began < 10
+
+
+def test_the_wait_that_a_rate_limit_asks_for_does_not_count(guarded: ClosedNode) -> None:
+    with proxy(guarded.url, Proxy(retry_after=3_200)) as limiter:
+        assert Publisher(limiter.url, patience=3).publish("public.limited", "x").position
+
+
+def test_an_empty_page_at_a_known_position_is_not_a_long_poll(guarded: ClosedNode) -> None:
+    with proxy(guarded.url, Proxy()) as seen:
+        push, topic = Publisher(seen.url, patience=60), f"public.{uuid4().hex[:8]}"
+        first = push.publish(topic, "x").position
+        assert push.page(topic, before=first, at_least=first).items == []
+    assert "wait=" not in seen.paths[1]
+
+
+def test_a_page_whose_url_is_too_long_is_not_repeated(guarded: ClosedNode) -> None:
+    with proxy(guarded.url, Proxy(longest_url=100)) as strict, pytest.raises(Failure) as failure:
+        Publisher(strict.url).page("public." + "x" * 100)
+    assert (failure.value.code, strict.refusals) == ("http_414", 1)
 
 
 @pytest.mark.parametrize(
