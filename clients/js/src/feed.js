@@ -54,7 +54,7 @@ export function gathered(fn) {
 export const feed = (client, topic, options) => new Feed(client, topic, options);
 
 class Feed {
-  /** What has a place in the topic, in its order. The first one is a message. @type {Row[]} */
+  /** What has a place in the topic, in its order. @type {Row[]} */
   #rows = [];
   /** What has none yet. @type {Row[]} */
   #unsent = [];
@@ -64,6 +64,8 @@ class Feed {
   #received;
   /** @type {Position | undefined} */
   #head;
+  /** The head when the list began. @type {Position | undefined} */
+  #firstHead;
   /** @type {View["state"]} */
   #state = "loading";
   /** @type {Failure | undefined} */
@@ -104,7 +106,7 @@ class Feed {
       discard: () => this.#discard(),
     });
     if (initial) {
-      this.#received = this.#head = initial.head;
+      this.#received = this.#head = this.#firstHead = initial.head;
       this.#prepend(initial);
     }
     this.#view = this.#look();
@@ -194,6 +196,7 @@ class Feed {
     }
     // If nothing is left of what came before, no item says how far the list has come.
     this.#received ??= subscription.start;
+    this.#firstHead ??= subscription.head;
     this.#raise(subscription.head);
     this.#changed();
   }
@@ -218,7 +221,7 @@ class Feed {
   #discard() {
     this.#rows = [];
     this.#hidden = false;
-    this.#more = this.#received = this.#head = undefined;
+    this.#more = this.#received = this.#head = this.#firstHead = undefined;
   }
 
   /** @param {Position} [position] */
@@ -286,9 +289,10 @@ class Feed {
     this.#rows.unshift(...rows.slice(Math.max(0, rows.length - room)));
   }
 
-  /** Drops what is too much at the beginning, and gaps there: they only mean that nothing older exists. */
+  /** Drops what is too much at the beginning, and gaps there that are older than the list: they only mean that nothing older exists. */
   #trim() {
-    const first = this.#rows.findIndex((row, index) => row.type === "message" && this.#rows.length - index <= this.most);
+    const isNews = (/** @type {Row} */ row) => row.type === "message" || (this.#firstHead !== undefined && above(end(row), this.#firstHead));
+    const first = this.#rows.findIndex((row, index) => isNews(row) && this.#rows.length - index <= this.most);
     if (first > 0 && this.#rows[0].type === "message") this.#more = true;
     this.#rows.splice(0, first < 0 ? this.#rows.length : first);
   }
@@ -320,7 +324,7 @@ class Feed {
       state: this.#state,
       why: this.#why,
       unread: (seen) => Math.max(0, (seen && head && distance(seen, head)) ?? count(seen)),
-      more: this.#rows.length < this.most && first !== undefined && (this.#more ?? (sent.length >= this.last && !end(first).endsWith("-1"))),
+      more: this.#rows.length < this.most && first?.type === "message" && (this.#more ?? (sent.length >= this.last && !end(first).endsWith("-1"))),
       older: this.older,
       send: this.send,
     };

@@ -128,6 +128,19 @@ test("a gap is a row between two messages, and none before the first", async (t)
   assert.equal(list.get().rows[3].missed, 2);
 });
 
+test("a list that was empty shows a gap for the messages that it missed", async (t) => {
+  const { server, list, rows } = await open(t, { last: 2 });
+  server.stop();
+  fill(server, 4);
+  server.trim("chat.7", "7-2");
+  server.start();
+  await server.settled();
+  assert.deepEqual([rows(), list.get().rows[0].missed, list.get().more], [["trimmed gap", "3", "4"], 2, false]);
+
+  const late = await open(t, { server });
+  assert.deepEqual(late.rows(), ["3", "4"]);
+});
+
 test("it keeps so many rows, and says whether there are older ones", async (t) => {
   const { server, list, rows } = await open(t, { last: 5, most: 8 });
   fill(server, 30);
