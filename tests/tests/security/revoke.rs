@@ -143,3 +143,22 @@ async fn the_audit_line_of_a_revocation_escapes_what_a_terminal_would_obey() -> 
     })
     .await
 }
+
+#[tokio::test]
+async fn a_json_log_escapes_what_a_terminal_would_obey_in_a_client_name() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let nodes = Processes::single_with(dir.path(), &[("FANFARE_LOGS__FORMAT", "json")]).await?;
+    let node = &nodes.nodes[0];
+    until("the end of a session", SOON, || async {
+        let mut ws = Ws::open(&node.node.edge, "").await?;
+        let hello = json!({ "type": "hello", "client": "shop\u{9b}2J\u{202e}" });
+        ws.send(&hello).await?;
+        ws.frame().await?;
+        let log = fs::read_to_string(node.log())?;
+        let line = log.lines().find(|line| line.contains("shop"));
+        let line = line.context("no line")?;
+        ensure!(line.is_ascii() && line.contains("u202e"), "{line}");
+        Ok(())
+    })
+    .await
+}

@@ -53,3 +53,27 @@ async fn sessions_are_listed_with_their_names_and_joins() {
     let clients = roster.clients(ClientOrder::Sessions, 10).await.clients;
     assert_eq!(clients.iter().filter(|row| row.name.is_some()).count(), 4);
 }
+
+#[tokio::test(start_paused = true)]
+async fn sessions_with_many_long_joins_are_listed_in_shorter_pages() {
+    const SESSIONS: usize = 45;
+    let fixture = fixture().await;
+    let joins: Vec<_> = (0..100).map(|n| format!("join={n:0240}")).collect();
+    let uri = format!("/v1/sse?{}", joins.join("&"));
+    let mut streams = Vec::new();
+    for _ in 0..SESSIONS {
+        streams.push(Events::open(&fixture, &uri, &[]).await);
+    }
+
+    let roster = fixture.edge.roster();
+    let mut asked = SessionsAsked {
+        limit: SESSIONS,
+        ..SessionsAsked::default()
+    };
+    let first = roster.page(&asked);
+    assert!((1..SESSIONS).contains(&first.sessions.len()));
+    asked.after = first.next;
+    let rest = roster.page(&asked);
+    assert_eq!(first.sessions.len() + rest.sessions.len(), SESSIONS);
+    assert_eq!(rest.next, None);
+}
