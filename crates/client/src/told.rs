@@ -151,6 +151,11 @@ impl Told {
         self.is_of_transport() && self.problem.code.as_str().starts_with("http_")
     }
 
+    /// True if the URL or the headers of the request were too long.
+    pub(crate) fn is_url_too_long(&self) -> bool {
+        matches!(self.status, Status::Http(414 | 431))
+    }
+
     /// True if it is [`without_presence`](Self::without_presence).
     pub(crate) fn is_without_presence(&self) -> bool {
         self.problem.code.as_str() == UNSUPPORTED

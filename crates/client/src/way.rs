@@ -83,6 +83,10 @@ impl Way {
                     continue;
                 }
                 Cause::Denied => return Err(ending.into()),
+                // The same URL would be too long again.
+                Cause::Other if matches!(&ending, Ending::Told(told) if told.is_url_too_long()) => {
+                    return Err(ending.into());
+                }
                 Cause::Other => {}
             }
             let now = machine.clock.now();

@@ -363,7 +363,10 @@ impl Lane {
                 continue;
             };
             let is_unknown = matches!(error, PublishError::Unknown(_));
-            let leaves_hole = (timed_out || is_unknown) && !self.setup.trouble.insists();
+            // A proxy's refusal says nothing about the message, and the next one may get through.
+            let is_of_proxy = matches!(error, PublishError::Refused(told) if told.is_of_proxy());
+            let leaves_hole =
+                (timed_out || is_unknown || is_of_proxy) && !self.setup.trouble.insists();
             let follows = |other: &u64| {
                 let waiter = self.waiters.get(other).filter(|_| *other > id);
                 waiter.is_some_and(|waiter| match leaves_hole {

@@ -7,7 +7,7 @@ use fanfare_protocol::spelling::Named;
 
 use super::{Entry, Event, Stopped, Subscriber};
 use crate::credential::Cause;
-use crate::told::{Ending, Status, Told};
+use crate::told::{Ending, Told};
 use crate::transport::{TopicEnd, Transport};
 
 /// URLs are not made shorter than this: if that is too long, the cause is elsewhere.
@@ -105,8 +105,7 @@ impl Subscriber {
 
     /// Returns true if the next session will spread its topics over more requests, because a URL was too long.
     pub(super) fn shortens_urls(&mut self, ending: &Ending) -> bool {
-        let too_long =
-            matches!(ending, Ending::Told(told) if matches!(told.status, Status::Http(414 | 431)));
+        let too_long = matches!(ending, Ending::Told(told) if told.is_url_too_long());
         let can_split = self.requested().count() > 1 && self.transport() != Transport::Ws;
         let shortens = too_long && can_split && self.url_limit / 2 >= SHORTEST_URL;
         if shortens {

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::*;
-use crate::testing::patient;
+use crate::testing::{draft, patient};
 
 const NO_QUORUM: &str = r#"{"code":"no_quorum","outcome":"not_placed","advice":"retry_later"}"#;
 
@@ -51,6 +51,21 @@ async fn a_failure_that_nobody_saw_stops_the_next_message_of_its_topic_once() {
     assert!(!was_sent(&edge, "done"));
     assert!(client.flush().await.is_err());
     client.publish("news", "again").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_message_whose_connection_a_proxy_refuses_stops_the_next_one() {
+    let edge = FakeEdge::start(|_| answer(404, "<h1>No backend</h1>")).await;
+    let options = crate::PublishOptions {
+        via: crate::Via::Ws,
+        ..crate::PublishOptions::default()
+    };
+    let publisher = Publisher::start(patient(), FakeEdge::endpoints(&[&edge]), options);
+    drop(publisher.submit(draft("news", None)).await.unwrap());
+    publisher.drafts.open.earlier().await;
+
+    let next = publisher.submit(draft("news", None)).await;
+    assert!(next.is_err_and(|error| error.is_earlier_failed()));
 }
 
 #[tokio::test]

@@ -166,3 +166,10 @@ async fn after_sleep_a_connection_is_replaced_without_waiting_for_its_heartbeat(
     let item = within(&*clock, Duration::from_secs(60), news.next()).await;
     assert_eq!(item.unwrap().unwrap().to_string(), "7-41 news m41");
 }
+
+#[tokio::test]
+async fn a_page_whose_url_is_too_long_is_not_repeated() {
+    let edge = FakeEdge::start(|_| answer(414, "<h1>Too long</h1>")).await;
+    let error = over_http(patient(), &edge).page("news").await.unwrap_err();
+    assert_eq!((error.code(), edge.asked().len()), ("http_414", 1));
+}
