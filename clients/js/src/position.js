@@ -17,6 +17,13 @@ export function distance(from, to) {
   return epoch === other ? Number(last - offset) : null;
 }
 
+/**
+ * The `min_position` that makes a read reach a position. None is needed before the first message, and none would work:
+ * for a topic that does not exist, a poll may report a lower epoch than a stream.
+ * @param {Position | undefined} position
+ */
+export const minPosition = (position) => (position?.endsWith("-0") ? undefined : position);
+
 /** Whether something is a position. What was stored may be anything. @param {any} text */
 export const valid = (text) => /^(0|[1-9]\d*)-(0|[1-9]\d*)$/.test(text) && !parts(text).some((part) => part >> 64n);
 

@@ -2,7 +2,7 @@
 
 import { asked, backOff, needsToken } from "./course.js";
 import { failure } from "./failure.js";
-import { above, place } from "./position.js";
+import { above, minPosition, place } from "./position.js";
 import { ending, request } from "./request.js";
 import { show } from "./topic.js";
 import { chance, clock } from "./wake.js";
@@ -89,7 +89,7 @@ export function newReading({ fetch: ask, patience }, { due, until }, tokens, nod
   async function read(topic, from, limit, least, limits) {
     /** @param {End} [last] */
     const query = (last) => {
-      const position = least(), wait = last?.code === "not_ready" ? "&wait=1" : "";
+      const position = minPosition(least()), wait = last?.code === "not_ready" ? "&wait=1" : "";
       // `wait` also holds back a page that is empty, so it is used only for a node that is behind.
       return `from=${encodeURIComponent(from).replace("%3A", ":")}&limit=${limit}${position ? `&min_position=${position}${wait}` : ""}`;
     };

@@ -6,7 +6,7 @@
 
 import { newKey } from "./content.js";
 import { advice } from "./course.js";
-import { above } from "./position.js";
+import { above, minPosition } from "./position.js";
 import { withJoins } from "./presence/requests.js";
 import { sharedJoins } from "./presence/shared.js";
 import { ending, request } from "./request.js";
@@ -122,7 +122,8 @@ function member(open, to, name, stopSharing) {
 
   /** @param {string} topic @param {string} from @param {string} position The node must have reached it. */
   async function read(topic, from, position) {
-    const url = `${to.url}/v1/poll?${new URLSearchParams({ topic, from, limit: "1000", min_position: position })}`;
+    const least = minPosition(position);
+    const url = `${to.url}/v1/poll?${new URLSearchParams({ topic, from, limit: "1000", ...(least && { min_position: least }) })}`;
     const stop = new AbortController();
     const timer = setTimeout(() => stop.abort(), READ_TIMEOUT);
     gone.signal.addEventListener("abort", () => stop.abort(), { signal: stop.signal });

@@ -149,3 +149,16 @@ test("`keep` works with an asynchronous store that ignores keys", async () => {
   await visit(store, "orders", "7-5");
   assert.equal(await visit(store, "orders", "7-6"), "7-5");
 });
+
+test("a second listener of a topic without messages does not ask for a head that polls never reach", async () => {
+  const { client, sockets, requests } = scripted();
+  listen(client);
+  await settle();
+  await sockets[0].accept("9-0");
+  const late = listen(client, { from: "first" });
+  await settle();
+  assert.equal(requests[0].url.search, "?topic=news&from=first&limit=1000");
+  await requests[0].json(page(undefined, "7-0"));
+  await sockets[0].say({ type: "items", items: [message("10-1")] });
+  assert.deepEqual(late.got, ["10-1"]);
+});

@@ -196,3 +196,15 @@ test("a tab with no older messages to read does not wait for new ones", async (t
 test("the user must be named", () => {
   assert.throws(() => tabs(undefined), /needs the id of the user/);
 });
+
+test("a second tab begins on a topic without messages, whose head in a poll may have a lower epoch", async (t) => {
+  const { server, start, tab } = browser(t);
+  const { fetch } = server.options;
+  const notReady = () => Response.json({ code: "not_ready", advice: "reroute" }, { status: 503 });
+  server.options.fetch = async (url, init) => (String(url).includes("min_position=7-0") ? notReady() : fetch(url, init));
+  await tab();
+  const { subscription, seen } = start("last:5");
+  await until("the second tab", () => subscription.start);
+  server.publish("news", 1);
+  await until("the message", () => seen.length === 1);
+});

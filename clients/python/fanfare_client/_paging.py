@@ -10,7 +10,7 @@ from ._http import Params
 from .course import LAST_ATTEMPT, Again, Course
 from .failure import Ending, Failure, Json, awaiting_token
 from .message import Gap, Message, Page, read_item
-from .position import above, before
+from .position import above, before, follows_a_message
 
 # For a message that `at_least` names and that a node has not received yet, in s.
 _WAIT = 5
@@ -32,7 +32,7 @@ def page_of(
     items: list[Message | Gap] = []
     while True:
         params = [("topic", topic), ("from", start), ("limit", str(max(1, left)))]
-        if at_least is not None:
+        if at_least is not None and follows_a_message(at_least):
             params += [("min_position", at_least), ("wait", str(_WAIT))]
         body = yield params
         head = body["topics"][topic]["head"]

@@ -15,7 +15,7 @@ from ._topics import Reader, Topic
 from .course import back_off
 from .failure import Ending, Failure, Json, unexpected
 from .message import read_item
-from .position import above
+from .position import above, follows_a_message
 
 _log = logging.getLogger("fanfare_client")
 Read = Callable[[Params], Awaitable[Json]]
@@ -187,7 +187,7 @@ class Topics:
                         ("from", reader.position or reader.start),
                         ("limit", "500"),
                     ]
-                    if least is not None:
+                    if least is not None and follows_a_message(least):
                         params.append(("min_position", least))
                     body = await self._read(params)
                     answer = body["topics"][topic.name]

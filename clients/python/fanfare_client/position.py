@@ -35,6 +35,12 @@ def distance(from_: str, to: str) -> int | None:
     return max(0, last - first) if epoch == last_epoch else None
 
 
+def follows_a_message(position: str) -> bool:
+    """Whether a position is after a topic's first message. Only such a one is sent as `min_position`: for a
+    topic that does not exist, a poll may report a lower epoch than a stream, and never reach the other."""
+    return not position.endswith("-0")
+
+
 def received(at: str | None, position: str) -> bool:
     """Whether a message at `position` is new to a reader that has everything up to `at`."""
     return at is None or above(position, at)

@@ -160,3 +160,20 @@ def test_a_rejoin_says_how_old_its_data_is_if_the_node_takes_that() -> None:
         assert (await take_join(peer, data="available"))["data_age_ms"] >= 49
 
     play(story)
+
+
+@pytest.mark.parametrize("start", ["first", "last:5"])
+def test_a_second_reader_of_a_topic_without_messages_becomes_ready(guarded: ClosedNode, start: str) -> None:
+    topic = fresh("public")
+
+    async def story() -> None:
+        async with connect(guarded.url) as push:
+            # Other topics raise the epoch that a WebSocket reports for a topic that does not exist.
+            await push.publish_many((fresh("public"), "") for _ in range(20))
+            async with push.subscribe(topic) as one:
+                two = push.subscribe(topic, from_=start)
+                await asyncio.wait_for(two.ready(), 20)
+                await push.publish(topic, "new")
+                assert await numbers(one, "new") == await numbers(two, "new") == ["new"]
+
+    run(story())
