@@ -115,3 +115,16 @@ test("each poll of a join tells the age of its data, unless the node does not kn
   await settle();
   assert.deepEqual(requests.map(({ url }) => url.searchParams.get("data_age_ms")), [null, "2000", null, null, null]);
 });
+
+test("a join survives a proxy that refuses event streams, also if its refusal comes before that of the topics", async () => {
+  const { client, requests } = scripted({ transports: ["sse", "poll"] }), seen = [];
+  client.subscribe("news", () => {});
+  join(client, "chat", { member: "anna" }).ready.then(() => seen.push("joined"), ({ code }) => seen.push(code));
+  await settle();
+  requests.sort((a, b) => b.url.searchParams.has("join") - a.url.searchParams.has("join"));
+  const refuse = ({ url }) => (url.pathname === "/v1/sse" ? ["<h1>403</h1>", 403] : undefined);
+  await serve(requests, refuse);
+  await pass(1100);
+  await serve(requests, refuse);
+  assert.deepEqual([seen, client.status.via], [["joined"], "poll"]);
+});

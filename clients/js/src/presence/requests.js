@@ -1,7 +1,7 @@
 // Joins over HTTP. It takes `join` and `leave` and answers as a WebSocket does, and holds an event stream or a chain of
 // long polls for them. These are apart from those of topics, since one request has one `member` and one `data`.
 
-import { advice } from "../course.js";
+import { advice, blockedByProxy } from "../course.js";
 import { finalIfOversized, newGroups } from "../groups.js";
 import { ending, nameParameter, readLines, request } from "../request.js";
 import { clock, sleep } from "../wake.js";
@@ -32,8 +32,8 @@ export function withJoins(wire, { url, via, heartbeat, name, fetch: ask, onFrame
   /** What is open, by its path. @type {Map<string, AbortController>} */
   const open = new Map();
   const groups = newGroups();
-  /** `ages`: the node understands `data_age_ms`. */
-  let planned = false, closed = false, ages = true;
+  /** `ages`: the node understands `data_age_ms`. `prefersStreams`: polls are not used. */
+  let planned = false, closed = false, ages = true, prefersStreams = via === "sse";
 
   /** Opens and ends requests until they hold the seats. Changes in one tick are combined. */
   function arrange() {
@@ -65,7 +65,7 @@ export function withJoins(wire, { url, via, heartbeat, name, fetch: ask, onFrame
   function pathOf(group) {
     const [{ me, streams }] = group;
     const query = new URLSearchParams([...group.map(({ topic }) => ["join", topic]), ...Object.entries(me)]);
-    return via === "sse" || streams ? `sse?${query}&heartbeat=${heartbeat / 1e3}${nameParameter(name)}` : `poll?${query}&stay=${STAY}`;
+    return prefersStreams || streams ? `sse?${query}&heartbeat=${heartbeat / 1e3}${nameParameter(name)}` : `poll?${query}&stay=${STAY}`;
   }
 
   /** Each request joins again, and must not override newer data of another device. @param {Seat[]} group */
@@ -134,6 +134,7 @@ export function withJoins(wire, { url, via, heartbeat, name, fetch: ask, onFrame
     const general = !why.advice ? what !== "give_up" || bare() : why.type === "disconnect" || what === "reroute" || (what === "reauthenticate" && token);
     if (general && !group[0].streams) return onEnd(why);
     if (ages && why.code === "invalid_argument" && why.field === "data_age_ms") ages = false;
+    else if (prefersStreams && blockedByProxy(why)) prefersStreams = false;
     else if (path.startsWith("poll") && why.code === "invalid_argument" && why.field === "member") {
       // Polls cannot hold a guest, and only the node knows who is one.
       for (const seat of group) seat.streams = true;
