@@ -5,14 +5,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use fanfare_host::{Clock, Disk as _, RealClock, RealDisk};
-use fanfare_server::config::{Layers, Problems, Setting, Source, check_data};
-use fanfare_server::{keys, tls};
+use fanfare_server::config::{Auth, Hidden, Layers, Problems, Setting, Source, check_data};
+use fanfare_server::keys::{self, DEV_SECRET};
+use fanfare_server::node::Budgets;
+use fanfare_server::tls;
 use serde_json::json;
 
 use crate::args::{self, ConfigCheck, ConfigCommand, ConfigPrint, NodeFlags};
 use crate::failure::Failure;
 use crate::paint::{Ink, Paint};
-use crate::{output, serve, text};
+use crate::{output, text};
 
 pub fn run(args: &args::Config) -> Result<(), Failure> {
     match &args.command {
@@ -47,9 +49,26 @@ pub fn layers(file: Option<&Path>, env: bool, flags: &NodeFlags) -> Result<Layer
     }
     put_flags(&mut layers, flags);
     if env {
-        serve::fit_budgets(&mut layers);
+        fit_budgets(&mut layers);
     }
     Ok(layers)
+}
+
+/// Lowers the defaults of the memory budgets to what fits the memory limit of this process.
+fn fit_budgets(layers: &mut Layers) {
+    for (key, bytes) in Budgets::here(1).lowered() {
+        layers.default_to(key, i64::try_from(bytes).unwrap_or(i64::MAX));
+    }
+}
+
+/// The `auth` section of the configuration, and `true` if it names no key and so has the secret of `fanfare dev`.
+pub fn auth_or_dev(config: Option<&Path>) -> Result<(Auth, bool), Failure> {
+    let mut auth = layers(config, true, &NodeFlags::default())?.auth()?;
+    let is_of_dev = !auth.has_key();
+    if is_of_dev {
+        auth.secret = Hidden(DEV_SECRET.to_owned());
+    }
+    Ok((auth, is_of_dev))
 }
 
 /// The variables of ours. Others may be no text, and are nobody's business here.

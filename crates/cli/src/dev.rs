@@ -13,7 +13,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::args::Dev;
 use crate::ask::count;
 use crate::failure::Failure;
-use crate::{output, runtime, token};
+use crate::{configure, output, runtime};
 
 /// Nodes on a machine that builds things meanwhile are slower to answer than servers.
 const ELECTION: Duration = Duration::from_secs(1);
@@ -62,7 +62,7 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         faults: Vec::new(),
         barriers: Vec::new(),
         trials: Vec::new(),
-        auth: token::auth_or_dev(None)?.0,
+        auth: configure::auth_or_dev(None)?.0,
         closed: false,
         edge: Edge {
             allowed_hosts: args.allow_host.clone(),

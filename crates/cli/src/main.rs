@@ -17,6 +17,7 @@ mod configure;
 mod cursor_file;
 mod dev;
 mod doctor;
+mod environment;
 mod errors;
 mod failure;
 mod health;

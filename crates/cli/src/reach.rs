@@ -177,7 +177,7 @@ pub fn administer(
 ) -> Result<(), Failure> {
     let endpoints = endpoints(reach)?;
     with(&reach.token, async |machine| {
-        let machine = crate::token::or_node_secret(machine, &endpoints);
+        let machine = crate::environment::or_node_secret(machine, &endpoints);
         let admin = administrator(machine.clone(), &endpoints);
         let Err(failure) = command(machine.clone(), admin).await else {
             return Ok(());

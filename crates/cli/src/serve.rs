@@ -4,8 +4,8 @@ use std::pin::pin;
 use std::process;
 
 use fanfare_core::view::Addresses;
-use fanfare_server::config::{Config, Layers};
-use fanfare_server::node::{Budgets, Deps, Mode, Node, Removed};
+use fanfare_server::config::Config;
+use fanfare_server::node::{Deps, Mode, Node, Removed};
 use fanfare_server::telemetry;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -31,13 +31,6 @@ pub fn run(args: &Serve) -> Result<(), Failure> {
         &mut Builder::new_multi_thread(),
         serve(config, args.single_node),
     )?
-}
-
-/// Lowers the defaults of the memory budgets to what fits the memory limit of this process.
-pub fn fit_budgets(layers: &mut Layers) {
-    for (key, bytes) in Budgets::here(1).lowered() {
-        layers.default_to(key, i64::try_from(bytes).unwrap_or(i64::MAX));
-    }
 }
 
 async fn serve(config: Config, single: bool) -> Result<(), Failure> {

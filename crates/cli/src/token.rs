@@ -1,7 +1,6 @@
 //! `fanfare token …`: tokens that the nodes of a cluster take, and what one says.
 
 mod api_keys;
-mod environment;
 
 use std::io::Read as _;
 use std::path::Path;
@@ -13,19 +12,18 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use fanfare_core::grant::{Grants, Rights};
 use fanfare_core::name::TopicPattern;
 use fanfare_host::{Clock as _, RealClock, RealDisk, TcpConnector};
-use fanfare_server::config::{Auth, Hidden, Layers};
+use fanfare_server::config::{Auth, Hidden};
 use fanfare_server::keys::{self, DEV_SECRET};
 use fanfare_server::token::{BadToken, Claims, read};
 use serde_json::{Value, json};
 use tokio::runtime::Builder;
 
-use crate::args::{self, NodeFlags, TokenCommand};
+use crate::args::{self, TokenCommand};
+use crate::configure::auth_or_dev;
 use crate::failure::Failure;
 use crate::paint::{Ink, Paint};
 use crate::table::inert;
-use crate::{configure, output, reach, runtime, text, token_file};
-
-pub use environment::or_node_secret;
+use crate::{environment, output, reach, runtime, text, token_file};
 
 pub fn run(command: TokenCommand) -> Result<(), Failure> {
     match command {
@@ -167,17 +165,6 @@ fn auth(config: Option<&Path>, not_for_dev: Option<String>) -> Result<Auth, Fail
         );
     }
     Ok(auth)
-}
-
-/// The same. True: nothing names a key, so that it has the secret of `dev`.
-pub fn auth_or_dev(config: Option<&Path>) -> Result<(Auth, bool), Failure> {
-    let layers: Layers = configure::layers(config, true, &NodeFlags::default())?;
-    let mut auth = layers.auth()?;
-    let is_of_dev = !auth.has_key();
-    if is_of_dev {
-        auth.secret = Hidden(DEV_SECRET.to_owned());
-    }
-    Ok((auth, is_of_dev))
 }
 
 #[expect(

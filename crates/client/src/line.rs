@@ -129,7 +129,10 @@ impl AnswerSource {
                 }
                 None => Err(Ending::Cut("the publish stream ended".to_owned())),
             },
-            Self::Ws(answers) => answers.next().await,
+            Self::Ws(answers) => Ok(match answers.next().await? {
+                socket::Response::Sent(id, sent) => News::Sent(id, sent),
+                socket::Response::Refreshed(response) => News::Refreshed(response),
+            }),
         }
     }
 }

@@ -13,7 +13,7 @@ use http::{header, request};
 use parking_lot::Mutex;
 use tokio_util::task::TaskTracker;
 
-use crate::tokens::{TokenReason, TokenRequest};
+use crate::token_request::{TokenReason, TokenRequest};
 
 /// Where credentials come from. The client keeps a token until it is about to expire or a node refuses it.
 pub trait Tokens: Send + Sync + 'static {

@@ -10,15 +10,21 @@ use tokio::sync::mpsc;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-use crate::credential::refreshed;
+use crate::credential::{Refreshed, refreshed};
 use crate::endpoint::Address;
-use crate::line::News;
 use crate::machine::Machine;
+use crate::outbox::Sent;
 use crate::told::{Ending, Status, Told};
 use crate::transport::{malformed, ws};
 
 /// Most drafts in flight: a node reads no further (protocol section 4).
 pub(crate) const WINDOW: usize = 64;
+
+/// A node's response to a draft or to a new token.
+pub(crate) enum Response {
+    Sent(u64, Sent),
+    Refreshed(Refreshed),
+}
 
 /// What a node answers.
 pub(crate) struct Answers {
@@ -89,20 +95,20 @@ impl Answers {
     }
 
     /// The next draft's outcome, or the end. Safe to cancel.
-    pub(crate) async fn next(&mut self) -> Result<News, Ending> {
+    pub(crate) async fn next(&mut self) -> Result<Response, Ending> {
         loop {
             let Some(frame) = ws::heard(&mut self.frames).await? else {
                 continue;
             };
             if let Some(response) = refreshed(&frame) {
-                return Ok(News::Refreshed(response));
+                return Ok(Response::Refreshed(response));
             }
             match frame {
-                ServerFrame::Ack { id, ack } => return Ok(News::Sent(id, Ok(ack))),
+                ServerFrame::Ack { id, ack } => return Ok(Response::Sent(id, Ok(ack))),
                 ServerFrame::Error { id, problem } => {
                     let told = Told::new(problem, Status::None);
                     return match id {
-                        Some(id) => Ok(News::Sent(id, Err(told.into()))),
+                        Some(id) => Ok(Response::Sent(id, Err(told.into()))),
                         None => Err(told.into()),
                     };
                 }

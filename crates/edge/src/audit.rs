@@ -9,8 +9,6 @@ use fanfare_core::receipt::Refusal;
 use fanfare_host::escape_controls;
 use fanfare_rpc::public::Caller;
 
-use crate::auth::Bearer;
-
 /// A caller who may change the cluster, as far as the node knows.
 #[derive(Clone, Debug, Default)]
 pub struct Operator {
@@ -30,15 +28,6 @@ impl Operator {
             agent: caller.agent.clone(),
             rights,
             request_id: caller.request_id.clone(),
-        }
-    }
-
-    pub(crate) fn of_request(Bearer { rights, client }: Bearer, request_id: String) -> Self {
-        Self {
-            address: client.address.map(|address| address.to_string()),
-            agent: client.agent.as_deref().map(str::to_owned),
-            rights,
-            request_id,
         }
     }
 

@@ -11,9 +11,10 @@ use fanfare_protocol::secret::Secret;
 
 use super::claims::{Claims, clean};
 use super::topics::Topics;
-use super::{Fetched, Token, TokenReason, TokenRequest};
+use super::{Fetched, Token};
 use crate::course::back_off;
 use crate::stamp::Stamp;
+use crate::token_request::{TokenReason, TokenRequest};
 use crate::told::Told;
 
 /// A call that takes longer is repeated.

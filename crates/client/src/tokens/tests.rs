@@ -174,7 +174,7 @@ fn a_token_is_renewed_by_its_own_lifetime_whatever_the_clock_says() {
         story.pass(74 * S);
         assert_eq!(story.state.call_at(), None, "{issued}");
         story.pass(2 * S);
-        assert_eq!(story.begin().1.reason, TokenReason::Expiring);
+        assert_eq!(story.begin().1.reason, crate::TokenReason::Expiring);
         assert!(story.state.usable().is_some(), "the old one stays in use");
     }
 }

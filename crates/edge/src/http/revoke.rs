@@ -56,7 +56,12 @@ pub(super) async fn serve(
     let (subject, topics) = parse(&body)?;
     // The credential may have expired or been revoked while the body was arriving.
     state.access.check_still(&bearer.rights)?;
-    let operator = Operator::of_request(bearer, id.text.clone());
+    let operator = Operator {
+        address: bearer.client.address.map(|address| address.to_string()),
+        agent: bearer.client.agent.as_deref().map(str::to_owned),
+        rights: bearer.rights,
+        request_id: id.text.clone(),
+    };
     let revoked_ms = revoker.revoke(operator, subject.clone(), topics).await?;
     let headers = [
         (header::CONTENT_TYPE, "application/json"),

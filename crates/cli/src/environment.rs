@@ -12,7 +12,7 @@ use fanfare_server::keys;
 use fanfare_server::token::Claims;
 use futures_util::future::{BoxFuture, FutureExt as _};
 
-use super::auth_or_dev;
+use crate::configure::auth_or_dev;
 use crate::output;
 
 /// The subject that the audit log shows for a command that signed its own token.
@@ -33,7 +33,7 @@ fn is_loopback(address: &Address) -> bool {
 }
 
 /// Why a token of `fanfare dev` is not what the user wants, if the environment shows that.
-pub(super) fn not_for_dev() -> Option<String> {
+pub fn not_for_dev() -> Option<String> {
     for name in ["FANFARE_AUTH__SECRET", "FANFARE_AUTH__SECRET_FILE"] {
         if variable(name).is_some() {
             return Some(format!("{name} is empty"));
