@@ -52,7 +52,11 @@ impl Scenario {
         plan.publishes();
         plan.permissions();
         plan.faults(retries);
-        let steps = plan.take();
+        let mut steps = plan.take();
+        if !retries && steps.contains(&(0, Step::Token(Mishap::Hangs))) {
+            // A refresh would replace the call that hangs, which the client has to abandon by itself.
+            steps.retain(|(_, step)| *step != Step::Refresh);
+        }
         plan.ending();
         let user = if anonymous {
             String::new()
