@@ -243,6 +243,8 @@ def told(
     why = str((problem or {}).get("detail") or (known[0] if known else ""))
     if not why and http is not None:
         hint = "is the address right?" if http < 500 else "maybe a proxy that reaches no node"
+        if http in (413, 414, 431):
+            hint = "the request is too large for a proxy, so raise its limit"
         why = f"{by} answered with status {http}, and not as a fanfare node does: {hint}"
     if not why and close is not None:
         why = f"the connection was closed with code {close}"

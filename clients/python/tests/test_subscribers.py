@@ -9,6 +9,7 @@ import pytest
 
 from fanfare_client import Failure, Fanfare, Gap, Publisher, connect, grant
 from fanfare_client._topics import Reader, Topic
+from fanfare_client.failure import told
 from fanfare_client.message import Via
 
 from .cluster import ClosedNode
@@ -177,3 +178,7 @@ def test_a_second_reader_of_a_topic_without_messages_becomes_ready(guarded: Clos
                 assert await numbers(one, "new") == await numbers(two, "new") == ["new"]
 
     run(story())
+
+
+def test_a_request_that_is_too_large_for_a_proxy_is_not_blamed_on_the_address() -> None:
+    assert "too large for a proxy" in str(told(None, http=413).failure())
