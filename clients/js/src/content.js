@@ -27,7 +27,7 @@ function base64(data) {
 }
 
 /** A replacer that refuses what JSON would turn into `{}` or a list of numbered members. @param {string} _ @param {unknown} value */
-function refuseLossy(_, value) {
+export function refuseLossy(_, value) {
   if (typeof value === "object" && (isBinary(value) || /^((Weak)?(Map|Set)|Promise)$/.test(kindOf(value)))) {
     throw new TypeError(`convert the ${kindOf(value)} first`);
   }

@@ -11,7 +11,7 @@ const REQUESTS = 4;
 const LONGEST_SINGLE = 4500;
 
 /** @param {End} why */
-const tooLong = ({ status }) => status === 414 || status === 431;
+export const tooLong = ({ status }) => status === 414 || status === 431;
 
 /** Makes the refusal of a URL final if it has one topic that cannot be valid. @template {End} T @param {T} why @param {string} url @returns {T} */
 export const finalIfOversized = (why, url) => (tooLong(why) && url.length > LONGEST_SINGLE ? { ...why, advice: "give_up" } : why);

@@ -37,8 +37,8 @@ export function connect(url, options = {}) {
   let fatal;
   /** @type {Status} */
   let status = { state: "idle", since: Date.now() };
-  /** `closing`: when `close` was called. `logoutCall`: the token call of the last logout. */
-  let closed = false, closing = 0, logoutCall = 0;
+  /** `closing`: when `close` was called. */
+  let closed = false, closing = 0;
 
   const scheduler = newScheduler({
     turn,
@@ -63,7 +63,9 @@ export function connect(url, options = {}) {
     onLost(line, end) {
       publishing.broken(end);
       // Nodes without public topics refuse an anonymous connection as a whole.
-      if (!line.token.text && end.code === "unauthenticated") subscriptions.rejectBefore(logoutCall, end);
+      if (tokens.fixed || line.token.text || end.code !== "unauthenticated") return;
+      subscriptions.refuseAll(line.token, end);
+      joins?.refuseAll(line.token, end);
     },
     onEnd: finish,
   });
@@ -117,7 +119,6 @@ export function connect(url, options = {}) {
   /** Nothing of this user may go out with a later token. */
   function onLogout() {
     const why = failure({ code: "signed_out" });
-    logoutCall = tokens.get()?.call.number ?? 0;
     for (const watcher of [...signOutWatchers]) guard(watcher);
     publishing.failAll(why);
     joins?.end(why, true);

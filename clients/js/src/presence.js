@@ -1,11 +1,15 @@
 // Who is here: to join a topic, to follow its members, and to ask for them (docs/presence.md).
 
 import { defer, failure } from "./failure.js";
+import { newGroups } from "./groups.js";
 import { above } from "./position.js";
 import { newJoins, unsupported } from "./presence/joins.js";
 import { newRoster } from "./presence/roster.js";
 
 /** @typedef {import("../types/index.js").Fanfare} Fanfare */
+
+/** The room in a URL for the address, the topic and the options of `who`. */
+const URL_BASE = 1000;
 
 /** @param {Fanfare} client @returns {import("./presence/joins.js").Joins} */
 const joinsOf = (client) => /** @type {any} */ (client)._presence(newJoins);
@@ -68,10 +72,12 @@ export async function who(client, topic, { limit = 100, after, members: ids } = 
   // Without `member` a node would list everybody.
   const none = ids?.length === 0;
   const query = new URLSearchParams({ format: "json", limit: String(none ? 0 : limit), ...(after !== undefined && { after }) });
-  for (const id of ids ?? []) query.append("member", id);
+  const named = [...new Set(ids)].map((member) => `&${new URLSearchParams({ member })}`);
+  const parts = newGroups().split(named, (one) => one.length, URL_BASE).map((part) => part.join(""));
   try {
-    const answer = await joinsOf(client).get("members", topic, () => String(query));
-    return none ? { ...answer, more: false } : answer;
+    const answers = await Promise.all((parts.length ? parts : [""]).map((part) => joinsOf(client).get("members", topic, () => query + part)));
+    const found = answers.flatMap((one) => one.members), more = !none && (found.length > limit || answers.some((one) => one.more));
+    return { ...Object.assign({}, ...answers), members: found.slice(0, limit), more };
   } catch (/** @type {any} */ error) {
     throw error.code === "no_route" ? unsupported(topic) : error;
   }

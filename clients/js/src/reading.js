@@ -2,6 +2,7 @@
 
 import { asked, backOff, needsToken } from "./course.js";
 import { failure } from "./failure.js";
+import { tooLong } from "./groups.js";
 import { above, minPosition, place } from "./position.js";
 import { ending, request } from "./request.js";
 import { show } from "./topic.js";
@@ -67,7 +68,7 @@ export function newReading({ fetch: ask, patience }, { due, until }, tokens, nod
           return body;
         } catch (/** @type {any} */ error) {
           last = error;
-          if (tokens.isFinal(access, used, error)) throw failure({ ...error, topic });
+          if (tooLong(error) || tokens.isFinal(access, used, error)) throw failure({ ...error, topic });
           if (!needsToken(error)) {
             me.at = clock() + (error.local ? 1e3 : backOff(tries++, chance()) + asked(error));
             nodes.rotate();

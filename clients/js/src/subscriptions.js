@@ -218,9 +218,9 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
       if (topic && position && !(topic.acked && above(topic.acked, position))) topic.acked = position;
     },
 
-    /** Refuses the topics that were subscribed before a token call. @param {number} call @param {End} end */
-    rejectBefore(call, end) {
-      for (const topic of [...topics.values()]) if (topic.access.after < call) reject(topic, end);
+    /** Takes the refusal of a connection as that of each topic. @param {import("./credentials.js").Token} token @param {End} end */
+    refuseAll(token, end) {
+      for (const topic of [...topics.values()]) if (tokens.isFinal(topic.access, token, end)) reject(topic, end);
     },
 
     save() {

@@ -321,6 +321,17 @@ test("after a logout from nodes without public topics, the subscriptions end and
   assert.equal(client.status.state, "idle");
 });
 
+test("nodes without public topics refuse the subscriptions and joins of a user who has not logged in", async () => {
+  let calls = 0;
+  const { client, sockets } = scripted({ transports: ["ws"], token: () => (calls++, "") }), codes = [];
+  for (const { ready } of [client.subscribe("news", () => {}), join(client, "chat")]) ready.catch(({ code }) => codes.push(code));
+  await settle();
+  sockets[0].open();
+  await sockets[0].say({ type: "disconnect", ...UNAUTHENTICATED });
+  await pass(20_000);
+  assert.deepEqual([codes, calls, client.status.state], [["unauthenticated", "unauthenticated"], 1, "idle"]);
+});
+
 test("a credential is trimmed, and one that is malformed appears in no error", async () => {
   const { socket } = await subscribed(() => "t1\r\n");
   assert.equal(socket.take("hello")[0].token, "t1");

@@ -124,6 +124,32 @@ test("a `left` that was not asked for ends or repeats the join, and never the su
   assert.deepEqual([got, socket.take("leave"), socket.take("subscribe")], [["hi"], [], []]);
 });
 
+test("data that JSON would lose is refused, and the member stays as it was", async () => {
+  const { client, socket, handle } = await joined(), codes = [];
+  for (const call of [handle.update({ rooms: new Set([1]) }), join(client, "other", { data: new Map() }).ready]) call.catch(({ field }) => codes.push(field));
+  await pass(1000);
+  assert.deepEqual([codes, socket.take("join"), socket.take("leave")], [["data", "data"], [], []]);
+});
+
+test("a question about many long ids is split into requests that fit through a proxy", async () => {
+  const ids = Array.from({ length: 100 }, (_, n) => String(n).padEnd(120, "x"));
+  const fetch = async (url) => {
+    const members = new URL(url).searchParams.getAll("member").map((id) => ({ id }));
+    return Response.json({ topic: "chat", count: 100, members, more: false }, { status: url.length > 8000 ? 400 : 200 });
+  };
+  const { members, more } = await who(scripted({ fetch }).client, "chat", { members: ids });
+  assert.deepEqual([members.map(({ id }) => id), more], [ids, false]);
+});
+
+test("a request whose URL is too long is not repeated", async () => {
+  const { client, requests } = scripted(), codes = [];
+  who(client, "chat").catch(({ code }) => codes.push(code));
+  await settle();
+  await requests[0].json("<h1>Too long</h1>", 414);
+  await pass(2000);
+  assert.deepEqual([codes, requests.length], [["http_414"], 1]);
+});
+
 test("a cluster without presence is named as the reason", async () => {
   mock.method(console, "error", () => {});
   const { client, sockets, requests } = scripted();

@@ -1,6 +1,7 @@
 // The joins of one client: what the application wants, what each connection has sent, and the frames that make
 // the two the same. The client calls `tend` at each of its turns, so a new connection joins again by itself.
 
+import { refuseLossy } from "../content.js";
 import { asked, needsToken } from "../course.js";
 import { defer, failure } from "../failure.js";
 import { clock } from "../wake.js";
@@ -31,6 +32,16 @@ const PACE = 500, BURST = 100;
 /** @param {string} topic */
 export const unsupported = (topic) =>
   failure({ code: "unsupported", topic, detail: "this cluster has no presence: upgrade its nodes, then run `fanfare cluster upgrade`" });
+
+/** The error for data of which JSON would lose a part. @param {string} topic @param {unknown} data */
+function lossyData(topic, data) {
+  try {
+    JSON.stringify(data, refuseLossy);
+    return undefined;
+  } catch (cause) {
+    return failure({ code: "invalid_argument", field: "data", topic, detail: "the member's data cannot be written as JSON", cause });
+  }
+}
 
 /** Whether the node has said that it has no presence. Over HTTP it says nothing. @param {Line} [line] */
 const lacks = (line) => Boolean(line?.welcome) && !line?.welcome.features?.includes("presence");
@@ -164,9 +175,10 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
         if (join.handles.delete(end) && !join.handles.size) drop(join);
         soon();
       };
+      const lossy = lossyData(topic, data);
       if (closing()) end(failure({ code: "closed", topic }));
-      else if (join.member !== member || join.guest !== guest) {
-        const why = failure({ code: "invalid_argument", field: "member", topic, detail: "this client is in the topic as somebody else" });
+      else if (lossy || join.member !== member || join.guest !== guest) {
+        const why = lossy ?? failure({ code: "invalid_argument", field: "member", topic, detail: "this client is in the topic as somebody else" });
         console.error(why);
         end(why);
       } else {
@@ -178,7 +190,14 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
       return {
         ready: ready.promise,
         done: done.promise,
-        update: (data) => (join.handles.has(end) ? change(join, JSON.stringify(data)) : done.promise),
+        update(data) {
+          if (!join.handles.has(end)) return done.promise;
+          const text = JSON.stringify(data), why = lossyData(topic, data), refusal = defer();
+          if (!why) return change(join, text);
+          console.error(why);
+          refusal.no(why);
+          return refusal.promise;
+        },
         leave: () => end(),
       };
     },
@@ -205,6 +224,11 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
         if (!id) refused(line, requests, { ...request, token: line.offer?.token ?? line.token }, frame);
       } else refused(line, requests, request, frame);
       return true;
+    },
+
+    /** Takes the refusal of a connection as that of each join. @param {import("../credentials.js").Token} token @param {End} end */
+    refuseAll(token, end) {
+      for (const join of joins.values()) if (tokens.isFinal(join.access, token, end)) drop(join, failure({ ...end, topic: join.topic }));
     },
 
     /** The client is closed, or its user has logged out. @param {unknown} [why] @param {boolean} [expected] It is not logged. */
