@@ -1,6 +1,8 @@
 // Short polls of one topic, on their own: no client, no open connection. Each answer names the URL of the next request,
 // which is the same for all who have read as far. Browsers add `If-None-Match` by themselves.
 
+import { refuseLossy } from "./content.js";
+
 const LONGEST = 60_000;
 /** After a failure a member asks again so soon, or as soon as it would have. */
 const SOON = 4000;
@@ -23,7 +25,7 @@ function joining(topic, every, join) {
   const stay = 70 + Math.ceil((every * 1.1) / 1000);
   if (stay > 300) throw new RangeError("a member has to poll at least every 200 s");
   const { member, data } = join;
-  return `&${new URLSearchParams({ join: topic.replace(/^\$members\./, ""), stay: String(stay), ...(member && { member }), ...(data !== undefined && { data: JSON.stringify(data) }) })}`;
+  return `&${new URLSearchParams({ join: topic.replace(/^\$members\./, ""), stay: String(stay), ...(member && { member }), ...(data !== undefined && { data: JSON.stringify(data, refuseLossy) }) })}`;
 }
 
 /** @type {typeof import("../types/poll.js").poll} */

@@ -80,3 +80,8 @@ test("a handler that throws does not end it", async () => {
   }
   assert.deepEqual([seen, told], [[1, 2], ["oh"]]);
 });
+
+test("member data that JSON would turn into an empty object is refused", () => {
+  const join = { member: "anna", data: { rooms: new Set([7]) } };
+  assert.throws(() => board(fakeServer(), { join }), /Set/);
+});
