@@ -260,10 +260,13 @@ async fn resume_one(
         let ResumeRequest {
             topic, since, poll, ..
         } = &request;
+        // Polls get an older head for a topic that does not exist, so that caches can share them. That head would never
+        // reach the one that a session was told.
+        let cacheable = *poll && request.min_position.is_none();
         let read = in_shard(topic).and_then(|()| {
             lead.replica
                 .read()
-                .resume_from(topic, *since, *poll, lead.term)
+                .resume_from(topic, *since, cacheable, lead.term)
         });
         // The messages of an ephemeral stream are not applied: it is looked at again and again.
         let ephemeral = matches!(read, Err(Unreadable::Ephemeral));

@@ -227,3 +227,17 @@ async fn new_rules_of_the_view_reach_the_shard() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_poll_reaches_the_head_that_a_session_was_told_for_a_missing_topic() {
+    let world = World::new(1).await;
+    let peer = &world.node(1).peer;
+    // Each new topic raises the epoch that the next one would get.
+    Publisher::of(peer).place(draft("other", "a")).await;
+    let mut asked = request("news", Since::Latest);
+    let head = resume_from(peer, asked.clone(), 0).await.unwrap().head;
+    asked.poll = true;
+    assert!(resume_from(peer, asked.clone(), 0).await.unwrap().head < head);
+    asked.min_position = Some(head);
+    assert_eq!(resume_from(peer, asked, 0).await.unwrap().head, head);
+}
