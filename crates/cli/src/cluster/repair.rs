@@ -27,7 +27,7 @@ struct Seen {
 pub fn run(args: &Repair) -> Result<(), Failure> {
     let endpoints = reach::endpoints(&args.reach)?;
     reach::with(&args.reach.token, async |machine| {
-        let machine = crate::token::or_node_secret(machine, &endpoints);
+        let machine = crate::environment::or_node_secret(machine, &endpoints);
         let admin = reach::administrator(machine.clone(), &endpoints);
         let seen = Seen::default();
         let at = reach::asked_at(&args.reach);
