@@ -48,16 +48,14 @@ impl Record {
         let plain = timeouts.patience + timeouts.slack;
         // Without any token nothing was sent, so no outcome is unknown.
         let unsent = access.first_token.is_none_or(|at| at > self.began + plain);
+        // The timeout of a message that waits for room begins when it gets some.
+        let chunks = self.call.drafts.chunks(ROOM / 2);
+        let sending: Duration = chunks.map(|_| plain + UNKNOWN).sum();
         match self.call.kind {
             CallKind::Page(_) | CallKind::Refresh => plain,
             CallKind::Publish | CallKind::Bulk if unsent => plain,
-            CallKind::Publish => plain + UNKNOWN,
-            // The timeout of a message that waits for room begins when it gets some.
-            CallKind::Bulk => {
-                let chunks = self.call.drafts.chunks(ROOM / 2);
-                chunks.map(|_| plain + UNKNOWN).sum()
-            }
-            CallKind::Stream(writing) => plain + UNKNOWN + writing,
+            CallKind::Publish | CallKind::Bulk => sending,
+            CallKind::Stream(writing) => sending + writing,
         }
     }
 }

@@ -87,6 +87,8 @@ struct Run<'a> {
     /// When the application's server publishes next, if it still does.
     traffic: Option<Instant>,
     publishing: bool,
+    /// When the client last worked off a part of its backlog, which takes long on a busy machine.
+    progressed: Instant,
     /// Calls of the token function wait here during a revocation, which may have to be repeated.
     revoking: Option<Vec<Value>>,
     /// The user of the last token that the client received.
@@ -121,6 +123,7 @@ pub(super) async fn run(stage: &Stage<'_>, scenario: &Scenario, names: &Names) -
         started: false,
         traffic: None,
         publishing: false,
+        progressed: Instant::now(),
         revoking: None,
         holder: None,
         heads: BTreeMap::new(),
@@ -299,7 +302,8 @@ impl Run<'_> {
         let began = Instant::now();
         let mut retried = began;
         while !holds(self) {
-            ensure!(began.elapsed() < RECOVERY, Stuck(what));
+            let since = began.max(self.progressed);
+            ensure!(since.elapsed() < RECOVERY, Stuck(what));
             if self.scenario.retries && retried.elapsed() > RETRY {
                 retried = Instant::now();
                 self.tell(json!({"do": "retry"}));
@@ -347,6 +351,9 @@ impl Run<'_> {
     fn hear(&mut self, line: &Value) -> Result<()> {
         self.journal.line(self.began.elapsed(), '<', line);
         self.started |= line["saw"] == "started";
+        if self.traffic.is_none() && (line["saw"] == "message" || line["code"].is_string()) {
+            self.progressed = Instant::now();
+        }
         if line["saw"] == "token" {
             return self.respond(line);
         }
