@@ -169,5 +169,6 @@ def test_a_request_that_times_out_before_its_new_token_is_not_forbidden() -> Non
 def test_short_tokens_that_expire_at_a_slow_node_are_no_strikes() -> None:
     credentials = renewable()
     for second in range(0, 60, 6):
-        token = fetch(credentials, jwt(iat=WALL + second, exp=WALL + second + 6), second * 1_000, WALL + second)
+        wall = WALL + second
+        token = fetch(credentials, jwt(iat=wall, exp=wall + 6), second * 1_000, wall)
         assert credentials.on_refused(token, EXPIRED, (second + 6) * 1_000)
