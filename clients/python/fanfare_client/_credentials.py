@@ -129,7 +129,7 @@ class Credential:
         if issued is not None and expiry > issued:
             lifetime = expiry - issued
             self.expires_at = now + lifetime
-            # A short token may expire while a slow node holds its request, which says nothing about the function.
+            # A short token may expire while a slow node holds its request, and that is no strike.
             self.fresh_until = min(self.fresh_until, now + lifetime // 2)
             # The minimum keeps a clock that is almost one lifetime ahead from causing a call each second.
             left = max(left, lifetime // 20) if 0 < left <= lifetime else lifetime
