@@ -276,7 +276,7 @@ fn s49_what_a_subject_publishes_too_fast_is_refused_and_never_delivered() -> Res
 fn s08_before_welcome_a_frame_is_small() -> Result<()> {
     closed(1, async |cluster| {
         let edge = &cluster.node(0).edge;
-        let large = "x".repeat(17 << 10);
+        let large = "x".repeat(33 << 10);
         let mut ws = Ws::open(edge, "").await?;
         let hello = json!({ "type": "hello", "id": 1, "client": large });
         ws.send(&hello).await?;
