@@ -115,7 +115,12 @@ impl Machine {
     /// A client of a gRPC endpoint, as it is dialled, without a credential; `None` if that is not an address.
     pub(crate) fn grpc(&self, address: &str) -> Option<PublicClient> {
         let (connector, tasks) = (self.connector.clone(), self.tasks.clone());
-        PublicClient::connect(address, connector, tasks, ClientSettings::default())
+        let mut settings = ClientSettings::default();
+        // The default suits nodes in one network. A client's TLS handshake may take several slow round trips.
+        if address.starts_with("h2s://") {
+            settings.connect_timeout = Duration::from_secs(5);
+        }
+        PublicClient::connect(address, connector, tasks, settings)
     }
 
     /// A request that shows the credential, if there is one.
