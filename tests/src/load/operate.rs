@@ -149,8 +149,13 @@ impl<'a> Operator<'a> {
 
     async fn transfer(&mut self) -> Result<()> {
         for shard in 0..self.plan.shards {
-            let before = sight::look(&sight::endpoints(self.cluster)).await?;
-            let (leader, target) = successor(&before, shard)?;
+            // On a busy machine the shard may be in the middle of an election.
+            let endpoints = sight::endpoints(self.cluster);
+            let led = wait::until_every("a leader", self.limit(), LOOK, || async {
+                let sight = sight::look(&endpoints).await?;
+                anyhow::Ok((successor(&sight, shard)?, sight))
+            });
+            let ((leader, target), before) = led.await?;
             let mut begun = self.note(Operation::Transfer, &format!("shard {shard}"), before);
             begun.led = [shard].into();
             let id = shard.to_string();
