@@ -134,9 +134,13 @@ impl Operator<'_> {
     async fn epochs(&self) -> Result<BTreeMap<String, u64>> {
         let endpoint = sight::endpoints(self.cluster);
         let endpoint = endpoint.first().context("no node runs")?;
-        let mut admin = ClusterAdminClient::new(grpc::channel(endpoint).await?);
-        let topics = (0..self.plan.topics).map(Plan::topic).collect();
-        let sample = admin.sample(pb::SampleRequest { topics }).await?;
+        // Older binaries have short election timeouts, so on a busy machine a shard may have no leader for a moment.
+        let sample = wait::until("a sample of all topics", self.limit(), || async {
+            let mut admin = ClusterAdminClient::new(grpc::channel(endpoint).await?);
+            let topics = (0..self.plan.topics).map(Plan::topic).collect();
+            anyhow::Ok(admin.sample(pb::SampleRequest { topics }).await?)
+        })
+        .await?;
         let samples = sample.into_inner().samples.into_iter();
         Ok(samples.map(|row| (row.topic, row.epoch)).collect())
     }
