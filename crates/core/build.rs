@@ -1,4 +1,5 @@
-//! Tells this code apart from that of other releases: replicas that run one apply a log alike.
+//! Hashes the sources of this crate. Replicas that were built with the same hash apply a log in the
+//! same way.
 
 use std::hash::{DefaultHasher, Hasher as _};
 use std::io;

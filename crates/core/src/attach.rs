@@ -1,5 +1,7 @@
-//! The leader's end of attachments: who listens to a topic, from where, and what each is sent of
-//! every batch. What waits on a link is in `outbox`; how a topic stands is an argument.
+//! The leader's side of attachments: which edges listen to a topic, at which position, and which
+//! part of each batch they are sent.
+//!
+//! The send queue of a link is in `outbox`. The caller passes in the state of the topic.
 
 mod outbox;
 #[cfg(test)]
@@ -15,7 +17,7 @@ use crate::position::Position;
 
 pub use outbox::{Outbox, Pushed};
 
-/// A delivery link of this node. Never given twice.
+/// Identifies a delivery link of this node. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
@@ -26,16 +28,16 @@ pub struct Listener {
     pub id: AttachId,
 }
 
-/// What a listener is told of an offer.
+/// A message for one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     Run(Listener, Run),
-    /// It listens no more.
+    /// The attachment has ended.
     Ended(Listener, Ended),
 }
 
-/// The listeners of one topic. Each has a position and is sent what follows it, once and in order:
-/// the seam between the run of its attachment and the offers after it.
+/// The listeners of one topic. Each has a position and is sent the messages after it, once and in
+/// order, so that nothing is lost or repeated between its catch-up run and later batches.
 #[derive(Clone, Debug, Default)]
 pub struct Listeners {
     rows: BTreeMap<Listener, Row>,
@@ -49,12 +51,15 @@ struct Row {
 }
 
 impl Listeners {
-    /// Most messages and bytes of an attachment's own run; beyond, the edge reads pages.
+    /// Maximum number of messages and bytes in the catch-up run of an attachment. An edge that is
+    /// further behind reads pages.
     pub const CATCH_UP: (u32, u64) = (Run::MAX_MESSAGES as u32, Run::MAX_BYTES);
 
-    /// Begins an attachment. `state`: how the topic stands for who wants what comes after its head. `page` is what
-    /// follows `after` in the same reading, cut at [`Self::CATCH_UP`]; it is not needed if `after` is absent or the
-    /// head.
+    /// Starts an attachment.
+    ///
+    /// `state` is the topic's response to [`Since::Latest`](crate::gap::Since::Latest). `page`
+    /// holds the messages after `after`, read from the same state and limited to
+    /// [`Self::CATCH_UP`]. It is not needed if `after` is `None` or the head.
     pub fn attach(
         &mut self,
         who: Listener,
@@ -94,8 +99,10 @@ impl Listeners {
         }
     }
 
-    /// Takes messages just placed, in order and contiguous. Each listener gets those above its
-    /// position; one for whom the first of them is not the next is sent back to pages.
+    /// Distributes newly appended messages, which must be contiguous and in order.
+    ///
+    /// Each listener gets those after its position. If they do not directly follow that position,
+    /// the listener is ended as lagging and has to read pages.
     pub fn offer(&mut self, messages: &[Arc<Message>]) -> Vec<Notice> {
         let mut notices = Vec::new();
         self.rows.retain(|who, row| {
@@ -119,7 +126,8 @@ impl Listeners {
         notices
     }
 
-    /// Sends back to pages whoever stands below `start`: what follows it is not retained any more.
+    /// Ends, as lagging, every listener whose next message is below `start` and so no longer
+    /// retained.
     pub fn trimmed(&mut self, start: Position) -> Vec<Notice> {
         let mut notices = Vec::new();
         self.rows.retain(|who, row| {
@@ -132,7 +140,7 @@ impl Listeners {
         notices
     }
 
-    /// Ends all, for one reason.
+    /// Ends all attachments with the same reason.
     pub fn end_all(&mut self, why: &Ended) -> Vec<Notice> {
         let rows = std::mem::take(&mut self.rows);
         rows.into_keys()
@@ -140,12 +148,12 @@ impl Listeners {
             .collect()
     }
 
-    /// Forgets one; false if it did not listen.
+    /// Removes a listener. Returns false if it was not attached.
     pub fn detach(&mut self, who: Listener) -> bool {
         self.rows.remove(&who).is_some()
     }
 
-    /// Forgets all of a link.
+    /// Removes all listeners of a link.
     pub fn unlink(&mut self, link: LinkId) {
         let first = Listener {
             link,
@@ -161,17 +169,17 @@ impl Listeners {
         }
     }
 
-    /// Who listens, in order.
+    /// Iterates over the listeners in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Listener> {
         self.rows.keys().copied()
     }
 
-    /// True if nobody listens.
+    /// Returns true if there are no listeners.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
-    /// Number of listeners.
+    /// Returns the number of listeners.
     pub fn len(&self) -> usize {
         self.rows.len()
     }
@@ -184,7 +192,8 @@ impl Row {
     }
 }
 
-/// The run from `after` to the head, if the page has all of it and `after` is of this stream.
+/// Returns the run from `after` to the head, if `after` belongs to this stream and the page covers
+/// the whole range.
 fn catch_up(after: Position, state: &Resumed, page: Page) -> Option<Run> {
     let last = page.messages.last();
     let reaches = last.map_or(page.head.offset.0 == 0, |last| last.position == state.head);
@@ -193,7 +202,7 @@ fn catch_up(after: Position, state: &Resumed, page: Page) -> Option<Run> {
     (whole && reaches && after < state.head).then_some(Run { after, messages })
 }
 
-/// Cuts messages that follow `after` into runs within the bounds of one.
+/// Splits the messages that follow `after` into runs that respect the size limits of a [`Run`].
 pub fn runs(after: Position, messages: &[Arc<Message>]) -> Vec<Run> {
     let mut runs: Vec<Run> = Vec::new();
     let mut bytes = 0;

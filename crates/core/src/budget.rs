@@ -1,5 +1,8 @@
-//! How much history a shard may retain: a share of the budgets of the nodes that hold it, by the
-//! target placement. Its leader trims beyond it; no rule grants a topic more than it.
+//! How much history a shard may retain.
+//!
+//! Each shard gets a share of the history budgets of the nodes that hold it in the target
+//! placement. Its leader trims what exceeds the share, and no rule may grant a topic more than the
+//! share.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +17,15 @@ mod tests;
 
 pub use order::{Order, Rank, stage};
 
-/// Bytes that a shard may retain: the smallest of budget / replicas over its nodes. `untold` is the
-/// budget of nodes that have not told theirs.
+/// Returns the bytes that a shard may retain: the minimum, over its nodes, of the node's budget
+/// divided by its number of replicas. `untold` is assumed for nodes that have not reported a
+/// budget.
 #[must_use]
 pub fn share(view: &View, shard: ShardId, untold: u64) -> u64 {
     share_of(view, shard, &held(view), untold)
 }
 
-/// Bytes that every shard may retain: what a rule for topics of any shard must fit.
+/// Returns the smallest share of any shard. A rule that can match topics of any shard must fit it.
 #[must_use]
 pub fn smallest_share(view: &View, untold: u64) -> u64 {
     let held = held(view);
@@ -32,7 +36,8 @@ pub fn smallest_share(view: &View, untold: u64) -> u64 {
         .unwrap_or(untold)
 }
 
-/// Of shards that retain so many bytes, the one that is nearest to its share, and that share.
+/// Given the bytes that each shard retains, returns the bytes and the share of the shard that uses
+/// the largest fraction of its share.
 pub fn fullest(
     view: &View,
     shards: impl Iterator<Item = (ShardId, u64)>,
@@ -46,7 +51,7 @@ pub fn fullest(
     })
 }
 
-/// Refuses rules that could never hold: more bytes for one topic than `share`, that of its shard.
+/// Rejects rules that allow one topic more bytes than `share`, the share of its whole shard.
 pub fn fits(rules: &RuleLayer, share: u64) -> Result<(), BadRule> {
     match rules.retain_bytes {
         Some(bytes) if bytes > share => Err(BadRule {
@@ -58,7 +63,7 @@ pub fn fits(rules: &RuleLayer, share: u64) -> Result<(), BadRule> {
     }
 }
 
-/// Replicas that each node is to hold.
+/// Returns the number of replicas that each node holds in the target placement.
 fn held(view: &View) -> BTreeMap<NodeId, u64> {
     let mut held = BTreeMap::new();
     for replica in view.shards.iter().flat_map(|row| &row.replicas) {

@@ -1,17 +1,21 @@
-//! Whose wall clock differs from those of the other nodes. Nothing is decided by wall clocks but the times
-//! that messages carry, so a clock that is off is told, and changes nothing.
+//! Detects nodes whose wall clock differs from the others.
+//!
+//! Wall clocks only determine the timestamps of messages, so skew is reported and has no other
+//! effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::NodeId;
 
-/// A clock that is so many ms away from most is off,
+/// A clock is skewed once it is this many milliseconds away from the median.
 pub const OFF: u64 = 1_000;
-/// and right again below so many.
+/// A skewed clock is correct again below this many milliseconds. The lower limit avoids flapping.
 const RIGHT: u64 = 500;
 
-/// How far each clock is ahead of most, in ms, from how far it is ahead of one of them. Of an even number
-/// the later one of the two in the middle is off: two nodes cannot say which of them is right.
+/// Converts clock offsets from any one node into offsets from the median, in milliseconds.
+///
+/// With an even number of clocks the lower median is used. Two nodes cannot tell which of them is
+/// right, so the one that is ahead is reported.
 #[must_use]
 pub fn ahead_of_most(ahead: &BTreeMap<NodeId, i64>) -> BTreeMap<NodeId, i64> {
     let mut sorted: Vec<i64> = ahead.values().copied().collect();
@@ -22,7 +26,7 @@ pub fn ahead_of_most(ahead: &BTreeMap<NodeId, i64>) -> BTreeMap<NodeId, i64> {
     ahead.iter().map(of_most).collect()
 }
 
-/// The nodes whose clocks are off, if `known` were before.
+/// Returns the nodes whose clocks are skewed. `known` is the previous result.
 #[must_use]
 pub fn off(known: &BTreeSet<NodeId>, ahead: &BTreeMap<NodeId, i64>) -> BTreeSet<NodeId> {
     let is_off = |(node, ahead): &(&NodeId, &i64)| {

@@ -1,5 +1,7 @@
-//! The one table of codes (protocol section 9): every refusal and ending, with its numbers for
-//! HTTP, gRPC and WebSocket, the outcome of a publish, and the advice to the client.
+//! The table of error codes (protocol section 9).
+//!
+//! It lists every reason to refuse a request or end a session, with its HTTP, gRPC and WebSocket
+//! status, the outcome of a publish, and the advice to the client.
 
 mod meaning;
 
@@ -7,18 +9,18 @@ use std::fmt;
 
 pub use meaning::Meaning;
 
-/// What became of a publish that was not acked (C9). `None` for everything else.
+/// The outcome of a publish that was not acknowledged (C9). Other requests have `None`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome {
     None,
-    /// Not placed, and never will be.
+    /// The message was not stored and never will be.
     NotPlaced,
-    /// It may be placed, now or later.
+    /// The message may have been stored, or may be stored later.
     Unknown,
 }
 
 impl Outcome {
-    /// The outcome's name on the wire.
+    /// Returns the name used on the wire.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -39,7 +41,7 @@ pub enum Advice {
 }
 
 impl Advice {
-    /// The advice's name on the wire.
+    /// Returns the name used on the wire.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::GiveUp => "give_up",
@@ -51,7 +53,7 @@ impl Advice {
     }
 }
 
-/// gRPC's canonical codes, those used here.
+/// The canonical gRPC status codes that fanfare uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Grpc {
     Unknown = 2,
@@ -72,19 +74,19 @@ pub enum Grpc {
 struct Row {
     name: &'static str,
     title: &'static str,
-    /// HTTP status; 0 if it never answers a request.
+    /// The HTTP status, or 0 if the code is never the response to a request.
     http: u16,
     grpc: Grpc,
-    /// WebSocket close code; 0 if it never ends a session.
+    /// The WebSocket close code, or 0 if the code never ends a session.
     ws: u16,
-    /// Outcome of a publish refused by it.
+    /// The outcome of a publish that fails with this code.
     out: Outcome,
     advice: Advice,
 }
 
 macro_rules! codes {
     ($($variant:ident $name:literal $http:literal $grpc:ident $ws:literal $out:ident $advice:ident $title:literal;)*) => {
-        /// Every way to be refused or ended.
+        /// A reason to refuse a request or end a session.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Code {
             $(#[doc = $title] $variant,)*
@@ -142,37 +144,37 @@ codes! {
 }
 
 impl Code {
-    /// The code's name on every wire.
+    /// Returns the name that all transports use.
     pub fn as_str(self) -> &'static str {
         self.row().name
     }
 
-    /// What it means, in a sentence without a full stop.
+    /// Returns a one-sentence description without a full stop.
     pub fn title(self) -> &'static str {
         self.row().title
     }
 
-    /// HTTP status, if it answers requests.
+    /// Returns the HTTP status, if the code can be the response to a request.
     pub fn http(self) -> Option<u16> {
         Some(self.row().http).filter(|status| *status != 0)
     }
 
-    /// gRPC status.
+    /// Returns the gRPC status.
     pub fn grpc(self) -> Grpc {
         self.row().grpc
     }
 
-    /// WebSocket close code, if it ends sessions.
+    /// Returns the WebSocket close code, if the code can end a session.
     pub fn ws(self) -> Option<u16> {
         Some(self.row().ws).filter(|code| *code != 0)
     }
 
-    /// What became of a publish that this code refused.
+    /// Returns the outcome of a publish that failed with this code.
     pub fn publish_outcome(self) -> Outcome {
         self.row().out
     }
 
-    /// What the client should do; `internal` asks a publisher for the same key again.
+    /// Returns what the client should do. After `internal`, a publisher retries with the same key.
     pub fn advice(self, outcome: Outcome) -> Advice {
         match (self, outcome) {
             (Self::Internal, Outcome::Unknown) => Advice::RetrySameKey,
@@ -180,7 +182,7 @@ impl Code {
         }
     }
 
-    /// The code of this name.
+    /// Looks up a code by its name.
     pub fn by_name(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|code| code.as_str() == name)
     }

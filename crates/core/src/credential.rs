@@ -1,5 +1,5 @@
-//! Credentials that the cluster keeps itself: API keys, by the digest of their text, and subjects whose
-//! tokens were revoked. By the newest view each node decides who may still do something.
+//! The credentials that the cluster stores: API keys, indexed by their digest, and subjects whose
+//! tokens were revoked. Each node checks clients against its newest view.
 
 mod revocations;
 
@@ -13,28 +13,29 @@ use crate::receipt::Refusal;
 pub use crate::grant::KeyDigest;
 pub use revocations::{Revocations, Revoked};
 
-/// An API key, without its text.
+/// An API key, without the secret itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiKey {
-    /// Unique, chosen by the operator.
+    /// A unique name, chosen by the operator.
     pub name: String,
     pub grants: Arc<Grants>,
-    /// Wall clock, ms since 1970, when it was made, and from which on it is good for nothing.
+    /// When the key was created and when it expires, in Unix milliseconds.
     pub made_ms: u64,
     pub expires_ms: Option<u64>,
 }
 
 impl ApiKey {
-    /// Longest name, in bytes.
+    /// Maximum length of a name, in bytes.
     pub const MAX_NAME: usize = 64;
-    /// Most patterns of one list. Tokens may have more, but every replica applies this limit to a command, so raising
-    /// it would make nodes of different releases disagree.
+    /// Maximum number of patterns in one list. Tokens may have more, but every replica applies this
+    /// limit to a command, so raising it would make nodes of different releases disagree.
     pub const MAX_PATTERNS: usize = 64;
-    /// Most bytes of all: every node keeps them, and gets them in one message.
+    /// Maximum total size of the patterns. Every node stores all keys and receives them in one
+    /// message.
     pub const MAX_BYTES: usize = 8 << 10;
 
-    /// Refuses a name that could not be typed, and more patterns than there may be. Part of the format: all nodes
-    /// judge a command by it.
+    /// Validates the name and the grants. All nodes validate commands with this, so it is part of
+    /// the replicated format and must not change.
     pub fn check(&self) -> Result<(), &'static str> {
         let typed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         if !(1..=Self::MAX_NAME).contains(&self.name.len()) || !self.name.bytes().all(typed) {
@@ -62,39 +63,39 @@ impl ApiKey {
         Ok(())
     }
 
-    /// True if it is good for nothing any more.
+    /// Returns true if the key has expired.
     pub fn is_over(&self, wall_ms: u64) -> bool {
         self.expires_ms.is_some_and(|end| wall_ms >= end)
     }
 }
 
-/// All that the metadata group keeps of credentials.
+/// All credentials that the metadata group stores.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Credentials {
-    /// Version of the view that changed them last.
+    /// The version of the view that last changed them.
     pub version: u64,
     pub keys: BTreeMap<KeyDigest, ApiKey>,
     pub revoked: Revocations,
 }
 
 impl Credentials {
-    /// Most API keys of a cluster.
+    /// Maximum number of API keys in a cluster.
     pub const MAX_KEYS: usize = 1_000;
-    /// Most subjects that are revoked at a time.
+    /// Maximum number of subjects that are revoked at the same time.
     pub const MAX_REVOKED: usize = 100_000;
 
-    /// True if somebody may have lost rights since `before`.
+    /// Returns true if a client may have lost rights since `before`.
     pub fn takes_back(&self, before: &Self) -> bool {
         let is_gone = |digest| !self.keys.contains_key(digest);
         self.revoked != before.revoked || before.keys.keys().any(is_gone)
     }
 
-    /// The key of this name.
+    /// Looks up a key by its name.
     pub fn named(&self, name: &str) -> Option<(&KeyDigest, &ApiKey)> {
         self.keys.iter().find(|(_, key)| key.name == name)
     }
 
-    /// What a key allows; `None` if it is none, any more.
+    /// Returns the rights of a key, or `None` if the key is unknown, revoked or expired.
     pub fn rights(&self, digest: KeyDigest, wall_ms: u64) -> Option<Rights> {
         let key = self.keys.get(&digest).filter(|key| !key.is_over(wall_ms))?;
         Some(Rights {
@@ -107,7 +108,7 @@ impl Credentials {
         })
     }
 
-    /// Refuses rights that have ended: by time, or because somebody took them back.
+    /// Rejects rights that have expired or were revoked.
     pub fn check(&self, rights: &Rights, wall_ms: u64) -> Result<(), Refusal> {
         rights.check_time(wall_ms)?;
         let Some(subject) = &rights.subject else {
@@ -125,7 +126,8 @@ impl Credentials {
         Err(Refusal::new(Code::Unauthenticated, why))
     }
 
-    /// A time of issue has whole seconds, so the second of the revocation counts as before it.
+    /// Returns true if a token is revoked. `iat` has whole seconds, so a token from the same second
+    /// as the revocation counts as issued before it.
     fn revokes(&self, subject: &str, issued_ms: Option<u64>, wall_ms: u64) -> bool {
         let row = self.revoked.get(subject);
         row.is_some_and(|row| match issued_ms {
@@ -135,10 +137,11 @@ impl Credentials {
     }
 }
 
-/// Longest subject of a token, in bytes.
+/// Maximum length of a token's subject, in bytes.
 const SUBJECT: usize = 128;
 
-/// What is wrong with the subject of a token, if something is. Part of the format: all nodes judge a revocation by it.
+/// Validates the subject of a token. All nodes validate revocations with this, so it is part of the
+/// replicated format and must not change.
 pub fn check_subject(subject: &str) -> Result<(), &'static str> {
     if !(1..=SUBJECT).contains(&subject.len()) {
         return Err("must have 1 to 128 bytes");
@@ -181,7 +184,8 @@ mod tests {
         let second = NOW / 1_000 * 1_000;
         assert!(!good("anna", Some(second - 1_000), NOW) && !good("anna", Some(second), NOW));
         assert!(good("anna", Some(second + 1_000), NOW));
-        // Without a time of issue nobody knows: refused until all of before have expired.
+        // A token without `iat` is refused until all tokens from before the revocation have
+        // expired.
         assert!(!good("anna", None, NOW + DAY - 1) && good("anna", None, NOW + DAY));
         assert!(good("ben", None, NOW));
         assert!(known.check(&Rights::default(), NOW).is_ok(), "nobody");

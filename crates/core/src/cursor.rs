@@ -1,5 +1,6 @@
-//! The cursor: positions by topic, and its text form (protocol section 1). Opaque to clients, good
-//! on every node and transport; it carries positions, not rights.
+//! The cursor, which holds a position for each topic, and its text form (protocol section 1).
+//!
+//! A cursor is opaque to clients and valid on every node and transport. It grants no rights.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,24 +13,25 @@ use crate::position::{Epoch, Offset, Position};
 
 const VERSION: u8 = 1;
 
-/// Positions by topic hash, ascending. What a client has processed, in one text.
+/// The last position that a client has processed in each topic, sorted by topic hash.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cursor {
     rows: Vec<(u64, Position)>,
 }
 
 impl Cursor {
-    /// Longest text that nodes of every release accept, in characters. It holds any 100 topics.
+    /// Maximum length of the text that nodes of every release accept. It is enough for any 100
+    /// topics.
     pub const MAX_TEXT: usize = 4096;
-    /// Longest text that this release accepts. It holds any 1,000 topics.
+    /// Maximum length of the text that this release accepts. It is enough for any 1,000 topics.
     pub const MAX_ACCEPTED: usize = 10 * Self::MAX_TEXT;
 
-    /// The text of a cursor of one topic, by the hash of its name.
+    /// Encodes the cursor of a single topic, given the hash of its name.
     pub fn text_of_one(hash: u64, position: Position) -> String {
         text(&[(hash, position)])
     }
 
-    /// The position of `topic`, if the cursor has one.
+    /// Returns the position of `topic`, if the cursor has one.
     pub fn get(&self, topic: &TopicName) -> Option<Position> {
         let at = self
             .rows
@@ -46,17 +48,17 @@ impl Cursor {
         }
     }
 
-    /// Forgets the topic with this hash.
+    /// Removes the topic with this hash.
     pub fn remove(&mut self, hash: u64) {
         self.rows.retain(|row| row.0 != hash);
     }
 
-    /// True if it holds no topic.
+    /// Returns true if the cursor has no topics.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
-    /// The rows, ascending by hash.
+    /// Returns the rows, sorted by hash.
     pub fn rows(&self) -> &[(u64, Position)] {
         &self.rows
     }
@@ -69,7 +71,7 @@ impl fmt::Display for Cursor {
 }
 
 fn text(rows: &[(u64, Position)]) -> String {
-    // Of most rows this is enough, and of one always.
+    // This capacity is enough for most cursors, and for every cursor of one topic.
     let mut bytes = Vec::with_capacity(16 + 32 * rows.len());
     bytes.push(VERSION);
     put_leb128(&mut bytes, rows.len() as u64);
@@ -135,7 +137,7 @@ fn take<const N: usize>(body: &mut &[u8]) -> Result<[u8; N], BadCursor> {
     Ok(*head)
 }
 
-/// Reads a LEB128 number in its shortest form.
+/// Reads a LEB128 number, rejecting all but its shortest form.
 fn take_leb128(body: &mut &[u8]) -> Result<u64, BadCursor> {
     let mut value = 0_u64;
     for shift in (0..64).step_by(7) {
@@ -157,7 +159,7 @@ fn take_leb128(body: &mut &[u8]) -> Result<u64, BadCursor> {
     Err(BadCursor::Number)
 }
 
-/// Why a text is no cursor.
+/// An error from parsing a cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadCursor {
     #[error("a cursor has at most 40960 characters, but this one has {0}")]

@@ -1,5 +1,7 @@
-//! The shard's table of idempotency keys (C10, C11): which slot a key took, for a window of running
-//! time. A row is found by its hash and forgotten in the order of its expiry.
+//! A shard's table of idempotency keys (C10, C11).
+//!
+//! The table remembers the offset of each keyed message for a window of running time. Rows are
+//! looked up by hash and removed in order of expiry.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -16,12 +18,14 @@ use crate::secret::Secret;
 #[cfg(test)]
 mod tests;
 
-/// 128-bit hash of (topic, epoch, key) under the shard's secret. Part of the format.
+/// A 128-bit hash of topic, epoch and key, keyed with the shard's secret. Part of the stored
+/// format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyHash(pub [u64; 2]);
 
 impl KeyHash {
-    /// xxh3-128 of the secret, the topic's length (u64) and name, the epoch (u64) and the key.
+    /// Computes the xxh3-128 of the secret, the topic's length (u64) and name, the epoch (u64) and
+    /// the key.
     pub fn new(secret: &Secret, topic: &TopicName, epoch: Epoch, key: &Key) -> Self {
         let name = topic.as_str().as_bytes();
         let mut hash = Xxh3::new();
@@ -35,37 +39,39 @@ impl KeyHash {
     }
 }
 
-/// A key and the slot it took: 40 bytes.
+/// A key and the offset of its message. A row takes 40 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyRow {
     pub hash: KeyHash,
     pub offset: Offset,
-    /// [`Content::hash64`](crate::message::Content::hash64) of what was placed.
+    /// The [`Content::hash64`](crate::message::Content::hash64) of the stored message.
     pub content: u64,
-    /// Running time at which it was placed.
+    /// The running time at which the message was stored.
     pub time_ms: u64,
 }
 
-/// How long the keys of one topic are known. A rule that lengthens the time does so for keys
-/// placed under it only, so the former one counts for older keys until they cannot matter.
+/// How long the keys of one topic are remembered.
+///
+/// A rule that lengthens the window applies only to keys stored after the change. The previous
+/// window is therefore kept for older keys until they can no longer matter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Window {
-    /// Under which the last keyed draft was judged; 0: there was none.
+    /// The window that applied to the last keyed draft, or 0 if there was none.
     pub ms: u64,
     pub narrower: Option<Narrower>,
 }
 
-/// A window that was shorter than the present one.
+/// An earlier window that was shorter than the current one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Narrower {
     pub ms: u64,
-    /// Keys first sent up to this running time may have been placed, and forgotten, under it.
+    /// Keys first sent up to this running time may have been stored, and have expired, under it.
     pub until_ms: u64,
 }
 
 impl Window {
-    /// Of a stream that goes on, and of which only the keys in the table are known. None was placed after
-    /// `used_ms`.
+    /// Creates the window of a resumed stream, of which only the keys in the table are known. No
+    /// key was stored after `used_ms`.
     pub(crate) fn resumed(rules: &Rules, used_ms: u64, now_ms: u64) -> Self {
         let ms = window_ms(rules);
         let narrower = Narrower {
@@ -78,7 +84,7 @@ impl Window {
         }
     }
 
-    /// Takes in what the rules say now, before a keyed draft is judged.
+    /// Updates the window from the current rules. Call this before checking a keyed draft.
     pub fn observe(&mut self, rules: &Rules, now_ms: u64) {
         let ms = window_ms(rules);
         if self
@@ -97,42 +103,42 @@ impl Window {
         self.ms = ms;
     }
 
-    /// True if a key first sent `age_ms` ago, of which there is no row, may have been placed and
-    /// forgotten.
+    /// Returns true if a key that has no row and was first sent `age_ms` ago may have been stored
+    /// and have expired since.
     pub fn is_past(&self, age_ms: u64, now_ms: u64) -> bool {
         let narrow = |n: Narrower| age_ms >= n.ms && now_ms.saturating_sub(age_ms) <= n.until_ms;
         age_ms >= self.ms || self.narrower.is_some_and(narrow)
     }
 }
 
-/// The window that the rules set, in ms; at most 49 days.
+/// Returns the window that the rules set, in milliseconds, capped at 49 days.
 pub fn window_ms(rules: &Rules) -> u64 {
     let ms = u32::try_from(rules.dedup_age.as_millis()).unwrap_or(u32::MAX);
     u64::from(ms)
 }
 
-/// Where a row stands: in which queue, at which number.
+/// The location of a row: its queue, and its number in that queue.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     window: u32,
     number: u32,
 }
 
-/// Rows placed under one window, the oldest first.
+/// The rows stored under one window, oldest first.
 #[derive(Clone, Debug, Default)]
 struct Queue {
-    /// Number of the first row; wraps.
+    /// The number of the first row. It wraps around.
     base: u32,
     rows: Ring<KeyRow, 512>,
 }
 
-/// The table. When it is full keyed drafts are refused until rows have expired.
+/// The table of keys. While it is full, keyed drafts are refused.
 #[derive(Debug)]
 pub struct Dedup {
-    /// Most rows.
+    /// The maximum number of rows.
     most: usize,
     queues: BTreeMap<u32, Queue>,
-    /// Never iterated.
+    /// This map is never iterated, so its order cannot make replicas diverge.
     index: HashMap<KeyHash, Place, FixedState>,
 }
 
@@ -142,14 +148,14 @@ impl Default for Dedup {
     }
 }
 
-/// The rows of a table at one moment, by window in ms.
+/// A copy of a table's rows, grouped by window in milliseconds.
 pub(crate) type FrozenKeys = VecDeque<(u64, Ring<KeyRow, 512>)>;
 
 impl Dedup {
-    /// Most rows of a shard: about 160 MiB with the index.
+    /// Maximum number of rows in a shard, which is about 160 MiB with the index.
     pub const MAX_ROWS: usize = 2_000_000;
 
-    /// An empty table of at most so many rows.
+    /// Creates an empty table that holds at most `most` rows.
     pub fn of(most: usize) -> Self {
         Self {
             most,
@@ -158,27 +164,27 @@ impl Dedup {
         }
     }
 
-    /// Rows in the table.
+    /// Returns the number of rows.
     pub fn len(&self) -> usize {
         self.index.len()
     }
 
-    /// True without rows.
+    /// Returns true if there are no rows.
     pub fn is_empty(&self) -> bool {
         self.index.is_empty()
     }
 
-    /// True if no row fits in.
+    /// Returns true if no further row fits.
     pub fn is_full(&self) -> bool {
         self.room() == 0
     }
 
-    /// Rows that fit in.
+    /// Returns how many more rows fit.
     pub fn room(&self) -> usize {
         self.most.saturating_sub(self.len())
     }
 
-    /// The row of a key, and for how many ms of running time it is still promised.
+    /// Returns the row of a key and the milliseconds of running time that remain of its window.
     pub fn find(&self, hash: KeyHash, now_ms: u64) -> Option<(&KeyRow, u64)> {
         let place = self.index.get(&hash)?;
         let queue = self.queues.get(&place.window)?;
@@ -188,13 +194,13 @@ impl Dedup {
         Some((row, end.saturating_sub(now_ms)))
     }
 
-    /// True if there is a row of this key.
+    /// Returns true if the table has a row for this key.
     pub fn contains(&self, hash: KeyHash) -> bool {
         self.index.contains_key(&hash)
     }
 
-    /// Adds a row whose hash is not in the table, placed under a window of `window_ms`; rows come
-    /// in order of their time.
+    /// Adds a row that expires after `window_ms`. Its hash must not be in the table, and rows must
+    /// be added in time order.
     pub fn insert(&mut self, window_ms: u64, row: KeyRow) {
         let window = u32::try_from(window_ms).unwrap_or(u32::MAX);
         let queue = self.queues.entry(window).or_default();
@@ -204,7 +210,7 @@ impl Dedup {
         self.index.insert(row.hash, Place { window, number });
     }
 
-    /// Forgets what has expired at running time `now_ms`.
+    /// Removes the rows that have expired at running time `now_ms`.
     pub fn expire(&mut self, now_ms: u64) {
         let index = &mut self.index;
         self.queues.retain(|window, queue| {
@@ -219,7 +225,7 @@ impl Dedup {
         });
     }
 
-    /// Running time at which the next row expires.
+    /// Returns the running time at which the next row expires.
     pub fn next_expiry(&self) -> Option<u64> {
         let firsts = self
             .queues
@@ -234,8 +240,8 @@ impl Dedup {
     }
 }
 
-/// A row stays a little longer than promised, so that neither rounding nor the drift of two clocks
-/// makes a key look younger than the row that was forgotten.
+/// Returns when a row is removed. This is a little later than promised, so that neither rounding
+/// nor clock drift lets a key appear to be within the window after its row is gone.
 fn expiry(window: u32, row: &KeyRow) -> u64 {
     let window = u64::from(window);
     row.time_ms.saturating_add(window + window / 1_000 + 10)

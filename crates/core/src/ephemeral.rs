@@ -1,7 +1,9 @@
-//! A topic sequenced by its leader alone, in memory: its stream of one epoch, bounded by the
-//! topic's rules, and the window of its keys. Gone with the leader; the next stream has another
-//! epoch, and a reader of this one is told so by a gap. One that nobody uses leaves a trace with its
-//! leader, and goes on from there.
+//! An ephemeral topic, which its leader sequences alone and keeps in memory.
+//!
+//! It consists of a stream of one epoch, bounded by the topic's rules, and a table of idempotency
+//! keys. Both are lost with the leader. The next stream has a new epoch, and readers of the old one
+//! receive a gap. An unused stream is reduced to a [`Trace`], from which the same leader can resume
+//! it.
 
 #[cfg(test)]
 mod tests;
@@ -20,7 +22,7 @@ use crate::rule::Rules;
 use crate::shard::{DraftOutcome, Secret, expectation_failed, judge_key};
 use crate::trace::Trace;
 
-/// One ephemeral stream. Times are running times of the shard, in ms.
+/// One ephemeral stream. Times are running times of the shard, in milliseconds.
 #[derive(Debug)]
 pub struct Ephemeral {
     name: TopicName,
@@ -32,7 +34,7 @@ pub struct Ephemeral {
     repaired: Epoch,
 }
 
-/// What became of a draft, and the message if it was placed.
+/// The outcome of a draft, and the message if it was appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Appended {
     pub outcome: DraftOutcome,
@@ -40,12 +42,13 @@ pub struct Appended {
 }
 
 impl Ephemeral {
-    /// Keys that one stream remembers: about 80 MiB, for 8,000 a second over the window of the
-    /// defaults. More are refused until some have expired. No budget of history counts them, as it
-    /// does not count those of the shard.
+    /// Maximum number of keys in one stream: about 80 MiB, or 8,000 keys a second over the default
+    /// window. Further keys are refused until some expire. Like the shard's keys, they do not count
+    /// against the history budget.
     pub const MAX_KEYS: usize = 1_000_000;
 
-    /// Begins a stream. `epoch` is one no stream had before; `secret` keys the hashes of its keys.
+    /// Creates a stream. `epoch` must not have been used before. `secret` is used to hash
+    /// idempotency keys.
     pub fn new(name: TopicName, epoch: Epoch, rules: Rules, secret: Secret) -> Self {
         let (history, keys, window) = (History::new(epoch), Dedup::default(), Window::default());
         Self {
@@ -59,13 +62,14 @@ impl Ephemeral {
         }
     }
 
-    /// Streams of epochs below `repaired` ended with an accepted loss: their readers are told so.
+    /// Records that streams with an epoch below `repaired` ended in an accepted data loss, which
+    /// their readers' gaps then give as the reason.
     #[must_use]
     pub fn after_loss(self, repaired: Epoch) -> Self {
         Self { repaired, ..self }
     }
 
-    /// Goes on with a stream that ended because nobody used it.
+    /// Resumes a stream that was dropped because it was unused.
     pub fn resume(
         name: TopicName,
         trace: &Trace,
@@ -81,9 +85,10 @@ impl Ephemeral {
         }
     }
 
-    /// What is left of it if it ends now. Only for one that [is spent](Self::is_spent).
+    /// Returns the state from which the stream can be resumed. The stream must [be
+    /// spent](Self::is_spent).
     pub fn trace(&self, now_ms: u64) -> Trace {
-        // No key is known any more: the last one was placed before the window that it had.
+        // All keys have expired, so the last one was stored at least one window ago.
         let window = match self.window.ms {
             0 => window_ms(&self.rules),
             ms => self.window.narrower.map_or(ms, |narrow| narrow.ms.min(ms)),
@@ -91,28 +96,29 @@ impl Ephemeral {
         Trace::of(&self.history, now_ms.saturating_sub(window))
     }
 
-    /// The stream.
+    /// Returns the retained messages.
     pub fn history(&self) -> &History {
         &self.history
     }
 
-    /// What edges must know of its rules.
+    /// Returns the part of the rules that edges need.
     pub fn policy(&self) -> Policy {
         Policy::from(&self.rules)
     }
 
-    /// Its rules.
+    /// Returns the topic's rules.
     pub fn rules(&self) -> &Rules {
         &self.rules
     }
 
-    /// Its rules are others now; they hold for what is retained too.
+    /// Replaces the rules. The new ones also apply to messages that are already retained.
     pub fn set_rules(&mut self, rules: Rules, now_ms: u64) {
         self.rules = rules;
         self.tick(now_ms);
     }
 
-    /// Places a draft, or says why not. A repeat within the window has the slot of the first.
+    /// Appends a draft or refuses it. A duplicate within the window gets the position of the
+    /// original.
     pub fn append(&mut self, draft: &Draft, now_ms: u64, wall_ms: u64) -> Appended {
         self.tick(now_ms);
         let nothing = |outcome| Appended {
@@ -156,7 +162,7 @@ impl Ephemeral {
         }
     }
 
-    /// The hash of a key that has no slot yet and may take one.
+    /// Checks an idempotency key, and returns its hash if it is new and may be stored.
     fn judge(&mut self, key: &Key, draft: &Draft, now_ms: u64) -> Result<KeyHash, DraftOutcome> {
         self.window.observe(&self.rules, now_ms);
         let epoch = self.history.epoch();
@@ -168,14 +174,14 @@ impl Ephemeral {
         Ok(hash)
     }
 
-    /// Lets running time pass: drops messages and keys that have grown too old.
+    /// Drops the messages and keys that have expired by `now_ms`.
     pub fn tick(&mut self, now_ms: u64) {
         self.history.trim(Limits::from(&self.rules), now_ms);
         self.keys.expire(now_ms);
     }
 
-    /// Gives back at least `bytes` for the node's budget, the oldest messages first, or all it has.
-    /// Returns the messages dropped.
+    /// Drops the oldest messages until `bytes` are freed for the node's budget or none are left.
+    /// Returns the number of messages dropped.
     pub fn give_back(&mut self, bytes: u64) -> u64 {
         let Some(through) = self.history.freeing(bytes) else {
             return 0;
@@ -185,18 +191,20 @@ impl Ephemeral {
         (before - self.history.len()) as u64
     }
 
-    /// True if nothing of it is retained, no message and no key: it may end when nobody follows it.
+    /// Returns true if no message and no key is retained, so that the stream can be dropped once it
+    /// has no listeners.
     pub fn is_spent(&self) -> bool {
         self.history.is_empty() && self.keys.is_empty()
     }
 
-    /// How a subscriber stands to the stream.
+    /// Returns where a subscriber starts in this stream.
     pub fn resume_from(&self, since: Since, term: Term) -> Resumed {
         let gap = |after| self.gap(after);
         self.history.resume_from(since, self.policy(), term, gap)
     }
 
-    /// Messages after `after`: at most `limit`, and at most so many bytes but at least one.
+    /// Returns up to `limit` messages after `after`. They total at most `bytes`, except that the
+    /// first message is always included.
     pub fn page(&self, after: Position, limit: u32, bytes: u64) -> Page {
         let gap = self.gap(after);
         let from = gap.map_or(after, |gap| gap.to);
@@ -209,7 +217,7 @@ impl Ephemeral {
         }
     }
 
-    /// What a reader at `after` cannot have.
+    /// Returns the gap that a reader at `after` receives, if any.
     fn gap(&self, after: Position) -> Option<Gap> {
         if after.epoch >= self.history.epoch() {
             return self.history.gap_after(after);

@@ -1,19 +1,21 @@
-//! How often, and for how long, a part of a node may fail and be begun anew. A failure now and then is
-//! borne; one after the other is not mended by another try, and others must take over.
+//! Limits how often, and for how long, a component of a node may fail and be restarted.
+//!
+//! Occasional failures are tolerated. Repeated failures will not be fixed by another restart, so
+//! other nodes must take over.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The last failures of one part.
+/// The times of a component's most recent failures.
 #[derive(Clone, Debug, Default)]
 pub struct Failures(VecDeque<Duration>);
 
 impl Failures {
-    /// Failures that are borne within [`Failures::WITHIN`].
+    /// The number of failures that are tolerated within [`Failures::WITHIN`].
     pub const MOST: usize = 5;
     pub const WITHIN: Duration = Duration::from_secs(60);
 
-    /// Notes a failure; true if the part is to be begun anew.
+    /// Records a failure. Returns true if the component should be restarted.
     pub fn bears(&mut self, now: Duration) -> bool {
         self.0.push_back(now);
         if self.0.len() <= Self::MOST {
@@ -24,7 +26,7 @@ impl Failures {
     }
 }
 
-/// Since when a part has failed at every try.
+/// A period in which every attempt of a component has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outage {
     since: Duration,
@@ -32,10 +34,10 @@ pub struct Outage {
 }
 
 impl Outage {
-    /// A part that has not failed for so long works.
+    /// An outage is over once the component has not failed for this long.
     pub const OVER: Duration = Duration::from_secs(60);
 
-    /// The first failure.
+    /// Starts an outage at its first failure.
     #[must_use]
     pub fn new(now: Duration) -> Self {
         Self {
@@ -44,7 +46,7 @@ impl Outage {
         }
     }
 
-    /// Notes another failure; for how long it has failed.
+    /// Records another failure and returns how long the outage has lasted.
     pub fn goes_on(&mut self, now: Duration) -> Duration {
         if self.is_over(now) {
             self.since = now;

@@ -1,5 +1,5 @@
-//! What a subscriber is told when it attaches, and what it cannot have (C13, C15): since, answer,
-//! gap, resume answer, page.
+//! Where a subscription starts and which messages it misses (C13, C15): start positions, gaps,
+//! resume responses and pages.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,17 +11,17 @@ use crate::name::TopicName;
 use crate::position::{Epoch, Position};
 use crate::rule::{Class, Html, Slow};
 
-/// From where a subscriber wants a topic.
+/// Where a subscriber wants to start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Since {
-    /// What comes after the head.
+    /// After the current head.
     #[default]
     Latest,
-    /// All that is retained.
+    /// At the oldest retained message.
     Earliest,
-    /// The last so many messages, 1–1000.
+    /// With the last N messages, where N is 1 to 1000.
     Last(u32),
-    /// What follows a position already processed. `0-0` is [`Since::FIRST`].
+    /// After a position that was already processed. `0-0` is [`Since::FIRST`].
     After(Position),
 }
 
@@ -46,7 +46,7 @@ impl FromStr for Since {
             "earliest" => Ok(Self::Earliest),
             "first" => Ok(Self::FIRST),
             _ => match text.strip_prefix("last:") {
-                // A sign and leading zeros are read by `parse`, and are no count.
+                // `parse` would accept a sign or leading zeros, which are not valid here.
                 Some(count) if count.starts_with(|c: char| matches!(c, '1'..='9')) => {
                     let count = count.parse().ok().filter(|n| *n <= Self::MOST_LAST);
                     count.map(Self::Last).ok_or(BadSince)
@@ -63,14 +63,14 @@ impl FromStr for Since {
 }
 
 impl Since {
-    /// Most messages of `last:N`.
+    /// The largest N in `last:N`.
     pub const MOST_LAST: u32 = 1_000;
 
-    /// The topic's first message, or a gap if that is no longer retained. It is written `first`. No stream has epoch 0,
-    /// so the value cannot be confused with a real position.
+    /// The topic's first message, or a gap if that is no longer retained. It is written `first`. No
+    /// stream has epoch 0, so the value cannot be confused with a real position.
     pub const FIRST: Self = Self::After(Position::NONE);
 
-    /// The position to resume from. [`Since::FIRST`] has none.
+    /// Returns the position to resume from. [`Since::FIRST`] has none.
     pub fn position(self) -> Option<Position> {
         match self {
             Self::After(Position::NONE) | Self::Latest | Self::Earliest | Self::Last(_) => None,
@@ -79,14 +79,14 @@ impl Since {
     }
 }
 
-/// A text that says no place to begin.
+/// An error from parsing a [`Since`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "must be `latest`, `first`, `earliest`, `last:1` to `last:1000`, or a position such as 7-42"
 )]
 pub struct BadSince;
 
-/// Why slots are left out. The order is the order of precedence if several hold.
+/// Why messages were skipped. If several reasons apply, the first in this list is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum GapReason {
     DataLoss,
@@ -105,19 +105,21 @@ pub enum TrimmedBy {
     Budget,
 }
 
-/// All slots after `from` up to and including `to` are left out; delivery goes on after `to`.
-/// For `PositionAhead` alone `to`, the head, is below `from`.
+/// A range of skipped positions, from after `from` up to and including `to`. Delivery continues
+/// after `to`.
+///
+/// Only for `PositionAhead` is `to`, which is then the head, below `from`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
     pub reason: GapReason,
     pub from: Position,
     pub to: Position,
-    /// Messages left out, if known.
+    /// The number of skipped messages, if known.
     pub missed: Option<u64>,
 }
 
 impl Gap {
-    /// One of which nobody knows how many messages it leaves out.
+    /// Creates a gap with an unknown number of skipped messages.
     pub fn new(reason: GapReason, from: Position, to: Position) -> Self {
         Self {
             reason,
@@ -128,33 +130,33 @@ impl Gap {
     }
 }
 
-/// The answer to attaching a topic (C13). A refusal is no answer.
+/// The result of successfully attaching to a topic (C13).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// All after this position follows.
+    /// Every message after this position will be delivered.
     Recovered(Position),
-    /// The topic's first item is this gap; delivery goes on after it.
+    /// The first item is this gap, and delivery continues after it.
     Gap(Gap),
-    /// What comes after the head follows.
+    /// Delivery starts after the head.
     Latest,
 }
 
-/// Where a subscriber of a topic begins, as its shard's leader says.
+/// Where a subscriber of a topic starts, according to the shard's leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resumed {
     pub answer: Answer,
-    /// Lowest retained slot, or the one after head if nothing is retained.
+    /// The lowest retained position, or the one after the head if nothing is retained.
     pub start: Position,
     pub head: Position,
-    /// False if no such topic exists (yet): then the head is a counter (C27).
+    /// False if the topic does not exist (yet). The head is then derived from a counter (C27).
     pub exists: bool,
     pub policy: Policy,
-    /// The leader's term; an answer of an older one is dropped.
+    /// The leader's term. A response from an older term is dropped.
     pub term: Term,
 }
 
 impl Resumed {
-    /// The position after which delivery begins: of the answer.
+    /// Returns the position after which delivery starts.
     pub fn begin(&self) -> Position {
         match self.answer {
             Answer::Recovered(from) => from,
@@ -163,8 +165,9 @@ impl Resumed {
         }
     }
 
-    /// For a response to [`Since::Earliest`]: the start of the stream, if messages after it are no longer retained.
-    /// Resuming from there returns the gap that a subscriber of [`Since::FIRST`] must receive.
+    /// For a response to [`Since::Earliest`], returns the start of the stream if messages after it
+    /// are no longer retained. Resuming from there returns the gap that a subscriber of
+    /// [`Since::FIRST`] must receive.
     pub fn trimmed_start(&self) -> Option<Position> {
         match self.answer {
             Answer::Recovered(from) => Some(from.stream_start()).filter(|start| *start != from),
@@ -173,7 +176,7 @@ impl Resumed {
     }
 }
 
-/// What an edge must know of a topic's rules.
+/// The part of a topic's rules that edges need.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
     pub class: Class,
@@ -182,16 +185,16 @@ pub struct Policy {
     pub html: Html,
 }
 
-/// A stretch of history after some position, of one topic.
+/// A range of one topic's history after a requested position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
-    /// Set if slots between the asked position and the first message are left out.
+    /// Set if messages between the requested position and the first message are missing.
     pub gap: Option<Gap>,
-    /// In order, contiguous after the asked position or after the gap; maybe none.
+    /// Contiguous messages that follow the requested position or the gap. May be empty.
     pub messages: Vec<Arc<Message>>,
-    /// The head this replica knows. For the truth ask the leader.
+    /// The head as this replica knows it. Only the leader's is authoritative.
     pub head: Position,
-    /// Lowest retained slot, or the one after head.
+    /// The lowest retained position, or the one after the head if nothing is retained.
     pub start: Position,
 }
 

@@ -1,4 +1,4 @@
-//! What callers may do. Decided here; asked at every subscribe and resume, for each poll and each publish.
+//! Authorization: what a caller may do. It is checked on every subscribe, resume, poll and publish.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use crate::name::{TopicName, TopicPattern};
 use crate::presence::{Join, MemberData, Who};
 use crate::receipt::Refusal;
 
-/// SHA-256 of an API key's text. Nobody finds the key by it: that has 256 bits of chance.
+/// The SHA-256 of an API key. It is safe to store, because the key has 256 bits of entropy.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyDigest(pub [u8; 32]);
 
@@ -18,7 +18,7 @@ impl fmt::Debug for KeyDigest {
     }
 }
 
-/// Identifies a secret or public key that signs tokens: the beginning of its SHA-256.
+/// Identifies a secret or public key that signs tokens, by a prefix of its SHA-256.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct SigningKeyId(pub u64);
 
@@ -28,38 +28,39 @@ impl fmt::Debug for SigningKeyId {
     }
 }
 
-/// What a credential allows, or the lack of one.
+/// What a credential allows, or what anonymous callers are allowed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Grants {
     pub subscribe: Vec<TopicPattern>,
     pub publish: Vec<TopicPattern>,
-    /// Polls and history pages alone.
+    /// Topics that may only be polled and read page by page.
     pub history: Vec<TopicPattern>,
-    /// To join, and to see who has.
+    /// Topics that may be joined, and whose members may be seen.
     pub presence: Vec<TopicPattern>,
-    /// What a token's issuer says of its subject; then the client may say nothing else.
+    /// Member data set by the token's issuer. If present, the client cannot supply different data.
     pub member_data: Option<MemberData>,
     pub admin: bool,
     pub open: Open,
 }
 
-/// Whether a node is open to everybody: then all is allowed but system topics. By default it is not.
+/// Whether a node runs without authentication, which allows everything except system topics. The
+/// default is not to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Open {
     now: bool,
-    /// What is left once it is not any more, if that is known.
+    /// The grants that remain once authentication is enforced, if known.
     closed: Option<Arc<Grants>>,
 }
 
-/// What somebody wants with a topic.
+/// An operation on a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
-    /// Hold a session on it, and read all that is retained.
+    /// Subscribe to it, and read all retained messages.
     Subscribe,
     /// Poll it and read its history.
     Read,
     Publish,
-    /// Join it, and see who has.
+    /// Join it, and see its members.
     Presence,
 }
 
@@ -75,7 +76,7 @@ impl Act {
 }
 
 impl Grants {
-    /// The grants of a node without authentication.
+    /// Returns the grants of a node without authentication.
     pub fn open() -> Self {
         Self {
             open: Open {
@@ -87,19 +88,20 @@ impl Grants {
         }
     }
 
-    /// The same while a node is on its way to authentication, after which `closed` is what is left.
+    /// Returns the grants of a node that is migrating to authentication. `closed` is what remains
+    /// allowed afterwards.
     pub fn open_until(closed: Self) -> Self {
         let mut grants = Self::open();
         grants.open.closed = Some(Arc::new(closed));
         grants
     }
 
-    /// True if nothing at all is allowed.
+    /// Returns true if nothing is allowed.
     pub fn is_nothing(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether a topic may be used so. Nobody publishes to the system's.
+    /// Returns true if the operation is allowed on the topic. Publishing to system topics never is.
     pub fn may(&self, act: Act, topic: &TopicName) -> bool {
         if let Some(joined) = followed(act, topic) {
             return self.may(Act::Presence, &joined);
@@ -114,43 +116,45 @@ impl Grants {
         }
     }
 
-    /// True if this will be refused once the node is not open any more.
+    /// Returns true if the operation will be refused once authentication is enforced.
     pub fn ends_for(&self, act: Act, topic: &TopicName) -> bool {
         let closed = self.open.closed.as_ref();
         closed.is_some_and(|closed| !closed.may(act, topic))
     }
 
-    /// The same for the admin services.
+    /// Returns true if the admin services will be refused once authentication is enforced.
     pub fn ends_for_admins(&self) -> bool {
         let closed = self.open.closed.as_ref();
         closed.is_some_and(|closed| !closed.admin)
     }
 }
 
-/// The topic whose members somebody sees by this.
+/// If the operation reads a member list, returns the topic whose members it lists.
 fn followed(act: Act, topic: &TopicName) -> Option<TopicName> {
     let reads = matches!(act, Act::Subscribe | Act::Read);
     reads.then(|| topic.joined()).flatten()
 }
 
-/// What every credential becomes, and the lack of one: sessions, publishes, polls and the calls of
-/// administrators ask nothing else.
+/// The identity and grants of a caller, derived from its credential or the lack of one. Sessions,
+/// publishes, polls and admin calls are all authorized by this alone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rights {
-    /// Who it is; `None`: no credential was shown.
+    /// The caller's identity, or `None` if it presented no credential.
     pub subject: Option<Arc<str>>,
     pub grants: Arc<Grants>,
-    /// Wall clock, ms since 1970: when a token was issued, if it says so, and when the rights end.
+    /// When the token was issued, if it has `iat`, and when the rights expire, in Unix
+    /// milliseconds.
     pub issued_ms: Option<u64>,
     pub expires_ms: Option<u64>,
-    /// The API key that was shown, if it was one.
+    /// The API key, if the credential was one.
     pub key: Option<KeyDigest>,
-    /// The key that signed the token, if it was one. The rights end when that key is withdrawn.
+    /// The key that signed the token, if the credential was one. The rights end when that key is
+    /// withdrawn.
     pub signed_by: Option<SigningKeyId>,
 }
 
 impl Rights {
-    /// Those of callers who show no credential.
+    /// Returns the rights of a caller without a credential.
     pub fn anonymous(grants: Arc<Grants>) -> Self {
         Self {
             grants,
@@ -158,7 +162,7 @@ impl Rights {
         }
     }
 
-    /// The same, and what others may.
+    /// Adds the topic grants of `others` to these rights.
     #[must_use]
     pub fn and(mut self, others: &Grants) -> Self {
         if others.is_nothing() {
@@ -172,7 +176,8 @@ impl Rights {
         self
     }
 
-    /// Refuses what is not allowed: the same way whether or not the topic exists.
+    /// Refuses an operation that is not allowed. The error does not reveal whether the topic
+    /// exists.
     pub fn check(&self, act: Act, topic: &TopicName) -> Result<(), Refusal> {
         if self.grants.may(act, topic) {
             return Ok(());
@@ -181,7 +186,7 @@ impl Rights {
             let checked = self.check(Act::Presence, &joined);
             return checked.map_err(|refusal| refusal.topic(topic.clone()));
         }
-        // No credential would help.
+        // No credential would allow these, so the error must not ask for one.
         let never = matches!(act, Act::Publish | Act::Presence);
         let nobody = topic.is_system() && (never || self.grants.open.now);
         let refusal = if nobody {
@@ -193,7 +198,8 @@ impl Rights {
         Err(refusal.topic(topic.clone()))
     }
 
-    /// As whom these rights join, and with what data. Only who is trusted names a member: else anybody could be Anna.
+    /// Returns the identity and data with which the caller joins a topic. Only trusted callers may
+    /// choose a member ID, since anyone could otherwise impersonate a user.
     pub fn visitor(&self, join: &Join) -> Result<(Who, Option<MemberData>), Refusal> {
         let invalid = |field, why| Refusal::new(Code::InvalidArgument, why).field(field);
         let id = match (&self.subject, self.key) {
@@ -219,7 +225,7 @@ impl Rights {
         }
     }
 
-    /// Refuses who may not use the admin services.
+    /// Refuses a caller that may not use the admin services.
     pub fn check_admin(&self) -> Result<(), Refusal> {
         match self.grants.admin {
             true => Ok(()),
@@ -227,7 +233,8 @@ impl Rights {
         }
     }
 
-    /// Refuses to read a batch or a stream of publishes of somebody unknown who may publish nothing.
+    /// Refuses an anonymous caller that may not publish anywhere, before its batch or stream is
+    /// read.
     pub fn check_publisher(&self) -> Result<(), Refusal> {
         let any = self.grants.open.now || !self.grants.publish.is_empty();
         match any || self.subject.is_some() {
@@ -236,11 +243,11 @@ impl Rights {
         }
     }
 
-    /// Refuses rights that have ended.
+    /// Refuses rights that have expired.
     pub fn check_time(&self, wall_ms: u64) -> Result<(), Refusal> {
         match self.expires_ms {
             Some(end) if wall_ms >= end => {
-                // Nobody renews a key by the way: it ends as one that was taken back.
+                // A client cannot refresh an API key, so an expired key is treated as revoked.
                 let code = match self.key {
                     Some(_) => Code::Unauthenticated,
                     None => Code::TokenExpired,
@@ -253,7 +260,7 @@ impl Rights {
 
     fn lacks(&self, what: &str) -> Refusal {
         match self.subject {
-            // The remedy is to bring one.
+            // An anonymous caller can fix this by authenticating.
             None => Refusal::new(
                 Code::Unauthenticated,
                 format!("a credential is required to {what}"),

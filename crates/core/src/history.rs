@@ -1,5 +1,5 @@
-//! Messages of one stream, bounded by count, bytes and age, with the running hash of everything
-//! that was ever in it. What follows a place is a run of messages or a gap, never less.
+//! The retained messages of one stream, bounded by count, bytes and age, with a hash chain over all
+//! messages ever appended. A read returns the next messages or a gap, and never skips silently.
 
 use std::sync::Arc;
 
@@ -19,13 +19,13 @@ mod tests;
 
 use index::Index;
 
-/// xxh3-128 of a payload, seed 0: what a chain is made of. Part of the format.
+/// Returns the xxh3-128 of a payload with seed 0, the chain's input. Part of the stored format.
 pub fn payload_hash(payload: &[u8]) -> u128 {
     xxh3_128(payload)
 }
 
-/// The chain after `offset`: xxh3-128 of the chain before, the offset and the payload's hash, each
-/// big endian. The chain before offset 1 is 0. Part of the format.
+/// Returns the chain after `offset`: the xxh3-128 of the previous chain, the offset and the payload
+/// hash, each big endian. The chain before offset 1 is 0. Part of the stored format.
 pub fn chain_step(before: u128, offset: Offset, payload: u128) -> u128 {
     let mut hash = Xxh3::new();
     hash.update(&before.to_be_bytes());
@@ -38,22 +38,22 @@ pub fn chain_step(before: u128, offset: Offset, payload: u128) -> u128 {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     pub message: Arc<Message>,
-    /// Running time at which it was placed, in ms.
+    /// The running time at which it was appended, in milliseconds.
     pub time_ms: u64,
-    /// The entry of the shard's log that placed it; 0 before the level at which that is noted.
+    /// The index of the log entry that appended it, or 0 if the feature level did not record it.
     pub index: u64,
-    /// [`payload_hash`] of its payload: as bytes it takes no room for its alignment.
+    /// The [`payload_hash`] of its payload, stored as bytes to avoid alignment padding.
     hash: [u8; 16],
 }
 
-/// There are millions of them.
+/// A node holds millions of records, so their size matters.
 const _: () = assert!(size_of::<Record>() == 40);
 
-/// Messages back that an equal description is looked for: in a conversation a few authors take turns.
+/// How many recent messages are searched for equal metadata, since a few authors often alternate.
 const NEAR: usize = 8;
 
 impl Record {
-    /// A record of a message placed at `time_ms` by the entry at `index`.
+    /// Creates the record of a message appended at `time_ms` by the log entry at `index`.
     pub fn new(message: Arc<Message>, time_ms: u64, index: u64) -> Self {
         let hash = payload_hash(&message.content.payload).to_ne_bytes();
         Self {
@@ -64,7 +64,7 @@ impl Record {
         }
     }
 
-    /// [`payload_hash`] of the payload that was placed.
+    /// Returns the [`payload_hash`] of the payload as it was appended.
     pub fn hash(&self) -> u128 {
         u128::from_ne_bytes(self.hash)
     }
@@ -73,17 +73,17 @@ impl Record {
         self.message.position.offset
     }
 
-    /// False if the payload is not the one that was placed.
+    /// Returns false if the payload no longer matches its hash.
     pub fn is_sound(&self) -> bool {
         payload_hash(&self.message.content.payload) == self.hash()
     }
 }
 
-/// How much a history may hold.
+/// The retention limits of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     pub count: u64,
-    /// By [`Content::cost`]. The newest message stays even if it alone is above.
+    /// Measured by [`Content::cost`]. The newest message is kept even if it alone exceeds this.
     pub bytes: u64,
     /// Running time for which a message is kept.
     pub age_ms: u64,
@@ -100,7 +100,7 @@ impl From<&Rules> for Limits {
 }
 
 impl Limits {
-    /// Which limit is exceeded by so many messages, the oldest of this time.
+    /// Returns the limit that `count` messages exceed, if the oldest was appended at `oldest_ms`.
     fn exceeded(&self, oldest_ms: u64, count: u64, bytes: u64, now_ms: u64) -> Option<TrimmedBy> {
         if oldest_ms.saturating_add(self.age_ms) <= now_ms {
             Some(TrimmedBy::Age)
@@ -114,8 +114,8 @@ impl Limits {
     }
 }
 
-/// The retained end of a stream. Cheap to clone: chunks of records are shared. Small while nothing is
-/// retained, for most topics of a cluster may be so.
+/// The retained tail of a stream. It is cheap to clone, because chunks of records are shared. It is
+/// small while empty, because most topics of a cluster may be.
 #[derive(Clone, Debug)]
 pub struct History {
     epoch: Epoch,
@@ -126,17 +126,17 @@ pub struct History {
     trimmed: Index,
 }
 
-/// What is retained: at least one record.
+/// The retained records, of which there is at least one.
 #[derive(Clone, Debug, Default)]
 struct Kept {
     records: Ring<Record, 64>,
     bytes: u64,
-    /// Chain up to before the first.
+    /// The chain before the first record.
     start_chain: u128,
 }
 
 impl History {
-    /// A stream without messages.
+    /// Creates a stream without messages.
     pub fn new(epoch: Epoch) -> Self {
         Self {
             epoch,
@@ -148,9 +148,9 @@ impl History {
         }
     }
 
-    /// A stream as a snapshot tells it: no record yet, `start` the lowest that will come, the
-    /// chain up to before it, which limit dropped what was there, and the entry that had placed the last
-    /// of it.
+    /// Creates a stream from a snapshot, without records yet. `start` is the offset of its first
+    /// record and `chain` the chain before it. The other arguments describe the last trimmed
+    /// message.
     pub(crate) fn resumed(
         epoch: Epoch,
         start: Offset,
@@ -167,12 +167,11 @@ impl History {
         }
     }
 
-    /// The stream's epoch.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Position of the newest message; offset 0 before the first.
+    /// Returns the position of the newest message. Its offset is 0 before the first message.
     pub fn head(&self) -> Position {
         Position {
             epoch: self.epoch,
@@ -180,7 +179,7 @@ impl History {
         }
     }
 
-    /// The lowest retained slot, or the one after the head.
+    /// Returns the lowest retained position, or the one after the head if nothing is retained.
     pub fn start(&self) -> Position {
         let first = self.first().map_or(self.next, Record::offset);
         Position {
@@ -193,38 +192,38 @@ impl History {
         self.kept.as_ref()?.records.first()
     }
 
-    /// Bytes retained, by [`Content::cost`].
+    /// Returns the retained bytes, measured by [`Content::cost`].
     pub fn bytes(&self) -> u64 {
         self.kept.as_ref().map_or(0, |kept| kept.bytes)
     }
 
-    /// Messages retained.
+    /// Returns the number of retained messages.
     pub fn len(&self) -> usize {
         self.kept.as_ref().map_or(0, |kept| kept.records.len())
     }
 
-    /// True if nothing is retained.
+    /// Returns true if nothing is retained.
     pub fn is_empty(&self) -> bool {
         self.kept.is_none()
     }
 
-    /// Running time at which the oldest retained message was placed.
+    /// Returns the running time at which the oldest retained message was appended.
     pub fn oldest_ms(&self) -> Option<u64> {
         self.first().map(|record| record.time_ms)
     }
 
-    /// Chain up to the slot before [`start`](Self::start).
+    /// Returns the chain up to the position before [`start`](Self::start).
     pub fn start_chain(&self) -> u128 {
         let kept = self.kept.as_ref();
         kept.map_or(self.head_chain, |kept| kept.start_chain)
     }
 
-    /// Chain up to the head.
+    /// Returns the chain up to the head.
     pub fn head_chain(&self) -> u128 {
         self.head_chain
     }
 
-    /// False if what is retained is not what was placed.
+    /// Returns false if the retained messages no longer match their hashes or the chain.
     pub fn is_sound(&self) -> bool {
         let mut chain = self.start_chain();
         let sound = self.records(0).all(|record| {
@@ -234,7 +233,7 @@ impl History {
         sound && chain == self.head_chain
     }
 
-    /// Another payload takes the place of the oldest one: for [`Shard::damage`](crate::shard::Shard::damage).
+    /// Corrupts the oldest payload, for [`Shard::damage`](crate::shard::Shard::damage).
     pub(crate) fn damage(&mut self) {
         let Some(kept) = &mut self.kept else {
             return;
@@ -248,36 +247,36 @@ impl History {
         kept.records = records.into_iter().collect();
     }
 
-    /// Which limit moved the start last. If several did, older slots are told by this one too.
+    /// Returns the limit that trimmed last. Gaps report it for all older messages too.
     pub fn trimmed_by(&self) -> Option<TrimmedBy> {
         self.trimmed_by
     }
 
-    /// The entry that placed the newest message that is not retained any more; 0: none is missing, or it is
-    /// from before such entries were noted.
+    /// Returns the index of the log entry that appended the newest trimmed message, or 0 if nothing
+    /// was trimmed or the index was not recorded.
     pub fn trimmed_index(&self) -> u64 {
         self.trimmed.get()
     }
 
-    /// The entry that placed the newest message, retained or not.
+    /// Returns the index of the log entry that appended the newest message, retained or not.
     pub fn newest_index(&self) -> u64 {
         let last = self.kept.as_ref().and_then(|kept| kept.records.last());
         last.map_or(self.trimmed_index(), |record| record.index)
     }
 
-    /// The retained records, the oldest first, without the first `skip` of them.
+    /// Iterates over the retained records, oldest first, skipping the first `skip`.
     pub fn records(&self, skip: usize) -> impl Iterator<Item = &Record> {
         let kept = self.kept.iter();
         kept.flat_map(move |kept| kept.records.iter_from(skip))
     }
 
-    /// Places a message of a stream that has no log, as [`append_by`](Self::append_by) does.
+    /// Like [`append_by`](Self::append_by), for a stream that has no log.
     pub fn append(&mut self, content: &Content, wall_ms: u64, time_ms: u64) -> Arc<Message> {
         self.append_by(0, content, wall_ms, time_ms)
     }
 
-    /// Places a message at the next offset, by the entry at `index`. The payload is copied, since the given one may be a
-    /// slice that keeps a whole frame alive; a description equal to one of the last is shared with it.
+    /// Appends a message for the log entry at `index`. The payload is copied, because it may be a
+    /// slice that keeps a whole frame alive. Metadata equal to a recent message's is shared.
     pub(crate) fn append_by(
         &mut self,
         index: u64,
@@ -313,8 +312,8 @@ impl History {
         message
     }
 
-    /// Takes a record out of a snapshot, as [`append`](Self::append) does with a draft. False, and
-    /// nothing taken, if it is not the next one.
+    /// Appends a record from a snapshot. Returns false, and does nothing, if it is not the next
+    /// one.
     pub(crate) fn adopt(&mut self, record: &Record) -> bool {
         let message = &record.message;
         let next = message.position == self.head().next();
@@ -325,13 +324,12 @@ impl History {
         next
     }
 
-    /// Drops the oldest messages while a limit is exceeded at running time `now_ms`. Returns the
-    /// bytes freed.
+    /// Drops the oldest messages while a limit is exceeded at `now_ms`. Returns the bytes freed.
     pub fn trim(&mut self, limits: Limits, now_ms: u64) -> u64 {
         self.trim_some(limits, now_ms, usize::MAX)
     }
 
-    /// The same, but at most so many: the limits may still be exceeded.
+    /// Like [`trim`](Self::trim), but drops at most `most` messages, so a limit may stay exceeded.
     pub fn trim_some(&mut self, limits: Limits, now_ms: u64, most: usize) -> u64 {
         let mut freed = 0;
         for _ in 0..most {
@@ -343,7 +341,7 @@ impl History {
         freed
     }
 
-    /// How many messages [`trim`](Self::trim) would drop.
+    /// Returns how many messages [`trim`](Self::trim) would drop.
     pub fn excess(&self, limits: Limits, now_ms: u64) -> u64 {
         let (all, mut bytes, mut gone) = (self.len() as u64, self.bytes(), 0);
         for record in self.records(0) {
@@ -365,7 +363,7 @@ impl History {
         limits.exceeded(self.oldest_ms()?, count, self.bytes(), now_ms)
     }
 
-    /// Drops all up to and including `through`, for the node's budget. Returns the bytes freed.
+    /// Drops messages up to and including `through` for the budget. Returns the bytes freed.
     pub fn cut(&mut self, through: Offset) -> u64 {
         let mut freed = 0;
         while !self.is_empty() && self.start().offset <= through {
@@ -374,8 +372,8 @@ impl History {
         freed
     }
 
-    /// Up to where [`cut`](Self::cut) must go to free at least `bytes`, and not one message further;
-    /// the head if all that is retained is less. `None` if nothing is retained or nothing wanted.
+    /// Returns the lowest offset at which [`cut`](Self::cut) frees at least `bytes`, or the head if
+    /// less is retained. Returns `None` if nothing is retained or `bytes` is 0.
     pub fn freeing(&self, bytes: u64) -> Option<Offset> {
         let mut freed = 0;
         let mut through = None;
@@ -389,7 +387,7 @@ impl History {
         through
     }
 
-    /// Returns the bytes freed.
+    /// Drops the oldest message and returns the bytes freed.
     pub(crate) fn drop_oldest(&mut self, by: TrimmedBy) -> u64 {
         let Some(kept) = &mut self.kept else {
             return 0;
@@ -408,7 +406,7 @@ impl History {
         freed
     }
 
-    /// Where a subscriber begins. `gap` says what one cannot have who has processed a position.
+    /// Returns where a subscriber starts. `gap` computes the gap, if any, after a position.
     pub(crate) fn resume_from(
         &self,
         since: Since,
@@ -437,7 +435,7 @@ impl History {
         }
     }
 
-    /// What a reader at a position of this stream, or of a newer one, cannot have; `None`: all after it is there.
+    /// Returns the gap, if any, for a reader at a position of this stream or of a newer one.
     pub fn gap_after(&self, from: Position) -> Option<Gap> {
         if from > self.head() {
             return Some(Gap::new(GapReason::PositionAhead, from, self.head()));
@@ -445,8 +443,8 @@ impl History {
         (from.next() < self.start()).then(|| self.trimmed_after(from))
     }
 
-    /// The gap `trimmed` of a reader whose last position is `from`: of this stream and below the
-    /// start, or before its beginning (C27).
+    /// Returns the `trimmed` gap for a reader at `from`, which is either in this stream and below
+    /// its start, or from before the stream began (C27).
     pub fn trimmed_after(&self, from: Position) -> Gap {
         let to = self.start().before();
         let passed = if from.epoch == self.epoch {
@@ -462,8 +460,8 @@ impl History {
         }
     }
 
-    /// Retained messages after `after`: at most `limit`, and at most so many bytes but at least
-    /// one.
+    /// Returns up to `limit` retained messages after `after`. They total at most `bytes`, except
+    /// that the first message is always included.
     pub fn read(&self, after: Offset, limit: usize, bytes: u64) -> Vec<Arc<Message>> {
         let skipped = after.next().0.saturating_sub(self.start().offset.0);
         let place = usize::try_from(skipped).unwrap_or(usize::MAX);
@@ -479,7 +477,7 @@ impl History {
         messages
     }
 
-    /// Goes on under another epoch with the same offsets and messages, as after an accepted loss.
+    /// Moves the stream to a new epoch with the same offsets and messages, as after a data loss.
     pub(crate) fn restamp(&mut self, epoch: Epoch) {
         self.epoch = epoch;
         let Some(kept) = &mut self.kept else {

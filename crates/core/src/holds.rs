@@ -1,32 +1,36 @@
-//! What keeps the drafts of one topic on one stream from overtaking each other. When one is refused
-//! for something that may pass, those are on their way that were sent behind it: they are refused
-//! too, until their publisher begins again with the first.
+//! Keeps the drafts of one topic on one publish stream from overtaking each other.
+//!
+//! When a draft is refused for a temporary reason, later drafts are already in flight. They are
+//! refused too, until the publisher restarts from the first one.
 
 use std::collections::BTreeMap;
 
 use crate::code::{Code, Outcome};
 use crate::receipt::Refusal;
 
-/// A draft among those of its stream and topic.
+/// A draft's place in the sequence of its stream and topic.
 #[derive(Clone, Copy, Debug)]
 pub struct Turn {
-    /// Ascending in the order in which they are to be placed. One may be judged again after later ones.
+    /// Increases in the order in which drafts must be stored. A draft may be checked again after
+    /// later ones.
     pub number: u64,
-    /// It may not overtake the one before it.
+    /// True if the draft must not overtake the previous one.
     pub in_order: bool,
-    /// Its publisher hears what became of it. If not, it neither holds others nor is held: all that follows one
-    /// that was refused would be lost unheard.
+    /// True if the publisher receives the result. Otherwise the draft neither blocks others nor is
+    /// blocked, because everything after a refused draft would be lost silently.
     pub answered: bool,
 }
 
-/// Which drafts were refused and where their publishers began again, by topic or by stream and topic. A publisher
-/// that has heard of a refusal begins again by itself, so the oldest may be forgotten once there are more than can be
-/// on their way.
+/// Records which drafts were refused and where their publishers restarted, keyed by topic or by
+/// stream and topic.
+///
+/// A publisher that receives a refusal restarts by itself, so the oldest marks can be dropped once
+/// there are more marks than drafts can be in flight.
 #[derive(Debug)]
 pub struct Holds<K> {
-    /// By the number of the draft.
+    /// The marks, by key and draft number.
     marks: BTreeMap<(K, u64), Mark>,
-    /// Where they are, the oldest first.
+    /// The keys of `marks`, oldest first.
     ages: BTreeMap<u64, (K, u64)>,
     next_age: u64,
     most: usize,
@@ -35,11 +39,11 @@ pub struct Holds<K> {
 #[derive(Debug)]
 struct Mark {
     age: u64,
-    /// `None`: from here on it began again.
+    /// `None` means that the publisher restarted at this draft.
     refused: Option<Refused>,
 }
 
-/// A refusal as it is told to those behind.
+/// The refusal that later drafts receive.
 #[derive(Clone, Copy, Debug)]
 struct Refused {
     code: Code,
@@ -47,14 +51,15 @@ struct Refused {
 }
 
 impl<K: Ord + Clone> Default for Holds<K> {
-    /// For one client's stream: as many as it may have in flight there.
+    /// Creates the holds of one client's stream, with as many marks as it may have drafts in
+    /// flight.
     fn default() -> Self {
         Self::new(1_024)
     }
 }
 
 impl<K: Ord + Clone> Holds<K> {
-    /// Remembers at most so many.
+    /// Creates holds that keep at most `most` marks.
     pub fn new(most: usize) -> Self {
         Self {
             marks: BTreeMap::new(),
@@ -64,7 +69,8 @@ impl<K: Ord + Clone> Holds<K> {
         }
     }
 
-    /// A draft comes. One that is `in_order` is refused if what went before it was; any other begins anew.
+    /// Checks an arriving draft. An `in_order` draft is refused if its predecessor was. Any other
+    /// draft restarts the sequence.
     pub fn admit(&mut self, of: &K, turn: Turn) -> Result<(), Refusal> {
         if self.marks.is_empty() || !turn.answered {
             return Ok(());
@@ -81,7 +87,7 @@ impl<K: Ord + Clone> Holds<K> {
         Ok(())
     }
 
-    /// A draft was refused.
+    /// Records that a draft was refused.
     pub fn note(&mut self, of: &K, turn: Turn, refusal: &Refusal) {
         // A new token may allow it, and may arrive before the drafts behind it are checked.
         let needs_token = matches!(
@@ -92,7 +98,7 @@ impl<K: Ord + Clone> Holds<K> {
             return;
         }
         let refused = Refused {
-            // Those behind one of unknown end are not placed, for sure.
+            // Even if this draft's outcome is unknown, the later ones are definitely not stored.
             code: match refusal.outcome {
                 Outcome::Unknown => Code::DeadlineExceeded,
                 Outcome::NotPlaced | Outcome::None => refusal.code,
@@ -102,8 +108,9 @@ impl<K: Ord + Clone> Holds<K> {
         self.mark(of, turn.number, Some(refused));
     }
 
-    /// Drafts below this number are not judged any more: of what is remembered of them the last counts, as long as it
-    /// is a refusal. Whoever calls this keeps one mark of a topic, however long an outage lasts.
+    /// Declares that drafts numbered lower than `below` will not be checked again. Only their last
+    /// mark is kept, and only if it is a refusal, so a topic keeps one mark however long an outage
+    /// lasts.
     pub fn settle(&mut self, of: &K, below: u64) {
         if self.marks.is_empty() {
             return;
@@ -252,7 +259,7 @@ mod tests {
         }
         assert!(holds.admit(&"news", next(100)).is_err());
         assert_eq!(holds.admit(&"news", first(101)), Ok(()));
-        // 100 may be judged once more, and what came after it.
+        // Draft 100 and later ones may still be checked again.
         holds.settle(&"news", 100);
         assert!(holds.admit(&"news", next(100)).is_err());
         assert_eq!(holds.admit(&"news", next(102)), Ok(()));

@@ -1,5 +1,5 @@
-//! Names of the cluster's parts: clusters, nodes, generations, shards, replicas, terms. Ids are
-//! given by the metadata group and never given again.
+//! Identifiers of clusters, nodes, generations, shards, replicas and terms. The metadata group
+//! assigns IDs and never reuses them.
 
 use std::fmt;
 
@@ -18,15 +18,16 @@ macro_rules! number {
 }
 
 number! {
-    /// A node of the cluster. Kept over restarts, never given to another node.
+    /// Identifies a node. It survives restarts and is never assigned to another node.
     NodeId(u64)
-    /// Counts the starts of a node: a message from or for an older one is refused.
+    /// Counts the starts of a node. Messages from or for an older generation are refused.
     Generation(u64)
-    /// A shard: the topics whose hash falls on it, and the raft group that replicates them.
+    /// Identifies a shard: the topics that hash to it, and the Raft group that replicates them.
     ShardId(u32)
-    /// One replica of one group; raft's node id. A shard that comes back to a node gets a new one.
+    /// Identifies one replica of one group, and is its Raft node ID. A shard that returns to a node
+    /// gets a new one.
     ReplicaId(u64)
-    /// Raft's term: which leadership.
+    /// A Raft term, which identifies a leadership.
     Term(u64)
 }
 
@@ -51,8 +52,8 @@ macro_rules! drawn {
 }
 
 drawn! {
-    /// Identity of a cluster, drawn once at bootstrap.
+    /// Identifies a cluster. It is generated randomly at bootstrap.
     ClusterId
-    /// Identity of a data directory, drawn when it is first used.
+    /// Identifies a data directory. It is generated randomly on first use.
     DiskId
 }

@@ -1,7 +1,7 @@
-//! Bugs that are planted on purpose, to see whether tests find them (docs/testing.md, "Planted bugs").
-//! Without the feature `injected-bugs` there are none, and the compiler drops what stands behind one.
+//! Bugs that are injected on purpose, to verify that tests find them (docs/testing.md, "Planted
+//! bugs"). Without the feature `injected-bugs`, the compiler removes them.
 
-/// True if this process was started to have the bug of this name: `FANFARE_BUG=B7`.
+/// Returns true if the process was started with this bug enabled, as in `FANFARE_BUG=B7`.
 #[cfg(feature = "injected-bugs")]
 #[expect(
     clippy::disallowed_methods,
@@ -13,7 +13,7 @@ pub fn bug(name: &str) -> bool {
     PLANTED.as_deref() == Some(name)
 }
 
-/// No bug is planted.
+/// Returns false, because this build has no injected bugs.
 #[cfg(not(feature = "injected-bugs"))]
 #[inline(always)]
 pub const fn bug(_name: &str) -> bool {

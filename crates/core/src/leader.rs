@@ -1,18 +1,23 @@
-//! What the leader of a shard decides, as values. An actor (`broker::shard`) calls them, proposes what they say, and
-//! sends their answers; the model test calls the same ones.
+//! The decisions of a shard's leader, as plain values.
 //!
-//! - **A draft** comes to [`Drafts::admit`]. If its topic is durable it is queued, proposed with others by
-//!   [`Drafts::next_batch`], and answered by [`Drafts::next_answers`] once the batch is applied. If it is ephemeral it goes
-//!   through [`ActiveTopics::access`] to the topic's [`Feed::publish`], and is answered at once.
-//! - **A listener** goes through [`ActiveTopics::access`] to [`Feed::attach`]. After each applied entry [`Feed::look`]
-//!   offers it what has come. [`ListenerPatience`] sends it away from a leader that hears no majority.
-//! - **Now and then** [`Maintenance::next`] says what the leader proposes of its own accord.
-//! - **A successor** takes over by [`Handover`].
-//! - **When the leadership ends** [`Drafts::abandon`], [`Handover::end`] and [`ActiveTopics::close`] return all that waits:
-//!   it is sent to the next leader, but for drafts that were proposed, whose outcome is unknown. Messages of ephemeral
-//!   topics end with the leadership.
+//! An actor (`broker::shard`) calls them, proposes the resulting commands and sends the responses.
+//! The model test calls the same code.
 //!
-//! `C3` and the like are clauses of docs/contract.md; each stands beside what it means here.
+//! - **A draft** enters through [`Drafts::admit`]. If its topic is durable, it is queued, batched
+//!   by [`Drafts::next_batch`], and acknowledged by [`Drafts::next_answers`] once the batch is
+//!   applied. If its topic is ephemeral, it goes through [`ActiveTopics::access`] to
+//!   [`Feed::publish`] and is acknowledged at once.
+//! - **A listener** goes through [`ActiveTopics::access`] to [`Feed::attach`]. After each applied
+//!   entry, [`Feed::look`] offers it the new messages. [`ListenerPatience`] detaches it from a
+//!   leader that has lost its majority.
+//! - **Periodically**, [`Maintenance::next`] returns the commands that the leader itself proposes.
+//! - **A successor** takes over through [`Handover`].
+//! - **When the leadership ends**, [`Drafts::abandon`], [`Handover::end`] and
+//!   [`ActiveTopics::close`] return all pending requests. They are redirected to the next leader,
+//!   except for proposed drafts, whose outcome is unknown. The messages of ephemeral topics are
+//!   lost.
+//!
+//! `C3` and similar numbers refer to the clauses of docs/contract.md.
 
 mod active_topics;
 mod drafts;

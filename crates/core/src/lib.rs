@@ -1,5 +1,7 @@
-//! The distributed algorithm as plain values: inputs in, effects out. No runtime, clock,
-//! randomness or I/O; time is an argument. A reader learns the system from here alone.
+//! The distributed algorithm as plain values: inputs go in, and effects come out.
+//!
+//! This crate uses no runtime, clock, randomness or I/O, and takes time as an argument. It can be
+//! read on its own to learn how the system works.
 
 pub mod attach;
 pub mod budget;

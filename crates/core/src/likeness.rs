@@ -1,60 +1,64 @@
-//! Whether the replicas of a shard have the same state: each tells its chain after some entries that
-//! all of them have, and the shard's leader compares.
+//! Detects replicas of a shard whose state has diverged.
+//!
+//! Each replica reports its state checksum at log indexes that all replicas have in common, and the
+//! shard's leader compares them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::ReplicaId;
 
-/// Of the code that applies entries: two binaries with another one may do so in another way.
+/// A hash of the code that applies entries. Binaries with different hashes may apply them
+/// differently.
 pub const RULES: u64 = match u64::from_str_radix(env!("FANFARE_RULES"), 10) {
     Ok(rules) => rules,
     Err(_) => 0,
 };
 
-/// The chain of a replica after an entry.
+/// A replica's state checksum (its hash chain) after a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
     pub index: u64,
     pub chain: u128,
 }
 
-/// What a replica tells of its state, and, if it leads, of the others.
+/// What a replica reports about its own state and, if it leads, about the other replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Likeness {
-    /// Its newest marks. None from a binary that tells none: then it is not judged.
+    /// Its newest checksums. Older binaries report none, and their replicas are not compared.
     pub marks: Vec<Mark>,
-    /// Replicas whose state is another than that of the majority, or of which no majority agrees.
+    /// Replicas whose state differs from the majority's, or that differ while no majority agrees.
     pub unlike: Vec<ReplicaId>,
 }
 
-/// What the nodes that are heard tell of their replicas.
+/// The reports of all reachable nodes about their replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reports {
     pub marks: BTreeMap<ReplicaId, Vec<Mark>>,
-    /// Replicas whose nodes run other [`RULES`]: nothing is done to anybody by what they tell.
+    /// Replicas whose nodes have a different [`RULES`]. Their reports never cause an action against
+    /// a replica.
     pub others: BTreeSet<ReplicaId>,
-    /// Replicas of which a leader says that they differ.
+    /// Replicas that a leader reports as diverged.
     pub unlike: BTreeSet<ReplicaId>,
 }
 
-/// Entries that a replica is said to lack whose state is another one: none would mend it.
+/// The lag that is reported for a diverged replica, since no number of entries would fix it.
 pub const UNLIKE: u64 = u64::MAX;
 
-/// How the replicas of a shard stand to each other.
+/// The result of comparing the replicas of a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nothing speaks against any.
+    /// No difference was found.
     Alike,
-    /// A majority of the voters agrees, and these differ from it.
+    /// A majority of the voters agrees, and these replicas differ from it.
     Minority(BTreeSet<ReplicaId>),
-    /// These differ, and no majority agrees.
+    /// These replicas differ, and no majority agrees.
     Split(BTreeSet<ReplicaId>),
 }
 
-/// Entries between two marks that every replica makes.
+/// The number of entries between the checksums that every replica records.
 const EVERY: u64 = 64;
 
-/// True if every replica makes a mark after the entry at this index.
+/// Returns true if every replica records a checksum after the entry at `index`.
 #[must_use]
 pub fn is_common(index: u64) -> bool {
     index.is_multiple_of(EVERY)
@@ -63,7 +67,8 @@ pub fn is_common(index: u64) -> bool {
 type Chains = BTreeMap<ReplicaId, Vec<Mark>>;
 
 impl Reports {
-    /// Takes what a node tells of one replica; `rules`: of the node's binary, 0 if it tells none.
+    /// Adds a node's report about one replica. `rules` is the code hash of the node's binary, or 0
+    /// if it reports none.
     pub fn add(&mut self, replica: ReplicaId, rules: u64, likeness: Likeness) {
         if rules != RULES {
             self.others.insert(replica);
@@ -73,15 +78,15 @@ impl Reports {
     }
 }
 
-/// The last entry up to which two replicas are known to have the same state: a chain is over all
-/// entries, so they had it before, too.
+/// Returns the last index at which two replicas are known to have the same state. The checksum
+/// covers all entries, so they also agreed at every earlier index.
 fn agreed(told: &Chains, one: ReplicaId, other: ReplicaId) -> Option<u64> {
     let (one, other) = (told.get(&one)?, told.get(&other)?);
     let common = one.iter().filter(|mark| other.contains(mark));
     common.map(|mark| mark.index).max()
 }
 
-/// Compares what replicas tell; learners are judged, and have no vote.
+/// Compares the reported checksums. Learners are checked, but do not count towards the majority.
 #[must_use]
 pub fn judge(told: &Chains, voters: &BTreeSet<ReplicaId>) -> Verdict {
     let mut at: BTreeMap<u64, BTreeMap<u128, BTreeSet<ReplicaId>>> = BTreeMap::new();
@@ -93,7 +98,7 @@ pub fn judge(told: &Chains, voters: &BTreeSet<ReplicaId>) -> Verdict {
     }
     let (mut minority, mut split) = (BTreeSet::new(), BTreeSet::new());
     for (index, chains) in at.iter().filter(|(_, chains)| chains.len() > 1) {
-        // Who agrees with one of them later on agreed here.
+        // A replica that agrees with one of them at a later index also agreed at this one.
         let with = |same: &BTreeSet<ReplicaId>, replica: ReplicaId| {
             let mut same = same.iter();
             same.any(|one| *one == replica || agreed(told, *one, replica) >= Some(*index))
@@ -101,7 +106,7 @@ pub fn judge(told: &Chains, voters: &BTreeSet<ReplicaId>) -> Verdict {
         let votes =
             |same: &BTreeSet<ReplicaId>| voters.iter().filter(|id| with(same, **id)).count();
         let majority = chains.values().find(|same| votes(same) > voters.len() / 2);
-        // Against learners alone, one who votes is right.
+        // If the voters that reported all agree and only learners differ, the voters are right.
         let mut voted = chains.values().filter(|same| votes(same) > 0);
         let only = voted.next().filter(|_| voted.next().is_none());
         let majority = majority.or(only);
@@ -126,7 +131,7 @@ mod tests {
         all.iter().copied().map(ReplicaId).collect()
     }
 
-    /// Replicas 1, 2, …, each with marks (index, chain); 1 to 3 vote.
+    /// Compares replicas 1, 2, …, given their (index, checksum) pairs. Replicas 1 to 3 are voters.
     fn verdict(told: &[&[(u64, u128)]]) -> Verdict {
         let marks = |marks: &&[(u64, u128)]| {
             let mark = |(index, chain): &(u64, u128)| Mark {
@@ -162,18 +167,18 @@ mod tests {
     #[test]
     fn what_has_no_entry_in_common_is_not_compared() {
         assert_eq!(verdict(&[&[(9, 7)], &[(8, 6)], &[]]), Verdict::Alike);
-        // One lags, and has an older mark in common.
+        // One replica lags, and shares only an older index.
         let told = verdict(&[&[(4, 1), (9, 7)], &[(4, 1), (8, 6)], &[(4, 2)]]);
         assert_eq!(told, Verdict::Minority(ids(&[3])));
     }
 
     #[test]
     fn who_agrees_later_on_agreed_before() {
-        // The leader, 1, remembers more; the others were asked at different moments.
+        // The leader, replica 1, has more checksums. The others reported at different times.
         let leader = [(4, 1), (6, 2), (9, 7)];
         let told = verdict(&[&leader, &[(6, 3)], &[(9, 7)]]);
         assert_eq!(told, Verdict::Minority(ids(&[2])));
-        // What was the same then may differ now.
+        // Replicas that agreed earlier may differ now.
         let told = verdict(&[&leader, &[(6, 3)], &[(4, 1)]]);
         assert_eq!(told, Verdict::Split(ids(&[1, 2])));
     }
@@ -184,10 +189,10 @@ mod tests {
         assert_eq!(verdict(&[&[(9, 7)], &[(9, 8)], &[]]), split);
         let all = Verdict::Split(ids(&[1, 2, 3]));
         assert_eq!(verdict(&[&[(9, 7)], &[(9, 8)], &[(9, 9)]]), all);
-        // A learner differs from the only one who votes and has told.
+        // A learner differs from the only voter that has reported.
         let told = verdict(&[&[(9, 7)], &[], &[], &[(9, 8)]]);
         assert_eq!(told, Verdict::Minority(ids(&[4])));
-        // One that agrees with one of two makes no majority.
+        // A learner that agrees with one of two voters does not make a majority.
         let told = verdict(&[&[(9, 7)], &[(9, 8)], &[], &[(9, 7)]]);
         assert_eq!(told, Verdict::Split(ids(&[1, 2, 4])));
     }

@@ -1,5 +1,7 @@
-//! What edges and shard leaders say to each other, as values: drafts and their verdicts on the
-//! publish link, attachments and runs on the delivery link. Who carries it is not in here.
+//! The messages between edges and shard leaders, independent of the transport.
+//!
+//! The publish link carries drafts and their verdicts. The delivery link carries attachments and
+//! runs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,89 +13,92 @@ use crate::name::TopicName;
 use crate::position::Position;
 use crate::receipt::{Receipt, Refusal};
 
-/// One draft on the way from an edge to a shard's leader. Edge and leader number the *runs* of
-/// each (publish stream, shard): the first verdict `Reroute` closes the run, and the leader gives
-/// it to all that follow in it, until the edge opens the next and sends again, in order, all that
-/// is unanswered. So the order of a stream survives redirects (C3).
+/// One draft, sent from an edge to a shard's leader.
+///
+/// The drafts of each publish stream and shard are grouped into numbered *runs*. The first
+/// `Reroute` verdict closes a run, and the leader reroutes all later drafts of that run too. The
+/// edge then opens the next run and resends all unanswered drafts in order. This preserves the
+/// order of a stream across redirects (C3).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishRequest {
-    /// Number of this request on the link; its verdict carries it.
+    /// The sequence number of this request on the link, which its verdict repeats.
     pub seq: u64,
-    /// The publish stream, unique on the link. Drafts of one stream and shard come in order.
+    /// Identifies the publish stream on the link. Drafts of one stream and shard arrive in order.
     pub stream: u64,
-    /// The run of (stream, shard) this draft belongs to; only grows.
+    /// The run of this stream and shard that the draft belongs to. It never decreases.
     pub run: u32,
     pub shard: ShardId,
     pub draft: Draft,
-    /// ms left of the publisher's deadline when it was sent.
+    /// The milliseconds that remained until the publisher's deadline when the request was sent.
     pub timeout_ms: u32,
-    /// Refused if the one before it of its stream and topic was, for something that may pass
-    /// ([`Holds`](crate::holds::Holds)).
+    /// If true, the draft is refused when the previous one of its stream and topic was refused for
+    /// a temporary reason (see [`Holds`](crate::holds::Holds)).
     pub in_order: bool,
 }
 
-/// The end of one request of the publish link. Verdicts may come in any order but, for drafts of
-/// one (stream, topic), in the order of the requests.
+/// The response to a [`PublishRequest`]. Responses for one stream and topic arrive in request
+/// order, and others in any order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishAnswer {
     pub seq: u64,
     pub verdict: Verdict,
 }
 
-/// What became of a draft.
+/// The result of publishing a draft.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Placed(Receipt),
-    /// Final; `outcome` says whether it may be placed.
+    /// A final error. Its `outcome` says whether the draft may have been stored.
     Refused(Refusal),
-    /// Not proposed here: another node may lead. Not placed by this sending.
+    /// The draft was not proposed, because another node may lead. This attempt did not store it.
     Reroute(Redirect),
 }
 
-/// Who leads, as far as a node knows that does not.
+/// The current leader, as far as a node that is not the leader knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Redirect {
     pub leader: Option<NodeId>,
     pub term: Term,
 }
 
-/// One attachment: a topic on a delivery link. Numbers are the edge's, never used twice on a link.
+/// Identifies an attachment, which is one topic on a delivery link. The edge chooses the IDs and
+/// never reuses one on a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AttachId(pub u64);
 
-/// What an edge says on a delivery link.
+/// A message from an edge on a delivery link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EdgeMessage {
-    /// Begin these attachments.
+    /// Starts these attachments.
     Attach(Vec<Attach>),
-    /// End these; nothing more of them is sent once the leader has seen it.
+    /// Ends these attachments. The leader sends nothing more for them once it has received this.
     Detach(Vec<AttachId>),
-    /// The edge has taken so many bytes of runs: the leader may send as many again.
+    /// The edge has consumed this many bytes of runs, so the leader may send as many more.
     Credit(u64),
 }
 
-/// Request to follow a topic.
+/// A request to follow a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attach {
     pub id: AttachId,
     pub shard: ShardId,
     pub topic: TopicName,
-    /// The relay's last position; `None`: from the head on.
+    /// The relay's last position, or `None` to start at the head.
     pub after: Option<Position>,
 }
 
-/// What a leader says on a delivery link.
+/// A message from a leader on a delivery link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaderMessage {
     Attached(Attached),
-    /// With the time at which it was there to be sent, by the leader's monotonic clock; 0 if it did not
-    /// say. Nothing is decided by it: it tells how long deliveries take.
+    /// A run, and the time on the leader's monotonic clock at which it was ready to send (0 if not
+    /// reported). The time is only used to measure delivery latency.
     Run(AttachId, Run, Duration),
-    /// The attachment is over: the edge attaches again, where `Ended` says.
+    /// The attachment has ended. The reason tells the edge how and where to attach again.
     Ended(AttachId, Ended),
-    /// Each second, for each shard with live attachments on this link: their count and the
-    /// wrapping sum of [`digest_term`] over them. Silence for 3 s, or a mismatch twice in a row,
-    /// makes the edge attach all of the shard again.
+    /// Sent every second for each shard with live attachments on this link: their count, and the
+    /// wrapping sum of their [`digest_term`]s. After 3 s without a digest, or two mismatches in a
+    /// row, the edge attaches all topics of the shard again.
     Digest {
         shard: ShardId,
         count: u64,
@@ -101,7 +106,7 @@ pub enum LeaderMessage {
     },
 }
 
-/// The beginning of an attachment.
+/// The response to an [`Attach`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attached {
     pub id: AttachId,
@@ -116,15 +121,16 @@ pub struct Attached {
 /// Whether runs follow an [`Attached`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Live {
-    /// `run` (maybe empty) brings the edge from its `after` to the head; what follows comes as runs.
+    /// The run, which may be empty, takes the edge from its `after` to the head. Further runs
+    /// follow.
     Yes(Run),
-    /// The edge is too far behind, or its position is not one of this stream: nothing follows. It
-    /// reads pages up to the head, or begins at the head, and attaches again.
+    /// No runs follow, because the edge is too far behind or its position is not in this stream. It
+    /// must read pages up to the head, or skip to the head, and attach again.
     No,
 }
 
-/// Contiguous messages of one topic: `messages[0]` follows `after` in the same stream, unless
-/// `after` ends an older stream and the first message begins a new one (C27).
+/// Contiguous messages of one topic. `messages[0]` directly follows `after`, unless `after` is in
+/// an older stream and the message is the first of a new one (C27).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Run {
     pub after: Position,
@@ -132,19 +138,19 @@ pub struct Run {
 }
 
 impl Run {
-    /// Most messages of a run on its way to sessions.
+    /// Maximum number of messages in a run that is delivered to sessions.
     pub const MAX_MESSAGES: usize = 256;
-    /// Most bytes of a run, unless it is one message.
+    /// Maximum size of a run in bytes, unless it is a single message.
     pub const MAX_BYTES: u64 = 64 << 10;
 
-    /// The position after its last message.
+    /// Returns the position of the last message, or `after` if the run is empty.
     pub fn end(&self) -> Position {
         self.messages
             .last()
             .map_or(self.after, |message| message.position)
     }
 
-    /// Bytes it takes of a budget.
+    /// Returns the bytes that the run counts against a budget.
     pub fn cost(&self) -> u64 {
         self.messages
             .iter()
@@ -156,35 +162,38 @@ impl Run {
 /// Why an attachment ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// This node does not lead the shard any more.
+    /// This node no longer leads the shard.
     NotLeader(Redirect),
-    /// The link's credit is used up and too much waits: read pages, then attach again.
+    /// The link is out of credit and too much is queued. The edge reads pages and then attaches
+    /// again.
     Lagging,
-    /// The topic was deleted or its stream ended: attach again to see what stands in its place.
+    /// The topic was deleted or its stream ended. The edge attaches again to find out what replaced
+    /// it.
     StreamEnded,
-    /// `create = explicit` and no such topic.
+    /// The topic does not exist, and `create = explicit`.
     TopicNotFound,
-    /// No room for more attachments on this node.
+    /// This node has no room for more attachments.
     Overloaded,
 }
 
-/// A request for where a subscriber begins.
+/// A request for the position at which a subscriber starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResumeRequest {
     pub topic: TopicName,
     pub since: Since,
-    /// A poll's: its counter moves at most once an hour while there is no topic (C27).
+    /// True for a poll. While the topic does not exist, a poll's counter advances at most once an
+    /// hour (C27).
     pub poll: bool,
-    /// Answer only with a head at or above this (C23).
+    /// If set, the response must have a head at or above this position (C23).
     pub min_position: Option<Position>,
 }
 
-/// Why a node did not answer a read.
+/// Why a node did not serve a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadError {
-    /// Ask the leader; this node is not it.
+    /// This node is not the leader, so the request must go there.
     Reroute(Redirect),
-    /// Told to the client as it is.
+    /// An error that is passed to the client unchanged.
     Refused(Refusal),
 }
 
@@ -194,14 +203,15 @@ pub struct PageRequest {
     pub shard: ShardId,
     pub topic: TopicName,
     pub after: Position,
-    /// At most so many messages, and at most so many bytes but at least one message.
+    /// The maximum number of messages and bytes. The byte limit always allows one message.
     pub limit: u32,
     pub bytes: u64,
-    /// True: only the shard's leader may answer (ephemeral topics, positions ahead of a replica).
+    /// If true, only the shard's leader may respond. This is needed for ephemeral topics and for
+    /// positions ahead of a replica.
     pub leader: bool,
 }
 
-/// A [`LeaderMessage::Digest`] in the making.
+/// The accumulator for a [`LeaderMessage::Digest`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Digest {
     pub(crate) count: u64,
@@ -209,7 +219,8 @@ pub(crate) struct Digest {
 }
 
 impl Digest {
-    /// A live attachment of the topic with this hash, all up to `at` sent.
+    /// Adds a live attachment of the topic with this hash, which has been sent everything up to
+    /// `at`.
     pub(crate) fn add(&mut self, topic: u64, at: Position) {
         self.count += 1;
         self.sum = self.sum.wrapping_add(digest_term(topic, at));
@@ -221,8 +232,8 @@ impl Digest {
     }
 }
 
-/// The share of one attachment in a [`LeaderMessage::Digest`]: xxh3-64 of the topic's hash, epoch and
-/// offset, each u64 big endian.
+/// Returns one attachment's contribution to a [`LeaderMessage::Digest`]: the xxh3-64 of the topic
+/// hash, epoch and offset, each as a big-endian u64.
 pub fn digest_term(topic_hash: u64, head: Position) -> u64 {
     let mut bytes = [0_u8; 24];
     bytes[..8].copy_from_slice(&topic_hash.to_be_bytes());

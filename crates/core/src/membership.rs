@@ -1,45 +1,46 @@
-//! From the members that a group of replicas has to those that are wanted, a step at a time: what the group's leader does
-//! next. Every step may be taken again after a crash.
+//! Plans the membership changes of a replica group, one step at a time. The group's leader executes
+//! the steps, and each can safely be repeated after a crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::ReplicaId;
 
-/// A replica that is fewer entries behind counts as one that has them: it may vote, and soon take over.
+/// A replica that lags by fewer entries than this has caught up. It may vote, and can soon take
+/// over.
 pub const CAUGHT_UP: u64 = 1_000;
 
-/// A group as its leader sees it.
+/// The current membership of a group, as its leader sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
     pub voters: BTreeSet<ReplicaId>,
     pub learners: BTreeSet<ReplicaId>,
-    /// A change of voters was left half done.
+    /// True if a change of voters is half done (joint consensus).
     pub joint: bool,
-    /// Entries that each is behind; nobody knows it of others.
+    /// The number of entries by which each replica lags. The lag of unlisted replicas is unknown.
     pub behind: BTreeMap<ReplicaId, u64>,
 }
 
-/// How a group should be.
+/// The target membership of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// Who has a replica. The others leave.
+    /// The replicas that should be members. All others are removed.
     pub replicas: BTreeSet<ReplicaId>,
-    /// Who of them votes.
+    /// The replicas that should vote.
     pub voters: BTreeSet<ReplicaId>,
-    /// Who should lead.
+    /// The replica that should lead.
     pub preferred: Option<ReplicaId>,
 }
 
-/// The next step of a leader.
+/// The leader's next membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Add a replica that learns.
+    /// Add a replica as a learner.
     Learn(ReplicaId),
-    /// Make these the voters.
+    /// Make these replicas the voters.
     Vote(BTreeSet<ReplicaId>),
-    /// Remove learners that are not wanted.
+    /// Remove learners that are not in the target.
     Leave(BTreeSet<ReplicaId>),
-    /// Hand the leadership over: the leader itself should not vote.
+    /// Transfer the leadership, because the leader itself should not be a voter.
     HandOver(ReplicaId),
 }
 
@@ -51,7 +52,8 @@ impl Members {
     }
 }
 
-/// What the leader, replica `me`, does next; `None`: all is as it should be, or who should vote has not caught up.
+/// Returns the next step for the leader `me`. Returns `None` if the target is reached, or if a
+/// future voter has not caught up yet.
 pub fn next_step(members: &Members, wanted: &Wanted, me: ReplicaId) -> Option<Step> {
     let Members {
         voters, learners, ..
@@ -60,7 +62,7 @@ pub fn next_step(members: &Members, wanted: &Wanted, me: ReplicaId) -> Option<St
     if let Some(missing) = wanted.replicas.iter().find(|id| !is_member(id)) {
         return Some(Step::Learn(*missing));
     }
-    // The leader goes last, and as a follower.
+    // A leader that must leave is removed last, after it has become a follower.
     let mut with_me = wanted.voters.clone();
     with_me.insert(me);
     let done = *voters == with_me && !members.joint;
@@ -88,7 +90,7 @@ mod tests {
         ids.iter().copied().map(ReplicaId).collect()
     }
 
-    /// Steps from some voters to others, each taken at once, until there is none.
+    /// Returns the steps from one set of voters to another, applying each step at once.
     fn steps(from: &[u64], to: &[u64], mut me: u64) -> Vec<Step> {
         let wanted = Wanted {
             replicas: ids(to),

@@ -1,5 +1,5 @@
-//! What publishers send (a `Draft`, not placed yet) and what subscribers get (a `Message`, which
-//! has a position).
+//! Drafts, which publishers send, and messages, which have a position and are delivered to
+//! subscribers.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,14 +11,15 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::name::{TopicName, text};
 use crate::position::Position;
 
-/// Payload and what describes it: all that a key covers (C11). Clones share the bytes.
+/// A payload and its metadata, which is everything that an idempotency key covers (C11). Clones
+/// share the bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Content {
     pub payload: Bytes,
     pub meta: Arc<Meta>,
 }
 
-/// What describes a payload. Many messages of a publisher have equal ones.
+/// The metadata of a payload. Messages of one publisher often have equal metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Meta {
     pub content_type: ContentType,
@@ -27,17 +28,18 @@ pub struct Meta {
 }
 
 impl Meta {
-    /// Who published it: the subject of the token. `None`: an API key, or nobody known.
+    /// Returns the author, which is the subject of the publisher's token. It is `None` for API keys
+    /// and anonymous publishers.
     pub fn by(&self) -> Option<&str> {
         self.tags.by.as_deref()
     }
 
-    /// True if nothing tells them apart, their author neither.
+    /// Returns true if both are equal and have the same author, which `==` ignores.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self == other && self.by() == other.by()
     }
 
-    /// The same, published by somebody else.
+    /// Returns the same metadata with another author.
     #[must_use]
     pub fn signed(self, by: Option<Arc<str>>) -> Self {
         let tags = Tags { by, ..self.tags };
@@ -46,14 +48,14 @@ impl Meta {
 }
 
 impl Content {
-    /// Says who publishes it.
+    /// Sets the author.
     pub fn sign(&mut self, by: Option<Arc<str>>) {
         if self.meta.tags.by != by {
             Arc::make_mut(&mut self.meta).tags.by = by;
         }
     }
 
-    /// Bytes that this content takes of a budget: payload, descriptions and a fixed overhead.
+    /// Returns the bytes that this counts against a budget: payload, metadata and a fixed overhead.
     pub fn cost(&self) -> u64 {
         const OVERHEAD: usize = 128;
         let event = self.meta.event.as_ref().map_or(0, |e| e.as_str().len());
@@ -68,14 +70,17 @@ impl Content {
         (bytes + OVERHEAD) as u64
     }
 
-    /// xxh3-64 over payload, content type, event, tags and who published it, if that is known, each
-    /// preceded by its length (u64, big endian). Part of the format: dedup rows keep it.
+    /// Returns the xxh3-64 of the payload, content type, event, tags and author (if known), each
+    /// preceded by its length as a big-endian u64. Part of the stored format: dedup rows contain
+    /// it.
     pub fn hash64(&self) -> u64 {
         self.hash_by(self.meta.by())
     }
 
-    /// True if this is what was placed with a key, by the hash that its row keeps. What has no author may
-    /// have been placed before authors were noted, or before its publisher had a token: it is anybody's.
+    /// Returns true if this content matches `placed`, the hash in an idempotency key's row.
+    ///
+    /// Stored content without an author matches any author. It may date from before authors were
+    /// recorded, or from before its publisher had a token.
     pub fn is_again(&self, placed: u64) -> bool {
         placed == self.hash64() || (self.meta.by().is_some() && placed == self.hash_by(None))
     }
@@ -99,7 +104,7 @@ impl Content {
             part(key.as_bytes());
             part(value.as_bytes());
         }
-        // After pairs, so no tag is taken for it.
+        // Tags add parts in pairs, so this single part cannot be mistaken for a tag.
         if let Some(by) = by {
             part(by.as_bytes());
         }
@@ -109,31 +114,31 @@ impl Content {
 
 text! { ContentType EventName }
 
-/// A media type, at most 128 printable bytes.
+/// A media type of at most 128 printable bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ContentType(Arc<str>);
 
 impl ContentType {
-    /// Longest media type, in bytes.
+    /// Maximum length of a media type, in bytes.
     pub const MAX_LEN: usize = 128;
-    /// Unnamed text.
+    /// The default type of text.
     pub const TEXT: &'static str = "text/plain; charset=utf-8";
-    /// Unnamed JSON.
+    /// The default type of JSON.
     pub const JSON: &'static str = "application/json";
-    /// Unnamed bytes.
+    /// The default type of binary data.
     pub const BYTES: &'static str = "application/octet-stream";
 
-    /// [`Self::JSON`].
+    /// Returns [`Self::JSON`] as a content type.
     pub(crate) fn json() -> Self {
         Self(Self::JSON.into())
     }
 
-    /// The type without parameters, as it was spelled.
+    /// Returns the type without parameters, in its original case.
     pub fn essence(&self) -> &str {
         self.0.split(';').next().unwrap_or("").trim()
     }
 
-    /// `application/json` or `…+json`.
+    /// Returns true for `application/json` and `…+json`.
     pub fn is_json(&self) -> bool {
         let essence = self.essence();
         let suffix = essence
@@ -144,7 +149,7 @@ impl ContentType {
             || suffix.is_some_and(|s| s.eq_ignore_ascii_case("+json"))
     }
 
-    /// `text/…`.
+    /// Returns true for `text/…`.
     pub fn is_text(&self) -> bool {
         self.essence()
             .get(..5)
@@ -171,17 +176,17 @@ impl FromStr for ContentType {
     }
 }
 
-/// Name of a message's event: 1–64 printable ASCII bytes, no first `$`, and none of `open`,
-/// `error`, `message`, which an EventSource uses itself.
+/// The event name of a message: 1–64 printable ASCII bytes. It must not start with `$` or be
+/// `open`, `error` or `message`, which EventSource uses itself.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EventName(Arc<str>);
 
 impl EventName {
-    /// Of a list of members, and of a change to it. Nobody can publish these.
+    /// The events of a member list and of a change to it. Clients cannot publish them.
     pub const MEMBERS: &'static str = "$members";
     pub const CHANGE: &'static str = "$change";
 
-    /// Reads the event of a message, which may be one of the system's. That of a draft is parsed.
+    /// Parses the event of a delivered message, which may be a system event. Drafts use `parse`.
     pub fn of_message(raw: &str) -> Result<Self, BadField> {
         match raw {
             Self::MEMBERS | Self::CHANGE => Ok(Self(raw.into())),
@@ -212,15 +217,16 @@ impl FromStr for EventName {
     }
 }
 
-/// At most 16 tags, sorted by key, no key twice.
+/// At most 16 tags with unique keys, sorted by key.
 #[derive(Clone, Debug, Default, Eq)]
 pub struct Tags {
     rows: Box<[(Box<str>, Box<str>)]>,
-    /// See [`Meta::by`]. No tag, but here, since programs name all fields of a `Meta`.
+    /// The author; see [`Meta::by`]. It is not a tag, but adding a field to `Meta` would break
+    /// programs that construct one.
     by: Option<Arc<str>>,
 }
 
-/// Who published them counts for nothing: what comes back equals what was sent.
+/// Equality ignores the author, so that a received message equals the one that was sent.
 impl PartialEq for Tags {
     fn eq(&self, other: &Self) -> bool {
         self.rows == other.rows
@@ -228,10 +234,10 @@ impl PartialEq for Tags {
 }
 
 impl Tags {
-    /// Most tags of a message.
+    /// Maximum number of tags on a message.
     pub const MAX: usize = 16;
 
-    /// Checks and sorts.
+    /// Validates and sorts the tags.
     pub fn new(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Self, BadField> {
         let key_char = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b"_.-".contains(&b);
         let mut rows: Vec<(Box<str>, Box<str>)> = Vec::new();
@@ -255,17 +261,17 @@ impl Tags {
         Ok(Self { rows, by: None })
     }
 
-    /// The tags, ascending by key.
+    /// Iterates over the tags in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.rows.iter().map(|(key, value)| (&**key, &**value))
     }
 
-    /// True if there are none.
+    /// Returns true if there are no tags.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
-    /// Number of tags.
+    /// Returns the number of tags.
     pub fn len(&self) -> usize {
         self.rows.len()
     }
@@ -276,10 +282,10 @@ impl Tags {
 pub struct Key(Bytes);
 
 impl Key {
-    /// Longest key, in bytes.
+    /// Maximum length of a key, in bytes.
     pub const MAX_LEN: usize = 128;
 
-    /// Checks the length; text transports check for graphic ASCII themselves.
+    /// Creates a key, checking only its length. Text transports also require printable ASCII.
     pub fn new(raw: Bytes) -> Result<Self, BadField> {
         if (1..=Self::MAX_LEN).contains(&raw.len()) {
             Ok(Self(raw))
@@ -288,7 +294,7 @@ impl Key {
         }
     }
 
-    /// The bytes.
+    /// Returns the key's bytes.
     pub fn as_bytes(&self) -> &Bytes {
         &self.0
     }
@@ -300,31 +306,31 @@ impl fmt::Debug for Key {
     }
 }
 
-/// How far a message must be before its publisher is answered.
+/// When a publish is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Ack {
-    /// Once it is placed as its class promises (C5).
+    /// Once the message is stored as its topic's class promises (C5).
     #[default]
     Committed,
-    /// Once the edge has taken it: no position, no promise.
+    /// Once the edge has accepted it. The ack has no position and guarantees nothing.
     None,
 }
 
-/// What a publisher wants placed.
+/// A message to be published, which has no position yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Draft {
     pub topic: TopicName,
     pub content: Content,
     pub key: Option<Key>,
-    /// ms since the key was first sent, as the publisher says; 0 without a key.
+    /// Milliseconds since the key was first sent, according to the publisher, or 0 without a key.
     pub key_age_ms: u64,
     pub ack: Ack,
-    /// Place only if this is the head; [`Position::NONE`]: only if the topic has no message yet.
+    /// Publish only if this is the head. [`Position::NONE`] requires a topic without messages.
     pub expect: Option<Position>,
 }
 
 impl Draft {
-    /// A draft without event, tags or key, to be acked once it is committed.
+    /// Creates a draft without event, tags or key, to be acknowledged once it is committed.
     pub fn new(topic: TopicName, content_type: ContentType, payload: impl Into<Bytes>) -> Self {
         let meta = Meta {
             content_type,
@@ -343,15 +349,15 @@ impl Draft {
         }
     }
 
-    /// False if it expects another head than this one.
+    /// Returns false if the draft expects a different head.
     pub(crate) fn is_expected_at(&self, head: Position) -> bool {
         let empty = head.offset.0 == 0;
         self.expect
             .is_none_or(|expect| expect == head || (expect == Position::NONE && empty))
     }
 
-    /// A topic without messages has a head with an offset of 0, in an epoch that may be another by the time this
-    /// draft comes: whoever expects it expects an empty topic.
+    /// Normalizes an expected offset of 0 to [`Position::NONE`]. Such a head means an empty topic,
+    /// whose epoch may have changed by the time the draft arrives.
     pub(crate) fn expects_empty(&mut self) {
         let empty = |expect: &Position| expect.offset.0 == 0;
         if self.expect.as_ref().is_some_and(empty) {
@@ -359,14 +365,15 @@ impl Draft {
         }
     }
 
-    /// Bytes that this draft takes of a budget while it is in flight.
+    /// Returns the bytes that the draft counts against a budget while it is in flight.
     pub fn cost(&self) -> u64 {
         let key = self.key.as_ref().map_or(0, |k| k.as_bytes().len());
         self.content.cost() + (self.topic.as_str().len() + key) as u64
     }
 
-    /// The same draft in memory of its own. Bytes that came off a connection are a slice of what was
-    /// read at once, and keep all of it for as long as the draft or its message is kept.
+    /// Copies the payload and key into their own allocations. Bytes read from a connection are a
+    /// slice of the read buffer, and would keep all of it alive for as long as the message is
+    /// retained.
     pub fn detached(mut self) -> Self {
         self.content.payload = Bytes::copy_from_slice(&self.content.payload);
         self.key = self.key.map(|Key(raw)| Key(Bytes::copy_from_slice(&raw)));
@@ -374,16 +381,16 @@ impl Draft {
     }
 }
 
-/// A placed message of some topic. Shared, never changed.
+/// A published message. It is immutable and shared.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     pub position: Position,
-    /// Wall clock of the leader that proposed it, ms since 1970: for display only.
+    /// The wall clock of the leader that proposed it, in Unix milliseconds. For display only.
     pub wall_ms: u64,
     pub content: Content,
 }
 
-/// Which field of a draft is wrong.
+/// An invalid field of a draft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadField {
     #[error("a content type must be TYPE/SUBTYPE, with at most 128 printable ASCII characters")]

@@ -1,4 +1,4 @@
-//! Topic names and the patterns of grants and rules (protocol section 1).
+//! Topic names, and the patterns used in grants and rules (protocol section 1).
 
 use std::borrow::Borrow;
 use std::str::FromStr;
@@ -8,11 +8,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::id::ShardId;
 
-/// What a checked text can do, whatever it is the text of.
+/// Implements `as_str`, `Display` and `Debug` for validated string types.
 macro_rules! text {
     ($($name:ident)*) => {$(
         impl $name {
-            /// As text, as it was given.
+            /// Returns the original text.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -36,64 +36,66 @@ pub(crate) use text;
 
 text! { TopicName TopicPattern }
 
-/// First segment of the topics that `fanfare bench` makes, and deletes.
+/// The first segment of the topics that `fanfare bench` creates and deletes.
 pub const BENCH: &str = "bench";
 
-/// What the name of a topic begins with that tells who is in another one.
+/// The prefix of a topic that lists the members of another topic.
 const MEMBERS: &str = "$members.";
 
-/// A topic's name: 1–255 bytes of `!`–`~` without `*` and `>`, in non-empty segments divided by
-/// `.`. Cheap to clone.
+/// A topic name: 1–255 bytes of `!`–`~` except `*` and `>`, in non-empty segments separated by `.`.
+/// It is cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicName(Arc<str>);
 
 impl TopicName {
-    /// Longest name, in bytes.
+    /// Maximum length of a name, in bytes.
     pub const MAX_LEN: usize = 255;
 
-    /// xxh3-64 of the name, seed 0. Part of the format: cursors and shards are computed from it.
+    /// Returns the xxh3-64 of the name with seed 0. Part of the format: cursors and shard
+    /// assignment depend on it.
     pub fn hash64(&self) -> u64 {
         xxh3_64(self.0.as_bytes())
     }
 
-    /// The shard of this topic among `shards`, which must not be 0.
+    /// Returns the topic's shard, given the number of shards, which must not be 0.
     pub fn shard(&self, shards: u32) -> ShardId {
         let at = self.hash64() % u64::from(shards);
         ShardId(u32::try_from(at).unwrap_or(0))
     }
 
-    /// True if the first segment begins with `$`: the system's own, closed to publishers.
+    /// Returns true for a system topic, which starts with `$` and is closed to publishers.
     pub fn is_system(&self) -> bool {
         self.0.starts_with('$')
     }
 
-    /// The topic that tells who is in this one; `None`: that name would be too long, or this is the system's.
+    /// Returns the topic that lists this topic's members, or `None` if this is a system topic or
+    /// the name would be too long.
     pub fn members(&self) -> Option<Self> {
         let fits = !self.is_system() && MEMBERS.len() + self.0.len() <= Self::MAX_LEN;
         fits.then(|| Self(format!("{MEMBERS}{self}").into()))
     }
 
-    /// True if it tells who is in another topic.
+    /// Returns true if this topic lists the members of another one.
     pub fn is_members(&self) -> bool {
         self.0.starts_with(MEMBERS)
     }
 
-    /// The topic of whose members it tells, if it does.
+    /// Returns the topic whose members this topic lists, if any.
     pub fn joined(&self) -> Option<Self> {
         self.0.strip_prefix(MEMBERS).map(|rest| Self(rest.into()))
     }
 
-    /// Text that was sent as a name and is not a valid one. It is only ever written back in an error.
+    /// Wraps an invalid name that a client sent. It is only ever echoed in an error.
     pub(crate) fn invalid(raw: &str) -> Self {
         Self(raw.into())
     }
 
-    /// The first of all names.
+    /// Returns the name that sorts first.
     pub(crate) fn least() -> Self {
         Self("!".into())
     }
 
-    /// True if a benchmark made it: these topics begin with [`BENCH`].
+    /// Returns true for the topics of a benchmark, whose first segment is [`BENCH`].
     pub fn is_of_bench(&self) -> bool {
         let rest = self.0.strip_prefix(BENCH);
         rest.is_some_and(|rest| rest.starts_with('.'))
@@ -124,7 +126,7 @@ impl Borrow<str> for TopicName {
     }
 }
 
-/// Why a text is no topic name.
+/// An error from parsing a topic name or pattern.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadTopicName {
     #[error("a topic must have 1 to 255 bytes, but this one has {0}")]
@@ -138,7 +140,8 @@ pub enum BadTopicName {
 }
 
 impl BadTopicName {
-    /// The error text for `raw`, which was given as a topic name. A pattern is reported as such.
+    /// Returns the error text for `raw`, which was given as a topic name. A pattern is reported as
+    /// such.
     pub fn explain(&self, raw: &str) -> String {
         match self {
             Self::Character { at } if matches!(raw.as_bytes().get(*at), Some(b'*' | b'>')) => {
@@ -149,23 +152,23 @@ impl BadTopicName {
     }
 }
 
-/// A pattern over topic names: `*` is one whole segment, a last `>` is one or more. Neither
-/// matches a first segment that begins with `$`.
+/// A pattern over topic names. `*` matches one whole segment, and a final `>` matches one or more.
+/// Neither matches a first segment that starts with `$`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPattern(Arc<str>);
 
 impl TopicPattern {
-    /// True if `name` is one of the topics meant. Linear in the length of the name.
+    /// Returns true if the pattern matches `name`. It takes time linear in the length of the name.
     pub fn matches(&self, name: &TopicName) -> bool {
         self.means(name.as_str())
     }
 
-    /// True if each topic that `other` means is one of these.
+    /// Returns true if the pattern matches every topic that `other` matches.
     pub fn covers(&self, other: &Self) -> bool {
         self.means(&other.0)
     }
 
-    /// A name is a pattern, too: that of itself.
+    /// Implements both `matches` and `covers`, since a name is a pattern that matches only itself.
     fn means(&self, other: &str) -> bool {
         let mut theirs = other.split('.');
         for (i, mine) in self.0.split('.').enumerate() {
@@ -185,13 +188,13 @@ impl TopicPattern {
         theirs.next().is_none()
     }
 
-    /// The one topic that this pattern means, if it has no `*` and no `>`.
+    /// Returns the only topic that the pattern matches, if it has no wildcard.
     pub fn topic(&self) -> Option<TopicName> {
         self.0.parse().ok()
     }
 
-    /// Orders patterns that match the same name: the more specific is the greater. Compared
-    /// segment by segment from the left: literal, then `*`, then `>`.
+    /// Orders patterns that match the same name, with the more specific one greater. Segments are
+    /// compared from the left: a literal beats `*`, which beats `>`.
     pub fn cmp_specific(&self, other: &Self) -> std::cmp::Ordering {
         let rank = |segment: &str| match segment {
             ">" => 0_u8,

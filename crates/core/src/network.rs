@@ -1,10 +1,10 @@
-//! Networks of addresses, as operators name them.
+//! IP networks in CIDR notation.
 
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-/// A network, `ADDRESS/BITS`; an address alone is itself.
+/// An IP network, written `ADDRESS/BITS`. An address without `/BITS` matches only itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Network {
     base: u128,
@@ -12,7 +12,8 @@ pub struct Network {
 }
 
 impl Network {
-    /// True if the address is of this network. IPv4 and its IPv6 form are the same.
+    /// Returns true if the network contains the address. IPv4 addresses equal their IPv6-mapped
+    /// form.
     pub fn holds(&self, address: IpAddr) -> bool {
         let shift = 128 - u32::from(self.bits);
         let prefix = |address: u128| address.checked_shr(shift).unwrap_or(0);
@@ -50,7 +51,7 @@ impl FromStr for Network {
     }
 }
 
-/// As it is read; a single address without its bits.
+/// Formats the network as it is parsed. A single address has no `/BITS`.
 impl fmt::Display for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let address = std::net::Ipv6Addr::from_bits(self.base).to_canonical();
@@ -63,12 +64,12 @@ impl fmt::Display for Network {
     }
 }
 
-/// Why a text is no network.
+/// An error from parsing a [`Network`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a network must be ADDRESS/BITS, such as 10.0.0.0/8")]
 pub struct BadNetwork;
 
-/// An address as a number: IPv4 in its IPv6 form.
+/// Returns an address as a number, with IPv4 in its IPv6-mapped form.
 pub fn number(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(v4) => v4.to_ipv6_mapped().to_bits(),
@@ -76,7 +77,7 @@ pub fn number(address: IpAddr) -> u128 {
     }
 }
 
-/// Whom an address stands for, as a number: one host of IPv6 has a network of 64 bits.
+/// Returns a number that identifies the host behind an address. An IPv6 host is a whole /64.
 pub fn host(address: IpAddr) -> u128 {
     match address.to_canonical() {
         IpAddr::V4(_) => number(address),

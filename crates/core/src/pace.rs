@@ -1,8 +1,9 @@
-//! How much came in about the last minute, for operators who ask who is loud.
+//! Measures publish rates over about the last minute, so that operators can find the busiest
+//! publishers.
 
 use std::time::Duration;
 
-/// What came within a time that ends now.
+/// The traffic in a period that ends now.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pace {
     pub messages: u64,
@@ -11,13 +12,13 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// The same as messages and bytes a second.
+    /// Returns the messages and bytes per second.
     pub fn per_second(&self) -> (f64, f64) {
         let seconds = self.over.as_secs_f64().max(1.0);
         (self.messages as f64 / seconds, self.bytes as f64 / seconds)
     }
 
-    /// Both together. What was seen over a shorter time began later.
+    /// Adds two measurements. Both end now, so the result covers the longer period.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
@@ -28,22 +29,22 @@ impl Pace {
     }
 }
 
-/// Turns that are remembered beside the present one.
+/// The number of past time buckets that are kept in addition to the current one.
 const TURNS: u64 = 6;
 const TURN: Duration = Duration::from_secs(10);
 
-/// Counts what comes, and forgets it after about a minute.
+/// Counts messages in a sliding window of about a minute.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recent {
-    /// Messages and bytes by turn, the present one at `turn % (TURNS + 1)`.
+    /// Messages and bytes per bucket. The current bucket is at `turn % (TURNS + 1)`.
     turns: [(u64, u64); TURNS as usize + 1],
     turn: u64,
-    /// When the first came of what is remembered; `None`: nothing is.
+    /// When the first counted message arrived, or `None` if the window is empty.
     since: Option<Duration>,
 }
 
 impl Recent {
-    /// One message came.
+    /// Records one message.
     pub fn note(&mut self, now: Duration, bytes: u64) {
         self.turn_to(now);
         self.since.get_or_insert(now);
@@ -52,7 +53,7 @@ impl Recent {
         *sum = sum.saturating_add(bytes);
     }
 
-    /// What came lately.
+    /// Returns the traffic in the window.
     pub fn pace(&mut self, now: Duration) -> Pace {
         self.turn_to(now);
         let Some(since) = self.since else {
@@ -68,7 +69,7 @@ impl Recent {
         }
     }
 
-    /// True if nothing came lately.
+    /// Returns true if the window is empty.
     pub fn is_quiet(&mut self, now: Duration) -> bool {
         self.turn_to(now);
         self.since.is_none()
@@ -76,7 +77,7 @@ impl Recent {
 
     fn turn_to(&mut self, now: Duration) {
         let turn = now.as_secs() / TURN.as_secs();
-        // A minute without a word empties all.
+        // Clearing each bucket once is enough, however long the idle time was.
         for past in (self.turn + 1..=turn).take(TURNS as usize + 1) {
             self.turns[slot(past)] = (0, 0);
         }

@@ -1,48 +1,48 @@
-//! Whether a process stands still: somebody looks at the clock every so often, and comes too late. A
-//! value; the times are arguments.
+//! Detects process pauses from late timer ticks. The caller runs the timer and passes in the times.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A busy machine is late by less.
+/// Shorter delays are normal on a busy machine and do not count as pauses.
 const LEAST: Duration = Duration::from_millis(50);
-/// People are told at once of the first pause that is as long,
+/// The first pause of at least this length in a window is reported at once.
 const LONG: Duration = Duration::from_millis(500);
-/// and of all others in so long a time together, if there was another long one or they were a tenth of it.
+/// The other pauses in a window of this length are reported together, if they include another long
+/// one or add up to a tenth of the window.
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// How a process has run lately.
+/// Detects pauses and decides when to report them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pauses {
-    /// When the window began.
+    /// When the current window began.
     since: Duration,
-    /// Long pauses in it.
+    /// The number of long pauses in the window.
     long: u32,
-    /// All pauses in it but the first long one.
+    /// The total of all pauses in the window except the first long one.
     others: Duration,
 }
 
-/// How long a process stood still before a look at the clock.
+/// The length of the pause before a timer tick, and the report that is due, if any.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Paused {
     pub took: Duration,
     pub tell: Option<Tell>,
 }
 
-/// What people are told.
+/// A report for the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tell {
-    /// It stood still for so long.
+    /// The process paused once for this long.
     Once(Duration),
-    /// It stood still again and again, so long in all of so long.
+    /// The process paused repeatedly. The fields are the total paused time and the period.
     Often(Duration, Duration),
 }
 
 impl Pauses {
-    /// Between two looks.
+    /// The interval between timer ticks.
     pub const LOOK: Duration = Duration::from_millis(100);
 
-    /// The clock was to be looked at when it said `due`, and was when it said `now`.
+    /// Records a tick that was scheduled for `due` and ran at `now`.
     pub fn look(&mut self, due: Duration, now: Duration) -> Paused {
         let late = now.saturating_sub(due);
         let took = if late < LEAST { Duration::ZERO } else { late };
@@ -63,30 +63,33 @@ impl Pauses {
     }
 }
 
-/// How a process ran in the last seconds, for whoever asks how it is now.
+/// Sums up the pauses of the last few seconds, for status queries.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Standstill {
     since: Duration,
     stood: Duration,
-    /// What all waited, in s, that came once in each second of it.
+    /// The integral of the waiting time over the span, in seconds squared. Divided by the span, it
+    /// gives the mean wait of a request.
     waited: f64,
 }
 
-/// It stood still for a good part of the last seconds.
+/// A recent period in which the process was paused for a large part of the time.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Lately {
     pub stood: Duration,
     pub of: Duration,
-    /// How long what comes to it waits until it runs, on average.
+    /// The mean time that a request waits for the process to run.
     pub wait: Duration,
 }
 
 impl Standstill {
-    /// What is summed up.
+    /// The length of one measurement period.
     const SPAN: Duration = Duration::from_secs(10);
 
-    /// It stood still for so long before a look at the clock that said `now`. Something at the end of each span: how it
-    /// was, if it stood still for a tenth of it or more.
+    /// Records a pause of `took` before the tick at `now`.
+    ///
+    /// Returns `Some` at the end of each period. It contains a summary if the process was paused
+    /// for at least a tenth of the period.
     pub fn look(&mut self, took: Duration, now: Duration) -> Option<Option<Lately>> {
         self.stood += took;
         self.waited += took.as_secs_f64().powi(2) / 2.0;
@@ -101,21 +104,21 @@ impl Standstill {
     }
 }
 
-/// How old what is read may be: while a process stood still, requests came and were left lying.
+/// Estimates how long requests have waited in socket buffers while the process was paused.
 #[derive(Debug, Default)]
 pub struct Backlog {
-    /// ms of the clock at the last look; 0: nobody looks.
+    /// The time of the last tick in milliseconds, or 0 if the timer is not running.
     looked: AtomicU64,
-    /// When it went on, and after how long.
+    /// When the last long pause ended and how long it was, in milliseconds.
     woke: AtomicU64,
     stood: AtomicU64,
 }
 
 impl Backlog {
-    /// For so long after it went on, what is read may have come before.
+    /// For this long after a pause, a request that is read may have arrived during the pause.
     const READ: Duration = Duration::from_secs(10);
 
-    /// The clock is looked at, as it is every [`Pauses::LOOK`].
+    /// Records a timer tick. Call this every [`Pauses::LOOK`].
     pub fn look(&self, now: Duration) {
         let stood = self.standing(now);
         if stood >= LONG {
@@ -125,9 +128,9 @@ impl Backlog {
         self.looked.store(millis(now).max(1), Ordering::Relaxed);
     }
 
-    /// At most so long ago came what is read now.
+    /// Returns the maximum age of a request that is read now.
     pub fn age(&self, now: Duration) -> Duration {
-        // It may be read before anybody looks.
+        // After a pause, a request may be read before the timer ticks.
         let standing = self.standing(now);
         if standing >= LONG {
             return standing;
@@ -160,7 +163,7 @@ mod tests {
         assert_eq!(backlog.age(500 * second), Duration::ZERO);
         backlog.look(500 * second);
         assert_eq!(backlog.age(500 * second + MS * 100), Duration::ZERO);
-        // Read before anybody has looked, and for a while after.
+        // The age applies before the first tick after the pause, and for a while after it.
         assert_eq!(backlog.age(650 * second), 150 * second);
         backlog.look(650 * second);
         let mut look = 650 * second;
@@ -178,7 +181,7 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// Looks that are late by so many ms each; how long it stood still in all, and what is told.
+    /// Runs ticks that are late by the given milliseconds. Returns the total pause and the reports.
     fn run(late: impl Iterator<Item = u32>) -> (Duration, Vec<Tell>) {
         let (mut pauses, mut now) = (Pauses::default(), Duration::ZERO);
         let (mut all, mut told) = (Duration::ZERO, Vec::new());
@@ -236,7 +239,7 @@ mod tests {
             panic!("{told:?}");
         };
         assert!(lately.stood > lately.of / 2, "{lately:?}");
-        // Of 550 ms it stood still for 450: who comes then waits for half of that.
+        // It was paused for 450 of every 550 ms, and a request in a pause waits half of it.
         let wait = lately.wait.as_millis();
         assert!((180..190).contains(&wait), "{lately:?}");
     }

@@ -1,15 +1,17 @@
-//! Where replicas should be and who should lead: the view gives a new table. Pure, stable (nothing
-//! changes while all is well), few moves. Executing it is not in here.
+//! Computes from the view where replicas should be and which node should lead each shard.
+//!
+//! The planner is a pure function. It changes nothing in a healthy, balanced cluster and otherwise
+//! moves few replicas. The caller executes the plan.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::id::{NodeId, ShardId};
 use crate::view::{NodeState, Placement, Replica, StoreState, View};
 
-/// Replicas of a shard, and voters of the metadata group, where there are nodes enough.
+/// The number of replicas of a shard, and of metadata voters, if there are enough nodes.
 pub const REPLICAS: usize = 3;
 
-/// The table of a new cluster: `min(3, nodes)` replicas a shard on distinct nodes.
+/// Returns the placement of a new cluster: `min(3, nodes)` replicas per shard, on distinct nodes.
 #[must_use]
 pub fn first(nodes: &BTreeSet<NodeId>, shards: u32) -> Vec<Placement> {
     let rows = (0..shards).map(|shard| Placement {
@@ -28,20 +30,19 @@ pub fn first(nodes: &BTreeSet<NodeId>, shards: u32) -> Vec<Placement> {
     plan.rows
 }
 
-/// The rows that should change, in the order of shards; none if the table is as it should be.
-/// `away`: nodes that are silent for so long that their replicas are to be made anew elsewhere.
+/// Returns the rows that should change, in shard order. `away` lists the nodes that have been
+/// unreachable for so long that their replicas should be rebuilt elsewhere.
 ///
-/// A seat stays where it is unless its node is gone, lost its data or is away; without another
-/// node for it, only a seat on a gone node is given up. Draining nodes keep what they have and get
-/// nothing; departing ones keep what they have until others can have it. Shards that have not begun
-/// stay as they are; so do those without any replica to copy from, which only an operator can
-/// repair.
+/// A replica is replaced if its node is gone, has lost its data or is away. If no other node can
+/// take it, it is dropped only if its node is gone. Draining nodes keep their replicas and get no
+/// new ones. Departing nodes keep theirs until others can take them. Shards that have not begun are
+/// left unchanged, as are shards without a replica to copy from, which only an operator can repair.
 #[must_use]
 pub fn plan(view: &View, away: &BTreeSet<NodeId>) -> Vec<Placement> {
     plan_around(view, away, &BTreeSet::new())
 }
 
-/// As [`plan`], but nodes that are `silent` now get nothing that they do not have.
+/// Like [`plan`], but the currently unreachable nodes in `silent` get no new replicas.
 #[must_use]
 pub fn plan_around(
     view: &View,
@@ -100,15 +101,16 @@ pub fn plan_around(
         .collect()
 }
 
-/// The replicas of the metadata group that should vote: three on nodes that are not gone and whose
-/// disks count, rather those that stay, then those of lowest id. The others learn.
+/// Returns the metadata replicas that should vote: three on nodes that are not gone and have a
+/// working disk. Nodes that are not departing are preferred, then lower IDs. The other replicas are
+/// learners.
 #[must_use]
 pub fn meta_voters(view: &View) -> Vec<Replica> {
     meta_voters_by(view, |_| Some(()))
 }
 
-/// As [`meta_voters`], but first by `rank`, the lowest rather, and none without a rank: what the view
-/// does not know of nodes, such as who answers now.
+/// Like [`meta_voters`], but prefers the lowest `rank` first and excludes replicas without one. The
+/// rank carries what the view does not know, such as which nodes are reachable.
 pub fn meta_voters_by<K: Ord>(view: &View, rank: impl Fn(&Replica) -> Option<K>) -> Vec<Replica> {
     let counts = |replica: &&Replica| {
         let node = view.nodes.get(&replica.node);
@@ -125,16 +127,16 @@ pub fn meta_voters_by<K: Ord>(view: &View, rank: impl Fn(&Replica) -> Option<K>)
     best.map(|(_, _, replica)| replica).collect()
 }
 
-/// A table in the making.
+/// A placement under construction.
 struct Plan {
     rows: Vec<Placement>,
-    /// Nodes whose replicas count.
+    /// The nodes that can keep their replicas.
     hosts: BTreeSet<NodeId>,
-    /// Hosts that may be given more.
+    /// The hosts that may be given more replicas.
     takers: BTreeSet<NodeId>,
-    /// Who is to take over the seats of a departing node.
+    /// The node that should take over the replicas of each departing node.
     successors: BTreeMap<NodeId, NodeId>,
-    /// Rows, by place, whose nodes stay as they are.
+    /// The indexes of rows whose nodes must not change.
     fixed: BTreeSet<usize>,
 }
 
@@ -149,7 +151,7 @@ impl Plan {
         self.prefer();
     }
 
-    /// How many seats each taker has.
+    /// Returns the number of replicas on each node in `takers`.
     fn seats(&self) -> BTreeMap<NodeId, usize> {
         let mut seats: BTreeMap<NodeId, usize> = self.takers.iter().map(|id| (*id, 0)).collect();
         for node in self.rows.iter().flat_map(|row| &row.nodes) {
@@ -160,7 +162,7 @@ impl Plan {
         seats
     }
 
-    /// Replaces the row's seats that do not count, and adds what it lacks.
+    /// Replaces the row's replicas that are not on a host, and adds missing ones.
     fn fill(&mut self, at: usize) {
         let seats = self.seats();
         let row = &mut self.rows[at];
@@ -171,8 +173,8 @@ impl Plan {
             .copied()
             .filter(|id| !row.nodes.contains(id))
             .collect();
-        // The least loaded first; among equals a draw by shard, so that the shards of one node
-        // have their other replicas everywhere.
+        // Prefer the least loaded node. Ties are broken by a hash of the shard, so that the shards
+        // of one node spread their other replicas over the whole cluster.
         free.sort_by_key(|id| {
             let seats = seats.get(id).copied().unwrap_or(0);
             std::cmp::Reverse((std::cmp::Reverse(seats), draw(row.shard, *id)))
@@ -189,7 +191,7 @@ impl Plan {
         row.nodes.extend(free.into_iter().take(missing));
     }
 
-    /// Moves one seat from the fullest taker to the emptiest, if that makes the table more even.
+    /// Moves one replica from the most to the least loaded node, if that improves the balance.
     fn move_one(&mut self) -> bool {
         let seats = self.seats();
         let mut by_load: Vec<(usize, NodeId)> = seats.iter().map(|(id, n)| (*n, *id)).collect();
@@ -202,7 +204,7 @@ impl Plan {
                 let movable = |(at, row): &(usize, &Placement)| {
                     !self.fixed.contains(at) && row.nodes.contains(from) && !row.nodes.contains(to)
                 };
-                // Rather one whose leader stays.
+                // Prefer a row that keeps its leader.
                 let found = self
                     .rows
                     .iter()
@@ -221,7 +223,7 @@ impl Plan {
         false
     }
 
-    /// Gives every row a preferred leader and evens out how many each node has.
+    /// Gives every row a preferred leader, and balances the number of leaderships per node.
     fn prefer(&mut self) {
         let mut led: BTreeMap<NodeId, usize> = self.takers.iter().map(|id| (*id, 0)).collect();
         for row in &mut self.rows {
@@ -256,8 +258,8 @@ impl Plan {
         }
     }
 
-    /// Steps (row, from, to) by which leaderships pass from a node to one that leads at least two
-    /// fewer, the nodes between keeping their number; the shortest such path.
+    /// Returns the shortest chain of (row, from, to) transfers that moves a leadership from one
+    /// node to another that leads at least two fewer shards. The nodes in between keep their count.
     fn uneven_path(&self, led: &BTreeMap<NodeId, usize>) -> Option<Vec<(usize, NodeId, NodeId)>> {
         let mut sources: Vec<(usize, NodeId)> = led.iter().map(|(id, n)| (*n, *id)).collect();
         sources.sort_unstable();
@@ -307,7 +309,7 @@ fn walk_back(
     path
 }
 
-/// A number that looks random and is not.
+/// Returns a deterministic pseudo-random number for a shard and node.
 fn draw(shard: ShardId, node: NodeId) -> u64 {
     let mut bytes = [0_u8; 12];
     bytes[..4].copy_from_slice(&shard.0.to_be_bytes());

@@ -1,30 +1,32 @@
-//! Positions: where a message stands in its topic's stream, and what may be compared with what.
+//! Positions of messages in a topic's stream, and their ordering.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// Identity of a topic's stream. Ordered: a higher one is a newer stream. Not raft's term.
+/// Identifies a stream of a topic. A higher epoch is a newer stream. It is not a Raft term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch(pub u64);
 
-/// Place in a stream: 1, 2, 3 … without holes; 0 stands before the first message.
+/// The number of a message in its stream: 1, 2, 3 … without holes. 0 is before the first message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Offset(pub u64);
 
 impl Offset {
-    /// The place after this one.
+    /// Returns the next offset.
     pub fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
-    /// The place before this one; 0 stays 0.
+    /// Returns the previous offset, saturating at 0.
     pub fn before(self) -> Self {
         Self(self.0.saturating_sub(1))
     }
 }
 
-/// A slot of a topic, or the place between two: "all up to and including this one".
-/// Ordered by epoch, then by offset. Written `EPOCH-OFFSET`.
+/// The position of a message in a topic. As a reader's position, it means everything up to and
+/// including that message.
+///
+/// Positions are ordered by epoch and then by offset, and are written `EPOCH-OFFSET`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
     pub epoch: Epoch,
@@ -32,13 +34,13 @@ pub struct Position {
 }
 
 impl Position {
-    /// `0-0`: as an expectation, "no message yet". No stream has epoch 0.
+    /// `0-0`, which as an expectation means "no message yet". No stream has epoch 0.
     pub const NONE: Self = Self {
         epoch: Epoch(0),
         offset: Offset(0),
     };
 
-    /// The position (epoch, offset).
+    /// Creates a position from an epoch and an offset.
     pub const fn new(epoch: u64, offset: u64) -> Self {
         Self {
             epoch: Epoch(epoch),
@@ -46,7 +48,7 @@ impl Position {
         }
     }
 
-    /// The next slot of the same stream.
+    /// Returns the next position in the same stream.
     pub fn next(self) -> Self {
         Self {
             epoch: self.epoch,
@@ -54,7 +56,7 @@ impl Position {
         }
     }
 
-    /// The slot before in the same stream; offset 0 stays 0.
+    /// Returns the previous position in the same stream, saturating at offset 0.
     pub fn before(self) -> Self {
         Self {
             epoch: self.epoch,
@@ -62,7 +64,7 @@ impl Position {
         }
     }
 
-    /// The beginning of this position's stream.
+    /// Returns the position before the first message of the same stream.
     pub fn stream_start(self) -> Self {
         Self {
             epoch: self.epoch,
@@ -95,7 +97,7 @@ impl FromStr for Position {
     }
 }
 
-/// A u64 in decimal without sign or leading zeros.
+/// Parses a decimal u64 without sign or leading zeros.
 fn decimal(raw: &str) -> Result<u64, BadPosition> {
     let digits = !raw.is_empty() && raw.bytes().all(|b| b.is_ascii_digit());
     let padded = raw.len() > 1 && raw.starts_with('0');
@@ -105,7 +107,7 @@ fn decimal(raw: &str) -> Result<u64, BadPosition> {
     raw.parse().map_err(|_| BadPosition)
 }
 
-/// Why a text is no position.
+/// An error from parsing a [`Position`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a position must be EPOCH-OFFSET, two decimal numbers without leading zeros, such as 7-42")]
 pub struct BadPosition;

@@ -1,6 +1,9 @@
-//! Who is in a topic (docs/presence.md). It is soft state: each node knows who is connected to it ([`Local`]) and claims
-//! that at the leader of `$members.TOPIC`, which adds it up ([`Rooms`]) and writes it as lists and changes. Only the node
-//! that has a connection speaks for it, so nobody can keep a ghost alive by repeating what it has heard.
+//! Presence: who is in a topic (docs/presence.md).
+//!
+//! Presence is soft state. Each node tracks its own connections ([`Local`]) and reports them as
+//! claims to the leader of `$members.TOPIC`, which merges them ([`Rooms`]) and publishes lists and
+//! changes. Only the node that holds a connection reports it, so second-hand reports cannot keep a
+//! departed member alive.
 
 mod json;
 pub mod link;
@@ -21,14 +24,14 @@ pub use local::{End, Full, Local, Visit};
 pub use rooms::{Memory, NoStream, Rooms};
 pub use stream::Stream;
 
-/// For how long a member stays whose last connection has ended, in ms (C30).
+/// How long a member stays listed after its last connection has ended, in milliseconds (C30).
 pub const GRACE_MS: u64 = 15_000;
-/// Most topics that one session or poll joins.
+/// Maximum number of topics that one session or poll can join.
 pub const MAX_JOINS: usize = 100;
 
 text! { MemberId MemberData }
 
-/// What tells a member from the others: 1 to 128 bytes without control characters.
+/// Identifies a member: 1 to 128 bytes without control characters.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(Arc<str>);
 
@@ -41,15 +44,15 @@ impl FromStr for MemberId {
     }
 }
 
-/// What a member says of itself: one JSON value without white space, of at most 1 KiB.
+/// A member's data: one JSON value without whitespace, of at most 1 KiB.
 #[derive(Clone, PartialEq, Eq)]
 pub struct MemberData(Arc<str>);
 
 impl MemberData {
-    /// Most bytes.
+    /// Maximum length in bytes.
     pub const MAX_LEN: usize = 1 << 10;
 
-    /// Takes JSON that has been checked and compacted; only its length is looked at here.
+    /// Wraps JSON that has already been validated and compacted. Only its length is checked here.
     pub fn of_compact(json: &str) -> Result<Self, BadMember> {
         match json.len() {
             1..=Self::MAX_LEN => Ok(Self(json.into())),
@@ -58,7 +61,7 @@ impl MemberData {
     }
 }
 
-/// Why a text is no id, or no data.
+/// An invalid member ID or invalid member data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadMember {
     #[error("a member's id must have 1 to 128 bytes, without control characters")]
@@ -67,23 +70,23 @@ pub enum BadMember {
     Data(usize),
 }
 
-/// A member, as lists have it.
+/// An entry of a member list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     pub id: MemberId,
     pub data: Option<MemberData>,
 }
 
-/// Who a connection is.
+/// The identity under which a connection joins.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Who {
     Member(MemberId),
-    /// Only counted.
+    /// An anonymous participant, which is counted but not listed.
     Guest,
 }
 
 impl Who {
-    /// `None`: a guest.
+    /// Returns the member ID, or `None` for a guest.
     pub fn id(&self) -> Option<&MemberId> {
         match self {
             Self::Member(id) => Some(id),
@@ -92,7 +95,8 @@ impl Who {
     }
 }
 
-/// A client's request to be in a topic. `D` is its data: a `String` while nobody has checked it.
+/// A client's request to join a topic. `D` is the type of its data, which is `String` until it is
+/// validated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Join<D = MemberData> {
     pub topic: TopicName,
@@ -103,13 +107,13 @@ pub struct Join<D = MemberData> {
     pub data_age_ms: u64,
 }
 
-/// When data of this age was set. Ages beyond any real one are all the same, so that nothing overflows.
+/// Returns the time at which data of this age was set. The age is clamped to avoid overflow.
 fn set_at(now: u64, age_ms: u64) -> i64 {
     const OLDEST_MS: u64 = 1 << 53;
     now.checked_signed_diff(age_ms.min(OLDEST_MS)).unwrap_or(0)
 }
 
-/// The topic that tells who is in `topic`, or why nobody can be.
+/// Returns the topic that lists the members of `topic`, or an error if `topic` cannot have members.
 pub fn members_of(topic: &TopicName) -> Result<TopicName, Refusal> {
     topic.members().ok_or_else(|| {
         let why = match topic.is_system() {
@@ -121,35 +125,35 @@ pub fn members_of(topic: &TopicName) -> Result<TopicName, Refusal> {
     })
 }
 
-/// How many are in a topic.
+/// The number of participants in a topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Members and guests.
+    /// The total of members and guests.
     pub count: u64,
     pub guests: u64,
 }
 
-/// A question about the members of a topic.
+/// A query for the members of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberQuery {
-    /// The topic that they have joined.
+    /// The joined topic, without the `$members.` prefix.
     pub topic: TopicName,
-    /// Most members of the answer.
+    /// The maximum number of members to return.
     pub limit: u32,
-    /// The last one of the page before.
+    /// The last member of the previous page.
     pub after: Option<MemberId>,
-    /// Only these, unless there are none.
+    /// If not empty, only these members are looked up.
     pub members: Vec<MemberId>,
 }
 
 impl MemberQuery {
-    /// Default of `limit`, and the most that it may be.
+    /// The default and the maximum of `limit`.
     pub const LIMIT: u32 = 100;
     pub const MAX_LIMIT: u32 = 1_000;
-    /// Most `members`.
+    /// The maximum length of `members`.
     pub const MAX_MEMBERS: usize = 100;
 
-    /// Asks for the first page.
+    /// Creates a query for the first page.
     pub fn of(topic: TopicName) -> Self {
         Self {
             topic,
@@ -159,7 +163,7 @@ impl MemberQuery {
         }
     }
 
-    /// Refuses what is out of range, or asks two things at once.
+    /// Rejects values that are out of range, and `after` combined with `members`.
     pub fn check(&self) -> Result<(), Refusal> {
         let (code, field, why) = if self.limit > Self::MAX_LIMIT {
             (Code::InvalidArgument, "limit", "must be from 0 to 1000")
@@ -176,14 +180,14 @@ impl MemberQuery {
     }
 }
 
-/// The answer to a [`MemberQuery`].
+/// The response to a [`MemberQuery`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberList {
-    /// `None`: the list is settling, and may lack members.
+    /// `None` while the list is settling and may lack members.
     pub counts: Option<Counts>,
-    /// The leader has left members out, for want of memory.
+    /// True if the leader omitted members because it ran out of memory.
     pub partial: bool,
     pub members: Vec<Member>,
-    /// There is another page.
+    /// True if there is another page.
     pub more: bool,
 }

@@ -1,6 +1,7 @@
-//! Publishing as an edge does it: which draft goes to which leader in which run, what is sent
-//! again after a redirect or a broken link, and when to say that the end is not known. The links
-//! themselves, and where leaders are looked for, are not in here.
+//! The publishing logic of an edge.
+//!
+//! It decides which draft goes to which leader in which run, what is resent after a redirect or a
+//! broken link, and when an outcome is unknown. The caller owns the links and looks up leaders.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
@@ -20,37 +21,38 @@ mod leaders;
 
 use lane::{Flight, Lane, Shard, Way};
 
-/// Number of a draft, ascending in the order of [`Publishing::follow`].
+/// Identifies a draft. Tickets increase with each call of [`Publishing::follow`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// A publish stream of this edge.
+/// Identifies a publish stream of this edge.
 pub type StreamId = u64;
 
-/// What the shell does next.
+/// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// The end of a draft.
+    /// Deliver the final result of a draft.
     Answer(Ticket, Result<Receipt, Refusal>),
-    /// Find the shard's leader and tell [`Publishing::leader`] in any case. `ask`: what is believed
-    /// was wrong or is silent, so the replicas have to be asked; else a belief will do.
+    /// Find the shard's leader and call [`Publishing::leader`], even on failure. If `ask` is set,
+    /// the cached leader was wrong or is unresponsive, so the replicas must be queried.
     Seek { shard: ShardId, ask: bool },
 }
 
-/// All drafts of an edge that are on their way. Each draft ends in exactly one answer; a draft
-/// that may have been proposed never ends in a definite failure, and without a key it is never
-/// sent again.
+/// All drafts of an edge that are in flight.
+///
+/// Each draft gets exactly one result. A draft that may have been proposed never fails definitely,
+/// and is resent only if it has an idempotency key.
 #[derive(Debug, Default)]
 pub struct Publishing {
     shards: BTreeMap<ShardId, Shard>,
-    /// Shards in which a stream has a lane.
+    /// The shards in which each stream has a lane.
     streams: HashMap<StreamId, Vec<ShardId>, FixedState>,
-    /// Lanes with something to send, by node; each lane at most once.
+    /// The lanes with drafts to send, by node. Each lane appears at most once.
     ready: BTreeMap<NodeId, VecDeque<(ShardId, StreamId)>>,
-    /// Where the drafts are that were sent and not answered.
+    /// The drafts that were sent and have no response, by sequence number.
     sent: HashMap<u64, (ShardId, StreamId, Ticket), FixedState>,
     deadlines: BTreeSet<(Duration, Ticket, ShardId, StreamId)>,
-    /// When to look at a shard again: its rest is over, or its leader may have fallen silent.
+    /// Timers for shards, which end a backoff or check for an unresponsive leader.
     looks: BTreeSet<(Duration, ShardId)>,
     next_ticket: u64,
     next_seq: u64,
@@ -58,18 +60,23 @@ pub struct Publishing {
 }
 
 impl Publishing {
-    /// A leader that owes an answer for so long is asked about, and given up if there is another.
+    /// If a leader sends no response for this long, it is looked up again, and abandoned if another
+    /// node leads.
     pub const SILENCE: Duration = Duration::from_secs(1);
-    /// Longest pause between two searches for a leader.
+    /// Maximum backoff between two leader lookups.
     pub const MAX_REST: Duration = Duration::from_millis(500);
     const FIRST_REST: Duration = Duration::from_millis(10);
-    /// Most unanswered drafts of one shard; more wait here. A node reads no further once a link has too
-    /// many, so without this a shard that answers nothing would hold up all that the node leads.
+    /// Maximum number of unanswered drafts per shard. Further drafts wait here.
+    ///
+    /// A node stops reading a link that has too many, so without this limit one unresponsive shard
+    /// would block all shards that the node leads.
     pub const WINDOW: usize = 2_048;
 
-    /// Takes a draft. Drafts of one stream and topic are placed in the order of these calls (C3).
-    /// It is answered at the latest by the first [`tick`](Self::tick) at or after `deadline`. `in_order`: it is refused
-    /// if the one before it of its topic is, for something that may pass.
+    /// Submits a draft. Drafts of one stream and topic are stored in the order of these calls (C3).
+    ///
+    /// The draft gets its result no later than the first [`tick`](Self::tick) at or after
+    /// `deadline`. If `in_order` is set, it is refused when the previous draft of its topic is
+    /// refused for a temporary reason.
     pub fn follow(
         &mut self,
         now: Duration,
@@ -102,7 +109,7 @@ impl Publishing {
         ticket
     }
 
-    /// The stream submits nothing more; what it has submitted goes on.
+    /// Closes a stream. Drafts that it has already submitted continue.
     pub fn close(&mut self, stream: StreamId) {
         for shard in self.streams.remove(&stream).unwrap_or_default() {
             let row = self.shards.entry(shard).or_default();
@@ -115,8 +122,8 @@ impl Publishing {
         }
     }
 
-    /// The next request for a node's link; `None` if nothing waits for it. What is taken counts as
-    /// sent: it may be proposed.
+    /// Returns the next request for a node's link, if any. A returned draft counts as sent, so it
+    /// may be proposed.
     pub fn take(&mut self, now: Duration, node: NodeId) -> Option<PublishRequest> {
         loop {
             let (shard, stream) = self.ready.get_mut(&node)?.pop_front()?;
@@ -173,18 +180,18 @@ impl Publishing {
         }
     }
 
-    /// Nodes for which something waits.
+    /// Returns the nodes for which requests are waiting.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         let waiting = self.ready.iter().filter(|(_, lanes)| !lanes.is_empty());
         waiting.map(|(node, _)| *node)
     }
 
-    /// The shard of a sending that is not answered.
+    /// Returns the shard of an unanswered request.
     pub fn shard_of(&self, seq: u64) -> Option<ShardId> {
         self.sent.get(&seq).map(|sent| sent.0)
     }
 
-    /// A verdict came. One that belongs to no sending (any more) is ignored.
+    /// Handles a leader's response. It is ignored unless its request is still outstanding.
     pub fn verdict(&mut self, now: Duration, answer: PublishAnswer) {
         let Some((shard, stream, ticket)) = self.sent.get(&answer.seq).copied() else {
             return;
@@ -225,7 +232,7 @@ impl Publishing {
         }
     }
 
-    /// The link to a node is gone, or could not be opened: nothing more is answered on it.
+    /// Handles a link that was lost or could not be opened. Its requests will get no response.
     pub fn link_lost(&mut self, now: Duration, node: NodeId) {
         let shards: Vec<ShardId> = self.shards.keys().copied().collect();
         for shard in shards {
@@ -248,7 +255,7 @@ impl Publishing {
         }
     }
 
-    /// Ends what is over at `now` and looks where it is time to look.
+    /// Expires the drafts and fires the shard timers that are due at `now`.
     pub fn tick(&mut self, now: Duration) {
         while let Some(&(at, ticket, shard, stream)) = self.deadlines.first() {
             if at > now {
@@ -265,14 +272,15 @@ impl Publishing {
         }
     }
 
-    /// When [`tick`](Self::tick) has something to do.
+    /// Returns when [`tick`](Self::tick) next has work to do.
     pub fn next_wake(&self) -> Option<Duration> {
         let deadline = self.deadlines.first().map(|first| first.0);
         let look = self.looks.first().map(|first| first.0);
         deadline.into_iter().chain(look).min()
     }
 
-    /// Ends everything: what was never sent is `draining`, the rest is not known.
+    /// Fails all drafts: with `draining` if they cannot have been proposed, and otherwise with an
+    /// unknown outcome.
     pub fn end(&mut self) {
         while let Some(&(_, ticket, shard, stream)) = self.deadlines.first() {
             self.finish(ticket, shard, stream, |flight| {
@@ -285,22 +293,22 @@ impl Publishing {
         }
     }
 
-    /// Drafts without an answer.
+    /// Returns the number of drafts without a result.
     pub fn len(&self) -> usize {
         self.deadlines.len()
     }
 
-    /// True if every draft is answered.
+    /// Returns true if every draft has its result.
     pub fn is_empty(&self) -> bool {
         self.deadlines.is_empty()
     }
 
-    /// What is to be done, in order.
+    /// Drains the pending effects, in order.
     pub fn effects(&mut self) -> impl Iterator<Item = Effect> {
         self.effects.drain(..)
     }
 
-    /// Lanes that wait for answers of their shard have a turn again, as many as there is room for.
+    /// Makes lanes that were blocked by the shard's window ready again, as many as now fit.
     fn release(&mut self, shard: ShardId) {
         let row = self.shards.entry(shard).or_default();
         let Way::Known(node) = row.way else { return };
@@ -310,8 +318,9 @@ impl Publishing {
         self.ready.entry(node).or_default().extend(ready);
     }
 
-    /// Makes a lane that has something to send ready, in a new run if its leader is a new one. A
-    /// new run waits for the answers of the one before: its drafts may yet come back.
+    /// Marks a lane as ready if it has drafts to send, starting a new run if the leader has
+    /// changed. A new run waits for the responses of the previous one, whose drafts may still be
+    /// rerouted.
     fn arm(&mut self, shard: ShardId, stream: StreamId) {
         let row = self.shards.entry(shard).or_default();
         let Some(lane) = row.lanes.get_mut(&stream) else {
@@ -358,7 +367,7 @@ impl Publishing {
         });
     }
 
-    /// Answers a draft and forgets it.
+    /// Emits the result of a draft and removes it.
     fn finish(
         &mut self,
         ticket: Ticket,
@@ -402,7 +411,7 @@ impl Publishing {
     }
 }
 
-/// Tickets are in the order in which the drafts are to be placed.
+/// Returns a draft's [`Turn`]. Tickets are in the order in which drafts must be stored.
 fn turn(Ticket(number): Ticket, draft: &Draft, in_order: bool) -> Turn {
     Turn {
         number,

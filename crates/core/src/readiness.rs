@@ -1,91 +1,95 @@
-//! Whether clients should be sent to a node. Who asks takes a node that is not ready out of service, so
-//! what counts is whether its clients are served better elsewhere, or here hardly at all:
+//! Decides whether clients should be sent to a node.
 //!
-//! - A shard without a leader, an election, a change of leaders: every node has the same trouble, and
-//!   whoever leaves for it leaves nobody. Nobody leaves.
-//! - A node that reaches clearly fewer leaders than another does leaves: clients are better off there.
-//!   The one that reaches most stays, so that this never takes all of them.
-//! - Leaders of next to no shards, or of fewer than half of them for long: all nodes leave, though they all
-//!   have the same trouble. Most of what clients ask for is refused then, whoever is asked; a balancer can
-//!   say so at once or turn to another cluster, and an operator sees a cluster that does not serve.
-//! - A disk that is full leaves to others what they take. If most are full, next to nothing is taken anywhere,
-//!   and all stay: they still serve who reads.
-//! - The metadata without a leader stops changes of the cluster, and no message: a node leaves for it only
-//!   if others reach that leader. It learns of no change then.
+//! A load balancer takes an unready node out of service. A node is therefore unready only if its
+//! clients are better served elsewhere, or can hardly be served at all:
 //!
-//! A node leaves once a trouble has lasted, and comes back once it has had none for a while.
+//! - A shard without a leader, an election or a change of leader affects every node equally. All
+//!   nodes stay ready, since otherwise none would be left.
+//! - A node that reaches clearly fewer leaders than another one becomes unready. The node that
+//!   reaches the most stays ready, so this rule never removes all nodes.
+//! - If almost no shard has a leader, or fewer than half do for a long time, all nodes become
+//!   unready. Most requests then fail on any node. A load balancer can fail them at once or switch
+//!   to another cluster, and the operator sees that the cluster is not serving.
+//! - A node with a full disk becomes unready if others still accept messages. If most disks are
+//!   full, hardly any node accepts messages, and all stay ready to serve readers.
+//! - Without a metadata leader, the cluster cannot be changed, but messages still flow. A node
+//!   becomes unready only if others reach that leader, because it then misses their changes.
+//!
+//! A node becomes unready once a problem has persisted, and ready again after it has been healthy
+//! for a while.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// Whether a node's log takes messages.
+/// Whether a node's log accepts messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Store {
     #[default]
     Takes,
-    /// Below the reserve, until there is room.
+    /// Free disk space is below the reserve.
     Full,
-    /// The data directory is not where it was: what is written is nowhere after a restart.
+    /// The data directory was moved or deleted, so writes would be lost on a restart.
     Gone,
-    /// A write or sync failed: nothing is taken any more.
+    /// A write or sync failed, and no further writes are accepted.
     Failed,
 }
 
-/// Whom a node reaches, and so what it serves.
+/// Which leaders a node reaches, and so what it can serve.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reach {
-    /// Shards whose leader serves and is heard, or is this node.
+    /// The number of shards whose leader is serving and is reachable or on this node.
     pub led: u32,
-    /// True if the same holds for the leader of the metadata.
+    /// True if the same holds for the metadata leader.
     pub informed: bool,
 }
 
-/// Another node that is heard.
+/// The state of another reachable node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Other {
-    /// True if its log takes messages.
+    /// True if its log accepts messages.
     pub takes: bool,
-    /// `None` if clients should not be sent there, or it does not tell.
+    /// `None` if the node is unready or does not report this.
     pub reach: Option<Reach>,
 }
 
-/// What a node knows of itself and of the others at one moment.
+/// What a node knows about itself and the other nodes at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     pub store: Store,
-    /// How long its log has waited for the disk by now.
+    /// How long the log's current write has been waiting for the disk.
     pub writing: Duration,
-    /// Shards of the cluster.
+    /// The number of shards in the cluster.
     pub shards: u32,
     pub reach: Reach,
     pub others: Vec<Other>,
 }
 
-/// Why clients should not be sent to a node. The gravest comes first.
+/// Why a node is unready, from the most to the least severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
-    /// It stops, or is to leave.
+    /// It is stopping or leaving the cluster.
     Draining,
-    /// It starts, and has not read its log.
+    /// It is starting and has not read its log yet.
     Recovering,
-    /// It starts, and the cluster has not let it in.
+    /// It is starting and the cluster has not admitted it yet.
     NotLetIn,
-    /// It starts, and takes no connections of clients.
+    /// It is starting and does not accept client connections yet.
     NotListening,
-    /// It starts, and a trouble with leaders has not lasted: it may only not have met them yet.
+    /// It is starting and has only briefly been missing leaders, so it may just not have connected
+    /// to them yet.
     Meeting,
     StoreGone,
     StoreFailed,
     StoreHangs,
-    /// It reaches leaders of fewer than a quarter of the shards, of none mostly: some may have a replica on
-    /// one node alone yet when the others go.
+    /// It reaches the leaders of fewer than a quarter of the shards. That usually means none, but
+    /// some shards may still have their only replica on one node when the others fail.
     NoLeader,
-    /// It reaches leaders of fewer than half of the shards.
+    /// It reaches the leaders of fewer than half of the shards.
     FewLeaders,
-    /// Others reach clearly more of them.
+    /// Other nodes reach clearly more leaders.
     CutOff,
-    /// Others reach the metadata's leader.
+    /// Other nodes reach the metadata leader, but this one does not.
     Uninformed,
     StoreFull,
 }
@@ -120,15 +124,15 @@ impl fmt::Display for Reason {
     }
 }
 
-/// The verdict, and what is remembered between two looks.
+/// A node's readiness, and the state that is kept between checks.
 #[derive(Clone, Debug)]
 pub struct Readiness {
-    /// Silence of a leader after which its followers elect.
+    /// The election timeout.
     election: Duration,
     looked: Option<Duration>,
-    /// Time that has passed between looks, without pauses of the process.
+    /// The elapsed time, excluding pauses of the process.
     time: Duration,
-    /// Since when there is each trouble that there is.
+    /// When each current problem began.
     since: BTreeMap<Reason, Duration>,
     out: Option<Out>,
 }
@@ -136,26 +140,26 @@ pub struct Readiness {
 #[derive(Clone, Copy, Debug)]
 struct Out {
     reason: Reason,
-    /// How long it must be well, and since when it is.
+    /// How long the node must be healthy to become ready, and since when it has been.
     proof: Duration,
     well: Option<Duration>,
 }
 
 impl Readiness {
-    /// A longer time between two looks is a pause of the process, in which nobody could be heard.
+    /// A longer interval between checks is a process pause, during which no peer could be reached.
     pub const PAUSE: Duration = Duration::from_secs(1);
-    /// How long a node has to be well before it comes back.
+    /// How long a node must be healthy before it is ready again.
     pub const PROOF: Duration = Duration::from_secs(3);
-    /// How long next to no shard must have a leader, if elections are quick.
+    /// How long almost no shard must have a leader, unless elections take longer.
     pub const NO_LEADER: Duration = Duration::from_secs(5);
-    /// How long others must reach more than this node.
+    /// How long other nodes must reach more leaders than this one.
     pub const CUT_OFF: Duration = Duration::from_secs(15);
     /// How long most shards must have no leader.
     pub const FEW_LEADERS: Duration = Duration::from_secs(30);
-    /// What a disk may take for one write.
+    /// How long one write may take before the disk counts as hung.
     pub const HANGS: Duration = Duration::from_secs(10);
 
-    /// A node that starts. `election`: silence of a leader after which its followers elect.
+    /// Creates the state of a starting node. `election` is the election timeout.
     #[must_use]
     pub fn new(election: Duration) -> Self {
         Self {
@@ -165,14 +169,14 @@ impl Readiness {
             since: BTreeMap::new(),
             out: Some(Out {
                 reason: Reason::NoLeader,
-                // One that starts comes in as soon as it serves.
+                // A starting node is ready as soon as it can serve.
                 proof: Duration::ZERO,
                 well: None,
             }),
         }
     }
 
-    /// What keeps clients away now. To be asked several times a second.
+    /// Returns why the node is unready, or `None` if it is ready. Call this several times a second.
     pub fn look(&mut self, now: Duration, facts: &Facts) -> Option<Reason> {
         let before = self.looked.replace(now).unwrap_or(now);
         self.time += now.saturating_sub(before).min(Self::PAUSE);
@@ -207,7 +211,7 @@ impl Readiness {
         self.out.map(|out| self.told(out))
     }
 
-    /// What is said of a node that is out.
+    /// Returns the reason to report for an unready node.
     fn told(&self, out: Out) -> Reason {
         let meets = matches!(
             out.reason,
@@ -221,17 +225,17 @@ impl Readiness {
         }
     }
 
-    /// How long a trouble has to last before it puts a node out that was ready.
+    /// Returns how long a problem must persist before a ready node becomes unready.
     fn patience(&self, trouble: Reason) -> Duration {
-        // Elections take up to twice their silence, and now and then a second one.
+        // An election takes up to twice the timeout, and sometimes a second one is needed.
         let elections = self.election.saturating_mul(6);
         match trouble {
             Reason::NoLeader => Self::NO_LEADER.max(elections),
             Reason::CutOff | Reason::Uninformed => Self::CUT_OFF.max(elections),
             Reason::FewLeaders => Self::FEW_LEADERS.max(elections),
-            // Whoever stood still has a write to finish first.
+            // After a process pause, a pending write needs a moment to finish.
             Reason::StoreHangs => Self::PAUSE,
-            // They do not pass by themselves, or not soon.
+            // These do not resolve by themselves, or not soon.
             Reason::Draining
             | Reason::Recovering
             | Reason::NotLetIn
@@ -245,7 +249,7 @@ impl Readiness {
 }
 
 impl Facts {
-    /// All that is wrong, the gravest first.
+    /// Returns all current problems, the most severe first.
     fn troubles(&self) -> Vec<Reason> {
         let Self {
             store,
@@ -254,18 +258,19 @@ impl Facts {
             reach,
             ref others,
         } = *self;
-        // One link that is cut between two of many nodes costs a few shards.
+        // In a large cluster, one broken link between two nodes affects only a few shards.
         let clearly = (shards / 4).max(1);
         let ready = || {
             others
                 .iter()
                 .filter_map(|other| Some((other, other.reach?)))
         };
-        // Whoever leaves for another has that one reach no less: the best one stays.
+        // A node defers only to one that reaches at least as many leaders, so the best one stays
+        // ready.
         let more = |(_, its): (_, Reach)| its.led >= reach.led.saturating_add(clearly);
         let knows = |(_, its): (_, Reach)| its.informed && its.led >= reach.led;
         let takes = |(other, _): (&Other, _)| other.takes;
-        // A message needs most of a shard's replicas.
+        // Storing a message needs a majority of the shard's replicas.
         let taking = others.iter().filter(|other| other.takes).count();
         let most_take = taking > others.len() + 1 - taking;
         let full = store == Store::Full;

@@ -1,53 +1,53 @@
-//! What a publisher is told: the ack or a refusal (docs/contract.md, "Publishing").
+//! The result of a publish: an acknowledgement or a refusal (docs/contract.md, "Publishing").
 
 use crate::code::{Advice, Code, Outcome};
 use crate::name::TopicName;
 use crate::position::Position;
 use crate::rule::Class;
 
-/// What is true of a message when its ack is sent (C5).
+/// What is guaranteed about a message when it is acknowledged (C5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reached {
-    /// The edge has taken the draft.
+    /// The edge has accepted the draft.
     None,
-    /// The leader has placed it, in memory.
+    /// The leader has stored it in memory.
     Ephemeral,
-    /// A majority has it on disk and it is committed in the leader's own term.
+    /// A majority has it on disk, and it is committed in the leader's own term.
     Durable,
 }
 
-/// An ack.
+/// The acknowledgement of a publish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Receipt {
     pub topic: TopicName,
-    /// Absent only for ack `none`.
+    /// The message's position. It is absent only for `ack=none`.
     pub position: Option<Position>,
     pub class: Class,
     pub reached: Reached,
-    /// True if the key had this slot already.
+    /// True if a message with the same idempotency key was already stored at this position.
     pub duplicate: bool,
-    /// ms of running time for which the key is still known; only with a key.
+    /// For a keyed message, the milliseconds of running time for which the key is still remembered.
     pub dedup_remaining_ms: Option<u64>,
 }
 
-/// An error with a code: what happened, and of a publish whether it may be placed.
+/// An error with a [`Code`]. For a publish, it also says whether the message may have been stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub code: Code,
     pub outcome: Outcome,
-    /// For people: what, why, what to do.
+    /// A human-readable explanation of what happened and what to do.
     pub detail: String,
-    /// The field as the client sent it, if one is wrong.
+    /// The invalid field, if any, named as the client sent it.
     pub field: Option<String>,
     /// With `invalid_topic` this may be the text that the client sent, which is not a valid name.
     pub topic: Option<TopicName>,
-    /// `expectation_failed`: the head.
+    /// The current head, for `expectation_failed`.
     pub head: Option<Position>,
     pub retry_after_ms: Option<u64>,
 }
 
 impl Refusal {
-    /// A refusal of something that is no publish.
+    /// Creates the refusal of a request that is not a publish.
     pub fn new(code: Code, detail: impl Into<String>) -> Self {
         Self {
             code,
@@ -60,7 +60,7 @@ impl Refusal {
         }
     }
 
-    /// A refusal of a publish, with the outcome the code has for it.
+    /// Creates the refusal of a publish, with the outcome that the code implies.
     pub fn of_publish(code: Code, detail: impl Into<String>) -> Self {
         Self {
             outcome: code.publish_outcome(),
@@ -68,34 +68,35 @@ impl Refusal {
         }
     }
 
-    /// Names the wrong field.
+    /// Sets the invalid field.
     #[must_use]
     pub fn field(mut self, field: impl Into<String>) -> Self {
         self.field = Some(field.into());
         self
     }
 
-    /// Names the topic.
+    /// Sets the topic.
     #[must_use]
     pub fn topic(mut self, topic: TopicName) -> Self {
         self.topic = Some(topic);
         self
     }
 
-    /// Names the topic as the client sent it, valid or not, so that the client can tell which of its topics was refused.
+    /// Sets the topic as the client sent it, valid or not, so that the client can tell which of its
+    /// topics was refused.
     #[must_use]
     pub fn topic_as_sent(self, raw: &str) -> Self {
         self.topic(TopicName::invalid(raw))
     }
 
-    /// Says when to come back, in ms.
+    /// Sets the delay before a retry, in milliseconds.
     #[must_use]
     pub fn retry_after(mut self, ms: u64) -> Self {
         self.retry_after_ms = Some(ms);
         self
     }
 
-    /// True if the same may be taken later, or elsewhere.
+    /// Returns true if the same request may succeed later or on another node.
     pub fn may_pass(&self) -> bool {
         match self.code.advice(self.outcome) {
             Advice::RetryLater | Advice::RetrySameKey | Advice::Reroute => true,
@@ -103,7 +104,7 @@ impl Refusal {
         }
     }
 
-    /// The same refusal, of a publish.
+    /// Converts this into the refusal of a publish, by setting the outcome that its code implies.
     #[must_use]
     pub fn as_publish(mut self) -> Self {
         self.outcome = self.code.publish_outcome();

@@ -1,5 +1,5 @@
-//! The edge's end of a topic: its tail (a bounded ring of blocks that sessions read), and when to let
-//! it go.
+//! The edge's side of a topic: its tail, a bounded ring of recent blocks that sessions read, and
+//! how long it is kept.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,8 +16,9 @@ pub use following::Following;
 pub use topic::{Effect, FollowedTopic, Keep};
 pub use transit::Transit;
 
-/// Which messages a run holds: `count` of them from `first` on, without holes. `first` follows
-/// `after` in the same stream, or begins the stream that came after it (C27).
+/// The positions in a run: `count` contiguous messages starting at `first`.
+///
+/// `first` either follows `after` in the same stream or starts the next stream (C27).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     pub after: Position,
@@ -27,7 +28,7 @@ pub struct Span {
 }
 
 impl Span {
-    /// The messages of a run; `None` if it has none.
+    /// Returns the span of a run, or `None` if the run is empty.
     pub fn of(run: &Run) -> Option<Self> {
         let first = run.messages.first()?.position;
         let count = u32::try_from(run.messages.len()).unwrap_or(u32::MAX);
@@ -38,7 +39,7 @@ impl Span {
         })
     }
 
-    /// The position of the message at `index`, from 0.
+    /// Returns the position of the message at the zero-based `index`.
     pub fn position(&self, index: u32) -> Position {
         let offset = self.first.offset.0.saturating_add(u64::from(index));
         Position {
@@ -47,13 +48,13 @@ impl Span {
         }
     }
 
-    /// The position after its last message.
+    /// Returns the position of the last message.
     pub fn end(&self) -> Position {
         self.position(self.count.saturating_sub(1))
     }
 
-    /// How many of its messages a reader at `at` has already; `None` if what it misses does not
-    /// begin in here.
+    /// Returns how many of the messages a reader at `at` already has, or `None` if `at` is outside
+    /// the span.
     pub fn skip(&self, at: Position) -> Option<u32> {
         if at == self.after {
             return Some(0);
@@ -62,14 +63,14 @@ impl Span {
             let have = at.offset.0 - self.first.offset.0 + 1;
             return u32::try_from(have).ok();
         }
-        // While a topic does not exist its head is the shard's counter, which grows: every such
-        // head up to the stream's beginning stands before its first message.
+        // While a topic does not exist, its head is the shard's growing epoch counter. Every such
+        // head up to the start of the stream directly precedes its first message.
         let before_birth = at.offset == Offset(0) && self.first.offset == Offset(1);
         (before_birth && self.after < at && at < self.first).then_some(0)
     }
 }
 
-/// What a tail is made of. `R` is a run in whatever form it is delivered.
+/// An element of a tail. `R` is a run in the form in which it is delivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Block<R> {
     Run(Span, R),
@@ -77,7 +78,7 @@ pub enum Block<R> {
 }
 
 impl<R> Block<R> {
-    /// The position before it.
+    /// Returns a reader's position before the block.
     pub fn after(&self) -> Position {
         match self {
             Self::Run(span, _) => span.after,
@@ -85,7 +86,7 @@ impl<R> Block<R> {
         }
     }
 
-    /// The position after it.
+    /// Returns a reader's position after the block.
     pub fn end(&self) -> Position {
         match self {
             Self::Run(span, _) => span.end(),
@@ -101,49 +102,50 @@ impl<R> Block<R> {
     }
 }
 
-/// What a reader at some position finds in a tail.
+/// What a tail has for a reader at a given position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next<R> {
-    /// What follows its position, maybe with messages it has already.
+    /// The next block. It may include messages that the reader already has.
     Block(Block<R>),
-    /// Nothing: it has all that the relay has.
+    /// The reader has everything that the relay has.
     Head,
-    /// It has more than the relay: the relay lags, or the reader's stream is not this one.
+    /// The reader is ahead of the relay, because the relay lags or the reader is in another stream.
     Ahead,
-    /// What follows is not in the tail: read pages.
+    /// The next messages are not in the tail, so the reader must read pages.
     Below,
-    /// The relay does not know yet where the topic stands.
+    /// The relay does not know the topic's head yet.
     Unknown,
 }
 
-/// What readers ask of a tail. An edge answers under its lock, so a block is cheap to clone.
+/// Read access to a tail. An edge holds a lock during these calls, so blocks must be cheap to
+/// clone.
 pub trait Follow<R> {
-    /// What follows `at`.
+    /// Returns what follows `at`.
     fn next(&self, at: Position) -> Next<R>;
-    /// The position after the last block, if known.
+    /// Returns the position at the end of the tail, if known.
     fn last(&self) -> Option<Position>;
 }
 
-/// Why a run was not taken into a tail.
+/// Why a run was not appended to a tail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Misfit {
-    /// Readers of the tail have all of it already.
+    /// The tail has already passed all of its messages.
     Known,
-    /// Something between the tail and this is missing: attach again.
+    /// Messages between the tail and the run are missing, so the relay must attach again.
     Hole,
 }
 
-/// The last blocks of a topic, at most `limit` bytes of them but always the newest.
+/// The most recent blocks of a topic. Trimming bounds their bytes, but always keeps the newest.
 #[derive(Clone, Debug)]
 pub struct Tail<R> {
     blocks: VecDeque<(Block<R>, u64)>,
     bytes: u64,
     /// The position before the first block.
     base: Option<Position>,
-    /// The newest counter told while there is no topic. Readers stand at the end all the same: there
-    /// is nothing between the two (C27).
+    /// The newest epoch counter reported while the topic does not exist. Readers at the end of the
+    /// tail are still at the head, because no message lies between the two (C27).
     counter: Option<Position>,
-    /// True while runs come in: then what it holds up to `last` is all there was.
+    /// True while runs are arriving, which means that the tail is complete up to `last`.
     live: bool,
 }
 
@@ -160,7 +162,7 @@ impl<R> Default for Tail<R> {
 }
 
 impl<R: Clone> Tail<R> {
-    /// Begins anew at `head`: readers that are not exactly there read pages.
+    /// Empties the tail and restarts it at `head`. Readers at any other position must read pages.
     pub fn reset(&mut self, head: Position) {
         self.blocks.clear();
         self.bytes = 0;
@@ -168,7 +170,7 @@ impl<R: Clone> Tail<R> {
         self.counter = None;
     }
 
-    /// An attachment was told that there is no topic, and that nothing follows what it began after.
+    /// Records an attach response saying that the topic does not exist and has no new messages.
     pub fn absent(&mut self, head: Position) {
         let waits = |at: Position| at.offset == Offset(0);
         if waits(head) && self.last().is_some_and(waits) {
@@ -176,12 +178,12 @@ impl<R: Clone> Tail<R> {
         }
     }
 
-    /// What the next attachment begins after.
+    /// Returns the position after which the next attachment starts.
     pub fn resume(&self) -> Option<Position> {
         self.counter.or(self.last())
     }
 
-    /// What a run or a gap follows here that was told as following `after`.
+    /// Translates the `after` of an incoming run or gap into the tail position that it follows.
     pub fn seam(&self, after: Position) -> Position {
         match (self.last(), self.counter) {
             (Some(last), Some(counter)) if (last..=counter).contains(&after) => last,
@@ -189,12 +191,12 @@ impl<R: Clone> Tail<R> {
         }
     }
 
-    /// Bytes of its blocks.
+    /// Returns the total bytes of the blocks.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Takes the next run, of `bytes`.
+    /// Appends the next run, which takes `bytes` bytes.
     pub fn push_run(&mut self, span: Span, run: R, bytes: u64) -> Result<(), Misfit> {
         let last = self.last().ok_or(Misfit::Hole)?;
         match span.skip(last) {
@@ -209,8 +211,8 @@ impl<R: Clone> Tail<R> {
         Ok(())
     }
 
-    /// Takes a gap at its end. What stood before it is forgotten: whoever is not at its beginning
-    /// is told by the leader what it misses, so that no gap covers what could still be had.
+    /// Appends a gap and drops all earlier blocks. Readers that are not at the start of the gap ask
+    /// the leader, so that no gap covers messages that are still available.
     pub fn push_gap(&mut self, gap: Gap) {
         self.blocks.clear();
         self.base = Some(gap.from);
@@ -219,7 +221,7 @@ impl<R: Clone> Tail<R> {
         self.blocks.push_back((Block::Gap(gap), 0));
     }
 
-    /// Forgets the oldest blocks until at most `limit` bytes are left, but for the newest block.
+    /// Drops the oldest blocks until at most `limit` bytes remain, but keeps the newest block.
     pub fn trim(&mut self, limit: u64) {
         while self.bytes > limit && self.blocks.len() > 1 {
             if let Some((block, bytes)) = self.blocks.pop_front() {
@@ -229,8 +231,8 @@ impl<R: Clone> Tail<R> {
         }
     }
 
-    /// Answers a subscriber that has processed `at`, if this alone can (C13): it is live and holds
-    /// all that follows.
+    /// Returns the resume result for a subscriber at `at` (C13), if the tail is live and holds
+    /// everything after that position.
     pub fn answer(&self, at: Position) -> Option<Answer> {
         if !self.live {
             return None;
@@ -243,13 +245,13 @@ impl<R: Clone> Tail<R> {
         }
     }
 
-    /// Index of the only block that could serve `at`.
+    /// Returns the block that continues from `at`, if there is one.
     fn find(&self, at: Position) -> Option<&Block<R>> {
         let (first, _) = self.blocks.front()?;
         if first.serves(at) {
             return Some(first);
         }
-        // All but a leading gap ascend, and a leading gap serves its own beginning alone.
+        // The blocks ascend except for a leading gap, which only serves its own start.
         let index = self.blocks.partition_point(|(block, _)| match block {
             Block::Gap(_) => true,
             Block::Run(span, _) => span.end() <= at,
@@ -284,8 +286,8 @@ impl<R: Clone> Follow<R> for Tail<R> {
     }
 }
 
-/// The gap that skips a slow reader at `at` to the newest message, at `last` (C25), if it lags by
-/// more than `lag` messages of one stream.
+/// Returns a gap that skips a slow reader from `at` to the newest message, `last`, if it lags by
+/// more than `lag` messages within one stream (C25).
 pub fn conflate(at: Position, last: Position, lag: u64) -> Option<Gap> {
     let behind = last.offset.0.checked_sub(at.offset.0)?;
     if at.epoch != last.epoch || behind <= lag.max(1) {
@@ -299,7 +301,7 @@ pub fn conflate(at: Position, last: Position, lag: u64) -> Option<Gap> {
     })
 }
 
-/// How long a relay without readers is kept, so that a storm of reconnects finds its tail.
+/// How long a relay without readers is kept, so that a burst of reconnects can use its tail.
 pub const LINGER: Duration = Duration::from_secs(30);
 
 #[cfg(test)]

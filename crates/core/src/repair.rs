@@ -1,5 +1,7 @@
-//! Whether a group that lost its majority may begin anew, and from which copy: a judgement over what
-//! the reachable nodes say. Nobody acts on it but by an operator's word.
+//! Decides whether a group that has lost its majority can be re-bootstrapped, and from which copy.
+//!
+//! The decision is based on the reports of the reachable nodes. It is only acted on when an
+//! operator asks for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,35 +9,36 @@ use crate::id::{NodeId, ReplicaId, ShardId};
 use crate::shard::At;
 use crate::view::View;
 
-/// One replica, as the node it is on tells of it.
+/// One replica, as reported by its node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Copy {
-    /// `None`: of the metadata group.
+    /// `None` for the metadata group.
     pub shard: Option<ShardId>,
     pub replica: ReplicaId,
-    /// The last entry of its log, committed or not; `None` if it has nothing.
+    /// The last entry in its log, committed or not, or `None` if it is empty.
     pub last: Option<At>,
-    /// Who votes, as far as it knows.
+    /// The voters, as far as this replica knows.
     pub voters: Vec<ReplicaId>,
-    /// True if it leads and hears a majority.
+    /// True if it leads and is in contact with a majority.
     pub serves: bool,
 }
 
-/// What was found of a group, and what may be done.
+/// The state of a group, and whether it can be repaired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Findings {
     /// The reachable copies, the best first.
     pub copies: Vec<(NodeId, Copy)>,
-    /// How many replicas vote.
+    /// The number of voters.
     pub voters: usize,
-    /// Nodes with a voter that did not answer and are not known to be lost.
+    /// Nodes with a voter that did not respond and are not known to be lost.
     pub silent: Vec<NodeId>,
     pub verdict: Verdict,
 }
 
 impl Findings {
-    /// True if a leader says that it hears a majority, and the survey did not reach one: either the
-    /// leader is about to notice that it has lost it, or only who asks is cut off. Ask again.
+    /// Returns true if a leader claims a majority that the survey did not reach, so the survey
+    /// should be repeated. Either the leader is about to notice the loss, or only the surveying
+    /// node is cut off.
     #[must_use]
     pub fn are_doubtful(&self) -> bool {
         let reached = |id: &&ReplicaId| self.copies.iter().any(|(_, copy)| copy.replica == **id);
@@ -48,30 +51,30 @@ impl Findings {
     }
 }
 
-/// What may be done.
+/// Whether a group needs a repair and can have one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// A leader serves it: there is nothing to repair.
+    /// A leader is serving, so there is nothing to repair.
     Serves { node: NodeId },
-    /// So many voters that are a majority are reachable: wait, it elects a leader by itself.
+    /// A majority of the voters is reachable and will elect a leader by itself.
     Majority { reachable: usize },
-    /// With the silent nodes there may be a majority again: wait, or say that they are lost.
+    /// The unreachable nodes could restore a majority. The operator must wait or declare them lost.
     MayComeBack,
-    /// No reachable node has any of it.
+    /// No reachable node has a copy.
     NoCopy,
-    /// It may begin anew from this copy.
+    /// The group can be re-bootstrapped from this copy.
     Ready { node: NodeId, replica: ReplicaId },
 }
 
-/// Judges one group. `answers`: of each node that was reached, its copies of any groups. `lost`:
-/// nodes that the operator says will never come back.
+/// Assesses one group. `answers` holds each reachable node's copies of all groups. `lost` lists the
+/// nodes that the operator has declared permanently lost.
 pub fn judge(
     view: &View,
     shard: Option<ShardId>,
     answers: &BTreeMap<NodeId, Vec<Copy>>,
     lost: &BTreeSet<NodeId>,
 ) -> Findings {
-    // Of a group that began anew, what is left of the one before counts for nothing.
+    // Replicas from before an earlier repair of the group do not count.
     let over = |id: ReplicaId| {
         let row = shard.and_then(|shard| view.shard(shard));
         row.is_some_and(|row| row.is_over(id))
@@ -82,7 +85,7 @@ pub fn judge(
         let of_group = of_group.filter(|copy| copy.last.is_some() && !over(copy.replica));
         copies.extend(of_group.map(|copy| (*node, copy.clone())));
     }
-    // One that was given up may have what others lack, and neither runs nor votes again.
+    // An abandoned replica may have entries that others lack, but it never runs or votes again.
     let runs = |id: ReplicaId| shard.is_none_or(|shard| !view.is_given_up(shard, id));
     copies
         .sort_by_key(|(_, copy)| std::cmp::Reverse((copy.last, runs(copy.replica), copy.replica)));
@@ -281,12 +284,12 @@ mod tests {
             replicas: vec![given_up.1[0].replica],
         };
         view.apply(&lost);
-        // It does not run: it cannot say who votes.
+        // It is not running, so it cannot report the voters.
         given_up.1[0].voters.clear();
         let answers = [given_up.clone(), left.clone()];
         assert_eq!(verdict(&view, &answers, &[]), Verdict::MayComeBack);
         assert_eq!(verdict(&view, &answers, &[1]), ready(&view, 3));
-        // What only it has is not thrown away.
+        // Entries that only it has are not discarded.
         left.1[0].last = Some(At {
             term: Term(4),
             index: 80,

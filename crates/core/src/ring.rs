@@ -1,10 +1,10 @@
-//! A queue in chunks that are shared when it is cloned: a clone costs one count for each chunk, and
-//! who changes a shared chunk copies that one alone.
+//! A queue of shared, copy-on-write chunks. Cloning it costs one reference count per chunk, and a
+//! change copies only the affected chunk.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// First in, first out, with access by place. All chunks but the first and the last hold `N`.
+/// A FIFO queue with access by index. All chunks except the first and the last hold `N` items.
 #[derive(Clone, Debug)]
 pub(crate) struct Ring<T, const N: usize> {
     chunks: VecDeque<Arc<VecDeque<T>>>,
@@ -58,7 +58,7 @@ impl<T: Clone, const N: usize> Ring<T, N> {
         self.chunks.back()?.back()
     }
 
-    /// The item at `place`, counted from the oldest, which is 0.
+    /// Returns the item at index `place`, where the oldest item is 0.
     pub(crate) fn get(&self, place: usize) -> Option<&T> {
         let first = self.chunks.front()?.len();
         match place.checked_sub(first) {
@@ -67,7 +67,7 @@ impl<T: Clone, const N: usize> Ring<T, N> {
         }
     }
 
-    /// From `place` on, the oldest first.
+    /// Iterates from index `place` on, oldest first.
     pub(crate) fn iter_from(&self, place: usize) -> impl Iterator<Item = &T> {
         (place..self.len).map_while(|at| self.get(at))
     }

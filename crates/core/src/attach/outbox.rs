@@ -1,5 +1,7 @@
-//! What waits on one delivery link, as a value: answers first, runs as credit allows, and for each
-//! shard the digest of what the edge has been sent. Bounded; who sends it is not in here.
+//! The bounded send queue of one delivery link.
+//!
+//! Responses are sent first, and runs as credit allows. For each shard, the queue also keeps a
+//! digest of what the edge has been sent. The caller does the actual sending.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -8,23 +10,26 @@ use crate::id::ShardId;
 use crate::link::{AttachId, Attached, Digest, Ended, LeaderMessage, Live, Run};
 use crate::position::Position;
 
-/// Everything on its way to one edge. Answers and endings go before runs and need no credit: what
-/// an edge must know to go on never waits behind what it has no room for.
+/// The messages queued for one edge.
+///
+/// Attach responses and end notices go before runs and need no credit, so the edge never waits for
+/// them behind data that it has no room for.
 #[derive(Debug, Default)]
 pub struct Outbox {
     answers: VecDeque<LeaderMessage>,
     runs: VecDeque<(AttachId, Run, Duration)>,
-    /// Bytes of `runs`.
+    /// Total bytes in `runs`.
     waiting: u64,
-    /// Bytes of runs on the way: the last one may be more than the window has room for.
+    /// Bytes of runs that were sent and not yet credited. The last run may exceed the window.
     sent: u64,
     live: BTreeMap<AttachId, LiveRow>,
-    /// Ended since this was last asked for.
+    /// Attachments that ended since the last call of `take_ended`.
     ended: Vec<AttachId>,
     digests: BTreeMap<ShardId, Digest>,
 }
 
-/// A live attachment as the edge knows it, once `told`.
+/// A live attachment. It counts in the digest once `told` is set, when its attach response has been
+/// sent.
 #[derive(Clone, Copy, Debug)]
 struct LiveRow {
     shard: ShardId,
@@ -36,24 +41,24 @@ struct LiveRow {
     told: bool,
 }
 
-/// What became of a run.
+/// The result of queueing a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Pushed {
-    /// It is on its way.
+    /// The run will be sent.
     Queued,
-    /// The attachment is over: detached meanwhile, or ended now because too much waits.
+    /// The attachment has ended: it was detached earlier, or it ends now because it is lagging.
     Over,
 }
 
 impl Outbox {
-    /// Bytes of runs a link may have on the way before the edge has taken them: the credit a link
-    /// begins with, and never more than this.
+    /// Bytes of runs that may be in flight on a link. This is both the initial and the maximum
+    /// credit.
     pub const WINDOW: u64 = 4 << 20;
-    /// Bytes of runs that may wait beyond the credit; then attachments end as lagging.
+    /// Bytes of runs that may be queued beyond the credit. Above this, attachments end as lagging.
     pub const MAX_WAITING: u64 = 4 << 20;
 
-    /// Queues the answer to an attach. `topic` is the hash of its name.
+    /// Queues the response to an attach request. `topic` is the hash of the topic's name.
     pub fn attached(&mut self, shard: ShardId, topic: u64, attached: Attached) {
         self.forget(attached.id);
         if let Live::Yes(run) = &attached.live {
@@ -72,7 +77,7 @@ impl Outbox {
         self.answers.push_back(LeaderMessage::Attached(attached));
     }
 
-    /// Queues a run of a live attachment, which is there since `since`.
+    /// Queues a run for a live attachment. `since` is the time at which the run became available.
     pub fn run(&mut self, id: AttachId, run: Run, since: Duration) -> Pushed {
         let Some(row) = self.live.get_mut(&id) else {
             return Pushed::Over;
@@ -87,24 +92,24 @@ impl Outbox {
         Pushed::Queued
     }
 
-    /// Ends an attachment, live or only asked for; its runs that wait are dropped.
+    /// Ends an attachment, whether live or only requested, and drops its queued runs.
     pub fn end(&mut self, id: AttachId, why: Ended) {
         self.forget(id);
         self.ended.push(id);
         self.answers.push_back(LeaderMessage::Ended(id, why));
     }
 
-    /// The edge wants no more of it.
+    /// Removes an attachment at the edge's request.
     pub fn detach(&mut self, id: AttachId) {
         self.forget(id);
     }
 
-    /// The edge has taken so many bytes.
+    /// Records that the edge has consumed `bytes` bytes.
     pub fn credit(&mut self, bytes: u64) {
         self.sent = self.sent.saturating_sub(bytes);
     }
 
-    /// The next thing to send; `None` if nothing waits or the credit is used up.
+    /// Returns the next message to send, or `None` if the queue is empty or the credit is used up.
     pub fn next_message(&mut self) -> Option<LeaderMessage> {
         if let Some(message) = self.answers.pop_front() {
             if let LeaderMessage::Attached(attached) = &message {
@@ -128,8 +133,8 @@ impl Outbox {
         None
     }
 
-    /// The digests of all shards with live attachments, of what has been taken by `next_message`.
-    /// Ask only while no answer waits.
+    /// Returns a digest for each shard with live attachments, covering what `next_message` has
+    /// returned so far. Call this only while no response is queued.
     pub fn digests(&self) -> impl Iterator<Item = LeaderMessage> {
         self.digests
             .iter()
@@ -140,23 +145,24 @@ impl Outbox {
             })
     }
 
-    /// Answers and endings that wait. Whoever takes requests from the edge waits while it is high.
+    /// Returns the number of queued responses and end notices. The caller stops reading requests
+    /// from the edge while it is high.
     pub fn answers_waiting(&self) -> usize {
         self.answers.len()
     }
 
-    /// Live attachments.
+    /// Returns the number of live attachments.
     pub fn live(&self) -> usize {
         self.live.len()
     }
 
-    /// Attachments that ended since the last call, live or only asked for: their numbers can be
-    /// forgotten.
+    /// Returns the attachments, live or only requested, that ended since the last call, so that the
+    /// caller can forget their IDs.
     pub fn take_ended(&mut self) -> Vec<AttachId> {
         std::mem::take(&mut self.ended)
     }
 
-    /// True if this attachment is live.
+    /// Returns true if the attachment is live.
     pub fn is_live(&self, id: AttachId) -> bool {
         self.live.contains_key(&id)
     }

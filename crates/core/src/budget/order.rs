@@ -1,20 +1,22 @@
-//! Who gives way when a budget is used up: of those that hold much the largest, and where all hold
-//! little whoever's turn is first. Finding it costs the same however many there are.
+//! The order in which entries are evicted when a budget is used up.
+//!
+//! The largest entries go first. If all entries are small, the one with the lowest turn goes first.
+//! Finding the next entry does not require a scan of all entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// Where something stands: the bytes it holds, and its turn among those that hold about as many.
+/// The sort key of an entry: its size, and its turn among entries of about the same size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rank {
     pub bytes: u64,
     pub turn: u64,
 }
 
-/// What holds less than one of so many equal shares of a budget holds little.
+/// An entry counts as small if it holds less than about the budget divided by this number.
 const LITTLE: u64 = 256;
 
-/// Names by size, to a power of two, and then by turn.
+/// Keys, ordered by size class (a power of two) and then by turn.
 #[derive(Clone, Debug)]
 pub struct Order<K> {
     sizes: BTreeMap<u32, BTreeSet<(u64, K)>>,
@@ -28,13 +30,13 @@ impl<K> Default for Order<K> {
     }
 }
 
-/// The first power of two above: equal for bytes that pass for equal. 0 for none.
+/// Returns the size class of `bytes`: the exponent of the next higher power of two, or 0 for none.
 fn size(bytes: u64) -> u32 {
     u64::BITS - bytes.leading_zeros()
 }
 
-/// The bytes that this much is more than, if it is much of `budget`: who gives way need not go
-/// further before others do.
+/// Returns the upper bound of the next smaller size class, or `None` if `bytes` is small compared
+/// with `budget`. An entry need not shrink below that bound before others are evicted.
 #[must_use]
 pub fn stage(bytes: u64, budget: u64) -> Option<u64> {
     let size = size(bytes);
@@ -42,7 +44,7 @@ pub fn stage(bytes: u64, budget: u64) -> Option<u64> {
 }
 
 impl<K: Ord + Clone> Order<K> {
-    /// `key` had one rank and has another; `None`: it is not in the order.
+    /// Moves `key` from one rank to another. `None` means that it is not in the order.
     pub fn change(&mut self, key: &K, from: Option<Rank>, to: Option<Rank>) {
         let at = |rank: Option<Rank>| rank.map(|rank| (size(rank.bytes), rank.turn));
         let (from, to) = (at(from), at(to));
@@ -63,7 +65,7 @@ impl<K: Ord + Clone> Order<K> {
         }
     }
 
-    /// Who gives way first.
+    /// Returns the key to evict first.
     pub fn first(&self, budget: u64) -> Option<&K> {
         let little = size(budget / LITTLE);
         let large = self.sizes.range(little + 1..).next_back();
@@ -78,7 +80,8 @@ impl<K: Ord + Clone> Order<K> {
         first.map(|(_, key)| key)
     }
 
-    /// How large the largest are, to be compared with another order's; 0 if all hold little.
+    /// Returns the size class of the largest entries, for comparison with another order, or 0 if
+    /// all entries are small.
     pub fn large(&self, budget: u64) -> u32 {
         let largest = self.sizes.last_key_value().map_or(0, |(size, _)| *size);
         match largest > size(budget / LITTLE) {
@@ -87,13 +90,14 @@ impl<K: Ord + Clone> Order<K> {
         }
     }
 
-    /// The first turn of all, those that hold nothing too.
+    /// Returns the lowest turn of all entries, including empty ones.
     pub fn first_turn(&self) -> Option<u64> {
         let firsts = self.sizes.values().filter_map(|alike| alike.first());
         firsts.map(|(turn, _)| *turn).min()
     }
 
-    /// Who gives way before all others do, by turn: the largest, or all if all hold little.
+    /// Iterates by turn over the keys to evict first: the largest size class, or all non-empty
+    /// entries if all are small.
     pub fn giving_way(&self, budget: u64) -> impl Iterator<Item = &K> {
         let little = size(budget / LITTLE);
         let sizes = match self.large(budget) {
@@ -103,12 +107,12 @@ impl<K: Ord + Clone> Order<K> {
         self.merged(sizes).map(|(_, key)| key)
     }
 
-    /// All, by turn, those that hold nothing too.
+    /// Iterates by turn over all entries, including empty ones.
     pub fn by_turn(&self) -> impl Iterator<Item = (u64, &K)> {
         self.merged(0..u64::BITS + 1)
     }
 
-    /// Those of some sizes, by turn, then by name.
+    /// Iterates over the entries of the given size classes, by turn and then by key.
     fn merged(&self, sizes: Range<u32>) -> impl Iterator<Item = (u64, &K)> {
         let sizes = self.sizes.range(sizes);
         let mut rest: Vec<_> = sizes.map(|(_, alike)| alike.iter()).collect();

@@ -1,25 +1,25 @@
-//! What each code means for people: when it is told, who may try again, and what to do. The numbers
-//! are the table's; the sentences here are those of `fanfare errors` and `/v1/errors/CODE`.
+//! Human-readable explanations of the error codes: when each occurs, who may retry, and what to do.
+//! `fanfare errors` and `/v1/errors/CODE` show these texts.
 
 use super::{Advice, Code, Outcome};
 
-/// A code in words.
+/// The explanation of an error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meaning {
-    /// When a node says it.
+    /// When a node returns the code.
     pub when: &'static str,
-    /// What the person who meets it does.
+    /// What the user should do about it.
     pub remedy: &'static str,
 }
 
 impl Code {
-    /// When it is told and what to do about it.
+    /// Returns when the code occurs and what to do about it.
     pub fn meaning(self) -> Meaning {
         let (when, remedy) = self.words();
         Meaning { when, remedy }
     }
 
-    /// Who may try again, and how, in one sentence.
+    /// Returns one sentence on who may retry, and how.
     pub fn retry(self) -> &'static str {
         match (self.advice(Outcome::None), self.publish_outcome()) {
             (_, Outcome::Unknown) => {

@@ -1,17 +1,19 @@
-//! The table of revoked subjects. Every revocation makes a new version of the view while readers hold the old one, so
-//! the table is split into buckets that versions share: a change copies one bucket instead of all rows.
+//! The table of revoked subjects.
+//!
+//! Every revocation creates a new version of the view while readers hold the old one. The table is
+//! therefore split into buckets that versions share, and a change copies only one bucket.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Since when, and for how long, the tokens of a subject are refused. Both by the wall clock.
+/// The revocation of one subject's tokens. Both times are wall-clock times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Revoked {
     /// Tokens that were issued up to this second are refused.
     pub at_ms: u64,
-    /// By then all of them have expired.
+    /// The time by which all of those tokens have expired.
     pub until_ms: u64,
 }
 
@@ -40,18 +42,18 @@ fn bucket_of(subject: &str) -> u8 {
 }
 
 impl Revocations {
-    /// The revocation of a subject, which may have expired.
+    /// Returns the revocation of a subject, which may have expired.
     pub fn get(&self, subject: &str) -> Option<Revoked> {
         let bucket = self.buckets.get(&bucket_of(subject))?;
         bucket.rows.get(subject).copied()
     }
 
-    /// The number of subjects.
+    /// Returns the number of subjects.
     pub fn count(&self) -> usize {
         self.buckets.values().map(|bucket| bucket.rows.len()).sum()
     }
 
-    /// All rows in the order of their subjects, which is the order in which they are stored.
+    /// Returns all rows sorted by subject, which is the order in which they are stored.
     pub fn sorted(&self) -> Vec<(Arc<str>, Revoked)> {
         let rows = self.buckets.values().flat_map(|bucket| &bucket.rows);
         let mut rows: Vec<_> = rows
@@ -68,7 +70,7 @@ impl Revocations {
         bucket.update_first_expiry();
     }
 
-    /// True if a row has expired by `wall_ms`.
+    /// Returns true if any row has expired by `wall_ms`.
     pub(crate) fn has_expired(&self, wall_ms: u64) -> bool {
         let mut buckets = self.buckets.values();
         buckets.any(|bucket| bucket.first_expiry_ms <= wall_ms)

@@ -1,7 +1,7 @@
-//! The index of an entry in the room that alignment leaves beside a topic's history: most topics of a cluster
-//! retain nothing, and are small.
+//! A log index packed into seven bytes, so that it fits in the alignment padding of a topic's
+//! history. Most topics of a cluster retain nothing, so their fixed size matters.
 
-/// 2^56 entries are more than any log has.
+/// A 56-bit log index. No log reaches 2^56 entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Index([u8; 7]);
 

@@ -1,5 +1,7 @@
-//! Which topics of a shard have a feed. Every request for a topic asks [`ActiveTopics::access`]: it goes to the topic's
-//! feed, makes one first, waits until there can be one, or is refused.
+//! Tracks which topics of a shard have a feed.
+//!
+//! Every request for a topic goes through [`ActiveTopics::access`], which decides whether it uses
+//! the existing feed, creates one, waits, or is refused.
 
 #[cfg(test)]
 mod tests;
@@ -20,41 +22,43 @@ use crate::rule::Class;
 use crate::shard::{Secret, Shard};
 use crate::trace::{Trace, Traces};
 
-/// What somebody wants of a topic.
+/// What a request wants to do with a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Use {
-    /// Its messages, now and later.
+    /// Receive its current and future messages.
     Listen,
-    /// Only of ephemeral topics, like reads: the messages of durable ones are in the shard.
+    /// Like `Read`, this is only for ephemeral topics. The shard holds the messages of durable
+    /// ones.
     Publish,
     Read,
 }
 
-/// What a request finds.
+/// How a request reaches its topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// The topic's feed.
+    /// The topic has a feed.
     Feed,
-    /// None yet: one of this class is to be made first, see [`ActiveTopics::new_feed`].
+    /// A feed of this class must be created first, with [`ActiveTopics::new_feed`].
     NeedsFeed(Class),
 }
 
-/// Why a request does not go to a feed now.
+/// Why a request cannot go to a feed now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blocked {
-    /// It will later: keep it by [`ActiveTopics::wait`].
+    /// It can later. Queue it with [`ActiveTopics::wait`].
     Waits,
     Refused(Unserved),
 }
 
-/// Why a topic is not served at all.
+/// Why a request for a topic is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unserved {
-    /// It does not exist, and is not created by use.
+    /// The topic does not exist and is not created automatically.
     NoSuchTopic,
-    /// It was ephemeral when the request was sent here, and is durable now.
+    /// The topic was ephemeral when the request was sent, but is durable now.
     Durable,
-    /// The leader serves as many as it may. Only whoever makes feeds knows that.
+    /// The leader has reached its limit of active topics. The caller that creates feeds checks
+    /// this.
     NoRoom,
 }
 
@@ -70,7 +74,7 @@ impl Unserved {
     pub fn to_publisher(self, topic: TopicName) -> Refusal {
         match self {
             Self::NoSuchTopic => refusals::no_such_topic().as_publish().topic(topic),
-            // The next sending finds the class as it is.
+            // The retry will see the new class.
             Self::Durable => refusals::class_changing(),
             Self::NoRoom => refusals::no_room_for_topics().as_publish(),
         }
@@ -92,17 +96,17 @@ impl Unserved {
     }
 }
 
-/// The topics with a feed. `T` is where the feed is: an actor's address, or the feed itself. `R` is a request, which
-/// may have to wait.
+/// The topics that have a feed. `T` is the feed itself or the address of its actor. `R` is a
+/// request that may have to wait.
 #[derive(Debug)]
 pub struct ActiveTopics<T, R> {
-    /// Keys the hashes of topics in `idle`.
+    /// The secret used to hash topic names in `idle`.
     secret: Secret,
     rows: BTreeMap<TopicName, Row<T>>,
-    /// Where the streams of ephemeral topics go on whose feeds were dropped, since nobody used them.
+    /// Where to resume the ephemeral streams whose feeds were dropped as unused.
     idle: Traces,
     waiting: Waiting<R>,
-    /// An ephemeral topic waits for an epoch: the log has to set some aside.
+    /// True if an ephemeral topic is waiting for epochs to be reserved in the log.
     wants_epochs: bool,
 }
 
@@ -123,7 +127,7 @@ impl<T, R: Request> ActiveTopics<T, R> {
         }
     }
 
-    /// Where a request for a topic goes now.
+    /// Decides how to handle a request for a topic.
     pub fn access(
         &self,
         topic: &TopicName,
@@ -139,7 +143,7 @@ impl<T, R: Request> ActiveTopics<T, R> {
         if class == Class::Durable && to != Use::Listen {
             return Err(Blocked::Refused(Unserved::Durable));
         }
-        // Drafts of a topic are placed in their order (C3).
+        // A draft must not overtake an earlier one of its topic that is still waiting (C3).
         if to == Use::Publish && self.waiting.has_draft_of(topic) {
             return Err(Blocked::Waits);
         }
@@ -149,8 +153,8 @@ impl<T, R: Request> ActiveTopics<T, R> {
         })
     }
 
-    /// A feed for a topic that has none. `next_epoch` takes one of those that the log has set aside for ephemeral
-    /// topics: without one, the request has to wait.
+    /// Creates a feed for a topic that has none. `next_epoch` takes one of the epochs that the log
+    /// has reserved for ephemeral topics. If none is left, the request has to wait.
     pub fn new_feed(
         &mut self,
         topic: &TopicName,
@@ -159,7 +163,7 @@ impl<T, R: Request> ActiveTopics<T, R> {
         now_ms: u64,
         next_epoch: impl FnOnce() -> Option<Epoch>,
     ) -> Result<Feed, Blocked> {
-        // The topic or the rules have changed since `access` was asked: then it is asked once more.
+        // The topic or the rules changed after `access`, so the request has to be retried.
         if shard.usable_as(topic) != Some(class) {
             return Err(Blocked::Waits);
         }
@@ -177,12 +181,13 @@ impl<T, R: Request> ActiveTopics<T, R> {
                 Ephemeral::new(topic.clone(), epoch, rules, self.secret)
             }
         };
-        // After a repair that has lost messages, readers of the old stream are told of a gap.
+        // After a repair that lost messages, readers of the old stream receive a `data_loss` gap.
         let stream = stream.after_loss(shard.repaired());
         Ok(Feed::ephemeral(topic.clone(), stream))
     }
 
-    /// The topic has this feed from now on. One of another class is to be removed, and its listeners sent away, first.
+    /// Registers a topic's feed. A feed of another class must be removed, and its listeners
+    /// detached, first.
     pub fn insert(&mut self, topic: TopicName, class: Class, feed: T) {
         self.rows.insert(topic, Row { class, feed });
     }
@@ -212,13 +217,15 @@ impl<T, R: Request> ActiveTopics<T, R> {
         self.rows.is_empty()
     }
 
-    /// The topic has no feed any more.
+    /// Removes a topic's feed.
     pub fn remove(&mut self, topic: &TopicName) -> Option<T> {
         self.rows.remove(topic).map(|row| row.feed)
     }
 
-    /// Removes a feed that is [unused](Feed::unused). The stream of an ephemeral topic goes on where it ended. There is
-    /// room for so many of those; if one is forgotten, the topic begins a new epoch, which tells its readers.
+    /// Removes an [unused](Feed::unused) feed and remembers where its ephemeral stream resumes.
+    ///
+    /// Only a limited number of streams are remembered. A topic whose stream was forgotten starts a
+    /// new epoch, so its readers receive a gap.
     pub fn retire(&mut self, topic: &TopicName, resume_at: Option<Trace>) -> Option<T> {
         if let Some(trace) = resume_at {
             self.idle.keep(&self.secret, topic, trace);
@@ -226,8 +233,8 @@ impl<T, R: Request> ActiveTopics<T, R> {
         self.remove(topic)
     }
 
-    /// Topics were created or deleted: takes out the feeds of ephemeral ones, whose streams end with that. That of a
-    /// durable one finds out by itself, since it looks into the shard.
+    /// Removes and returns the feeds of ephemeral topics that were created or deleted, which ends
+    /// their streams. A durable feed notices the change by itself, because it reads from the shard.
     pub fn on_changed(&mut self, changed: &BTreeSet<TopicName>) -> Vec<(TopicName, T)> {
         let is_ephemeral = |topic: &&TopicName| {
             let row = self.rows.get(*topic);
@@ -241,7 +248,8 @@ impl<T, R: Request> ActiveTopics<T, R> {
         feeds.collect()
     }
 
-    /// The rules have changed: takes out the feeds of topics whose class has. `usable_as` asks the shard.
+    /// Removes and returns the feeds of topics whose class changed with the rules. `usable_as`
+    /// looks up the new class in the shard.
     pub fn on_rules(
         &mut self,
         usable_as: impl Fn(&TopicName) -> Option<Class>,
@@ -251,7 +259,7 @@ impl<T, R: Request> ActiveTopics<T, R> {
         others.map(|(topic, row)| (topic, row.feed)).collect()
     }
 
-    /// Keeps what cannot be served yet.
+    /// Queues a request that cannot be served yet.
     pub fn wait(&mut self, request: R) {
         self.waiting.push(request);
     }
@@ -260,35 +268,35 @@ impl<T, R: Request> ActiveTopics<T, R> {
         !self.waiting.is_empty()
     }
 
-    /// Drops waiting requests of which `which` is true.
+    /// Drops the waiting requests that match `which`.
     pub fn withdraw(&mut self, which: impl FnMut(&R) -> bool) {
         self.waiting.take_if(which);
     }
 
-    /// Takes out all that waits, to ask [`Self::access`] as if it had just come.
+    /// Removes and returns all waiting requests, to be passed to [`Self::access`] again.
     pub fn retry(&mut self) -> Vec<R> {
         self.wants_epochs = false;
         self.waiting.take()
     }
 
-    /// Time has passed. Returns what waited too long, and whether [`Self::retry`] may help: not while an epoch is
-    /// missing.
+    /// Returns the requests that have timed out, and whether [`Self::retry`] is worthwhile. It is
+    /// not while an epoch is missing.
     pub fn on_tick(&mut self, now: Duration) -> (Vec<R>, bool) {
         let late = self.waiting.expire(now);
         (late, self.is_waiting() && !self.wants_epochs)
     }
 
-    /// Something else waits for an epoch.
+    /// Records that another user of epochs is waiting for one.
     pub fn lacks_epoch(&mut self) {
         self.wants_epochs = true;
     }
 
-    /// True if the log has to set epochs aside for ephemeral topics.
+    /// Returns true if more epochs must be reserved for ephemeral topics.
     pub fn wants_epochs(&self) -> bool {
         self.wants_epochs
     }
 
-    /// The leadership is over: takes out all feeds, and all that waits.
+    /// Removes and returns all feeds and waiting requests when the leadership ends.
     pub fn close(&mut self) -> (Vec<T>, Vec<R>) {
         let rows = std::mem::take(&mut self.rows).into_values();
         (rows.map(|row| row.feed).collect(), self.retry())

@@ -1,5 +1,5 @@
-//! The drafts of one shard at its leader: which it takes, in which order and batches they go into the log, and what
-//! their publishers are told when a batch has ended. Whoever holds this value proposes the batches and sends the answers.
+//! The drafts of one shard at its leader: admission, batching into the log, and the responses to
+//! publishers once a batch has ended. The caller proposes the batches and sends the responses.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::link::{Redirect, Verdict};
 use crate::rule::Class;
 use crate::shard::{Batch, DraftOutcome, Outcome, Shard};
 
-/// Number of a proposed batch, within one leadership.
+/// Identifies a proposed batch within one leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BatchId(u64);
 
@@ -22,9 +22,9 @@ pub struct BatchId(u64);
 pub struct NextBatch {
     pub id: BatchId,
     pub batch: Batch,
-    /// How long its end is waited for.
+    /// How long to wait for its result.
     pub within: Duration,
-    /// No other one is in flight.
+    /// True if no other batch is in flight.
     pub is_alone: bool,
 }
 
@@ -33,52 +33,56 @@ pub struct NextBatch {
 pub enum BatchEnd {
     /// It was applied, as an entry of this term.
     Applied(Term, Outcome),
-    /// It was proposed, and it is not known whether it was or will be applied.
+    /// It was proposed, but it is unknown whether it was or will be applied.
     Unknown,
-    /// It is not in the log: the leader heard no majority, which is asked before an entry is appended.
+    /// It is not in the log. The leader had no majority, which is checked before appending an
+    /// entry.
     NoQuorum,
-    /// It was not proposed: another replica leads, or this node stops.
+    /// It was not proposed, because another replica leads or this node is stopping.
     NotLeader,
 }
 
-/// The drafts that were taken and are not answered. Each is in the queue, then in a batch in flight.
+/// The admitted drafts that have no response yet. Each is first queued and then part of a batch in
+/// flight.
 #[derive(Debug)]
 pub struct Drafts<T> {
     term: Term,
-    /// Most bytes of one batch.
+    /// The maximum size of a batch, in bytes.
     most: u64,
-    /// Not proposed yet.
+    /// Drafts that have not been proposed yet.
     queue: VecDeque<Work<T>>,
     in_flight: VecDeque<InFlight<T>>,
-    /// How many durable drafts of each topic are in the queue or in flight.
+    /// The number of durable drafts of each topic that are queued or in flight.
     pending: Counts,
     next: u64,
-    /// False until the shard has its first entries, with its rules: until then nothing is judged, all is queued.
+    /// False until the shard has applied its first entries and has its rules. Until then, drafts
+    /// are queued without being checked against the shard.
     is_ready: bool,
-    /// A batch found no majority. Until all others in flight have ended nothing is proposed, or a later draft could be
-    /// placed before one of that batch.
+    /// True if a batch failed for lack of a majority. Nothing is proposed until all batches in
+    /// flight have ended, so that no later draft is stored before a draft of the failed batch.
     lost_majority: bool,
 }
 
 #[derive(Debug)]
 struct InFlight<T> {
     id: BatchId,
-    /// `None`: answered already, since its publisher waits no longer.
+    /// `None` marks a draft that has timed out and already has its response.
     works: Vec<Option<Work<T>>>,
     end: Option<BatchEnd>,
 }
 
 impl<T: Ticket> Drafts<T> {
-    /// Most bytes, by `Draft::cost`, and drafts of one batch. One draft may be larger.
+    /// Maximum bytes (by `Draft::cost`) and number of drafts in a batch. A single draft may be
+    /// larger.
     pub const MAX_BYTES: u64 = 1 << 20;
     pub const MAX_DRAFTS: usize = 1_000;
-    /// Batches that may be in flight: the next fills meanwhile.
+    /// Maximum number of batches in flight. The next batch fills in the meantime.
     const MAX_IN_FLIGHT: usize = 2;
-    /// Longest wait for an end, whatever a publisher says.
+    /// Maximum wait for the result of a batch, regardless of the publishers' timeouts.
     const MAX_WAIT: Duration = Duration::from_secs(60);
 
-    /// Of a leadership in this term. `largest`: bytes of the largest entry that the log takes. Batches stay well
-    /// below, since a draft's cost is not quite what it takes there.
+    /// Creates the state for a leadership in `term`. `largest` is the maximum size of a log entry.
+    /// Batches stay well below it, because a draft's cost only approximates its encoded size.
     pub fn new(term: Term, largest: usize) -> Self {
         Self {
             term,
@@ -92,7 +96,7 @@ impl<T: Ticket> Drafts<T> {
         }
     }
 
-    /// A draft came, or is judged again. `None`: it is in the queue.
+    /// Admits a new or retried draft. Returns `None` if it was queued.
     pub fn admit(
         &mut self,
         mut work: Work<T>,
@@ -100,7 +104,8 @@ impl<T: Ticket> Drafts<T> {
         standing: &Standing,
         shard: &Shard,
     ) -> Option<Decision<T>> {
-        // Here, and not where it is placed: replicas of older releases have to decide alike.
+        // This is normalized here and not on apply, where replicas of older releases must reach the
+        // same result.
         work.draft.expects_empty();
         if work.ticket.must_reroute() || !standing.leads {
             return Some(Decision::Reroute(work));
@@ -121,7 +126,7 @@ impl<T: Ticket> Drafts<T> {
             return Some(refuse(work, refusal).into());
         }
         let refusal = match shard.class_of(topic) {
-            // An earlier draft, taken when the topic was durable, would come after this one (C3).
+            // An earlier draft, admitted while the topic was durable, would be overtaken (C3).
             Class::Ephemeral if self.pending.has(topic) => refusals::class_changing(),
             Class::Ephemeral => return Some(Decision::Ephemeral(work)),
             Class::Durable if !shard.has_room_for_key(&work.draft, self.len()) => {
@@ -137,7 +142,8 @@ impl<T: Ticket> Drafts<T> {
         Some(refuse(work, refusal).into())
     }
 
-    /// The shard has its rules. Returns what was queued until then, to be judged as if it had just come.
+    /// Records that the shard has its rules. Returns the drafts queued until then, which must be
+    /// admitted again.
     pub fn on_shard_ready(&mut self) -> Vec<Work<T>> {
         match std::mem::replace(&mut self.is_ready, true) {
             true => Vec::new(),
@@ -145,13 +151,13 @@ impl<T: Ticket> Drafts<T> {
         }
     }
 
-    /// True once [`Self::on_shard_ready`] was called.
+    /// Returns true once [`Self::on_shard_ready`] has been called.
     pub fn is_ready(&self) -> bool {
         self.is_ready
     }
 
-    /// Takes the next batch out of the queue, if one may be proposed now. Drafts whose publisher waits no longer, and
-    /// those that would overtake them, go to `refused`.
+    /// Takes the next batch from the queue, if one may be proposed now. Drafts that have timed out,
+    /// and those that would overtake them, are added to `refused`.
     pub fn next_batch(
         &mut self,
         now: Duration,
@@ -205,16 +211,18 @@ impl<T: Ticket> Drafts<T> {
         })
     }
 
-    /// A batch has ended. Its drafts are answered by [`Self::next_answers`], in turn.
+    /// Records the result of a batch. [`Self::next_answers`] returns the responses in batch order.
     pub fn record_end(&mut self, id: BatchId, end: BatchEnd) {
         if let Some(batch) = self.in_flight.iter_mut().find(|batch| batch.id == id) {
             batch.end = Some(end);
         }
     }
 
-    /// What is to be done with the drafts of the oldest batch in flight, once it has ended: in the order of proposal,
-    /// so that answers keep it too. Those for ephemeral topics come last. If one of them is rerouted, its publisher
-    /// takes all that it sent later for not placed and sends it again: by then those that were placed are answered.
+    /// Returns the decisions for the oldest batch in flight, once it has ended.
+    ///
+    /// They are in proposal order, except that drafts of ephemeral topics come last. If one of
+    /// those is rerouted, its publisher assumes that all its later drafts were not stored and
+    /// resends them, so the stored ones must have been acknowledged by then.
     pub fn next_answers(&mut self, standing: &Standing) -> Option<Vec<Decision<T>>> {
         let end = self.in_flight.front_mut()?.end.take()?;
         let works = self.in_flight.pop_front()?.works;
@@ -223,7 +231,7 @@ impl<T: Ticket> Drafts<T> {
         }
         let count = works.len();
         Some(match end {
-            // Between commit and here may lie a pause, and another leader's term.
+            // The process may have paused since the commit, and another leader may have taken over.
             BatchEnd::Applied(term, Outcome::Placed(placed))
                 if term == self.term && standing.leads && placed.len() == count =>
             {
@@ -252,7 +260,7 @@ impl<T: Ticket> Drafts<T> {
         })
     }
 
-    /// Answers those that have waited too long.
+    /// Returns the responses for drafts that have timed out.
     pub fn expire(&mut self, now: Duration) -> Vec<Answer<T>> {
         let late = |work: &mut Work<T>| work.deadline <= now;
         let mut expired = Vec::new();
@@ -275,9 +283,12 @@ impl<T: Ticket> Drafts<T> {
         expired
     }
 
-    /// The leadership is over: answers all, those in flight first. `returned`: drafts that came back from the feeds of
-    /// ephemeral topics. What was not proposed is sent to whoever leads now. What was is `unknown`, even if its batch
-    /// is known to have failed: that of an earlier draft may be placed yet, and must not be overtaken.
+    /// Returns responses for all drafts when the leadership ends, those in flight first. `returned`
+    /// holds the drafts that came back from the feeds of ephemeral topics.
+    ///
+    /// Drafts that were not proposed are redirected to the new leader. Proposed drafts are
+    /// `unknown` even if their batch is known to have failed, because an earlier batch may still be
+    /// committed and must not be overtaken.
     pub fn abandon(&mut self, returned: Vec<Work<T>>, redirect: Redirect) -> Vec<Answer<T>> {
         let proposed = self.in_flight.drain(..).flat_map(|batch| batch.works);
         let proposed = proposed.collect();
@@ -292,7 +303,7 @@ impl<T: Ticket> Drafts<T> {
         all
     }
 
-    /// Takes out what was not proposed yet.
+    /// Removes and returns the drafts that have not been proposed.
     pub fn take_queue(&mut self) -> Vec<Work<T>> {
         let queue: Vec<_> = self.queue.drain(..).collect();
         for work in &queue {
@@ -301,12 +312,12 @@ impl<T: Ticket> Drafts<T> {
         queue
     }
 
-    /// True if no batch is between its proposal and its answers.
+    /// Returns true if no proposed batch is waiting for its responses.
     pub fn none_in_flight(&self) -> bool {
         self.in_flight.is_empty()
     }
 
-    /// True if there is something to propose, and it may be.
+    /// Returns true if drafts are queued and a batch may be proposed now.
     pub fn may_propose(&self) -> bool {
         let waits = self.lost_majority && !self.none_in_flight();
         let has_room = self.in_flight.len() < Self::MAX_IN_FLIGHT;
@@ -335,7 +346,7 @@ fn decided<T>(answers: Vec<Answer<T>>) -> Vec<Decision<T>> {
 
 fn unknown<T>(works: Vec<Option<Work<T>>>, why: &str) -> Vec<Answer<T>> {
     let told = |work| {
-        // A planted bug (`core::injected`): what was proposed and has no result is refused as if it had not been.
+        // Injected bug: a proposed draft without a result is reported as definitely not stored.
         let refusal = match bug("B12") {
             true => refusals::too_late(),
             false => refusals::unknown(why),

@@ -1,6 +1,8 @@
-//! One topic in use at its leader: where its messages are, who listens, and what each listener is sent. A listener is
-//! a connection of a node, its own or another one, that passes the messages on to its subscribers. A durable topic is
-//! read from the shard; an ephemeral one has its messages here, and exists without listeners too.
+//! An active topic at its leader: its message source, its listeners, and what each is sent.
+//!
+//! A listener is a link from this or another node, which forwards the messages to its subscribers.
+//! A durable topic is read from the shard. An ephemeral topic keeps its messages here, so its feed
+//! also exists without listeners.
 
 #[cfg(test)]
 mod tests;
@@ -20,43 +22,43 @@ use crate::rule::{Class, Rules};
 use crate::shard::{Shard, Unreadable};
 use crate::trace::Trace;
 
-/// A topic in use. Times are running times of the shard, in ms.
+/// An active topic. Times are running times of the shard, in milliseconds.
 #[derive(Debug)]
 pub struct Feed {
     topic: TopicName,
     listeners: Listeners,
     source: Source,
-    /// As listeners learned it when they attached.
+    /// The policy that listeners received when they attached.
     policy: Policy,
 }
 
-/// Where the messages are.
+/// Where a feed's messages are stored.
 #[derive(Debug)]
 enum Source {
-    /// In the shard, as the topic is durable. All up to `at` was offered to listeners; `epoch` is the topic's then,
-    /// `None` if it did not exist.
+    /// In the shard, for a durable topic. Messages up to `at` were offered to listeners. `epoch` is
+    /// the topic's epoch at that time, or `None` if it did not exist.
     Shard { at: Position, epoch: Option<Epoch> },
-    /// In this value, as the topic is ephemeral.
+    /// In the feed itself, for an ephemeral topic.
     Stream(Box<Ephemeral>),
 }
 
-/// A feed that nobody would miss.
+/// Indicates that a feed can be dropped.
 #[derive(Clone, Copy, Debug)]
 pub struct Unused {
-    /// Where the stream of an ephemeral topic goes on, should somebody use it again.
+    /// Where an ephemeral stream resumes if it is used again.
     pub resume_at: Option<Trace>,
 }
 
-/// What a look at the shard has found.
+/// The result of checking the shard for new messages.
 #[derive(Debug, Default)]
 pub struct Look {
     pub notices: Vec<Notice>,
-    /// There may be more: look again.
+    /// True if there may be more messages, so the caller should check again.
     pub more: bool,
 }
 
 impl Feed {
-    /// Follows a durable topic, which need not exist yet.
+    /// Creates the feed of a durable topic, which need not exist yet.
     pub fn durable(topic: TopicName, shard: &Shard) -> Self {
         Self {
             listeners: Listeners::default(),
@@ -69,7 +71,7 @@ impl Feed {
         }
     }
 
-    /// Holds an ephemeral topic.
+    /// Creates the feed of an ephemeral topic.
     pub fn ephemeral(topic: TopicName, stream: Ephemeral) -> Self {
         Self {
             topic,
@@ -90,7 +92,8 @@ impl Feed {
         &self.listeners
     }
 
-    /// Begins an attachment after a position, or at the head. An error: there is nothing to attach to.
+    /// Starts an attachment after a position, or at the head. Fails if there is no stream to attach
+    /// to.
     pub fn attach(
         &mut self,
         who: Listener,
@@ -116,8 +119,10 @@ impl Feed {
         Ok(self.listeners.attach(who, after, &state, page))
     }
 
-    /// Offers what has come to a durable topic since the last look: first `placed`, the messages that were applied since
-    /// then, as the shard may have dropped them again; then what it has beyond.
+    /// Offers the new messages of a durable topic to its listeners.
+    ///
+    /// `placed` holds the messages applied since the last call. They are offered first, because the
+    /// shard may already have trimmed them. Any further messages are read from the shard.
     pub fn look(&mut self, shard: &Shard, placed: Vec<Arc<Message>>) -> Look {
         let Source::Shard { at, epoch } = &mut self.source else {
             return Look::default();
@@ -134,7 +139,8 @@ impl Feed {
         let page = shard.page(&self.topic, *at, limit, Run::MAX_BYTES);
         let page = match page {
             Ok(page) if is_same_stream && goes_on(&page, *at) => page,
-            // Deleted, made anew or damaged: listeners attach again, and learn there what they have missed.
+            // The topic was deleted, recreated or damaged. Listeners attach again and learn then
+            // what they missed.
             other => {
                 *at = other.map_or(*at, |page| page.head);
                 look.notices.extend(self.end_all(&Ended::StreamEnded));
@@ -153,7 +159,7 @@ impl Feed {
         look
     }
 
-    /// Sequences a draft of an ephemeral topic; `None` if it is none any more.
+    /// Appends a draft to an ephemeral topic. Returns `None` if the feed is durable.
     pub fn publish(
         &mut self,
         draft: &Draft,
@@ -169,7 +175,7 @@ impl Feed {
         Some((appended, notices))
     }
 
-    /// True if these are the rules of an ephemeral topic as it was last told.
+    /// Returns true if the topic is ephemeral and currently has these rules.
     pub fn goes_by(&self, rules: &Rules) -> bool {
         match &self.source {
             Source::Stream(stream) => stream.rules() == rules,
@@ -177,7 +183,7 @@ impl Feed {
         }
     }
 
-    /// What an ephemeral topic retains.
+    /// Returns the history of an ephemeral topic.
     pub fn history(&self) -> Option<&History> {
         match &self.source {
             Source::Stream(stream) => Some(stream.history()),
@@ -185,7 +191,7 @@ impl Feed {
         }
     }
 
-    /// The messages of an ephemeral topic, without those that are too old by now.
+    /// Returns the stream of an ephemeral topic, after dropping expired messages.
     pub fn stream(&mut self, now_ms: u64) -> Option<&Ephemeral> {
         match &mut self.source {
             Source::Stream(stream) => {
@@ -196,8 +202,8 @@ impl Feed {
         }
     }
 
-    /// The topic's rules have changed. Listeners learn its policy when they attach, so if that changes they are sent
-    /// away to attach again.
+    /// Applies new rules. Listeners receive the policy only when they attach, so a change of policy
+    /// ends their attachments.
     pub fn on_rules(&mut self, rules: Rules, now_ms: u64) -> Vec<Notice> {
         let policy = Policy::from(&rules);
         if let Source::Stream(stream) = &mut self.source {
@@ -209,7 +215,8 @@ impl Feed {
         }
     }
 
-    /// Drops so many bytes of an ephemeral topic; how many messages that were.
+    /// Frees `bytes` of an ephemeral topic. Returns the number of messages dropped, and the notices
+    /// for listeners that now lag.
     pub fn give_back(&mut self, bytes: u64) -> (u64, Vec<Notice>) {
         match &mut self.source {
             Source::Stream(stream) => {
@@ -221,17 +228,18 @@ impl Feed {
         }
     }
 
-    /// Sends all listeners away; they attach again, here or at another leader.
+    /// Ends all attachments. The listeners attach again, here or at another leader.
     pub fn end_all(&mut self, why: &Ended) -> Vec<Notice> {
         self.listeners.end_all(why)
     }
 
-    /// Removes a listener; false if it was none.
+    /// Removes a listener. Returns false if it was not attached.
     pub fn detach(&mut self, who: Listener) -> bool {
         self.listeners.detach(who)
     }
 
-    /// `Some` if the feed may be dropped: nobody listens, and an ephemeral topic retains nothing.
+    /// Returns `Some` if the feed can be dropped: it has no listeners and, if ephemeral, retains
+    /// nothing.
     pub fn unused(&mut self, now_ms: u64) -> Option<Unused> {
         let resume_at = match self.stream(now_ms) {
             Some(stream) if !stream.is_spent() => return None,
@@ -242,13 +250,14 @@ impl Feed {
     }
 }
 
-/// True if a page continues the stream after `at`, but for messages that were dropped by the topic's rules.
+/// Returns true if the page continues the stream after `at`, apart from trimmed messages.
 fn goes_on(page: &Page, at: Position) -> bool {
     let is_trimmed = |reason: GapReason| matches!(reason, GapReason::Trimmed(_));
     page.head >= at && page.gap.is_none_or(|gap| is_trimmed(gap.reason))
 }
 
-/// Those of the messages that follow `at`, without a hole. `epoch`: the topic's so far; if it had none, it may begin.
+/// Returns the messages that follow `at` without a hole. `epoch` is the topic's epoch so far. If it
+/// is `None`, the messages may start a new stream.
 fn following(
     mut placed: Vec<Arc<Message>>,
     at: Position,
@@ -269,7 +278,7 @@ fn following(
     placed
 }
 
-/// How a durable topic stands, with the page after a position.
+/// Reads the state of a durable topic and the page after `after`.
 fn read(
     shard: &Shard,
     topic: &TopicName,

@@ -1,30 +1,34 @@
-//! Handing a shard to another replica, the successor. At first it is only wanted, and all goes on as usual, until it lacks
-//! few entries. Then new drafts and attachments are held, the batches in flight end, and the successor is asked to stand
-//! for election. What was held goes to whoever leads then; if that is still this replica, it is judged here.
+//! Transfers the leadership of a shard to another replica, the successor.
+//!
+//! The leader serves as usual until the successor has nearly caught up. It then holds new drafts
+//! and attachments, waits for the batches in flight, and asks the successor to stand for election.
+//! Held requests go to the new leader, or are served here if the transfer fails.
 
 use std::time::Duration;
 
 use super::waiting::{Request, Waiting};
 use crate::id::ReplicaId;
 
-/// When drafts begin to be held, the successor lacks fewer entries than this: about what is in flight. Whoever calls
-/// [`Handover::begin`] checks it.
+/// The successor must lag by fewer entries than this, roughly the number in flight, before drafts
+/// are held. The caller of [`Handover::begin`] checks this.
 pub const MAX_BEHIND: u64 = 64;
-/// How long a successor is wanted that lacks more.
+/// How long to wait for a successor to catch up.
 const WANTED_WITHIN: Duration = Duration::from_secs(2);
-/// How long the batches in flight may take to be applied and to reach the successor; then this replica goes on leading.
+/// How long the batches in flight may take to be applied and reach the successor. After that, this
+/// replica continues to lead.
 const SETTLE_WITHIN: Duration = Duration::from_millis(300);
-/// How long the successor may take to win its election; then this replica goes on, if it still leads.
+/// How long the successor may take to win its election. After that, this replica continues if it
+/// still leads.
 const TAKE_WITHIN: Duration = Duration::from_secs(5);
-/// No handover is tried for so long after one that failed.
+/// How long to wait after a failed handover before trying another.
 const REST: Duration = Duration::from_secs(1);
 
-/// Whether the shard is handed over, and how far that is.
+/// The state of a leadership transfer.
 #[derive(Clone, Debug)]
 pub struct Handover<R> {
-    /// The successor, while it lacks too much, and until when that is waited for.
+    /// The requested successor while it catches up, and the deadline for that.
     wanted: Option<(ReplicaId, Duration)>,
-    /// None is tried before this.
+    /// No handover starts before this time.
     not_before: Duration,
     under_way: Option<UnderWay<R>>,
 }
@@ -40,20 +44,20 @@ struct UnderWay<R> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Batches are in flight.
+    /// Waiting for the batches in flight.
     Settling,
-    /// The successor is sent the last entries, and then asked to stand for election.
+    /// Sending the last entries to the successor, and then asking it to stand for election.
     Asking,
-    /// It was asked.
+    /// Waiting for the successor to be elected.
     Asked,
 }
 
-/// A handover that has ended, well or not.
+/// A handover that has succeeded or failed.
 #[derive(Clone, Debug)]
 pub struct Finished<R> {
     pub successor: ReplicaId,
     pub took: Duration,
-    /// What was held, in the order in which it came.
+    /// The held requests, in order of arrival.
     pub held: Vec<R>,
 }
 
@@ -68,12 +72,13 @@ impl<R> Default for Handover<R> {
 }
 
 impl<R: Request> Handover<R> {
-    /// This replica should take over, as soon as it lacks few entries.
+    /// Requests that `successor` take over as soon as it has nearly caught up.
     pub fn want(&mut self, now: Duration, successor: ReplicaId) {
         self.wanted = Some((successor, now + WANTED_WITHIN));
     }
 
-    /// Who is wanted as successor now; `None` as well while a handover is under way or has just failed.
+    /// Returns the requested successor. Returns `None` while a handover is in progress or has just
+    /// failed.
     pub fn wanted(&mut self, now: Duration) -> Option<ReplicaId> {
         let is_free = !self.is_under_way();
         self.wanted = self.wanted.filter(|(_, until)| *until > now && is_free);
@@ -81,7 +86,8 @@ impl<R: Request> Handover<R> {
         Some(successor)
     }
 
-    /// The successor lacks fewer than [`MAX_BEHIND`] entries: from now on drafts are held. `queued` were not proposed yet.
+    /// Starts holding drafts, once the successor lags by fewer than [`MAX_BEHIND`] entries.
+    /// `queued` are the drafts that have not been proposed.
     pub fn begin(&mut self, now: Duration, successor: ReplicaId, queued: impl Iterator<Item = R>) {
         self.wanted = None;
         let mut held = Waiting::default();
@@ -99,7 +105,7 @@ impl<R: Request> Handover<R> {
         self.under_way.is_some()
     }
 
-    /// Keeps a request until it is known who leads; returns it if no handover is under way.
+    /// Holds a request until the leader is known. Returns it if no handover is in progress.
     pub fn hold(&mut self, request: R) -> Result<(), R> {
         match &mut self.under_way {
             Some(under_way) => {
@@ -110,21 +116,21 @@ impl<R: Request> Handover<R> {
         }
     }
 
-    /// Drops held requests of which `which` is true.
+    /// Drops the held requests that match `which`.
     pub fn withdraw(&mut self, which: impl FnMut(&R) -> bool) {
         if let Some(under_way) = &mut self.under_way {
             under_way.held.take_if(which);
         }
     }
 
-    /// True if the successor is to be asked as soon as no batch is in flight.
+    /// Returns true if the handover is waiting for the batches in flight.
     pub fn is_settling(&self) -> bool {
         let under_way = self.under_way.as_ref();
         under_way.is_some_and(|one| one.step == Step::Settling)
     }
 
-    /// Whom to ask now to take over, and how long it may take to receive the last entries. Once, when no batch is in
-    /// flight any more.
+    /// Returns the replica to ask to take over, and how long it may take to receive the last
+    /// entries. Returns `Some` only once, when no batch is in flight any more.
     pub fn ask(&mut self, now: Duration, none_in_flight: bool) -> Option<(ReplicaId, Duration)> {
         if !self.is_settling() || !none_in_flight {
             return None;
@@ -135,7 +141,7 @@ impl<R: Request> Handover<R> {
         Some((under_way.successor, within))
     }
 
-    /// The successor was asked. Returns it, and how long it took until then.
+    /// Records that the successor was asked. Returns it and the time since the handover began.
     pub fn asked(&mut self, now: Duration) -> Option<(ReplicaId, Duration)> {
         let under_way = self.under_way.as_mut()?;
         under_way.step = Step::Asked;
@@ -144,27 +150,29 @@ impl<R: Request> Handover<R> {
         Some((under_way.successor, took))
     }
 
-    /// Takes out what was held for too long.
+    /// Removes and returns the held requests that have timed out.
     pub fn expire(&mut self, now: Duration) -> Vec<R> {
         let under_way = self.under_way.as_mut();
         under_way.map_or_else(Vec::new, |under_way| under_way.held.expire(now))
     }
 
-    /// True if this replica has to go on leading: batches did not end in time, or the successor does not take over.
+    /// Returns true if the handover has timed out, because batches did not end or the successor did
+    /// not take over.
     pub fn is_late(&self, now: Duration) -> bool {
         let under_way = self.under_way.as_ref();
-        // While it is being asked, whoever asks says that it took too long.
+        // During `Asking`, the caller that makes the request reports the timeout.
         under_way.is_some_and(|one| one.until <= now && one.step != Step::Asking)
     }
 
-    /// This replica goes on leading: what was held is judged as if it had just come.
+    /// Aborts the handover. This replica continues to lead, and the held requests must be admitted
+    /// again.
     pub fn give_up(&mut self, now: Duration) -> Option<Finished<R>> {
         let over = self.end(now)?;
         self.not_before = now + REST;
         Some(over)
     }
 
-    /// The leadership is over: what was held goes to whoever leads now.
+    /// Finishes the handover when the leadership ends. The held requests go to the new leader.
     pub fn end(&mut self, now: Duration) -> Option<Finished<R>> {
         let mut under_way = self.under_way.take()?;
         Some(Finished {

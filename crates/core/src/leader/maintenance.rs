@@ -1,41 +1,43 @@
-//! What a leader proposes of its own accord: the shard's first entry, feature levels, rules, epochs for ephemeral topics,
-//! ticks (log entries by which all replicas drop what is too old), and trims to the shard's share of memory. One at a
-//! time, the most urgent first.
+//! The commands that a leader proposes by itself, one at a time and the most urgent first.
+//!
+//! These are the shard's first entry, feature levels, rules, epochs for ephemeral topics, ticks
+//! (log entries that make all replicas drop expired data), and trims to the shard's memory share.
 
 use std::time::Duration;
 
 use crate::rule::RuleTable;
 use crate::shard::{Command, Secret, Shard, Ticks};
 
-/// How often the cluster's metadata is told that the shard has its first entry, until it knows.
+/// How often the leader reports that the shard has its first entry, until the metadata records it.
 const BEGUN_EVERY: Duration = Duration::from_secs(5);
-/// A trim goes below the shard's share by this part of it, so that not every new message costs another trim.
+/// A trim frees an extra 1/N of the share, so that not every new message causes another trim.
 const SPARE: u64 = 32;
 
-/// What the cluster's metadata asks of a shard now.
+/// The state that a shard should have according to the cluster's metadata.
 #[derive(Clone, Copy, Debug)]
 pub struct Wanted<'a> {
-    /// Feature level: which commands all nodes understand.
+    /// The feature level, which determines the commands that all nodes understand.
     pub level: u32,
     pub rules: &'a RuleTable,
-    /// Bytes it may retain, its ephemeral streams too.
+    /// The bytes that the shard may retain, including its ephemeral streams.
     pub share: u64,
-    /// Epochs to set aside for ephemeral streams; 0: there are enough.
+    /// The number of epochs to reserve for ephemeral streams, or 0 if there are enough.
     pub epochs: u32,
 }
 
-/// What the ephemeral topics of a shard retain, which is in the leader's memory alone.
+/// The memory use of a shard's ephemeral topics, which only the leader holds.
 pub trait Streams {
     fn bytes(&self) -> u64;
-    /// The size class of the largest of them, then all their bytes; compared with [`Shard::weight`].
+    /// Returns the size class of the largest topic and the total bytes, for comparison with
+    /// [`Shard::weight`].
     fn weight(&self, share: u64) -> (u32, u64);
 }
 
-/// What is to be done now.
+/// The next maintenance action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Due {
     Propose(Command),
-    /// The largest ephemeral topics are to drop so many bytes. `share` is that of the whole shard.
+    /// The largest ephemeral topics must free `bytes`. `share` is the share of the whole shard.
     GiveBack {
         bytes: u64,
         share: u64,
@@ -45,27 +47,27 @@ pub enum Due {
 /// Chooses what is proposed next.
 #[derive(Clone, Debug, Default)]
 pub struct Maintenance {
-    /// A proposal is in flight.
+    /// True while a proposal is in flight.
     is_out: bool,
-    /// The last one failed, and [`Self::on_tick`] was not called since.
+    /// True if the last proposal failed and [`Self::on_tick`] has not been called since.
     rests: bool,
     ticks: Ticks,
     tell_at: Duration,
 }
 
 impl Maintenance {
-    /// The timer of the leader's actor has fired: what failed may be tried again.
+    /// Allows a failed proposal to be retried. The leader's actor calls this on its timer.
     pub fn on_tick(&mut self) {
         self.rests = false;
     }
 
-    /// The proposal in flight has ended.
+    /// Records that the proposal in flight has ended.
     pub fn on_ended(&mut self, failed: bool) {
         self.is_out = false;
         self.rests |= failed;
     }
 
-    /// True if the cluster is to be told now that the shard has begun.
+    /// Returns true if the leader should now report to the cluster that the shard has begun.
     pub fn tells_begun(&mut self, now: Duration, is_known: bool, shard: &Shard) -> bool {
         let tells = !is_known && now >= self.tell_at && shard.begun();
         if tells {
@@ -74,8 +76,10 @@ impl Maintenance {
         tells
     }
 
-    /// The most urgent of all that is due; nothing while a proposal is in flight or has just failed. `running_ms` is the
-    /// time that replicas agree on by the log. `begin` draws the first epoch counter and the shard's secret.
+    /// Returns the most urgent action, or `None` while a proposal is in flight or has just failed.
+    ///
+    /// `running_ms` is the time that replicas agree on through the log. `begin` generates the
+    /// initial epoch counter and the shard's secret.
     pub fn next(
         &mut self,
         now: Duration,
@@ -106,7 +110,8 @@ impl Maintenance {
         } else {
             match over_share(wanted.share, streams, shard) {
                 Some(Due::Propose(command)) => command,
-                // One tick drops a bounded number of messages. If more are due, trims still come between.
+                // One tick drops a bounded number of messages. Further ticks come last, so that
+                // they cannot starve trims.
                 None if self.ticks.go_on(shard) => Command::Tick,
                 other @ (Some(Due::GiveBack { .. }) | None) => return other,
             }
@@ -116,8 +121,9 @@ impl Maintenance {
     }
 }
 
-/// What brings a shard back to its share of memory, if it is beyond it: the largest topics lose their oldest messages,
-/// durable ones by an entry, ephemeral ones at once.
+/// Returns the action that brings a shard back within its memory share, if it exceeds it. The
+/// largest topics lose their oldest messages: durable ones through a log entry, ephemeral ones
+/// directly.
 fn over_share(share: u64, streams: &dyn Streams, shard: &Shard) -> Option<Due> {
     let all = shard.bytes().saturating_add(streams.bytes());
     let excess = all.checked_sub(share).filter(|excess| *excess > 0)?;
@@ -125,7 +131,7 @@ fn over_share(share: u64, streams: &dyn Streams, shard: &Shard) -> Option<Due> {
     if streams.weight(share) > shard.weight(share) {
         return Some(Due::GiveBack { bytes, share });
     }
-    // At most half at once: by then ephemeral topics may be the larger ones.
+    // Trim at most half at once, because ephemeral topics may be the larger ones after that.
     let keep = shard.bytes() - bytes.min(shard.bytes().div_ceil(2));
     shard.trim_for(keep, share).map(Due::Propose)
 }

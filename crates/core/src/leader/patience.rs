@@ -1,25 +1,27 @@
-//! When a leader that hears no majority sends its listeners away: another replica may lead by now. Who goes on listening
-//! here would miss what that one places, and could not tell it from a quiet topic.
+//! Decides when a leader that has lost its majority detaches its listeners.
+//!
+//! Another replica may be leading by then. A listener that stayed would miss the new leader's
+//! messages and could not tell that from a quiet topic.
 
 use std::time::Duration;
 
-/// So long after a leader has missed its majority, which it notices after an election timeout.
+/// How long listeners stay after the leader notices the loss, which takes an election timeout.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How long listeners stay at a leader without a majority.
+/// Tracks how long a leader has been without a majority.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ListenerPatience {
-    /// It hears a majority.
+    /// The leader is in contact with a majority.
     #[default]
     Calm,
-    /// It has heard none since then.
+    /// The leader has had no majority since this time.
     Waits(Duration),
-    /// For so long that its listeners were sent away.
+    /// The timeout has passed, and the listeners were detached.
     Over,
 }
 
 impl ListenerPatience {
-    /// True if the listeners are to be sent away now.
+    /// Updates the state. Returns true if the listeners must be detached now.
     pub fn update(&mut self, now: Duration, is_heard: bool) -> bool {
         let before = *self;
         *self = match before {

@@ -1,21 +1,23 @@
-//! Requests that wait at a leader, in the order in which they came: in [`ActiveTopics`](super::ActiveTopics) until the
-//! topic can have a feed, in [`Handover`](super::Handover) until it is known who leads. Drafts that wait for their batch
-//! are in [`Drafts`](super::Drafts).
+//! A queue of requests that wait at a leader, in order of arrival.
+//!
+//! Requests wait in [`ActiveTopics`](super::ActiveTopics) until their topic can have a feed, and in
+//! [`Handover`](super::Handover) until the leader is known. Drafts that wait for a batch are in
+//! [`Drafts`](super::Drafts).
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use crate::name::TopicName;
 
-/// Something that may have to wait.
+/// A request that may have to wait.
 pub trait Request {
-    /// The topic, if this is a draft.
+    /// Returns the topic if the request is a draft.
     fn draft_topic(&self) -> Option<&TopicName>;
-    /// True if whoever sent it waits no longer.
+    /// Returns true if the sender's deadline has passed.
     fn is_expired(&self, now: Duration) -> bool;
 }
 
-/// How many drafts there are of each topic.
+/// The number of drafts of each topic.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Counts(HashMap<TopicName, usize>);
 
@@ -24,7 +26,7 @@ impl Counts {
         *self.0.entry(topic.clone()).or_default() += 1;
     }
 
-    /// One less, if there are any.
+    /// Decrements the topic's count, unless it is zero.
     pub(super) fn remove(&mut self, topic: &TopicName) {
         if let Some(count) = self.0.get_mut(topic) {
             *count -= 1;
@@ -43,11 +45,12 @@ impl Counts {
     }
 }
 
-/// Requests that wait. Bounded from outside: each draft and each attachment holds a permit as long as it exists.
+/// The waiting requests. The caller bounds the queue: each draft and attachment holds a permit for
+/// as long as it exists.
 #[derive(Clone, Debug)]
 pub struct Waiting<R> {
     all: Vec<R>,
-    /// Drafts among them.
+    /// The number of drafts in `all`, by topic.
     drafts: Counts,
 }
 
@@ -68,8 +71,8 @@ impl<R: Request> Waiting<R> {
         self.all.push(request);
     }
 
-    /// True if a draft of the topic waits: one that comes later must wait behind it (C3), whether or not there is
-    /// anything left to wait for.
+    /// Returns true if a draft of the topic is waiting. A later draft must then wait behind it
+    /// (C3), even if the cause of the wait is gone.
     pub fn has_draft_of(&self, topic: &TopicName) -> bool {
         self.drafts.has(topic)
     }
@@ -78,18 +81,18 @@ impl<R: Request> Waiting<R> {
         self.all.is_empty()
     }
 
-    /// Takes all out, to be judged again in their order.
+    /// Removes and returns all requests, to be retried in order.
     pub fn take(&mut self) -> Vec<R> {
         self.drafts.clear();
         std::mem::take(&mut self.all)
     }
 
-    /// Takes out those for which nobody waits any more.
+    /// Removes and returns the requests that have timed out.
     pub fn expire(&mut self, now: Duration) -> Vec<R> {
         self.take_if(|request| request.is_expired(now))
     }
 
-    /// Takes out those of which `which` is true.
+    /// Removes and returns the requests that match `which`.
     pub fn take_if(&mut self, mut which: impl FnMut(&R) -> bool) -> Vec<R> {
         let gone: Vec<R> = self.all.extract_if(.., |request| which(request)).collect();
         for topic in gone.iter().filter_map(R::draft_topic) {

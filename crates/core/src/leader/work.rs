@@ -1,4 +1,4 @@
-//! A draft at its leader, and what can become of it.
+//! A draft at its leader, and its possible outcomes.
 
 use std::time::Duration;
 
@@ -11,21 +11,23 @@ use crate::receipt::{Reached, Receipt, Refusal};
 use crate::rule::Class;
 use crate::shard::DraftOutcome;
 
-/// The right to answer a draft, and what is known of the others that its publisher has sent. Those of one topic are
-/// placed in the order in which they were sent (C3).
+/// The handle for responding to a draft. It also knows about the publisher's other drafts, because
+/// those of one topic are stored in the order in which they were sent (C3).
 pub trait Ticket {
-    /// True if an earlier draft of its run (see [`PublishRequest`](crate::link::PublishRequest)) was sent on to
-    /// another leader: then it must be, too, or it would overtake that one.
+    /// Returns true if an earlier draft of the same run (see
+    /// [`PublishRequest`](crate::link::PublishRequest)) was rerouted. This one must then be
+    /// rerouted too, or it would overtake the earlier one.
     fn must_reroute(&self) -> bool;
-    /// Refuses a draft if an earlier one of its topic was refused and not sent again yet: it would overtake that one
-    /// (see [`Holds`](crate::holds::Holds)).
+    /// Refuses the draft if it would overtake an earlier one of its topic that was refused and has
+    /// not been resent (see [`Holds`](crate::holds::Holds)).
     fn check_order(&self) -> Result<(), Refusal>;
-    /// This draft is about to be refused: from now on `check_order` refuses the later ones of its topic.
+    /// Records that the draft is being refused, so that `check_order` refuses later ones of its
+    /// topic.
     fn refuse_later(&self, refusal: &Refusal);
-    /// The draft is about to be proposed. If its ticket is dropped from now on, the publisher is told that the outcome
-    /// is unknown.
+    /// Records that the draft is being proposed. If the ticket is dropped after this, the publisher
+    /// receives an unknown outcome.
     fn propose(&mut self);
-    /// The log has no place for it after all: a dropped ticket is harmless again.
+    /// Records that the draft was not stored after all, which undoes the effect of `propose`.
     fn not_placed(&mut self);
 }
 
@@ -34,13 +36,13 @@ pub trait Ticket {
 pub struct Work<T> {
     pub draft: Draft,
     pub ticket: T,
-    /// Monotonic time at which it came, and until which its publisher waits.
+    /// When the draft arrived and when its publisher stops waiting, in monotonic time.
     pub arrived: Duration,
     pub deadline: Duration,
 }
 
 impl<T> Work<T> {
-    /// The draft as it is judged now: its key is older by the time it has waited at this leader.
+    /// Returns a copy of the draft whose key age includes the time spent at this leader.
     pub fn aged(&self, now: Duration) -> Draft {
         let mut draft = self.draft.clone();
         draft.key_age_ms = self.key_age_ms(now);
@@ -57,33 +59,35 @@ impl<T> Work<T> {
     }
 }
 
-/// Whether a leadership may act for its shard. Asked again after every wait, since another replica may lead by then.
+/// Whether a leader may act for its shard. It is checked again after every wait, because another
+/// replica may have taken over.
 #[derive(Clone, Copy, Debug)]
 pub struct Standing {
-    /// The replica leads in the term of the leadership.
+    /// True if the replica still leads in the same term.
     pub leads: bool,
-    /// A majority of the replicas answers it, and their state is the same as its own: else it serves nobody.
+    /// True if a majority of the replicas responds and has the same state as the leader. Otherwise
+    /// the leader serves no requests.
     pub has_majority: bool,
-    /// Why it has no majority: replicas answer, but their digests of the state differ.
+    /// True if the majority is missing because replicas respond with different state digests.
     pub replicas_differ: bool,
-    /// The disks of a majority have room for more.
+    /// True if a majority has free disk space.
     pub has_room: bool,
 }
 
-/// What a publisher is to be told.
+/// The response to a publisher.
 #[derive(Clone, Debug)]
 pub struct Answer<T> {
     pub work: Work<T>,
     pub verdict: Verdict,
 }
 
-/// What is to be done with a draft.
+/// What to do with a draft.
 #[derive(Clone, Debug)]
 pub enum Decision<T> {
     Answer(Answer<T>),
-    /// Send it to the leader that there is now.
+    /// Redirect it to the current leader.
     Reroute(Work<T>),
-    /// Its topic is ephemeral: it is for the topic's [`Feed`](super::Feed), which has the messages in memory.
+    /// Pass it to the [`Feed`](super::Feed) of its topic, which is ephemeral.
     Ephemeral(Work<T>),
 }
 
@@ -93,7 +97,8 @@ impl<T> From<Answer<T>> for Decision<T> {
     }
 }
 
-/// What a publisher is told of an outcome; `None`: the topic is ephemeral, and its feed takes the draft.
+/// Converts an outcome into the verdict for the publisher. Returns `None` if the topic is
+/// ephemeral, so that its feed must take the draft.
 pub fn verdict(topic: &TopicName, outcome: &DraftOutcome, class: Class) -> Option<Verdict> {
     let (position, duplicate, dedup_remaining_ms) = match *outcome {
         DraftOutcome::Placed {

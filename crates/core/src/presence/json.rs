@@ -1,13 +1,15 @@
-//! Lists, changes and answers as JSON. They are put together from texts that were checked where they came in, so this
-//! needs no library: ids have no control characters, and data is JSON already.
+//! Encodes member lists, changes and query responses as JSON.
+//!
+//! All parts were validated on input, so no JSON library is needed: IDs have no control characters,
+//! and data is already JSON.
 
 use super::{Counts, MemberData, MemberId, MemberList};
 use crate::name::TopicName;
 
-/// A member, borrowed.
+/// A borrowed member ID and its data.
 pub(super) type Named<'a> = (&'a MemberId, Option<&'a MemberData>);
 
-/// What differs between two lists.
+/// The difference between two member lists.
 #[derive(Debug, Default)]
 pub(super) struct Change<'a> {
     pub(super) joined: Vec<Named<'a>>,
@@ -20,7 +22,7 @@ impl Change<'_> {
         self.joined.is_empty() && self.updated.is_empty() && self.left.is_empty()
     }
 
-    /// The payload of `$change`.
+    /// Returns the payload of a `$change` message.
     pub(super) fn json(&self, counts: Option<Counts>, partial: bool) -> String {
         let mut out = format!("{{{}", heading(counts, partial));
         for (name, members) in [("joined", &self.joined), ("updated", &self.updated)] {
@@ -36,7 +38,7 @@ impl Change<'_> {
     }
 }
 
-/// The payload of `$members`.
+/// Returns the payload of a `$members` message.
 pub(super) fn list<'a>(
     counts: Option<Counts>,
     partial: bool,
@@ -48,7 +50,7 @@ pub(super) fn list<'a>(
 }
 
 impl MemberList {
-    /// As `GET /v1/members` answers.
+    /// Returns the response body of `GET /v1/members`.
     pub fn json(&self, topic: &TopicName) -> String {
         let mut out = "{\"topic\":".to_owned();
         put_string(&mut out, topic.as_str());

@@ -1,6 +1,9 @@
-//! What is said on a presence link. Each node has one to every node, itself included: whoever leads a shard asks on it, so
-//! nobody has to look for a leader, and a new one learns that a node has nobody, too. A link delivers in order and once, or
-//! it ends; all that was claimed on it is lost with it, and claimed anew on the next one.
+//! The messages on a presence link.
+//!
+//! Each node has a link to every node, including itself. Shard leaders send their requests over it,
+//! so no node has to look for a leader, and a new leader also learns which nodes have no members. A
+//! link delivers messages once and in order, or it ends. Its claims are then lost, and are sent
+//! again on the next link.
 
 use std::time::Duration;
 
@@ -8,55 +11,59 @@ use super::{MemberData, MemberId};
 use crate::id::ShardId;
 use crate::name::TopicName;
 
-/// Each end says something at least so often.
+/// Each end sends a message at least this often.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
-/// After so much silence a leader ends the link: the lease of all that was claimed on it.
+/// The leader's end closes a link that is silent for this long. It is the lease on all claims made
+/// on the link.
 pub const LEASE: Duration = Duration::from_secs(5);
-/// After so much silence the other end opens another one.
+/// The other end opens a new link after this much silence.
 pub const PATIENCE: Duration = Duration::from_secs(3);
 
-/// One node's answer to one question of a leader, with all changes that follow. A leader's node never gives a number twice.
+/// Identifies one node's response to one request of a leader, including all later changes. A
+/// leader's node never reuses a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claimant(pub u64);
 
-/// What the node of leaders says.
+/// A message from the node that leads shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// Claim all of this shard, and then what changes. It takes the place of an earlier question with another number.
+    /// Requests all claims in this shard, followed by changes. It replaces an earlier request with
+    /// a different number.
     Ask(ShardId, Claimant),
-    /// The shard is not led here any more.
+    /// This node no longer leads the shard.
     Stop(ShardId),
     Heartbeat,
 }
 
-/// What the node of connections says.
+/// A message from the node that holds the connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Report {
     Claims(Claims),
     Heartbeat,
 }
 
-/// Some claims in one shard.
+/// A batch of claims in one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claims {
     pub shard: ShardId,
     pub claimant: Claimant,
     pub claims: Vec<Claim>,
-    /// With the last of what the node had when it was asked: for how many ms more people may come back who were connected to it
-    /// before it was restarted.
+    /// Set on the last batch of the initial state. It gives the milliseconds for which clients that
+    /// were connected before the node restarted may still return.
     pub complete: Option<u64>,
 }
 
-/// How somebody stands at a node now. Times are relative, since no two nodes have one clock.
+/// The current state of a member, or of a topic's guests, at one node. Times are relative, because
+/// nodes do not share a clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Claim {
     Member(TopicName, MemberClaim),
-    /// So many are connected.
+    /// The number of connected guests.
     Guests(TopicName, u32),
 }
 
 impl Claim {
-    /// The topic that was joined.
+    /// Returns the topic that was joined.
     pub fn topic(&self) -> &TopicName {
         match self {
             Self::Member(topic, _) | Self::Guests(topic, _) => topic,
@@ -64,17 +71,18 @@ impl Claim {
     }
 }
 
-/// How a member stands at a node.
+/// The state of a member at one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberClaim {
     pub id: MemberId,
-    /// It has a connection.
+    /// True if the member has a connection.
     pub connected: bool,
-    /// Without one: how much of its grace is left. 0: it has said that it leaves, which ends a grace at other nodes, too.
+    /// The remaining grace period of a member without a connection. 0 means that it left
+    /// explicitly, which also ends its grace periods at other nodes.
     pub grace_ms: u64,
-    /// For how long a poll of it holds, whatever becomes of connections and nodes.
+    /// How long a poll keeps the member present, regardless of connections and node failures.
     pub stays_ms: u64,
     pub data: Option<MemberData>,
-    /// The youngest data wins, under every leader.
+    /// The age of `data`. The newest data wins, under every leader.
     pub data_age_ms: u64,
 }

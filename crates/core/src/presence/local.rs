@@ -1,5 +1,7 @@
-//! Who is here by the connections of this node, and what each leader that has asked is still to be told. What waits for a
-//! leader is only *who* has changed: a claim says how that one stands when it leaves, so a slow link gathers changes.
+//! The members connected to this node, and the claims still to be sent to each leader.
+//!
+//! Only the identity of a changed member is queued. Its claim is built from the current state when
+//! it is sent, so a slow link coalesces changes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -9,43 +11,45 @@ use super::{GRACE_MS, MemberData, Who, set_at};
 use crate::id::{NodeId, ShardId};
 use crate::name::TopicName;
 
-/// What a row takes beside its texts.
+/// The memory overhead of a row, excluding its strings.
 const ROW: u64 = 256;
-/// Bytes of rows that are claimed at a time: a thousand at most.
+/// The bytes of rows in one batch of claims, which is at most about a thousand rows.
 const BATCH: u64 = 256 << 10;
 
-/// Somebody in a topic.
+/// A member, or the guests, of one topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Visit {
-    /// That of the topic's `$members`.
+    /// The shard of the topic's `$members` topic.
     pub shard: ShardId,
     pub topic: TopicName,
     pub who: Who,
 }
 
-/// How a connection's visit ends.
+/// How a connection leaves a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// It asked to leave.
+    /// The client asked to leave.
     Left,
-    /// The connection has ended. A poll holds for so many ms more.
+    /// The connection ended. A poll keeps the member present for another `stay_ms`.
     Lost { stay_ms: u64 },
 }
 
-/// There is no room for more.
+/// The memory limit for presence is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Full;
 
-/// See the module. Times are ms of the node's monotonic clock.
+/// The presence state of this node's connections. Times are milliseconds on the node's monotonic
+/// clock.
 #[derive(Debug)]
 pub struct Local {
     rows: BTreeMap<Visit, Row>,
-    /// Those without a connection, by when they are forgotten. Until then they are claimed, so that a new leader knows them.
+    /// Members without a connection, by expiry time. They are claimed until then, so that a new
+    /// leader knows them.
     ends: BTreeSet<(u64, Visit)>,
     links: BTreeMap<NodeId, Link>,
     bytes: u64,
     limit: u64,
-    /// Until then people may come back whom this node had before it was restarted.
+    /// Until this time, members that this node had before a restart may still return.
     unsure_until: u64,
 }
 
@@ -59,18 +63,18 @@ struct Row {
     stays_until: u64,
 }
 
-/// What one node has asked for.
+/// The requests of one leader node.
 #[derive(Debug, Default)]
 struct Link {
     asks: BTreeMap<ShardId, Ask>,
-    /// Shards of which something is to be said, each in its turn.
+    /// The shards with claims to send, served round-robin.
     turns: VecDeque<ShardId>,
 }
 
 #[derive(Debug)]
 struct Ask {
     claimant: Claimant,
-    /// Where the rows go on that have not been claimed yet; `None`: all have.
+    /// Where the initial scan of the rows continues, or `None` once it is complete.
     rest: Option<Bound<Visit>>,
     changed: BTreeSet<Visit>,
 }
@@ -82,14 +86,15 @@ impl Ask {
 }
 
 impl Row {
-    /// When it is forgotten, if it has no connection.
+    /// Returns when the row expires, if it has no connection.
     fn end(&self) -> Option<u64> {
         (self.connections == 0).then(|| self.grace_until.max(self.stays_until))
     }
 }
 
 impl Local {
-    /// Takes at most `limit` bytes. `restarted`: the node has run before, and may have had members.
+    /// Creates a state that uses at most `limit` bytes. `restarted` is true if the node has run
+    /// before and may have had members.
     pub fn new(limit: u64, restarted: bool, now: u64) -> Self {
         Self {
             rows: BTreeMap::new(),
@@ -101,13 +106,15 @@ impl Local {
         }
     }
 
-    /// Bytes that it takes.
+    /// Returns the memory in use, in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// A connection begins a visit. That of a poll holds for `stay_ms`, even if this node dies. `data` comes with its
-    /// age in ms, and is ignored if the member has newer data.
+    /// Adds a connection to a topic.
+    ///
+    /// A poll keeps the member present for `stay_ms`, even if this node dies. `data` comes with its
+    /// age in milliseconds, and is ignored if the member has newer data.
     pub fn join(
         &mut self,
         visit: &Visit,
@@ -130,7 +137,7 @@ impl Local {
         Ok(())
     }
 
-    /// A connection that has joined says new data.
+    /// Replaces the data of a member that has joined.
     pub fn update(&mut self, visit: &Visit, data: MemberData, now: u64) -> Result<(), Full> {
         self.check_room(visit, Some(&data))?;
         self.change(visit, now, |row| {
@@ -139,7 +146,7 @@ impl Local {
         Ok(())
     }
 
-    /// A connection's visit ends.
+    /// Removes a connection from a topic.
     pub fn part(&mut self, visit: &Visit, end: End, now: u64) {
         self.change(visit, now, |row| {
             row.connections = row.connections.saturating_sub(1);
@@ -154,7 +161,7 @@ impl Local {
         });
     }
 
-    /// Forgets those whose time is over. Their leaders count it themselves.
+    /// Removes expired members. Leaders run their own timers, so no claim is sent.
     pub fn expire(&mut self, now: u64) {
         while self.ends.first().is_some_and(|(end, _)| *end <= now) {
             if let Some((_, visit)) = self.ends.pop_first()
@@ -165,7 +172,7 @@ impl Local {
         }
     }
 
-    /// A node leads a shard, and wants to know all.
+    /// Handles a leader's request for all claims in a shard.
     pub fn asked(&mut self, by: NodeId, shard: ShardId, claimant: Claimant) {
         let first = Visit {
             shard,
@@ -173,7 +180,8 @@ impl Local {
             who: Who::Member(super::MemberId("".into())),
         };
         let link = self.links.entry(by).or_default();
-        // A leader that asks again keeps what it has, so it must still hear who has left.
+        // A leader that repeats its request keeps its state, so it still needs the pending
+        // departures.
         let before = link
             .asks
             .remove(&shard)
@@ -188,7 +196,7 @@ impl Local {
         link.turns.push_back(shard);
     }
 
-    /// A node leads a shard no more.
+    /// Records that a node no longer leads a shard.
     pub fn stopped(&mut self, by: NodeId, shard: ShardId) {
         if let Some(link) = self.links.get_mut(&by) {
             link.asks.remove(&shard);
@@ -196,26 +204,27 @@ impl Local {
         }
     }
 
-    /// The link to a node has ended.
+    /// Records that the link to a node has ended.
     pub fn unlinked(&mut self, node: NodeId) {
         self.links.remove(&node);
     }
 
-    /// True if a node is to be told something.
+    /// Returns true if there are claims to send to a node.
     pub fn has_claims(&self, node: NodeId) -> bool {
         let link = self.links.get(&node);
         link.is_some_and(|link| !link.turns.is_empty())
     }
 
-    /// What a node is told next.
+    /// Returns the next batch of claims for a node.
     pub fn next_claims(&mut self, node: NodeId, now: u64) -> Option<Claims> {
         self.expire(now);
         let link = self.links.get_mut(&node)?;
         let shard = link.turns.pop_front()?;
         let ask = link.asks.get_mut(&shard)?;
         let (mut claims, mut bytes, mut complete) = (Vec::new(), 0, None);
-        // No grace means `leave`, which ends the graces at other nodes. Only a change may say that: a poll that is claimed
-        // again has merely outlasted its own.
+        // A grace of 0 means `leave`, which ends the grace periods at other nodes. Only a change
+        // may report that. In the initial scan, it would be a poll that merely outlasted its grace
+        // period.
         let least_grace_ms = u64::from(ask.rest.is_some());
         let mut add = |visit: &Visit, row: Option<&Row>| {
             bytes += cost(visit, row.and_then(|row| row.data.as_ref()));

@@ -1,5 +1,8 @@
-//! Who is in one topic, as its leader adds it up: who claims each member, and until when those stay whom nobody claims.
-//! What subscribers are told of it is in `stream`. Times are running times of the shard, in ms.
+//! The members of one topic at its leader: which nodes claim each member, and when unclaimed
+//! members expire.
+//!
+//! The messages for subscribers are written in `stream`. Times are running times of the shard, in
+//! milliseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -12,15 +15,15 @@ use super::{
 };
 use crate::injected::bug;
 
-/// What a room takes that is not empty, beside its members.
+/// The memory overhead of a non-empty room, excluding its members.
 pub(super) const ROOM: u64 = 1_536;
-/// What a member takes beside its texts.
+/// The memory overhead of a member, excluding its strings.
 const MEMBER: u64 = 256;
-/// What a member has in a list beside its texts.
+/// The JSON overhead of a member in a list, excluding its strings.
 const LISTED: u64 = 18;
 
-/// Members are in the order of the hashes of their ids: so the first ones are a fair sample, which changes only when one of
-/// them does.
+/// Orders members by the hash of their ID. The first members are then a fair sample, which changes
+/// only when one of them does.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key(u64, pub(super) MemberId);
 
@@ -30,7 +33,7 @@ impl From<MemberId> for Key {
     }
 }
 
-/// What subscribers may not know yet.
+/// What has changed since subscribers were last sent a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum News {
     #[default]
@@ -39,16 +42,16 @@ pub(super) enum News {
     Members,
 }
 
-/// See the module.
+/// The members and guests of one topic, merged from the claims of all nodes.
 #[derive(Debug, Default)]
 pub(super) struct Room {
     members: BTreeMap<Key, Present>,
-    /// Those whom nobody claims, by when they are gone.
+    /// The members that no node claims, by expiry time.
     ends: BTreeSet<(u64, Key)>,
     guests: BTreeMap<Claimant, u32>,
-    /// Bytes of all ids and data.
+    /// The total bytes of all IDs and data.
     texts: u64,
-    /// Somebody was left out, for want of memory.
+    /// True if a member was omitted for lack of memory.
     lacks: bool,
     news: News,
 }
@@ -56,7 +59,7 @@ pub(super) struct Room {
 #[derive(Debug, Default)]
 struct Present {
     data: Option<MemberData>,
-    /// Below 0 for what was said before the shard had run so long.
+    /// When the data was set. It is negative if that was before the shard's running time began.
     data_ms: i64,
     /// The node that reported it, and until when that node remembers the member. Until then the node compares the ages
     /// itself, so its later claims win, whatever delay the link has added.
@@ -88,7 +91,8 @@ impl Present {
 }
 
 impl Room {
-    /// Takes a node's word about a member. It may grow by `spare` bytes: else the member, or its new data, is left out.
+    /// Applies a node's claim about a member. If the room would grow by more than `spare` bytes,
+    /// the member or its new data is omitted.
     pub(super) fn claim(
         &mut self,
         by: Claimant,
@@ -143,7 +147,7 @@ impl Room {
         Ok(())
     }
 
-    /// A node has so many guests.
+    /// Sets the number of guests at one node.
     pub(super) fn guests(&mut self, by: Claimant, count: u32) {
         let before = match count {
             0 => self.guests.remove(&by),
@@ -158,16 +162,16 @@ impl Room {
         self.members.contains_key(&id.clone().into())
     }
 
-    /// True if a claimant has somebody here.
+    /// Returns true if the claimant has a member or guest in this room.
     pub(super) fn is_claimed_by(&self, by: Claimant) -> bool {
         let mut members = self.members.values();
         self.guests.contains_key(&by) || members.any(|present| present.claimants.contains(&by))
     }
 
-    /// Nothing more comes from a claimant: its members have their grace.
+    /// Removes a claimant whose link has ended, and starts the grace period of its members.
     pub(super) fn lose(&mut self, by: Claimant, now: u64) {
         self.guests(by, 0);
-        // Injected: the end of a link removes at once.
+        // Injected bug: members are removed as soon as the link ends.
         let grace_until = if bug("B20") { now } else { now + GRACE_MS };
         for (key, present) in &mut self.members {
             if let Some(at) = present.claimants.iter().position(|one| *one == by) {
@@ -179,7 +183,7 @@ impl Room {
         }
     }
 
-    /// Removes those whose time is over.
+    /// Removes expired members.
     pub(super) fn expire(&mut self, now: u64) {
         while let Some((_, key)) = self.ends.first().filter(|(end, _)| *end <= now).cloned() {
             self.take(&key);
@@ -187,7 +191,7 @@ impl Room {
         }
     }
 
-    /// When the next one is gone, unless somebody claims it.
+    /// Returns when the next unclaimed member expires.
     pub(super) fn next_end(&self) -> Option<u64> {
         self.ends.first().map(|(end, _)| *end)
     }
@@ -206,10 +210,11 @@ impl Room {
         self.news
     }
 
-    /// Subscribers know it as it is.
+    /// Records that subscribers are up to date.
     pub(super) fn told(&mut self) {
         self.news = News::None;
-        // Empty maps keep the memory of their last rows, and an empty room is counted as nothing.
+        // An empty room is accounted as 0 bytes, but emptied maps keep memory, so they are
+        // replaced.
         if self.is_empty() {
             *self = Self {
                 lacks: self.lacks,
@@ -222,7 +227,7 @@ impl Room {
         self.members.is_empty() && self.guests.is_empty()
     }
 
-    /// Members, without guests.
+    /// Returns the number of members, excluding guests.
     pub(super) fn len(&self) -> usize {
         self.members.len()
     }
@@ -235,7 +240,7 @@ impl Room {
         }
     }
 
-    /// Bytes that it takes.
+    /// Returns the memory in use, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         match self.is_empty() {
             true => 0,
@@ -243,12 +248,12 @@ impl Room {
         }
     }
 
-    /// Bytes of a list of all of them, but for escapes.
+    /// Returns the size of a list of all members, ignoring escapes.
     pub(super) fn list_bytes(&self) -> u64 {
         self.texts + self.len() as u64 * LISTED
     }
 
-    /// All members, in their order.
+    /// Iterates over all members in key order.
     pub(super) fn members(&self) -> impl Iterator<Item = (&Key, Option<&MemberData>)> {
         let members = self.members.iter();
         members.map(|(key, present)| (key, present.data.as_ref()))
@@ -299,7 +304,7 @@ impl Room {
     }
 }
 
-/// Bytes of a member in a list, without escapes.
+/// Returns the size of a member in a list, ignoring escapes.
 pub(super) fn listed_bytes(key: &Key, data: Option<&MemberData>) -> u64 {
     texts(key, data) + LISTED
 }

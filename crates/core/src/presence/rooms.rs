@@ -1,5 +1,8 @@
-//! All rooms of one shard, for one leadership: claims go in, and messages for listeners come out when they are due. It
-//! begins empty and takes nothing over. Topics are those that are joined, and times are running times of the shard, in ms.
+//! All presence rooms of one shard, for one leadership.
+//!
+//! Claims go in, and messages for listeners come out when they are due. The state starts empty and
+//! inherits nothing from the previous leader. Topic names are those that clients join, and times
+//! are running times of the shard, in milliseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,56 +17,58 @@ use crate::link::Ended;
 use crate::name::TopicName;
 use crate::position::Epoch;
 
-/// The most that one claim can add: a room, and a member with the longest id and data.
+/// The most memory that one claim can add: a room, and a member with the longest ID and data.
 const CLAIM: u64 = 3 << 10;
-/// Between two looks whether there is room again for those who were left out.
+/// The interval between checks of the memory budgets.
 const LOOK_MS: u64 = 1_000;
-/// For how long the nodes may take to claim all again.
+/// How long the nodes may take to resend all claims.
 const AGAIN_MS: u64 = 5_000;
 
-/// Bytes of members, and of the lists and changes that are kept for subscribers. Neither takes room from the other.
+/// Bytes used for members, and for the lists and changes retained for subscribers. The two budgets
+/// are independent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
     pub members: u64,
     pub streams: u64,
 }
 
-/// Why a room has no stream now.
+/// Why a room cannot have a stream now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoStream {
-    /// The nodes are still being asked.
+    /// The leader is still collecting claims from the nodes.
     Early,
-    /// The log has to set epochs aside.
+    /// Epochs must be reserved in the log first.
     NoEpoch,
     NoRoom,
 }
 
-/// Whether members are missing for want of memory.
+/// Whether members are missing for lack of memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shortage {
     None,
-    /// Some are. Then it is looked whether there is room.
+    /// Members were omitted. Free memory is checked again at this time.
     LeftOut(u64),
-    /// There was room, and the nodes were asked again. If nobody is left out until then, nobody is missing.
+    /// Memory was freed, and the nodes were asked again. If no claim is omitted until this time,
+    /// the rooms are complete.
     AskedAgain(u64),
 }
 
-/// See the module.
+/// The presence state of one shard at its leader.
 #[derive(Debug)]
 pub struct Rooms {
     term: Term,
     settling: Settling,
     rows: BTreeMap<TopicName, Box<Row>>,
-    /// Rooms by when something is due in them.
+    /// The rooms, by the time of their next timer.
     due: BTreeSet<(u64, TopicName)>,
     used: Memory,
     allowed: Memory,
     members: u64,
     shortage: Shortage,
-    /// Claims that were left out since the nodes were last asked.
+    /// The number of claims omitted since the nodes were last asked.
     left_out: u64,
     round: u64,
-    /// Streams that would take less memory as a single list.
+    /// The number of streams that would take less memory as a single list.
     shrinkable: usize,
     /// When to check again whether they must shrink. Other shards use up the node's budget without notice.
     shrink_ms: u64,
@@ -72,7 +77,7 @@ pub struct Rooms {
 #[derive(Debug, Default)]
 struct Row {
     room: Room,
-    /// While somebody reads it.
+    /// Present while the room has readers.
     stream: Option<Box<Stream>>,
     due_ms: Option<u64>,
 }
@@ -103,7 +108,7 @@ impl Row {
 }
 
 impl Rooms {
-    /// Of a leadership that begins. `nodes`: all that may have members.
+    /// Creates the state for a new leadership. `nodes` are all nodes that may have members.
     pub fn new(term: Term, nodes: BTreeSet<NodeId>, now: u64) -> Self {
         Self {
             term,
@@ -121,27 +126,27 @@ impl Rooms {
         }
     }
 
-    /// How much it may take from now on: what the node's other shards leave. At first that is nothing.
+    /// Sets the memory limit to what the node's other shards leave free. The initial limit is 0.
     pub fn allow(&mut self, memory: Memory) {
         self.allowed = memory;
     }
 
-    /// How much it takes.
+    /// Returns the memory in use.
     pub fn memory(&self) -> Memory {
         self.used
     }
 
-    /// Members of all rooms, without guests.
+    /// Returns the number of members in all rooms, excluding guests.
     pub fn members(&self) -> u64 {
         self.members
     }
 
-    /// Whenever this is another number, all nodes are to be asked again.
+    /// Returns a number that changes whenever all nodes must be asked for their claims again.
     pub fn round(&self) -> u64 {
         self.round
     }
 
-    /// True once there are lists and answers.
+    /// Returns true once lists and query responses are available.
     pub fn is_open(&self) -> bool {
         self.settling.phase() > Phase::Asking
     }
@@ -150,7 +155,7 @@ impl Rooms {
         self.settling.phase() < Phase::Settled
     }
 
-    /// Takes what a node claims. Returns how many claims were left out for want of memory.
+    /// Applies a node's claims. Returns how many were omitted for lack of memory.
     pub fn claim(&mut self, node: NodeId, claims: Claims, now: u64) -> u64 {
         let mut left_out = 0;
         for claim in claims.claims {
@@ -172,7 +177,8 @@ impl Rooms {
         let is_void = match &claim {
             Claim::Guests(_, count) => *count == 0 && room.is_none_or(Room::is_empty),
             Claim::Member(_, member) if member.connected || member.stays_ms > 0 => false,
-            // A settled leader knows whose grace runs. Anybody else has left at another node since.
+            // A settled leader knows all running grace periods, so an unknown member has since left
+            // through another node.
             Claim::Member(_, member) => {
                 (member.grace_ms == 0 || !self.is_settling())
                     && !room.is_some_and(|room| room.has(&member.id))
@@ -204,7 +210,7 @@ impl Rooms {
         self.allowed.members.saturating_sub(self.used.members)
     }
 
-    /// Nothing more comes from a claimant.
+    /// Removes a claimant whose link has ended.
     pub fn lose(&mut self, by: Claimant, now: u64) {
         let claimed = self
             .rows
@@ -216,7 +222,7 @@ impl Rooms {
         }
     }
 
-    /// When [`tick`](Self::tick) has something to do.
+    /// Returns when [`tick`](Self::tick) next has work to do.
     pub fn due_ms(&self) -> Option<u64> {
         let shortage = match self.shortage {
             Shortage::None => None,
@@ -230,7 +236,8 @@ impl Rooms {
             .min()
     }
 
-    /// Does what is due, in at most `most` rooms: ends graces, and writes messages. Returns what listeners are sent.
+    /// Ends grace periods and writes messages in at most `most` rooms that are due. Returns the
+    /// notices for listeners.
     pub fn tick(&mut self, now: u64, wall_ms: u64, most: usize) -> Vec<(TopicName, Vec<Notice>)> {
         if self.settling.advance(now) {
             self.change_all(|_| {});
@@ -272,7 +279,8 @@ impl Rooms {
 
     fn mend_shortage(&mut self, now: u64) {
         match self.shortage {
-            // With room for all or for many, or it would be short again at once.
+            // Wait until all omitted claims fit, or many do. Otherwise memory would run out again
+            // at once.
             Shortage::LeftOut(at)
                 if at <= now
                     && self.spare() >= (self.left_out * CLAIM).min(self.allowed.members / 4) =>
@@ -289,8 +297,8 @@ impl Rooms {
         }
     }
 
-    /// Uses the stream of a room, which begins with that if there is none. `next_epoch` takes one of those that the log has set
-    /// aside for ephemeral topics.
+    /// Calls `then` with a room's stream, creating the stream if needed. `next_epoch` takes one of
+    /// the epochs that the log has reserved for ephemeral topics.
     pub fn with_stream<T>(
         &mut self,
         topic: &TopicName,
@@ -317,7 +325,7 @@ impl Rooms {
         })
     }
 
-    /// A listener wants no more.
+    /// Removes a listener.
     pub fn detach(&mut self, topic: &TopicName, who: Listener, now: u64) {
         self.change(topic, |row| {
             if let Some(stream) = &mut row.stream {
@@ -327,7 +335,7 @@ impl Rooms {
         });
     }
 
-    /// Sends all listeners away.
+    /// Ends the attachments of all listeners.
     pub fn end_all(&mut self, why: &Ended, now: u64) -> Vec<Notice> {
         let mut notices = Vec::new();
         self.change_all(|row| {
@@ -339,7 +347,7 @@ impl Rooms {
         notices
     }
 
-    /// Who is in a topic.
+    /// Returns the members of a topic.
     pub fn list(&self, query: &MemberQuery) -> MemberList {
         match self.rows.get(&query.topic) {
             Some(row) => row.room.list(query, self.is_settling()),
@@ -357,7 +365,7 @@ impl Rooms {
 
     fn new_row(&self) -> Row {
         let mut row = Row::default();
-        // The room itself may have been left out.
+        // The whole room may have been omitted for lack of memory.
         row.room.set_lacks(self.shortage != Shortage::None);
         row
     }
@@ -369,7 +377,8 @@ impl Rooms {
         }
     }
 
-    /// Changes a room, and keeps account of it. It is there for as long as somebody is in it, or reads it.
+    /// Changes a room and updates the accounting. A room exists while it has participants or a
+    /// stream.
     fn change<T>(&mut self, topic: &TopicName, change: impl FnOnce(&mut Row) -> T) -> T {
         let mut row = match self.rows.remove(topic) {
             Some(row) => {

@@ -1,31 +1,32 @@
-//! How far a new leader can be trusted to know everybody (C30). Times are running times of the shard, in ms.
+//! Tracks whether a new leader's member lists are complete (C30). Times are running times of the
+//! shard, in milliseconds.
 
 use std::collections::BTreeSet;
 
 use super::GRACE_MS;
 use crate::id::NodeId;
 
-/// The first list waits so long for nodes that have not answered, so that it is nearly whole.
+/// How long the first list waits for nodes that have not responded, so that it is nearly complete.
 const FIRST_LIST_MS: u64 = 1_000;
 
-/// What a leader may say.
+/// What a leader can report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     /// Nothing yet.
     Asking,
-    /// Who is here, but not who is not.
+    /// Who is present, but not who is absent.
     Settling,
     Settled,
 }
 
-/// See the module.
+/// The progress of a new leader in collecting the claims of all nodes.
 #[derive(Debug)]
 pub(super) struct Settling {
     phase: Phase,
     begun: u64,
-    /// Nodes that have not claimed all that they have.
+    /// The nodes that have not sent all their claims.
     unheard: BTreeSet<NodeId>,
-    /// Until then people may come back whom a restarted node has forgotten.
+    /// Until this time, members that a restarted node has forgotten may still return.
     unsure_until: u64,
 }
 
@@ -43,13 +44,13 @@ impl Settling {
         self.phase
     }
 
-    /// A node has claimed all that it has.
+    /// Records that a node has sent all its claims.
     pub(super) fn heard(&mut self, node: NodeId, unsure_ms: u64, now: u64) {
         self.unheard.remove(&node);
         self.unsure_until = self.unsure_until.max(now.saturating_add(unsure_ms));
     }
 
-    /// When the next phase begins, as far as is known now.
+    /// Returns when the next phase begins, based on the responses so far.
     pub(super) fn due_ms(&self) -> Option<u64> {
         let (all_heard, last) = (self.unheard.is_empty(), self.begun + GRACE_MS);
         match self.phase {
@@ -61,7 +62,7 @@ impl Settling {
         }
     }
 
-    /// True if another phase has begun.
+    /// Moves to the phase that is due. Returns true if the phase changed.
     pub(super) fn advance(&mut self, now: u64) -> bool {
         let before = self.phase;
         while self.due_ms().is_some_and(|due| due <= now) {

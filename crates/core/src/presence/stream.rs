@@ -1,5 +1,7 @@
-//! The topic `$members.T` of one room: a list, then changes, now and then a list again (C28). It remembers what its
-//! subscribers know, and each message is what differs from that: so what comes and goes between two messages costs nothing.
+//! The `$members.T` stream of one room: a list, then changes, and periodically a new list (C28).
+//!
+//! The stream remembers the state that its subscribers have, and each message is the difference
+//! from it. A member that joins and leaves between two messages therefore costs nothing.
 
 use std::sync::Arc;
 
@@ -16,22 +18,23 @@ use crate::message::{Content, ContentType, EventName, Meta};
 use crate::position::{Epoch, Position};
 use crate::rule::Class;
 
-/// Most members and bytes of a whole list. It is whole again below four fifths of both.
+/// Maximum members and bytes of a full list. A larger room is sampled until it falls below four
+/// fifths of both.
 const WHOLE: (u64, u64) = (1_000, 256 << 10);
-/// Members of a list that is not whole.
+/// The number of members in a sampled list.
 const SAMPLE: usize = 100;
-/// Changes that are never worth a list, in bytes.
+/// Up to this many bytes of changes, a new list is not worthwhile.
 const FEW_CHANGES: u64 = 16 << 10;
-/// For how long a stream stays that nobody follows: short polls come back to it.
+/// How long a stream without listeners is kept, because short polls return to it.
 const LINGER_MS: u64 = 300_000;
-/// What a stream takes beside its messages, and for each member that it has shown.
+/// The memory overhead of a stream, excluding its messages, and of each listed member.
 const STREAM: u64 = 1 << 10;
 const SHOWN: u64 = 40;
 
 /// History beyond one and a half lists and this many bytes is dropped when memory is short.
 const SLACK: u64 = 512;
 
-/// Between two turns, in ms.
+/// Returns the minimum interval between messages for a room of this size, in milliseconds.
 fn pause(present: u64) -> u64 {
     match present {
         0..=1_000 => 200,
@@ -40,7 +43,7 @@ fn pause(present: u64) -> u64 {
     }
 }
 
-/// When something is written.
+/// The time and leader state at which a message is written.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
     /// The shard's running time.
@@ -53,12 +56,12 @@ pub(super) struct Moment {
 #[derive(Debug, Default)]
 struct Shown {
     members: Vec<(Key, Option<MemberData>)>,
-    /// `None`: settling.
+    /// `None` while the leader is settling.
     counts: Option<Counts>,
-    /// Only some are named.
+    /// True if only a sample of the members is listed.
     sample: bool,
     partial: bool,
-    /// About the bytes of its list.
+    /// The approximate size of the list, in bytes.
     bytes: u64,
 }
 
@@ -86,7 +89,7 @@ impl Shown {
         }
     }
 
-    /// No change leads from one kind to another.
+    /// Returns the kind of list. A change cannot switch between kinds, so that takes a new list.
     fn kind(&self) -> (bool, bool, bool) {
         (self.counts.is_none(), self.sample, self.partial)
     }
@@ -106,7 +109,8 @@ impl Shown {
         }
         change.left.extend(before.map(|(gone, _)| &gone.1));
         if next.counts.is_none() {
-            // Who seems new may have been here under the leader before, and who seems gone may be on the way back.
+            // While settling, a member that seems new may have been present under the previous
+            // leader, and one that seems gone may be reconnecting.
             change.updated.append(&mut change.joined);
             change.left.clear();
         }
@@ -114,27 +118,27 @@ impl Shown {
     }
 }
 
-/// See the module.
+/// The stream of lists and changes of one room, and its listeners.
 #[derive(Debug)]
 pub struct Stream {
     term: Term,
-    /// Begins with a list.
+    /// The retained messages. The first one is a list.
     history: History,
     listeners: Listeners,
     shown: Shown,
-    /// Before the last list.
+    /// The position before the last list.
     beginning: Position,
-    /// Bytes of the last list, and of the changes since.
+    /// The bytes of the last list, and of the changes since then.
     list_bytes: u64,
     change_bytes: u64,
     written_ms: u64,
     used_ms: u64,
-    /// Memory is short: the next turn writes a list and drops everything before it.
+    /// Memory is short, so the next write is a list that replaces everything before it.
     compacting: bool,
 }
 
 impl Stream {
-    /// Begins with a list of the room.
+    /// Creates a stream that starts with a list of the room.
     pub(super) fn new(epoch: Epoch, term: Term, room: &mut Room, at: Moment) -> Self {
         let history = History::new(epoch);
         let mut stream = Self {
@@ -154,40 +158,42 @@ impl Stream {
         stream
     }
 
-    /// Bytes that it takes.
+    /// Returns the memory in use, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         STREAM + self.history.bytes() + self.shown.members.len() as u64 * SHOWN
     }
 
-    /// True if a single list would take much less memory than its history does.
+    /// Returns true if a single list would take much less memory than the history does.
     pub(super) fn can_shrink(&self) -> bool {
         self.history.len() > 1 && self.history.bytes() > self.shown.bytes * 3 / 2 + SLACK
     }
 
-    /// Replaces the history with a single list in the next turn. Readers that are behind get a gap, and then that list.
+    /// Makes the next write replace the history with a single list. Readers that are behind get a
+    /// gap, and then that list.
     pub(super) fn compact(&mut self) {
         self.compacting = true;
     }
 
-    /// When the next message is due, if there may be something to say.
+    /// Returns when the next message is due, if anything may have changed.
     pub(super) fn due_ms(&self, room: &Room, settling: bool) -> Option<u64> {
         Some(self.written_ms + self.pause_ms(room, settling)?)
     }
 
-    /// How long after the last message that is.
+    /// Returns the delay between the last message and the next one, if one is needed.
     fn pause_ms(&self, room: &Room, settling: bool) -> Option<u64> {
         let present = match room.news() {
             _ if settling != self.shown.counts.is_none() => room.len() as u64,
             News::Members => room.len() as u64,
             News::None if self.compacting => room.counts().count,
-            // A few members among many guests still join within a second (C29).
+            // Guests count only here, so a few members among many guests still appear within a
+            // second (C29).
             News::Guests => room.counts().count,
             News::None => return None,
         };
         Some(pause(present))
     }
 
-    /// When it may end, if nobody uses it until then.
+    /// Returns when the stream can be dropped, unless it is used before then.
     pub(super) fn end_ms(&self) -> Option<u64> {
         self.listeners
             .is_empty()
@@ -198,7 +204,8 @@ impl Stream {
         self.used_ms = now;
     }
 
-    /// Writes what is due, if anything is. `frugal`: memory is short, so a list takes the place of changes sooner.
+    /// Writes the message that is due, if any. If `frugal` is set, memory is short, and a list
+    /// replaces changes sooner.
     pub(super) fn write(&mut self, room: &mut Room, at: Moment, frugal: bool) -> Vec<Notice> {
         let paused = self.pause_ms(room, at.settling);
         let Some(paused) = paused.filter(|ms| self.written_ms + ms <= at.now) else {
@@ -210,13 +217,14 @@ impl Stream {
         let few = if frugal { 0 } else { FEW_CHANGES };
         let wants_list =
             self.compacting || (is_news && self.change_bytes > self.list_bytes.max(few));
-        // Injected: changes that are under way are forgotten when a list is written.
+        // Injected bug: pending changes are lost when a list is written.
         if next.kind() != self.shown.kind() || (wants_list && bug("B21")) {
             self.shown = next;
             room.told();
             return self.write_list(at);
         }
-        // Such a list says nothing new. A crowd gets one message a turn (C32), so its news waits for the next.
+        // This list repeats the known state. A large room gets one message per interval (C32), so
+        // its changes wait for the next one.
         if wants_list && paused > pause(0) {
             return self.write_list(at);
         }
@@ -232,7 +240,8 @@ impl Stream {
         notices
     }
 
-    /// Writes what subscribers know. All before the list before it is dropped, so that whoever has just begun there can go on.
+    /// Writes the subscribers' current state as a list. Only messages before the previous list are
+    /// dropped, so that a reader that just started there can continue.
     fn write_list(&mut self, at: Moment) -> Vec<Notice> {
         self.history.cut(self.beginning.offset);
         self.beginning = self.history.head();
@@ -262,7 +271,8 @@ impl Stream {
         (content.cost(), self.listeners.offer(&[message]))
     }
 
-    /// Begins an attachment. One without a position begins at the last list, which its node's subscribers are about to want.
+    /// Starts an attachment. Without a position it starts at the last list, which the node's
+    /// subscribers will need.
     pub fn attach(&mut self, who: Listener, after: Option<Position>) -> Attached {
         let after = after.unwrap_or(self.beginning);
         let (limit, bytes) = Listeners::CATCH_UP;
@@ -281,7 +291,8 @@ impl Stream {
         self.listeners.end_all(why)
     }
 
-    /// Where a subscriber begins: only a position counts, since changes mean nothing without their list.
+    /// Returns where a subscriber starts. Anything but a position starts at the last list, because
+    /// changes are meaningless without it.
     pub fn resume_from(&self, since: Since) -> Resumed {
         let answer = match since {
             Since::After(from) => self.gap(from).map_or(Answer::Recovered(from), Answer::Gap),
@@ -300,7 +311,8 @@ impl Stream {
         }
     }
 
-    /// Messages after `after`: at most `limit`, and at most so many bytes but at least one.
+    /// Returns up to `limit` messages after `after`. They total at most `bytes`, except that the
+    /// first message is always included.
     pub fn page(&self, after: Position, limit: u32, bytes: u64) -> Page {
         let gap = self.gap(after);
         let from = gap.map_or(after, |gap| gap.to);
@@ -312,7 +324,7 @@ impl Stream {
         }
     }
 
-    /// What a reader at `from` cannot have. It ends before the last list.
+    /// Returns the gap for a reader at `from`, if any. It ends just before the last list.
     fn gap(&self, from: Position) -> Option<Gap> {
         let to = self.beginning;
         if from > self.history.head() {

@@ -1,4 +1,4 @@
-//! What is sent again: drafts that a leader has sent back, and those whose answers were lost with a link.
+//! Resends drafts that a leader rerouted, and drafts whose responses were lost with a link.
 
 use super::lane::{Flight, lane_mut};
 use super::{Publishing, StreamId, Ticket, unknown};
@@ -6,9 +6,11 @@ use crate::id::ShardId;
 use crate::receipt::{Receipt, Refusal};
 
 impl Publishing {
-    /// Of drafts that were sent again, an earlier one may have been refused at first, unheard, while
-    /// a later one was placed: then the later one stands before it. Told as unknown, since acks of
-    /// one stream and topic are in order (C3).
+    /// Checks that the receipt of a resent draft keeps the stream's order.
+    ///
+    /// On the first attempt, an earlier draft may have been refused and a later one stored, with
+    /// both responses lost. The later draft then has the lower position. It is reported as unknown,
+    /// because the acks of one stream and topic must be in order (C3).
     pub(super) fn in_order(
         &mut self,
         shard: ShardId,
@@ -40,8 +42,8 @@ impl Publishing {
         Ok(receipt)
     }
 
-    /// The draft and all that were sent after it in its run wait again: the leader refuses them. `maybe`: or nobody
-    /// knows what has become of them.
+    /// Requeues a draft and all later drafts of its run, which the leader also rejects. If `maybe`
+    /// is set, their outcome is unknown instead.
     pub(super) fn reroute(&mut self, shard: ShardId, stream: StreamId, from: Ticket, maybe: bool) {
         let Some((debt, lane)) = lane_mut(&mut self.shards, shard, stream) else {
             return;
@@ -58,7 +60,8 @@ impl Publishing {
         self.release(shard);
     }
 
-    /// What was sent in the lane gets no answer: keyed drafts wait again, the others end.
+    /// Handles the loss of a lane's outstanding requests. Keyed drafts are requeued, and the others
+    /// end with an unknown outcome.
     pub(super) fn lose(&mut self, shard: ShardId, stream: StreamId) {
         let Some((_, lane)) = lane_mut(&mut self.shards, shard, stream) else {
             return;

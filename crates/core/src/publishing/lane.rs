@@ -1,5 +1,4 @@
-//! What publishing keeps of a shard: who leads it, and of each stream that publishes to it the
-//! drafts that are not answered.
+//! The publishing state of one shard: its leader, and the unanswered drafts of each stream.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -16,28 +15,30 @@ use crate::position::Position;
 #[derive(Debug, Default)]
 pub(super) struct Shard {
     pub(super) way: Way,
-    /// Counts the leaders that were believed in; a lane's run belongs to one of them.
+    /// Counts the changes of the assumed leader. Each run of a lane belongs to one value.
     pub(super) lead: u64,
-    /// When the present leadership began.
+    /// When the current leader was adopted.
     pub(super) since: Duration,
-    /// The newest term heard of.
+    /// The highest term seen.
     pub(super) term: Term,
-    /// Failures in a row; a verdict of a leader ends the row.
+    /// The number of consecutive failures. A response from the leader resets it.
     pub(super) failures: u32,
     pub(super) look: Option<Duration>,
     pub(super) debt: Debt,
     pub(super) lanes: BTreeMap<StreamId, Lane>,
-    /// Lanes whose next draft waits until fewer are unanswered.
+    /// The lanes that wait for room in the window of unanswered drafts.
     pub(super) held: VecDeque<StreamId>,
 }
 
 impl Shard {
-    /// Failures after which a leader of an older term is believed in after all: their rests take
-    /// longer than one that was deposed and does not know may go on.
+    /// After this many failures, a leader with an older term is accepted after all. By then the
+    /// backoff has taken longer than a deposed leader can keep serving.
     const PATIENCE: u32 = 10;
 
-    /// In whom to believe by what was said. One of an older term than was heard of was deposed: what
-    /// it places yet, of an ephemeral topic, would stand before what the newer one has placed (C3).
+    /// Returns the leader to use according to a redirect or lookup.
+    ///
+    /// A leader with an older term than the highest seen was deposed. Ephemeral messages that it
+    /// still accepts would be ordered before those of the newer leader (C3).
     pub(super) fn leader_by(&self, said: Option<Redirect>) -> Option<(NodeId, Term)> {
         let Redirect { leader, term } = said?;
         let counts = term >= self.term || self.failures >= Self::PATIENCE;
@@ -45,15 +46,15 @@ impl Shard {
     }
 }
 
-/// What leaders owe a shard's lanes.
+/// The outstanding requests of a shard's lanes.
 #[derive(Debug, Default)]
 pub(super) struct Debt {
-    /// Drafts sent and unanswered.
+    /// The number of drafts that were sent and have no response.
     pub(super) sent: usize,
-    /// Since when nothing was answered, though something is owed.
+    /// Since when requests have been outstanding without any response.
     pub(super) quiet: Option<Duration>,
-    /// Since when nothing that was sent was answered, though it may be over by now: of drafts with short
-    /// deadlines none is owed for long.
+    /// Since when there has been no response, even to requests that have expired since. Drafts with
+    /// short deadlines are never outstanding for long.
     pub(super) unheard: Option<Duration>,
 }
 
@@ -70,7 +71,7 @@ impl Debt {
             .is_some_and(|since| now >= since + Publishing::SILENCE)
     }
 
-    /// A draft is sent. When to ask about the leader, if nothing is answered until then.
+    /// Records a sent draft. Returns when to look up the leader again if no response arrives.
     pub(super) fn on_sent(&mut self, now: Duration) -> Duration {
         self.sent += 1;
         self.quiet.get_or_insert(now);
@@ -78,7 +79,7 @@ impl Debt {
         now.max(since + Publishing::SILENCE)
     }
 
-    /// The leader has answered something.
+    /// Records a response from the leader.
     pub(super) fn on_heard(&mut self, now: Duration) {
         self.quiet = Some(now);
         self.unheard = (self.sent > 1).then_some(now);
@@ -87,33 +88,34 @@ impl Debt {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Way {
-    /// Nobody needs to know.
+    /// The leader is unknown and not needed.
     #[default]
     Unasked,
-    /// The shell seeks.
+    /// The caller is looking up the leader.
     Asking,
-    /// Asked for in vain: again at the shard's `look`.
+    /// The lookup failed, and is retried at the shard's `look` time.
     Resting,
     Known(NodeId),
 }
 
-/// The drafts of one stream for one shard, in order. Those below `cursor` are sent in the present
-/// run and unanswered, the others wait.
+/// The drafts of one stream for one shard, in order. Those below `cursor` were sent in the current
+/// run and have no response, and the others are waiting.
 #[derive(Debug, Default)]
 pub(super) struct Lane {
     pub(super) run: u32,
-    /// Of the run; 0 before the first one.
+    /// The shard's `lead` at which the run began, or 0 before the first run.
     pub(super) lead: u64,
     pub(super) node: NodeId,
     pub(super) cursor: Ticket,
     pub(super) sent: usize,
     pub(super) queued: bool,
-    /// While drafts of unknown end are sent again: the highest position of those that were placed.
+    /// The highest stored position in each topic, kept while drafts with an unknown outcome are
+    /// resent.
     pub(super) again: BTreeMap<TopicName, Position>,
-    /// The stream is over: the lane ends with its last draft.
+    /// True if the stream is closed. The lane is removed with its last draft.
     pub(super) closed: bool,
     pub(super) flights: BTreeMap<Ticket, Flight>,
-    /// Topics whose next drafts stay behind one that was refused.
+    /// The topics whose drafts are blocked by an earlier refusal.
     pub(super) holds: Holds<TopicName>,
 }
 
@@ -122,11 +124,11 @@ pub(super) struct Flight {
     pub(super) draft: Draft,
     pub(super) submitted: Duration,
     pub(super) deadline: Duration,
-    /// Its present sending.
+    /// The sequence number of the outstanding request, if any.
     pub(super) seq: Option<u64>,
-    /// An earlier sending, whose answer was lost, may have been proposed.
+    /// True if an earlier attempt, whose response was lost, may have been proposed.
     pub(super) maybe: bool,
-    /// It may not overtake the one before it of its topic.
+    /// True if it must not overtake the previous draft of its topic.
     pub(super) in_order: bool,
 }
 
@@ -135,8 +137,8 @@ impl Flight {
         self.seq.is_some() || self.maybe
     }
 
-    /// The draft with the present age of its key, so that a late sending takes no second slot
-    /// unseen (C10).
+    /// Returns the draft with the current age of its key, so that a late retry cannot silently
+    /// store a duplicate (C10).
     pub(super) fn aged(&self, now: Duration) -> Draft {
         let mut draft = self.draft.clone();
         if draft.key.is_some() && (self.maybe || draft.key_age_ms > 0) {
@@ -148,7 +150,7 @@ impl Flight {
     }
 }
 
-/// A stream's lane, and what its shard is owed.
+/// Returns a shard's outstanding requests and a stream's lane in it.
 pub(super) fn lane_mut(
     shards: &mut BTreeMap<ShardId, Shard>,
     shard: ShardId,

@@ -1,4 +1,4 @@
-//! In whom publishing believes: leaders found, learnt, deposed and fallen silent.
+//! Tracks the leader of each shard for publishing: lookups, redirects, and unresponsive leaders.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use crate::id::{NodeId, ShardId, Term};
 use crate::link::Redirect;
 
 impl Publishing {
-    /// Who leads, as the search found (`None`: nobody knows), or as was learnt by the way.
+    /// Records a shard's leader, from a lookup or from another source. `None` means that the lookup
+    /// found no leader.
     pub fn leader(&mut self, now: Duration, shard: ShardId, found: Option<Redirect>) {
         let Some(row) = self.shards.get_mut(&shard) else {
             return;
@@ -30,7 +31,8 @@ impl Publishing {
         }
     }
 
-    /// The believed leader is none: follows the first redirect at once, later ones after a rest.
+    /// Drops the assumed leader. The first redirect is followed at once, and later ones after a
+    /// backoff.
     pub(super) fn depose(&mut self, now: Duration, shard: ShardId, redirect: Option<Redirect>) {
         self.leave(shard);
         let row = self.shards.entry(shard).or_default();
@@ -72,7 +74,7 @@ impl Publishing {
         }
     }
 
-    /// Gives up what older leaders owe.
+    /// Gives up on the requests that are outstanding at earlier leaders.
     fn abandon(&mut self, shard: ShardId) {
         let row = self.shards.entry(shard).or_default();
         let old = row
@@ -108,7 +110,7 @@ impl Publishing {
                 let (owed, replaced) = (row.debt.sent > 0, now >= row.since + Self::SILENCE);
                 let unheard = |since: &Duration| now >= *since + Self::SILENCE;
                 if row.debt.unheard.as_ref().is_some_and(unheard) {
-                    // Asked about again after as long.
+                    // Restart the timeout, so that the lookup is repeated at this interval.
                     row.debt.unheard = Some(now);
                     self.effects.push(Effect::Seek { shard, ask: true });
                 }
@@ -131,7 +133,7 @@ impl Publishing {
         self.looks.insert((at, shard));
     }
 
-    /// What was ready for the shard's leader is not any more.
+    /// Removes the shard's lanes from the ready queue of its leader.
     fn leave(&mut self, shard: ShardId) {
         let row = self.shards.entry(shard).or_default();
         if let Way::Known(old) = row.way {

@@ -1,5 +1,7 @@
-//! What an edge follows on one delivery link, held against the digests of the leader: so it finds a
-//! subscription that died in silence, and tells it from one that it has just let go itself.
+//! Compares an edge's attachments on one delivery link with the leader's digests.
+//!
+//! This detects attachments that were lost silently, and distinguishes them from those that the
+//! edge has just detached itself.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -8,8 +10,10 @@ use crate::id::ShardId;
 use crate::link::{AttachId, Digest};
 use crate::position::{Offset, Position};
 
-/// The attachments of one link; `T` is who follows. One that was let go is kept until the leader's
-/// digests show that it has heard so: what still comes for it moves its position, as it does there.
+/// The attachments of one link. `T` identifies the follower.
+///
+/// A detached attachment is kept until the leader's digests show that the leader has removed it
+/// too. Until then, arriving runs still advance its position, as they do at the leader.
 #[derive(Debug)]
 pub struct Following<T> {
     rows: BTreeMap<AttachId, Row<T>>,
@@ -19,23 +23,24 @@ pub struct Following<T> {
 #[derive(Debug)]
 struct Row<T> {
     shard: ShardId,
-    /// Hash of the topic's name.
+    /// The hash of the topic's name.
     topic: u64,
-    /// The last position that came, once live.
+    /// The last position received, once the attachment is live.
     at: Option<Position>,
     asked: Duration,
-    /// `None` once it was let go.
+    /// `None` once the attachment is detached.
     who: Option<T>,
 }
 
 #[derive(Debug)]
 struct Shard {
-    /// When a digest came last, or the first attachment began.
+    /// When the last digest arrived, or the first attachment began.
     heard: Duration,
-    /// Digests in a row that did not match.
+    /// The number of consecutive digests that did not match.
     mismatches: u8,
     live: Digest,
-    /// Let go here, maybe not there yet, in the order in which the leader is told.
+    /// Attachments that are detached here but maybe not at the leader, in the order of the detach
+    /// requests.
     leaving: VecDeque<AttachId>,
 }
 
@@ -60,17 +65,17 @@ impl<T> Default for Following<T> {
 }
 
 impl<T: Clone> Following<T> {
-    /// Silence after which all attachments of a shard are dead.
+    /// After this long without a digest, all attachments of a shard are considered dead.
     const SILENCE: Duration = Duration::from_secs(3);
-    /// An attachment is answered within this, or begun again.
+    /// An attach request without a response is repeated after this long.
     const ANSWER: Duration = Duration::from_secs(5);
-    /// One by which nothing came for so long is begun again.
+    /// An attachment that has never received a message is renewed after this long.
     const UNBORN: Duration = Duration::from_secs(3_600);
-    /// Most attachments of a shard that were let go and are remembered; beyond, the first to go is
-    /// forgotten.
+    /// Maximum number of detached attachments remembered per shard. Beyond it, the oldest is
+    /// dropped.
     const MAX_LEAVING: usize = 4_096;
 
-    /// An attachment is asked for. Its number was never used on this link.
+    /// Records an attach request. Its ID must be new on this link.
     pub fn ask(&mut self, id: AttachId, shard: ShardId, topic: u64, who: T, now: Duration) {
         let row = Row {
             shard,
@@ -82,7 +87,8 @@ impl<T: Clone> Following<T> {
         self.rows.insert(id, row);
     }
 
-    /// The leader has sent all up to `at`. Returns who follows; `None` if nobody does any more.
+    /// Records that the leader has sent everything up to `at`. Returns the follower, or `None` if
+    /// it has detached.
     pub fn moved(&mut self, id: AttachId, at: Position, now: Duration) -> Option<T> {
         let row = self.rows.get_mut(&id)?;
         let before = row.at.replace(at);
@@ -99,7 +105,7 @@ impl<T: Clone> Following<T> {
         Some(who)
     }
 
-    /// The leader has ended it. Returns who followed.
+    /// Records that the leader ended an attachment. Returns its follower.
     pub fn ended(&mut self, id: AttachId) -> Option<T> {
         let row = self.rows.remove(&id)?;
         let who = row.who?;
@@ -109,8 +115,8 @@ impl<T: Clone> Following<T> {
         Some(who)
     }
 
-    /// It is let go here; the leader is to be told, in the order of these calls. Returns who
-    /// followed.
+    /// Detaches locally and returns the follower. The leader must be notified in the order of these
+    /// calls.
     pub fn let_go(&mut self, id: AttachId) -> Option<T> {
         let row = self.rows.get_mut(&id)?;
         let who = row.who.take()?;
@@ -128,10 +134,12 @@ impl<T: Clone> Following<T> {
         Some(who)
     }
 
-    /// A digest came. True if all of the shard must attach again: two in a row did not match.
+    /// Checks a digest. Returns true after two mismatches in a row, in which case all topics of the
+    /// shard must attach again.
     ///
-    /// The leader hears what was let go in its order. So it counts all that is live here and, of
-    /// those let go, the last some; those before them are over there too, and are forgotten.
+    /// The leader processes detach requests in order. Its digest therefore covers all live
+    /// attachments plus some suffix of the detached ones. Those before that suffix are gone at the
+    /// leader too, and are removed here.
     #[must_use]
     pub fn digest(&mut self, shard: ShardId, count: u64, sum: u64, now: Duration) -> bool {
         let Some(shard) = self.shards.get_mut(&shard) else {
@@ -161,7 +169,7 @@ impl<T: Clone> Following<T> {
         shard.mismatches >= 2 && shard.live.count > 0
     }
 
-    /// Shards whose digests did not come for too long.
+    /// Returns the shards whose digests are overdue.
     pub fn silent(&mut self, now: Duration) -> BTreeSet<ShardId> {
         let mut silent = BTreeSet::new();
         self.shards.retain(|id, shard| {
@@ -172,7 +180,7 @@ impl<T: Clone> Following<T> {
                 silent.insert(*id);
                 return true;
             }
-            // A leader says nothing of a shard of which it has nothing.
+            // A leader sends no digest for a shard without attachments.
             for gone in &shard.leaving {
                 self.rows.remove(gone);
             }
@@ -181,9 +189,12 @@ impl<T: Clone> Following<T> {
         silent
     }
 
-    /// Attachments to begin again. Those that got no answer in time, which says nothing of others: a
-    /// leader may have to wait for one topic's epoch. And those by which nothing ever came for an
-    /// hour: there may be no such topic, and the counter that they wait at must not grow old (C27).
+    /// Returns the attachments that must be restarted, which are of two kinds:
+    ///
+    /// - Those without a timely response. That implies nothing about other attachments, because a
+    ///   leader may be waiting for one topic's epoch.
+    /// - Those that have waited an hour for a first message. The topic may not exist, and the epoch
+    ///   counter at which they wait must not become stale (C27).
     pub fn late(&self, now: Duration) -> Vec<AttachId> {
         self.which(|row| {
             let most = match row.at {
@@ -195,7 +206,7 @@ impl<T: Clone> Following<T> {
         })
     }
 
-    /// Attachments of a shard.
+    /// Returns the attachments of a shard.
     pub fn of(&self, shard: ShardId) -> Vec<AttachId> {
         self.which(|row| row.shard == shard)
     }
@@ -206,17 +217,17 @@ impl<T: Clone> Following<T> {
         which.map(|(id, _)| *id).collect()
     }
 
-    /// True if somebody follows by this attachment.
+    /// Returns true if the attachment has a follower.
     pub fn has(&self, id: AttachId) -> bool {
         self.rows.get(&id).is_some_and(|row| row.who.is_some())
     }
 
-    /// How many are followed.
+    /// Returns the number of attachments with a follower.
     pub fn count(&self) -> usize {
         self.which(|_| true).len()
     }
 
-    /// Who follows, by attachment. The link is over.
+    /// Returns all attachments and their followers, when the link has ended.
     pub fn into_all(self) -> impl Iterator<Item = (AttachId, T)> {
         let rows = self.rows.into_iter();
         rows.filter_map(|(id, row)| Some((id, row.who?)))

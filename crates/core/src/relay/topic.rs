@@ -1,5 +1,7 @@
-//! One topic as an edge follows it: where it is attached, what fills a hole, when it begins anew at the head, and what
-//! its sessions are told. Links, pages and sessions are the shell's, which does what the effects say, in their order.
+//! The state machine of one topic that an edge follows.
+//!
+//! It decides where to attach, how to fill holes, when to skip to the head, and what to send to
+//! sessions. The caller owns links, pages and sessions, and performs the effects in order.
 
 use std::time::Duration;
 
@@ -10,68 +12,70 @@ use crate::link::{Attached, Ended, Live, Redirect, Run};
 use crate::position::Position;
 use crate::receipt::Refusal;
 
-/// A topic by which nothing came for so long has no use for its tail while others lack room.
+/// A topic that has been idle for this long gives up its tail when other topics need the memory.
 const QUIET: Duration = Duration::from_secs(60);
 
-/// How runs are kept in the tail.
+/// Converts runs into the form in which the tail stores them.
 pub trait Keep {
-    /// A run as it is kept: cheap to clone.
+    /// A stored run. It must be cheap to clone.
     type Run: Clone;
-    /// Pages that may fill one hole; beyond them the tail begins anew at the head.
+    /// Maximum number of pages read to fill one hole. After that, the tail restarts at the head.
     const PAGES: u32 = 16;
 
-    /// Keeps a run, and says how many bytes that takes.
+    /// Converts a run, and returns it with its size in bytes.
     fn keep(&self, span: Span, run: Run) -> (Self::Run, u64);
 }
 
-/// Where a topic is attached. `A` names an attachment.
+/// The attachment state of a topic. `A` identifies an attachment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 enum Attachment<A> {
-    /// Nowhere: a leader is looked for, or pages fill a hole.
+    /// Not attached, because the leader is being looked up or pages are filling a hole.
     #[default]
     Nowhere,
-    /// Asked for, or live.
+    /// The attachment is requested or live.
     On(A),
-    /// There is no such topic, and none is made by use.
+    /// The topic does not exist and is not created automatically.
     Refused,
-    /// Let go for good.
+    /// The topic is no longer followed.
     Over,
 }
 
-/// What the shell does next.
+/// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<A, R> {
     /// The leader serves the topic on this attachment, in this term.
     Served(A, Term),
-    /// Tell the sessions the topic's rules.
+    /// Send the topic's rules to the sessions.
     TellRules,
-    /// Offer the sessions what came.
+    /// Offer a new block to the sessions.
     Offer(Block<R>),
-    /// The tail changed in another way: have the sessions look, none is at head before it has.
+    /// Wake the sessions, because the tail changed in another way. No session counts as being at
+    /// the head until it has checked.
     HaveLook,
-    /// Tell the sessions that there is no such topic.
+    /// Notify the sessions that the topic does not exist.
     TellNotFound,
-    /// Tell the leader that nobody follows there any more.
+    /// Ask the leader to end this attachment.
     Detach(A),
-    /// A try was in vain: the next one comes a little later.
+    /// An attempt failed, so wait briefly before the next one.
     Pause,
     /// Attach the topic at its leader, after [`FollowedTopic::resume`].
     Attach,
-    /// Ask the leader for what follows `after`, and bring it to [`FollowedTopic::page`] with the number of pages before it.
+    /// Read the page after `after` from the leader, and pass it to [`FollowedTopic::page`] together
+    /// with `pages`, the number of pages read so far.
     Read { after: Position, pages: u32 },
 }
 
-/// A topic on an edge. `R` is a run as it is kept.
+/// A topic that an edge follows. `R` is a run as the tail stores it.
 #[derive(Clone, Debug)]
 pub struct FollowedTopic<A, R> {
     tail: Tail<R>,
     attachment: Attachment<A>,
-    /// What the leader said of the topic.
+    /// This and the next three fields are from the leader's last attach response.
     start: Position,
     policy: Policy,
     exists: bool,
     term: Term,
-    /// When the last run came.
+    /// When the last run arrived.
     pushed: Duration,
 }
 
@@ -90,8 +94,10 @@ impl<A, R> Default for FollowedTopic<A, R> {
 }
 
 impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
-    /// A link is about to attach it, after [`FollowedTopic::resume`]. False if that is over: whoever is wanted twice would be
-    /// attached twice, and nobody would end the first attachment.
+    /// Records that a link is about to attach the topic after [`FollowedTopic::resume`].
+    ///
+    /// Returns false if no attachment is needed any more. A duplicate request would otherwise
+    /// attach twice, and the first attachment would never be ended.
     pub fn attach(&mut self, at: A) -> bool {
         let wants = matches!(self.attachment, Attachment::Nowhere);
         if wants {
@@ -100,7 +106,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         wants
     }
 
-    /// The leader has answered an attachment.
+    /// Handles the leader's response to an attach request.
     pub fn attached<K: Keep<Run = R>>(
         &mut self,
         at: &A,
@@ -127,7 +133,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
                     return self.leave(at, effects);
                 }
                 self.tail.live = true;
-                // Sessions may have waited for the tail to know where it stands.
+                // Sessions may have been waiting for the tail to learn its position.
                 effects.push(Effect::HaveLook);
             }
             Live::No => {
@@ -140,7 +146,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         }
     }
 
-    /// A run came.
+    /// Handles a run from the leader.
     pub fn run<K: Keep<Run = R>>(
         &mut self,
         at: &A,
@@ -149,14 +155,14 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         now: Duration,
         effects: &mut Vec<Effect<A, R>>,
     ) {
-        // Something between is missing: it begins again at the last position.
+        // If messages are missing before the run, attach again at the last position.
         if self.is_on(at) && !self.push(run, keep, now, effects) {
             self.leave(at, effects);
         }
     }
 
-    /// An attachment was ended by its leader, `node`. `belief`: who is taken for the leader now, with what the end has
-    /// said of it.
+    /// Handles an attachment that was ended by the leader on `node`. `belief` is the assumed
+    /// leader, already updated from `why`.
     pub fn ended(
         &mut self,
         at: &A,
@@ -170,7 +176,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         }
         match why {
             Ended::NotLeader(_) => {
-                // Another one is known: nobody need pause before asking it.
+                // If a different leader is known, it can be tried without a delay.
                 let other = belief.term > Term(0) && belief.leader != Some(node);
                 if !other {
                     effects.push(Effect::Pause);
@@ -195,7 +201,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         }
     }
 
-    /// Nothing comes by an attachment any more, or what comes is not to be trusted.
+    /// Handles an attachment that has gone silent or can no longer be trusted.
     pub fn lost(&mut self, at: &A, effects: &mut Vec<Effect<A, R>>) {
         if self.is_on(at) {
             effects.push(Effect::Pause);
@@ -203,7 +209,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         }
     }
 
-    /// The page came that [`Effect::Read`] asked for, or did not.
+    /// Handles the result of an [`Effect::Read`].
     pub fn page<K: Keep<Run = R>>(
         &mut self,
         pages: u32,
@@ -235,7 +241,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         }
         if reached {
             if end != head {
-                // Nothing new, and yet not at head.
+                // The page is empty but does not end at the head, so avoid a busy loop.
                 effects.push(Effect::Pause);
             }
             effects.push(Effect::Attach);
@@ -246,7 +252,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         }
     }
 
-    /// Whoever worked for it has failed: nothing is known of what was under way.
+    /// Attaches again after the topic's actor has failed, which loses all operations in progress.
     pub fn restart(&mut self, effects: &mut Vec<Effect<A, R>>) {
         if let Attachment::On(at) = std::mem::take(&mut self.attachment) {
             effects.push(Effect::Detach(at));
@@ -254,7 +260,8 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         self.begin_again(effects);
     }
 
-    /// Somebody wants the topic. True if it was refused: then it is to be attached again.
+    /// Records a new subscriber. Returns true if the topic was not found earlier and must be
+    /// attached again.
     pub fn revive(&mut self) -> bool {
         let refused = self.is_refused();
         if refused {
@@ -263,7 +270,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         refused
     }
 
-    /// Lets go of it for good. Returns the attachment that is to be ended.
+    /// Stops following the topic permanently. Returns the attachment to end, if any.
     pub fn forget(&mut self) -> Option<A> {
         self.tail.reset(Position::NONE);
         match std::mem::replace(&mut self.attachment, Attachment::Over) {
@@ -272,7 +279,8 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         }
     }
 
-    /// Gives half of the tail to busier topics if nothing came for a minute, in the end all of it.
+    /// Frees half of the tail for busier topics if it has been idle for a minute. Repeated calls
+    /// free all of it.
     pub fn make_room(&mut self, now: Duration) {
         let before = self.tail.bytes();
         if before == 0 || now.saturating_sub(self.pushed) < QUIET {
@@ -282,27 +290,27 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         if self.tail.bytes() == before
             && let Some(last) = self.tail.last()
         {
-            // One run is left. Who is at head stays there; who is behind reads pages.
+            // Only one run is left. Readers at the head stay there, and the others read pages.
             self.tail.reset(last);
         }
     }
 
-    /// Keeps at most so many bytes of its tail, but the newest run in any case.
+    /// Trims the tail to `limit` bytes, but keeps the newest run.
     pub fn trim(&mut self, limit: u64) {
         self.tail.trim(limit);
     }
 
-    /// Bytes of its tail.
+    /// Returns the size of the tail, in bytes.
     pub fn bytes(&self) -> u64 {
         self.tail.bytes()
     }
 
-    /// What its next attachment begins after.
+    /// Returns the position after which the next attachment starts.
     pub fn resume(&self) -> Option<Position> {
         self.tail.resume()
     }
 
-    /// The resume answer of a subscriber that has processed `at`, if the tail alone can say.
+    /// Returns the resume response for a subscriber at `at`, if the tail alone can determine it.
     pub fn resume_from(&self, at: Position) -> Option<Resumed> {
         Some(Resumed {
             answer: self.tail.answer(at)?,
@@ -314,8 +322,8 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         })
     }
 
-    /// A deliberate bug, which tests must find: the resume answer of one who wants what is new, as if the tail was all
-    /// there is.
+    /// Returns the response for `latest` from the tail alone, which may be stale. It is only used
+    /// as an injected bug that tests must find.
     pub fn resume_latest(&self) -> Option<Resumed> {
         let resumed = self.resume_from(self.tail.last()?)?;
         Some(Resumed {
@@ -324,28 +332,28 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         })
     }
 
-    /// The rules that were told last.
+    /// Returns the last policy received.
     pub fn rules(&self) -> Policy {
         self.policy
     }
 
-    /// The topic's rules, if the leader tells of every change: a topic whose rules change ends its attachments, to be
-    /// attached again.
+    /// Returns the topic's policy if it is known to be current. That holds while attached, because
+    /// the leader ends all attachments when the policy changes.
     pub fn policy(&self) -> Option<Policy> {
         self.tail.live.then_some(self.policy)
     }
 
-    /// True if there is no such topic.
+    /// Returns true if the leader reported that the topic does not exist.
     pub fn is_refused(&self) -> bool {
         matches!(self.attachment, Attachment::Refused)
     }
 
-    /// True if what comes by this attachment counts.
+    /// Returns true if `at` is the current attachment.
     pub fn is_on(&self, at: &A) -> bool {
         matches!(&self.attachment, Attachment::On(on) if on == at)
     }
 
-    /// Takes a run into the tail; false if something before it is missing.
+    /// Appends a run to the tail. Returns false if messages before it are missing.
     fn push<K: Keep<Run = R>>(
         &mut self,
         mut run: Run,
@@ -369,26 +377,26 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         }
     }
 
-    /// Ends its attachment, for another one.
+    /// Ends the attachment and requests a new one.
     fn leave(&mut self, at: &A, effects: &mut Vec<Effect<A, R>>) {
         effects.push(Effect::Detach(at.clone()));
         self.begin_again(effects);
     }
 
-    /// The attachment is over: another one, at the last position.
+    /// Requests a new attachment at the last position.
     fn begin_again(&mut self, effects: &mut Vec<Effect<A, R>>) {
         self.tail.live = false;
         self.attachment = Attachment::Nowhere;
         effects.push(Effect::Attach);
     }
 
-    /// Gives up what lies between the tail and the head: sessions read it as pages.
+    /// Skips the tail to the head. Sessions read the skipped messages as pages.
     fn begin_at(&mut self, head: Position, effects: &mut Vec<Effect<A, R>>) {
         self.tail.reset(head);
         effects.extend([Effect::HaveLook, Effect::Attach]);
     }
 
-    /// Brings the tail to head by pages, once for all sessions.
+    /// Reads pages to bring the tail up to the head, once for all sessions.
     fn fill(&self, pages: u32, effects: &mut Vec<Effect<A, R>>) {
         effects.push(match self.tail.resume() {
             Some(after) => Effect::Read { after, pages },

@@ -1,22 +1,24 @@
-//! How long what comes over a link was on its way, though each end has a clock of its own: the quickest
-//! of the last minutes counts as no time at all, and what is told is how much longer something took.
+//! Estimates the delay on a link whose ends have different clocks.
+//!
+//! The fastest transit of the last minutes is the baseline, and delays are reported relative to it.
 
 use std::time::Duration;
 
-/// So long one measure holds, and as long again; the clocks of two machines do not go alike.
+/// A baseline is valid for one to two windows, because the clocks of two machines drift.
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// See the module.
+/// The delay estimator of one link.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Transit {
-    /// µs that the clocks are apart by what was quickest, in the window before and in this one.
+    /// The smallest difference between receive and send time in the previous and the current
+    /// window, in microseconds.
     quickest: [Option<i64>; 2],
-    /// When this window began.
+    /// When the current window began.
     since: Duration,
 }
 
 impl Transit {
-    /// Something came that was sent at `sent`, by the other clock.
+    /// Returns the delay of a message that was sent at `sent` on the other clock.
     pub fn took(&mut self, sent: Duration, now: Duration) -> Duration {
         let age = now.saturating_sub(self.since);
         if age >= WINDOW {
