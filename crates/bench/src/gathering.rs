@@ -1,4 +1,4 @@
-//! The outcome of a run, gathered from what its tasks have counted.
+//! Builds the outcome of a run from the counters of its tasks.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::shared::{Shared, TRANSPORTS, VIAS, Way};
 use super::show::grouped;
 
 impl Outcome {
-    /// Of a run that stands so at `now`; who used what is not in it.
+    /// Returns the outcome of the run as of `now`, without the resource usage.
     pub(super) fn of(shared: &Shared, now: Duration) -> Self {
         let (from, to) = shared.window();
         let measured = to.min(now).saturating_sub(from);
@@ -50,7 +50,7 @@ impl Outcome {
     }
 }
 
-/// All ways together, and each that was used.
+/// Returns the total rate, and the rate of each transport that was used.
 fn rates(
     names: impl Iterator<Item = String>,
     ways: &[Way],
@@ -78,7 +78,7 @@ fn rates(
         all.rate += row.rate;
         each.push(row);
         match &mut latencies {
-            // All have the same bounds.
+            // This cannot fail, because all histograms have the same bounds.
             Some(sum) => sum.add(latency).unwrap_or_default(),
             None => latencies = Some(latency),
         }
@@ -87,7 +87,7 @@ fn rates(
     (all, each)
 }
 
-/// What was asked for, in words.
+/// Describes the plan in one line.
 fn setting(plan: &Plan) -> String {
     let number = |n: usize| grouped(u64::try_from(n).unwrap_or(u64::MAX));
     let pace = match plan.pace {

@@ -1,9 +1,9 @@
-//! Quantiles of latencies.
+//! Summarizes a latency histogram as quantiles.
 
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
-/// Quantiles of latencies, µs.
+/// Latency quantiles, in µs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Latency {
     pub count: u64,
@@ -15,7 +15,7 @@ pub struct Latency {
 }
 
 impl Latency {
-    /// Of a histogram of µs.
+    /// Computes the quantiles of a histogram whose values are in µs.
     pub fn of(all: &Histogram<u64>) -> Self {
         if all.is_empty() {
             return Self::default();

@@ -1,5 +1,8 @@
-//! Load with a judge in it: publishers and subscribers as the protocol wants them, every delivery
-//! judged as it comes, latencies from the time that was planned. Prints nothing and reads no flags.
+//! The load generator behind `fanfare bench`.
+//!
+//! It runs publishers and subscribers that follow the protocol, verifies every delivery as it
+//! arrives, and measures latency from each message's scheduled send time. It prints nothing and
+//! parses no flags.
 
 mod gathering;
 mod latency;

@@ -1,5 +1,5 @@
-//! The machine's own limits, beside which a run is read: one bare `send` on loopback, one `write`
-//! and fdatasync on a disk.
+//! Measures the machine's baseline, which a run is compared with: a raw `send` on loopback, and a
+//! `write` and fdatasync on a disk.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -13,25 +13,26 @@ use super::latency::Latency;
 
 const SENDS: u32 = 100_000;
 const ROUNDS: u32 = 2_000;
-/// How long each writer syncs.
+/// How long fdatasync is measured.
 const SYNCING: Duration = Duration::from_secs(2);
 const BLOCK: [u8; 4_096] = [b'x'; 4_096];
 
-/// What the machine can do by itself.
+/// The baseline performance of the machine.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// CPU time of the sender for one `send` of these bytes to a loopback socket.
+    /// The sender's CPU time for one `send` to a loopback socket.
     pub send_cpu: Duration,
-    /// There and back over loopback, thread to thread, µs.
+    /// The loopback round-trip time between two threads, in µs.
     pub round: Latency,
-    /// A write of 4 KiB and its fdatasync by one writer, µs.
+    /// The time of an fdatasync after a 4 KiB write, with one writer, in µs.
     pub fdatasync: Latency,
-    /// Bytes of a `send`.
+    /// The size of each `send`.
     pub bytes: usize,
 }
 
 impl Limits {
-    /// Measures for some seconds; `bytes` of a send, a directory on the disk in question.
+    /// Measures the baseline, which takes a few seconds. `dir` is on the disk to measure, and
+    /// `bytes` is the size of each send.
     pub(super) fn measure(dir: &Path, bytes: usize) -> io::Result<Self> {
         Ok(Self {
             send_cpu: send_cpu(bytes)?,
@@ -42,8 +43,8 @@ impl Limits {
     }
 }
 
-/// Latencies in µs of a 4 KiB append and its fdatasync, over so many writers in `dir` for `time`.
-/// The files are removed.
+/// Measures the latency in µs of an fdatasync after a 4 KiB append, with `writers` threads that
+/// write in `dir` for `time`. The files are removed afterwards.
 pub fn fdatasync(dir: &Path, writers: usize, time: Duration) -> io::Result<Histogram<u64>> {
     let mut all = empty()?;
     let running: Vec<_> = (0..writers)
@@ -145,7 +146,7 @@ fn now() -> Duration {
     span(ClockId::Monotonic)
 }
 
-/// CPU time of this thread.
+/// Returns the CPU time of this thread.
 fn cpu() -> Duration {
     span(ClockId::ThreadCPUTime)
 }

@@ -1,4 +1,4 @@
-//! What a run came to, as numbers and as JSON. Times in it are whole µs where they are latencies.
+//! The results of a run, and their JSON form. Latencies are in whole µs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,16 +9,16 @@ use serde_json::{Value, json};
 use super::latency::Latency;
 use super::limits::Limits;
 
-/// Things of one way of a kind.
+/// The count, rate and latency of acks or deliveries on one transport.
 #[derive(Clone, Debug, Default)]
 pub struct Rate {
-    /// `grpc`, `ws`, …
+    /// The name of the transport, such as `grpc` or `ws`, or `all` for the total.
     pub way: String,
-    /// Over the whole run.
+    /// The count over the whole run.
     pub count: u64,
-    /// A second, while it was measured.
+    /// The count per second during the measurement.
     pub rate: f64,
-    /// Of what was due while it was measured.
+    /// The latency of the messages that were scheduled during the measurement.
     pub latency: Latency,
 }
 
@@ -28,94 +28,99 @@ impl Rate {
     }
 }
 
-/// What became of drafts.
+/// The results of publishing.
 #[derive(Clone, Debug, Default)]
 pub struct Published {
-    /// Drafts handed over, over the whole run.
+    /// Drafts submitted over the whole run.
     pub sent: u64,
-    /// Acked in all, and by way.
+    /// Acks on all transports.
     pub acked: Rate,
+    /// Acks per transport.
     pub by_way: Vec<Rate>,
-    /// Due in an open loop, and never handed over: somebody did not keep up.
+    /// Drafts that were due at the fixed rate but never submitted, because the cluster or this
+    /// process did not keep up.
     pub unsent: u64,
-    /// Definite failures, by code.
+    /// Definite failures, by error code.
     pub refused: BTreeMap<String, u64>,
-    /// Outcomes that nobody knows, by why.
+    /// Unknown outcomes, by reason.
     pub unknown: BTreeMap<String, u64>,
 }
 
-/// What came to subscribers.
+/// What the subscribers received.
 #[derive(Clone, Debug, Default)]
 pub struct Delivered {
     pub all: Rate,
     pub by_way: Vec<Rate>,
-    /// Gaps told, by reason.
+    /// Gaps received, by reason.
     pub gaps: BTreeMap<String, Gaps>,
-    /// Messages on the run's topics that are not of the run.
+    /// Messages on the run's topics that this run did not publish.
     pub foreign: u64,
-    /// Answers to attaching a topic.
+    /// Responses to subscribe requests, one per topic and session.
     pub attached: u64,
-    /// Connections that the plan dropped, and sessions that ended otherwise, by why.
+    /// Connections that were dropped on purpose.
     pub drops: u64,
+    /// Sessions that ended for other reasons, by reason.
     pub cuts: BTreeMap<String, u64>,
-    /// Subscribers that had not all that was acked when the run ended.
+    /// Subscribers that had not received all acked messages when the run ended.
     pub behind: u64,
-    /// Those of them that had given up, or were not connected: what they did not read is not lost.
+    /// How many of those had failed or were disconnected. What they did not read is not counted as
+    /// lost.
     pub unread: u64,
 }
 
-/// Gaps of one reason.
+/// The gaps that have one reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Gaps {
     pub told: u64,
-    /// Messages left out, where the number is known.
+    /// The number of missed messages, where it is known.
     pub missed: u64,
 }
 
-/// What a process used while it was measured.
+/// The resources that a process used during the measurement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Used {
     pub cpu: Duration,
-    /// The most resident memory that was seen, bytes.
+    /// The peak resident memory that was observed, in bytes.
     pub resident: u64,
 }
 
-/// See the module.
+/// The results of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
-    /// It was ended before its time.
+    /// True if the run was stopped early.
     pub interrupted: bool,
-    /// What was asked for, in words.
+    /// A description of the plan.
     pub setting: String,
-    /// Addresses where nobody was reached; the run went on without them.
+    /// Addresses that could not be reached. The run continued without them.
     pub unreached: Vec<String>,
-    /// Time that was measured.
+    /// The duration of the measurement.
     pub measured: Duration,
     pub published: Published,
     pub delivered: Delivered,
-    /// Clients that gave up, by why.
+    /// Clients that failed permanently, by reason.
     pub failed: BTreeMap<String, u64>,
     pub report: Report,
-    /// The nodes that were named, by process id.
+    /// The resource usage of the nodes in the plan, by process ID.
     pub servers: Vec<(u32, Used)>,
-    /// The load itself.
+    /// The resource usage of the load generator.
     pub own: Used,
-    /// The machine's own, before and after.
+    /// The machine's baseline, before and after the run.
     pub limits: Vec<Limits>,
 }
 
 impl Outcome {
-    /// Promises found broken.
+    /// Returns the number of contract violations.
     pub fn verdicts(&self) -> u64 {
         self.report.verdicts.values().sum()
     }
 
-    /// True if nothing is to be said against it: no verdict, and no client that gave up.
+    /// Returns true if there were no violations and no client failed.
     pub fn is_clean(&self) -> bool {
         self.verdicts() == 0 && self.failed.is_empty()
     }
 
-    /// CPU of the servers for one delivery; `None` if nothing was delivered or no process is known.
+    /// Returns the servers' CPU time per delivery, or `None` if nothing was delivered or no server
+    /// was measured.
     pub fn cpu_of_a_delivery(&self) -> Option<Duration> {
         let used: Duration = self.servers.iter().map(|(_, used)| used.cpu).sum();
         let deliveries = self.delivered.all.rate * self.measured.as_secs_f64();
@@ -123,7 +128,7 @@ impl Outcome {
         known.then(|| used.div_f64(deliveries))
     }
 
-    /// A machine's reading of it.
+    /// Returns the results as JSON.
     pub fn json(&self) -> Value {
         let (published, delivered) = (&self.published, &self.delivered);
         let rates = |all: &[Rate]| all.iter().map(Rate::json).collect::<Vec<_>>();
@@ -198,7 +203,7 @@ fn limits_json(limits: &Limits) -> Value {
     })
 }
 
-/// Cores that were busy.
+/// Returns the average number of busy cores.
 pub(super) fn share(cpu: Duration, of: Duration) -> f64 {
     match of.is_zero() {
         true => 0.0,

@@ -1,5 +1,5 @@
-//! Payloads that say what they are: text with the run, the draft and its planned time, filled up,
-//! and at the end a digest of all before it.
+//! Self-describing payloads. Each is text that holds the run ID, the draft number and the scheduled
+//! send time, followed by padding and a digest of everything before it.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -7,42 +7,42 @@ use std::time::Duration;
 use bytes::Bytes;
 use fanfare_checker::digest;
 
-/// Bytes of the smallest payload.
+/// The size of the smallest payload, in bytes.
 pub const SMALLEST: usize = HEAD + DIGEST;
 const HEAD: usize = 2 + 8 + 4 + 8 + 10 + 14;
 const DIGEST: usize = 16;
 
-/// What a payload says.
+/// The fields encoded in a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Label {
-    /// Drawn for each run.
+    /// A random ID of the run.
     pub(super) mark: u32,
     pub(super) lane: usize,
     pub(super) topic: usize,
-    /// Number of the draft in its lane, from 0.
+    /// The number of the draft within its publisher, from 0.
     pub(super) n: u64,
-    /// When it was planned to be published, on the run's clock, in whole µs.
+    /// The scheduled send time on the run's clock, in whole µs.
     pub(super) due: Duration,
 }
 
-/// What the bytes of a message are.
+/// The result of parsing a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Read {
-    /// As it was published.
+    /// An intact payload, with its label and digest.
     Whole(Label, u64),
-    /// Of this run by its beginning, and not as any of its publishers makes them.
+    /// The payload starts with this run's ID, but is corrupt.
     Spoilt,
-    /// Somebody else's.
+    /// The payload was not published by this run.
     Foreign,
 }
 
 impl Label {
-    /// A payload of `size` bytes, at least [`SMALLEST`], and its digest.
+    /// Returns a payload of `size` bytes (at least [`SMALLEST`]) and its digest.
     pub(super) fn payload(&self, size: usize) -> (Bytes, u64) {
         let Self { mark, lane, .. } = self;
         let (topic, n, micros) = (self.topic, self.n, self.due.as_micros());
         let mut text = String::with_capacity(size.max(SMALLEST));
-        // A string takes all that is written to it.
+        // Writing to a `String` cannot fail.
         write!(
             text,
             "fb{mark:08x}{lane:04x}{topic:08x}{n:010x}{micros:014x}"
@@ -57,7 +57,7 @@ impl Label {
         (Bytes::from(text), digest)
     }
 
-    /// Reads a payload in the run with this mark.
+    /// Parses a payload received in the run with ID `mark`.
     pub(super) fn read(payload: &[u8], mark: u32) -> Read {
         let begins = format!("fb{mark:08x}");
         if !payload.starts_with(begins.as_bytes()) {

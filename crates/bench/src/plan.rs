@@ -1,4 +1,4 @@
-//! What a run does: who publishes, at which pace, what, to how many, for how long.
+//! The parameters of a run: publishers, subscribers, rate, payloads and duration.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,54 +7,55 @@ use fanfare_client::{Endpoints, Transport, Via};
 use fanfare_core::name::{BENCH, TopicName};
 use fanfare_core::rule::RuleLayer;
 
-/// When the next draft is published.
+/// How publishing is paced.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Pace {
-    /// Open loop: so many a second, whatever becomes of them.
+    /// Open loop: a fixed number of messages per second, regardless of their acks.
     Rate(f64),
-    /// Closed loop: the next one when one is acked, so many at a time over all publishers.
+    /// Closed loop: a fixed number of messages in flight across all publishers.
     InFlight(usize),
 }
 
-/// See the module.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub endpoints: Endpoints,
     pub publishers: usize,
-    /// Spread over the publishers.
+    /// The publish transports, distributed over the publishers.
     pub via: Vec<Via>,
     pub pace: Pace,
     pub topics: usize,
-    /// First part of the topics' names; the run's mark and a number follow.
+    /// The first segment of the topic names. The run ID and a number follow it.
     pub prefix: String,
-    /// Rules that the run's topics are made with; `None`: they are made by their first message.
+    /// The rules that the topics are created with. If `None`, their first message creates them.
     pub rules: Option<RuleLayer>,
-    /// Leave the run's topics where they are.
+    /// If true, the topics are not deleted after the run.
     pub keep_topics: bool,
     pub subscribers: usize,
-    /// Topics of one subscriber, 1–100.
+    /// Topics per subscriber, from 1 to 100.
     pub topics_each: usize,
-    /// Spread over the subscribers; each session of one takes the next.
+    /// The transports, distributed over the subscribers. Each new session uses the next one.
     pub transports: Vec<Transport>,
     pub poll_every: Duration,
-    /// Bytes of a payload: at least, at most.
+    /// The minimum and maximum payload size, in bytes.
     pub payload: (usize, usize),
-    /// Each subscriber drops its connection about so often and resumes.
+    /// The average interval at which each subscriber drops its connection and resumes.
     pub drop_every: Option<Duration>,
-    /// Time of load that is judged and not measured.
+    /// The duration of the warm-up, which is verified but not measured.
     pub warmup: Duration,
-    /// Time of load that is measured.
+    /// The duration of the measurement.
     pub time: Duration,
-    /// How long subscribers may get nothing at the end while something is missing.
+    /// How long to wait without progress for missing messages at the end.
     pub settle: Duration,
-    /// Processes whose CPU time and memory are looked at.
+    /// The IDs of the processes whose CPU time and memory are measured.
     pub servers: Vec<u32>,
-    /// Measure the machine's own limits too, the disk's in this directory.
+    /// If set, the machine's baseline is also measured, using the disk that holds this directory.
     pub limits: Option<PathBuf>,
 }
 
 impl Plan {
-    /// A small run: 100 topics, 1,000 messages a second over gRPC, 100 subscribers over WebSocket.
+    /// Returns a small plan: 100 topics, 1,000 messages per second over gRPC, and 100 WebSocket
+    /// subscribers.
     pub fn new(endpoints: Endpoints) -> Self {
         Self {
             endpoints,
@@ -79,12 +80,13 @@ impl Plan {
         }
     }
 
-    /// The name of topic `n` of the run with this mark; `None` if the prefix is no name.
+    /// Returns the name of topic `n` in the run with ID `mark`, or `None` if the prefix is invalid.
     pub fn topic(&self, mark: u32, n: usize) -> Option<TopicName> {
         format!("{}.{mark:08x}.{n}", self.prefix).parse().ok()
     }
 
-    /// Publishers that are of use: in a closed loop no more than drafts in flight.
+    /// Returns the number of publishers to start. In a closed loop, it is at most the number of
+    /// drafts in flight.
     pub(super) fn lanes(&self) -> usize {
         match self.pace {
             Pace::Rate(_) => self.publishers.max(1),
@@ -92,7 +94,7 @@ impl Plan {
         }
     }
 
-    /// Drafts of one publisher in flight at most; `lane` counts from 0.
+    /// Returns the maximum number of drafts in flight for publisher `lane`, counting from 0.
     pub(super) fn window(&self, lane: usize) -> usize {
         match self.pace {
             Pace::Rate(_) => 1_024,
@@ -103,7 +105,7 @@ impl Plan {
         }
     }
 
-    /// True if somebody goes through an edge, and through a gRPC endpoint.
+    /// Returns whether the plan needs an HTTP endpoint, and whether it needs a gRPC endpoint.
     pub(super) fn endpoints(&self) -> (bool, bool) {
         let publishes = |grpc: bool| self.via.iter().any(|via| (*via == Via::Grpc) == grpc);
         let reads = |grpc: bool| {

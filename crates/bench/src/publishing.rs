@@ -1,4 +1,4 @@
-//! One publisher of a run: when each draft is due, handing it over, and what became of it.
+//! One publisher of a run: schedules and submits drafts, and records their outcomes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,20 +17,20 @@ use super::payload::Label;
 use super::plan::Pace;
 use super::shared::{Phase, Shared, judged};
 
-/// A draft that was handed over.
+/// A submitted draft.
 struct Sent {
     n: u64,
     topic: usize,
     due: Duration,
     digest: u64,
-    /// Sendings again of the publisher when it was handed over.
+    /// The publisher's retry count when the draft was submitted.
     again: u64,
 }
 
 type Taken = (Sent, Result<Pending, PublishError>);
 type Settled = (Sent, Result<Acked, PublishError>);
 
-/// See the module.
+/// The task that drives one publisher.
 pub(super) struct Lane {
     shared: Arc<Shared>,
     lane: usize,
@@ -43,7 +43,7 @@ pub(super) struct Lane {
 }
 
 impl Lane {
-    /// Starts publisher `lane`, from 0; it publishes nothing yet.
+    /// Starts publisher `lane`, counting from 0. It does not publish anything yet.
     pub(super) fn start(shared: Arc<Shared>, lane: usize) -> Self {
         let plan = &shared.plan;
         let via = plan.via.get(lane.checked_rem(plan.via.len()).unwrap_or(0));
@@ -71,7 +71,8 @@ impl Lane {
         }
     }
 
-    /// Publishes from `begin` on until the run settles, and then hears what is still under way.
+    /// Publishes from `begin` until the run starts to settle, then waits for the outstanding
+    /// outcomes.
     pub(super) async fn run(mut self, begin: Duration, mut phase: watch::Receiver<Phase>) {
         let shared = self.shared.clone();
         let clock = shared.machine.clock.clone();
@@ -123,8 +124,8 @@ impl Lane {
         }
     }
 
-    /// Time between two drafts, and most drafts under way. In an open loop the publisher's own
-    /// bound holds, and what waits for it is late.
+    /// Returns the interval between drafts and the maximum number in flight. In an open loop, the
+    /// publisher's own limit applies, and drafts that wait for it are late.
     fn pace(&self) -> (Option<Duration>, usize) {
         let plan = &self.shared.plan;
         match plan.pace {
@@ -137,7 +138,7 @@ impl Lane {
         }
     }
 
-    /// Lanes take turns.
+    /// Returns the delay of the first draft, which staggers the publishers.
     fn offset(&self, every: Option<Duration>) -> Duration {
         let lanes = u32::try_from(self.shared.plan.lanes())
             .unwrap_or(u32::MAX)
@@ -245,7 +246,7 @@ impl Lane {
         }
     }
 
-    /// What was due in an open loop and is still here will not be sent.
+    /// Counts the open-loop drafts that were due but will no longer be sent.
     fn count_unsent(&self, due: Duration, every: Option<Duration>) {
         let late = self.shared.now().saturating_sub(due).as_nanos();
         let every = every.map_or(0, |every| every.as_nanos());

@@ -1,4 +1,5 @@
-//! A run: reach the nodes, attach, load, settle, judge, and tidy up. Interrupts shorten it.
+//! Executes a run: connects to the nodes, attaches the subscribers, publishes, waits for the
+//! remaining deliveries, verifies them and cleans up. An interrupt shortens the run.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,39 +22,42 @@ use super::shared::{Phase, Progress, Shared};
 use super::subscribing::Reader;
 use super::usage::Usage;
 
-/// How long an endpoint may take to be reached.
+/// Timeout for connecting to an endpoint.
 const REACH: Duration = Duration::from_secs(5);
-/// Subscribers that attach at one time, and topics that are made or deleted at one time.
+/// The number of subscribers that attach concurrently, and of topics that are created or deleted
+/// concurrently.
 const AT_ONCE: usize = 64;
-/// Between two looks at how the run stands.
+/// Interval between progress reports.
 const TICK: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(50);
-/// What an interrupted run may take to come to its end.
+/// How long an interrupted run may take to finish.
 const HURRY: Duration = Duration::from_secs(5);
-/// How long tidying up may take.
+/// Timeout for deleting the topics.
 const TIDY: Duration = Duration::from_secs(20);
-/// What a frame has around a payload, about.
+/// The approximate size of a frame without its payload.
 const FRAME: usize = 120;
 
-/// Why there was no run.
+/// The reason why a run could not be executed.
 #[derive(Debug, thiserror::Error)]
 pub enum BenchError {
-    /// The plan cannot be carried out: change it.
+    /// The plan is invalid.
     #[error("{0}")]
     Plan(String),
-    /// No node was reached at any address that is needed.
+    /// No node was reachable at any address of a required kind.
     #[error("no node could be reached: {0}")]
     Unreachable(String),
-    /// A node refused what everything else needs: act by the code.
+    /// A node rejected a request that the run depends on. The error code gives the reason.
     #[error("{0}")]
     Refused(Box<Told>),
-    /// This machine does not do what is needed.
+    /// An operation on the local machine failed.
     #[error("this machine: {0}")]
     Machine(String),
 }
 
-/// Carries the plan out. `interrupts` grows: at the first one nothing new is published and what is
-/// under way has 5 s, at the second one the run is over. `told` hears each second how it stands.
+/// Executes the plan, and calls `told` with the progress every second.
+///
+/// `interrupts` counts interrupts. After the first, nothing new is published and the messages in
+/// flight get 5 s. The second ends the run.
 pub async fn run(
     mut plan: Plan,
     machine: Machine,
@@ -82,7 +86,7 @@ pub async fn run(
         Stage::new(shared.clone(), interrupts, told).run().await
     };
     let ran = ran.await;
-    // However it ended: topics that were made with rules stay for ever.
+    // Clean up after errors too, because topics created with rules never expire.
     tidy(&shared).await;
     let mut outcome = ran?;
     if !outcome.interrupted {
@@ -110,10 +114,11 @@ fn check(plan: &Plan) -> Result<(), BenchError> {
     Ok(())
 }
 
-/// Leaves out the endpoints that nobody answers at; gives them. An error if none of a kind is left.
+/// Removes the unreachable endpoints from the plan and returns them. Fails if none of a required
+/// kind is left.
 async fn reach(plan: &mut Plan, machine: &Machine) -> Result<Vec<String>, BenchError> {
     let (edges, grpc) = plan.endpoints();
-    // Topics are made and deleted over gRPC, whoever publishes and reads how.
+    // Topics are created and deleted over gRPC, whichever transports the clients use.
     let tidies = plan.rules.is_some() || !plan.keep_topics;
     let mut unreached = Vec::new();
     let Endpoints {
@@ -184,7 +189,7 @@ async fn make_topics(
     Ok(())
 }
 
-/// Deletes the run's topics, as far as there is time; they are gone by their age anyway.
+/// Deletes the run's topics until the timeout. The messages of any others expire by age anyway.
 async fn tidy(shared: &Shared) {
     if shared.plan.keep_topics || shared.plan.endpoints.grpc.is_empty() {
         return;
@@ -205,7 +210,7 @@ async fn tidy(shared: &Shared) {
     }
 }
 
-/// The tasks of a run, and what is watched while they are at work.
+/// The tasks of a run, and the state that monitors them.
 struct Stage<F> {
     shared: Arc<Shared>,
     interrupts: watch::Receiver<u32>,
@@ -214,8 +219,9 @@ struct Stage<F> {
     readers: FuturesUnordered<JoinHandle<Reader>>,
     lanes: FuturesUnordered<JoinHandle<()>>,
     done: Vec<Reader>,
-    /// When the next progress is told, and what was counted at the last one, and when.
+    /// When the next progress report is due.
     tick: Duration,
+    /// The time of the last report, and the numbers of acks and deliveries at that time.
     last: (Duration, u64, u64),
     began: Duration,
     usage: Option<Usage>,
@@ -275,7 +281,7 @@ impl<F: FnMut(&Progress)> Stage<F> {
         *self.interrupts.borrow()
     }
 
-    /// Waits for all subscribers to be attached, or to have given up.
+    /// Waits until every subscriber is attached or has failed.
     async fn attach(&mut self) -> Result<(), BenchError> {
         let gate = Arc::new(Semaphore::new(AT_ONCE));
         for n in 0..self.shared.plan.subscribers {
@@ -303,7 +309,7 @@ impl<F: FnMut(&Progress)> Stage<F> {
         }
     }
 
-    /// Publishes: first what is not measured, then what is.
+    /// Publishes during the warm-up and then the measurement.
     async fn load(&mut self) -> Result<(), BenchError> {
         let Plan { warmup, time, .. } = self.shared.plan;
         let begin = self.shared.now();
@@ -339,7 +345,7 @@ impl<F: FnMut(&Progress)> Stage<F> {
         }
     }
 
-    /// Lets what is under way end. True if everybody had the time for it.
+    /// Waits for outstanding acks and deliveries. Returns false if an interrupt cut the wait short.
     async fn settle(&mut self) -> bool {
         self.phase.send_replace(Phase::Settling);
         let settle = self.shared.plan.settle;
@@ -368,14 +374,14 @@ impl<F: FnMut(&Progress)> Stage<F> {
             if interrupted > 1 || hurried {
                 return false;
             }
-            // Publishers end by their own patience.
+            // Publishers stop after their own timeout.
             if self.lanes.is_empty() && now >= since.saturating_add(settle) {
                 return interrupted == 0;
             }
         }
     }
 
-    /// Waits at most so long, and tells how the run stands if it is time.
+    /// Waits up to `most` for an event, and reports progress if that is due.
     async fn look(&mut self, most: Duration) {
         let now = self.shared.now();
         let at = now.saturating_add(most).min(self.tick.max(now));

@@ -1,4 +1,4 @@
-//! What all tasks of a run share: the plan, the judge, counts, latencies, and which phase it is.
+//! The state that all tasks of a run share: the plan, the checker, counters and latencies.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -15,9 +15,9 @@ use parking_lot::Mutex;
 use super::outcome::Gaps;
 use super::plan::Plan;
 
-/// Longest latency that is told apart, µs.
+/// The highest latency that the histograms can record, in µs.
 const LONGEST: u64 = 600_000_000;
-/// Reasons of one kind that are told apart; the rest is counted as "other".
+/// The maximum number of distinct reasons per counter. The rest are counted as "other".
 const REASONS: usize = 16;
 
 pub(super) const VIAS: [(Via, &str); 3] =
@@ -31,47 +31,50 @@ pub(super) const TRANSPORTS: [Transport; 6] = [
     Transport::Grpc,
 ];
 
-/// What a run is about.
+/// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     /// Subscribers are being attached.
     Connecting,
-    /// Load that is not measured yet.
+    /// Load is running, but is not measured yet.
     Warmup,
-    /// Load that is measured.
+    /// Load is running and is measured.
     Measuring,
-    /// Nothing new is published; acks of what is under way are waited for.
+    /// Publishing has stopped, and the publishers wait for outstanding acks.
     Settling,
     /// Subscribers read up to the last ack.
     Reading,
-    /// Whoever still waits for something goes home.
+    /// The run is over, and all remaining tasks stop.
     Over,
 }
 
-/// How a run stands, for people who watch it.
+/// A progress report for display.
 #[derive(Clone, Debug)]
 pub struct Progress {
     pub phase: Phase,
-    /// Time of load so far, and in all.
+    /// How long the load has been running.
     pub at: Duration,
+    /// The planned duration of the load.
     pub of: Duration,
-    /// Subscribers that are attached, of so many.
+    /// The number of subscribers that are attached.
     pub attached: u64,
     pub subscribers: u64,
-    /// Since the last progress, a second.
+    /// Acks per second since the last report.
     pub acks: f64,
+    /// Deliveries per second since the last report.
     pub deliveries: f64,
-    /// 99th percentiles so far, µs; `None` before there is one.
+    /// The p99 latencies so far, in µs. `None` before the first sample.
     pub ack_p99: Option<u64>,
     pub delivery_p99: Option<u64>,
     pub verdicts: u64,
 }
 
-/// Counts of one way, with its latencies.
+/// The counters and latencies of one transport.
 #[derive(Debug)]
 pub(super) struct Way {
-    /// Everything, and what came while it was measured.
+    /// The count over the whole run.
     pub(super) all: Counter,
+    /// The count during the measurement.
     pub(super) measured: Counter,
     latency: Mutex<Histogram<u64>>,
 }
@@ -97,7 +100,7 @@ impl Way {
     }
 }
 
-/// Reasons, each with what is counted of it.
+/// Counters keyed by reason.
 #[derive(Debug, Default)]
 pub(super) struct Reasons<T = u64>(Mutex<BTreeMap<String, T>>);
 
@@ -120,14 +123,14 @@ impl Reasons {
     }
 }
 
-/// See the module.
+/// The state that all tasks of a run share.
 pub(super) struct Shared {
     pub(super) plan: Plan,
     pub(super) machine: Machine,
     pub(super) mark: u32,
     pub(super) topics: Vec<TopicName>,
     pub(super) watch: Watch,
-    /// Drafts that each lane has handed over.
+    /// The number of drafts that each publisher has submitted.
     pub(super) submitted: Vec<AtomicU64>,
     pub(super) published: Vec<Way>,
     pub(super) delivered: Vec<Way>,
@@ -141,7 +144,7 @@ pub(super) struct Shared {
     pub(super) failed: Reasons,
     pub(super) foreign: Counter,
     pub(super) gaps: Reasons<Gaps>,
-    /// What is measured, on the run's clock; set when the load begins.
+    /// The measurement window on the run's clock. It is set when the load begins.
     window: OnceLock<(Duration, Duration)>,
 }
 
@@ -186,17 +189,18 @@ impl Shared {
         self.machine.clock.now()
     }
 
-    /// What is measured from now on is due, or comes, in this time.
+    /// Sets the measurement window. Rates count what arrives in it, and latencies what was due in
+    /// it.
     pub(super) fn measure(&self, from: Duration, to: Duration) {
         self.window.get_or_init(|| (from, to));
     }
 
-    /// The time that is measured; empty before the load.
+    /// Returns the measurement window, which is empty before the load begins.
     pub(super) fn window(&self) -> (Duration, Duration) {
         self.window.get().copied().unwrap_or_default()
     }
 
-    /// Counts something that came now and was due then.
+    /// Records an ack or a delivery for a message that was scheduled at `due`.
     pub(super) fn came(&self, way: Option<&Way>, due: Duration) {
         let Some(way) = way else {
             return;
@@ -223,13 +227,13 @@ impl Shared {
         self.delivered.get(at)
     }
 
-    /// True if a lane has handed over its draft `n`.
+    /// Returns true if publisher `lane` has submitted its draft `n`.
     pub(super) fn was_submitted(&self, lane: usize, n: u64) -> bool {
         let count = self.submitted.get(lane);
         count.is_some_and(|count| n < count.load(Ordering::Acquire))
     }
 
-    /// The endpoints as the `n`-th client sees them: each begins with another.
+    /// Returns the endpoints for client `n`, rotated so that clients start on different nodes.
     pub(super) fn endpoints(&self, n: usize) -> Endpoints {
         let mut endpoints = self.plan.endpoints.clone();
         for list in [&mut endpoints.edges, &mut endpoints.grpc] {
@@ -247,7 +251,7 @@ impl Shared {
         self.delivered.iter().map(|way| way.all.get()).sum()
     }
 
-    /// The worst 99th percentile of acks, and of deliveries.
+    /// Returns the highest p99 among the transports, for acks and for deliveries.
     pub(super) fn p99s(&self) -> (Option<u64>, Option<u64>) {
         let worst = |ways: &[Way]| {
             let mut most = None;
@@ -258,7 +262,7 @@ impl Shared {
     }
 }
 
-/// A position as the judge has it.
+/// Converts a position to the checker's type.
 pub(super) fn judged(at: fanfare_core::position::Position) -> fanfare_checker::Position {
     fanfare_checker::Position {
         epoch: at.epoch.0,

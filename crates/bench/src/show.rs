@@ -1,4 +1,4 @@
-//! An outcome as a table for people.
+//! Formats the outcome of a run as a table.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
@@ -36,7 +36,7 @@ impl Display for Outcome {
 }
 
 impl Outcome {
-    /// What did not go as planned, a line each.
+    /// Writes one line for each kind of problem that occurred.
     fn troubles(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (published, delivered) = (&self.published, &self.delivered);
         let kept_up = " that were due: the cluster or this process did not keep up";
@@ -160,7 +160,7 @@ fn row(f: &mut Formatter<'_>, name: &str, rate: &Rate) -> fmt::Result {
     writeln!(f)
 }
 
-/// A number of things, if there are any.
+/// Writes a count, unless it is zero.
 fn counted(f: &mut Formatter<'_>, name: &str, count: u64, what: &str) -> fmt::Result {
     match count {
         0 => Ok(()),
@@ -175,7 +175,7 @@ fn reasons(f: &mut Formatter<'_>, name: &str, all: &BTreeMap<String, u64>) -> fm
     Ok(())
 }
 
-/// A latency with three digits and its unit.
+/// Formats a latency with three significant digits and a unit.
 pub(super) fn micros(value: u64) -> String {
     match value {
         0..1_000 => format!("{value} µs"),
@@ -193,7 +193,7 @@ fn nanos(time: Duration) -> String {
     }
 }
 
-/// Digits in groups of three.
+/// Formats a number with thousands separators.
 pub(super) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::with_capacity(digits.len() + digits.len() / 3);
@@ -222,7 +222,7 @@ mod tests {
         assert_eq!(shown, ["7 µs", "1.23 ms", "12.3 ms", "123 ms", "1.23 s"]);
     }
 
-    /// An outcome of a run in which alice lacks the second of two acked messages.
+    /// Returns the outcome of a run in which alice misses the second of two acked messages.
     fn with_a_loss() -> Outcome {
         let watch = Watch::new(vec!["news".to_owned()]);
         let at = |offset| Position { epoch: 7, offset };

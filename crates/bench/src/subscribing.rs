@@ -1,5 +1,5 @@
-//! One subscriber of a run: attaches, judges what comes, drops its connection now and then and
-//! resumes, and at the end reads until it has everything that was acked.
+//! One subscriber of a run. It attaches, verifies what it receives, periodically drops its
+//! connection and resumes, and finally reads until it has every acked message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,25 +17,26 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use super::payload::{Label, Read};
 use super::shared::{Phase, Shared, judged};
 
-/// How long the first contact may take.
+/// Timeout for the first connection.
 const FIRST: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// The task that drives one subscriber.
 pub(super) struct Reader {
     shared: Arc<Shared>,
     name: String,
     readings: BTreeMap<TopicName, (usize, Reading)>,
-    /// Which endpoint and transport are next, counted on from its number.
+    /// Selects the endpoint and transport. It starts at the subscriber's number, and increases with
+    /// each session.
     turn: usize,
-    /// True once it was attached to all its topics.
+    /// True once it has attached to all its topics.
     here: bool,
     permit: Option<OwnedSemaphorePermit>,
-    /// Why it has given up.
+    /// The error that stopped it, if any.
     pub(super) stopped: Option<Stopped>,
 }
 
 impl Reader {
-    /// Subscriber `n`, from 0.
+    /// Creates subscriber `n`, counting from 0.
     pub(super) fn new(shared: Arc<Shared>, n: usize) -> Self {
         let topics = shared.topics.len();
         let each = shared.plan.topics_each.min(topics);
@@ -55,7 +56,8 @@ impl Reader {
         }
     }
 
-    /// Reads until the run is over or it has all. A permit of `gate` is held while it attaches.
+    /// Reads until it has every message or the run is over. Holds a permit from `gate` while it
+    /// attaches.
     pub(super) async fn run(
         mut self,
         gate: Arc<Semaphore>,
@@ -91,7 +93,7 @@ impl Reader {
         if self.here {
             self.shared.attached.dec();
         }
-        // Others wait for it if this one never was attached.
+        // If this subscriber never attached, it still holds a permit that others are waiting for.
         self.permit = None;
         self
     }
@@ -113,12 +115,12 @@ impl Reader {
         Subscriber::new(self.shared.machine.clone(), endpoints, options)
     }
 
-    /// Who was here comes back, however long the nodes are away.
+    /// Returns the connect timeout. A subscriber that has attached once retries through any outage.
     fn first_contact(&self) -> Option<Duration> {
         (!self.here).then_some(FIRST)
     }
 
-    /// Goes on elsewhere, on the next transport, from what was processed.
+    /// Resumes from the processed position, on the next node and transport.
     fn resume(&mut self, mut old: Subscriber) -> Subscriber {
         old.processed();
         let progress = old.progress().clone();
@@ -133,7 +135,7 @@ impl Reader {
         }
     }
 
-    /// After half to one and a half of the time between drops.
+    /// Returns a timer for the next drop, at 0.5 to 1.5 times the drop interval.
     fn next_drop(&self) -> BoxFuture<'static, ()> {
         let Shared { machine, plan, .. } = &*self.shared;
         match plan.drop_every {
@@ -221,7 +223,7 @@ impl Reader {
                     let proof = || format!("publisher {lane} sent no draft {n}, which is at {at}");
                     shared.watch.give(Verdict::Phantom, *topic, proof);
                 }
-                // What comes again after a resume is no delivery.
+                // A message that is repeated after a resume does not count as a delivery.
                 if Some(at) > reading.at() {
                     let way = way.and_then(|transport| shared.delivery_way(transport));
                     shared.came(way, label.due);
@@ -257,19 +259,19 @@ impl Reader {
         }
     }
 
-    /// True if something that was acked has not come.
+    /// Returns true if an acked message has not arrived.
     pub(super) fn is_behind(&self) -> bool {
         self.readings.values().any(|row| self.lacks(row))
     }
 
-    /// True if that is no loss, as far as anybody knows: it has given up, or was not connected when the run
-    /// ended, and did not read what may well be there.
+    /// Returns true if messages are missing only because the subscriber had failed or was
+    /// disconnected when the run ended. They may still exist, so they do not count as lost.
     pub(super) fn left_unread(&self) -> bool {
         let mut readings = self.readings.values();
         readings.any(|row| self.lacks(row) && !self.had_its_time(&row.1))
     }
 
-    /// What has not come is lost, if it had the time to read it.
+    /// Reports missing messages as lost, if the subscriber had the chance to read them.
     pub(super) fn judge(&self) {
         for (topic, reading) in self.readings.values() {
             if self.had_its_time(reading) {
@@ -285,7 +287,7 @@ impl Reader {
         self.stopped.is_none() && reading.is_open()
     }
 
-    /// True if something that was acked has not come to somebody who was there.
+    /// Returns true if the topic was attached and an acked message has not arrived.
     fn lacks(&self, (topic, reading): &(usize, Reading)) -> bool {
         reading.was_attached() && reading.at() < self.shared.watch.highest(*topic)
     }
@@ -306,7 +308,7 @@ mod tests {
     use super::super::plan::Plan;
     use super::*;
 
-    /// A run of one topic with one acked message.
+    /// Returns a run with one topic and one acked message.
     fn run() -> Arc<Shared> {
         let endpoints = Endpoints {
             edges: Vec::new(),
@@ -326,7 +328,7 @@ mod tests {
         Position { epoch: 1, offset }
     }
 
-    /// A subscriber that was there before the message, and did not get it.
+    /// Returns a subscriber that attached before the message, and did not receive it.
     fn without_it(shared: &Arc<Shared>) -> Reader {
         let mut reader = Reader::new(shared.clone(), 0);
         for (topic, reading) in reader.readings.values_mut() {

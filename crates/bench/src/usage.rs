@@ -1,14 +1,14 @@
-//! What the system says of a process: CPU time and memory, and both over a stretch of a run.
+//! Reads the CPU time and memory of processes from `/proc`, and tracks them during a run.
 
 use std::io;
 use std::time::Duration;
 
 use super::outcome::Used;
 
-/// CPU time of a process, all its threads, in user and kernel mode. In steps of 10 ms.
+/// Returns the user and kernel CPU time of all threads of a process, with a resolution of 10 ms.
 pub fn cpu(pid: u32) -> io::Result<Duration> {
     let stat = told("stat", pid)?;
-    // The name, in parentheses, may hold spaces; utime and stime are the 14th and 15th fields.
+    // The name, in parentheses, may contain spaces. utime and stime are the 14th and 15th fields.
     let fields = stat.rsplit_once(')').map_or("", |split| split.1);
     let mut ticks = fields.split_whitespace().skip(11).map(str::parse::<u64>);
     match (ticks.next(), ticks.next()) {
@@ -17,7 +17,7 @@ pub fn cpu(pid: u32) -> io::Result<Duration> {
     }
 }
 
-/// Resident memory of a process, in bytes.
+/// Returns the resident memory of a process, in bytes.
 pub fn resident(pid: u32) -> io::Result<u64> {
     let status = told("status", pid)?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
@@ -39,11 +39,12 @@ fn strange(file: &str, pid: u32) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
-/// Processes over a stretch of time. One that ends meanwhile is left as it was last seen.
+/// Tracks the resource usage of processes over an interval. A process that exits keeps its last
+/// sample.
 pub(super) struct Usage(Vec<(u32, Duration, Used)>);
 
 impl Usage {
-    /// Begins the stretch.
+    /// Starts the interval.
     pub(super) fn begin(pids: &[u32]) -> io::Result<Self> {
         let begin = |pid: &u32| {
             let used = Used {
@@ -55,7 +56,7 @@ impl Usage {
         Ok(Self(pids.iter().map(begin).collect::<io::Result<_>>()?))
     }
 
-    /// Looks again.
+    /// Takes another sample.
     pub(super) fn look(&mut self) {
         for (pid, began, used) in &mut self.0 {
             if let (Ok(cpu), Ok(resident)) = (cpu(*pid), resident(*pid)) {
@@ -65,7 +66,7 @@ impl Usage {
         }
     }
 
-    /// What was used so far, by process.
+    /// Returns the usage so far, by process ID.
     pub(super) fn used(&self) -> Vec<(u32, Used)> {
         self.0.iter().map(|(pid, _, used)| (*pid, *used)).collect()
     }

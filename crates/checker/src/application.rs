@@ -20,16 +20,16 @@ use ledger::Ledger;
 pub use report::{Report, Totals, Verdict, Violation};
 use subscriptions::Subscriptions;
 
-/// How long the calls of a client may take.
+/// The timeouts that apply to a client's calls.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
-    /// The client's option of this name.
+    /// The client's `patience` option: the timeout of a call.
     pub patience: Duration,
-    /// What a busy machine may add to any timeout.
+    /// Extra time that is allowed on every timeout, for a busy machine.
     pub slack: Duration,
 }
 
-/// Follows the events of one client.
+/// Checks the events of one client.
 #[derive(Debug)]
 pub struct Checker {
     timeouts: Timeouts,
@@ -42,7 +42,7 @@ pub struct Checker {
 }
 
 impl Checker {
-    /// A checker that has seen nothing yet.
+    /// Creates a checker that has seen no events.
     pub fn new(timeouts: Timeouts) -> Self {
         Self {
             timeouts,
@@ -55,9 +55,10 @@ impl Checker {
         }
     }
 
-    /// Takes the next event. Record an action before it is done, and an observation after it was made.
+    /// Processes the next event. Record an action before it is performed, and an observation after
+    /// it was made.
     pub fn see(&mut self, at: Duration, event: Event) {
-        // No two events have the same time, so that their times tell their order.
+        // Make timestamps unique, so that they define the order of events.
         self.now = at.max(self.now + Duration::from_nanos(1));
         let Self {
             timeouts,
@@ -125,12 +126,12 @@ impl Checker {
         }
     }
 
-    /// What was found so far.
+    /// Returns the findings so far.
     pub fn report(&self) -> &Report {
         &self.report
     }
 
-    /// What the client has yet to do. Once the faults are over, this must become empty.
+    /// Returns the client's outstanding work. Once the faults are over, this must become empty.
     pub fn waiting(&self) -> Vec<Violation> {
         let subscriptions = self.subscriptions.waiting(&self.access, &self.ledger);
         let all = subscriptions.into_iter().chain(self.calls.waiting());
@@ -142,12 +143,12 @@ impl Checker {
         all.map(stuck).collect()
     }
 
-    /// Whether the client has received a token that must end it.
+    /// Returns true if the client has received a token that must make it close.
     pub fn must_end(&self) -> bool {
         self.access.end.is_some()
     }
 
-    /// Whether this call has returned without a failure.
+    /// Returns true if this call has returned without a failure.
     pub fn succeeded(&self, name: &str) -> bool {
         self.calls.succeeded(name)
     }

@@ -1,5 +1,7 @@
-//! What sessions and subscribers of one topic got: by the rules of a reading (C2, C13, C15), never
-//! back (C18), never a gap over what was delivered (C15), and at the end all there is (C6, C26).
+//! Checks what the sessions and subscribers of one topic received.
+//!
+//! Delivery must follow the rules in `reading` (C2, C13, C15), never go backwards (C18), never
+//! report a gap over delivered messages (C15), and be complete at the end (C6, C26).
 
 use std::collections::BTreeMap;
 
@@ -14,29 +16,29 @@ struct Subscription {
     sub: String,
     session: Session,
     since: SinceText,
-    /// When it was answered.
+    /// When the subscribe response arrived.
     attached: Option<u64>,
-    /// The highest position acked durable when it was asked for.
+    /// The highest position that was acked as durable when the subscription was requested.
     acked_before: Option<Position>,
-    /// It was told `position_ahead`: it may go back.
+    /// True if it received a `position_ahead` gap, which allows it to go backwards.
     ahead: bool,
-    /// The last message it was given.
+    /// The position of the last message that it received.
     given: Option<Position>,
-    /// The stretch of its last gap.
+    /// The range of its last gap.
     gap: Option<(Position, Position)>,
 }
 
-/// Sessions and subscribers of one topic.
+/// The sessions and subscribers of one topic.
 #[derive(Debug, Default)]
 pub(crate) struct Delivery {
     sessions: BTreeMap<String, Subscription>,
-    /// The open session of a subscriber.
+    /// The open session of each subscriber.
     open: BTreeMap<String, String>,
-    /// Highest position each subscriber has processed, over all sessions.
+    /// The highest position that each subscriber has processed, across all its sessions.
     processed: BTreeMap<String, Position>,
 }
 
-/// What is asked for, and when.
+/// A subscribe request, and the highest acked position at that time.
 pub(crate) struct Asked<'a> {
     pub(crate) session: &'a str,
     pub(crate) sub: &'a str,
@@ -44,24 +46,24 @@ pub(crate) struct Asked<'a> {
     pub(crate) acked_before: Option<Position>,
 }
 
-/// What a subscription must have when the run is over.
+/// What a subscription must have received by the end of the run.
 pub(crate) struct Due<'a> {
     pub(crate) slots: &'a Slots,
-    /// What was acked before this moment must be there.
+    /// Messages acked before this time must have been delivered.
     pub(crate) until: u64,
     pub(crate) durable: bool,
     /// The highest position in the final dumps of a durable topic.
     pub(crate) head: Option<Position>,
 }
 
-/// An answer, as it was told.
+/// A subscribe response, as the client observed it.
 pub(crate) struct Answered<'a> {
     pub(crate) answer: &'a str,
     pub(crate) from: Option<Position>,
     pub(crate) head: Option<Position>,
 }
 
-/// A gap, as it was told.
+/// A gap, as the client observed it.
 pub(crate) struct SeenGap<'a> {
     pub(crate) reason: &'a str,
     pub(crate) from: Position,
@@ -70,7 +72,7 @@ pub(crate) struct SeenGap<'a> {
 
 impl Delivery {
     pub(crate) fn subscribed(&mut self, asked: &Asked<'_>) {
-        // A subscriber that asks anew has left its session before.
+        // A subscriber that subscribes again has left its previous session.
         let (sub, session) = (asked.sub.to_owned(), asked.session.to_owned());
         if let Some(old) = self.open.insert(sub.clone(), session.clone()) {
             self.sessions.remove(&old);
@@ -157,7 +159,8 @@ impl Delivery {
         }
     }
 
-    /// True if an accepted loss explains it when it says `position_ahead`.
+    /// Records a gap. `explained` is true if an accepted data loss justifies a `position_ahead`
+    /// gap.
     pub(crate) fn gap(
         &mut self,
         topic: &str,
@@ -202,7 +205,7 @@ impl Delivery {
         }
     }
 
-    /// The run is over: what the sessions that had their time lack.
+    /// At the end of the run, reports messages missing from sessions that had time to receive them.
     pub(crate) fn judge(&self, topic: &str, due: &Due<'_>, report: &mut Report) {
         for (session, subscription) in &self.sessions {
             let Some(since) = subscription.attached.filter(|since| *since <= due.until) else {
@@ -210,7 +213,8 @@ impl Delivery {
             };
             let (at, sub) = (subscription.session.at, &subscription.sub);
             let mut lacks = due.slots.after(at).filter(|(_, slot)| {
-                // An ephemeral message owes itself to those who were there when it came.
+                // An ephemeral message is only owed to sessions that were attached when it was
+                // acked.
                 let present = |acked: u64| due.durable || acked >= since;
                 let acked = slot.acked.filter(|_| slot.durable == due.durable);
                 acked.is_some_and(|acked| acked <= due.until && present(acked))
@@ -234,8 +238,9 @@ impl Delivery {
 }
 
 impl Subscription {
-    /// What it had already, if `got` is a step back from it (C18): the cursor it presented, for
-    /// `latest` all it processed, and any epoch above.
+    /// If `got` is a step backwards (C18), returns the position that the subscriber already had.
+    /// That is the cursor it presented, anything it processed if it asked for `latest`, or a
+    /// position in a higher epoch.
     fn goes_back(&self, got: Position, done: Option<Position>) -> Option<Position> {
         if self.ahead {
             return None;

@@ -1,10 +1,10 @@
-//! What publishers sent: drafts by name, their sendings, and what became of them.
+//! Tracks what publishers sent: drafts by name, their publish attempts, and the outcomes.
 
 use std::collections::BTreeMap;
 
 use crate::observation::{AckLevel, Position};
 
-/// A draft, by the hash of its name.
+/// Identifies a draft by the hash of its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct DraftId(u128);
 
@@ -14,43 +14,44 @@ impl DraftId {
     }
 }
 
-/// The number that a payload's hash, a key or a name is judged by. Hashes in hex are their own.
+/// Converts a payload hash, key or name to the number that it is compared by. A 128-bit hash in hex
+/// is parsed, and anything else is hashed.
 pub(crate) fn number(text: &str) -> u128 {
     let hex = text.len() == 32;
     let own = hex.then(|| u128::from_str_radix(text, 16).ok()).flatten();
     own.unwrap_or_else(|| xxhash_rust::xxh3::xxh3_128(text.as_bytes()))
 }
 
-/// A topic, by its place in the judge's list.
+/// Identifies a topic by its index in the checker's list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TopicId(pub(crate) u32);
 
-/// What somebody wants placed, over all its sendings.
+/// A message that a client wants to publish, across all its attempts.
 #[derive(Clone, Debug)]
 pub(crate) struct Draft {
     pub(crate) name: Box<str>,
     pub(crate) topic: TopicId,
     pub(crate) keyed: bool,
-    /// When it was first sent, and last.
+    /// The times of the first and the last attempt.
     pub(crate) first: u64,
     pub(crate) last: u64,
     pub(crate) sendings: u32,
-    /// Sendings that were refused for good.
+    /// The number of attempts that were definitely rejected.
     refused: u32,
-    /// Where its first ack said it is.
+    /// The position in its first ack.
     pub(crate) acked: Option<Position>,
     /// Where it was first seen.
     placed: Option<(TopicId, Position)>,
 }
 
 impl Draft {
-    /// True if no sending of it may have been placed (C9).
+    /// Returns true if every attempt was rejected, so the draft must not be stored (C9).
     pub(crate) fn is_refused(&self) -> bool {
         self.refused == self.sendings
     }
 }
 
-/// A sending that has not ended yet.
+/// A publish attempt that has no outcome yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Sending {
     pub(crate) draft: DraftId,
@@ -61,7 +62,7 @@ pub(crate) struct Sending {
     pub(crate) t: u64,
 }
 
-/// A draft seen in two slots.
+/// A draft that was seen in two slots.
 #[derive(Clone, Debug)]
 pub(crate) struct Double {
     pub(crate) draft: DraftId,
@@ -74,7 +75,7 @@ pub(crate) struct Double {
 #[derive(Debug, Default)]
 pub(crate) struct Drafts {
     drafts: BTreeMap<DraftId, Draft>,
-    /// By writer and op, which is unique only within its writer.
+    /// Open attempts by writer and `op`, which is only unique within its writer.
     open: BTreeMap<String, BTreeMap<u64, Sending>>,
     doubles: Vec<Double>,
 }
@@ -103,7 +104,7 @@ impl Drafts {
         }
     }
 
-    /// The sending ended: it is given once.
+    /// Removes and returns an attempt that has ended.
     pub(crate) fn ended(&mut self, by: &str, op: u64) -> Option<Sending> {
         self.open.get_mut(by)?.remove(&op)
     }
@@ -120,7 +121,7 @@ impl Drafts {
         }
     }
 
-    /// Somebody saw the draft in this slot.
+    /// Records that the draft was observed in this slot.
     pub(crate) fn placed(&mut self, id: DraftId, topic: TopicId, at: Position) {
         let Some(draft) = self.drafts.get_mut(&id) else {
             return;
@@ -140,7 +141,7 @@ impl Drafts {
         self.drafts.get(&id)
     }
 
-    /// The draft's name, as far as its sending was seen.
+    /// Returns the draft's name, or its hash if no attempt to publish it was seen.
     pub(crate) fn name(&self, id: DraftId) -> String {
         self.get(id)
             .map_or_else(|| format!("{:032x}", id.0), |draft| draft.name.to_string())

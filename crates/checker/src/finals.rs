@@ -1,5 +1,5 @@
-//! What the nodes hold when all is over: acked durable messages are on a majority (C7), and running
-//! hashes are equal at equal offsets (C1).
+//! Checks the nodes' final state: acked durable messages must be on a majority (C7), and running
+//! hashes must be equal at equal offsets (C1).
 
 use std::collections::BTreeMap;
 
@@ -10,27 +10,27 @@ use crate::observation::Position;
 use crate::slots::Slots;
 use crate::verdict::{Report, Verdict};
 
-/// One node's state of a topic at the end.
+/// One node's state of a topic at the end of the run.
 #[derive(Clone, Debug)]
 pub(crate) struct Dump {
     pub(crate) node: String,
     pub(crate) epoch: u64,
     pub(crate) start: u64,
     pub(crate) head: u64,
-    /// Running hash up to before the start.
+    /// The running hash of all messages before `start`.
     pub(crate) chain: u128,
     /// The lowest and highest offset it holds.
     pub(crate) rows: Option<(u64, u64)>,
 }
 
-/// The dumps of one topic; a dump's place is its bit in [`crate::slots::Slot::holders`].
+/// The dumps of one topic. A dump's index is its bit in [`crate::slots::Slot::holders`].
 #[derive(Debug, Default)]
 pub(crate) struct Finals {
     pub(crate) dumps: Vec<Dump>,
 }
 
-/// The running hash after an offset: xxh3-128 of the one before, the offset and the payload's hash,
-/// each big endian; 0 before offset 1.
+/// Returns the running hash after `offset`: the xxh3-128 of the previous running hash, the offset
+/// and the payload's hash, each big endian. It is 0 before offset 1.
 pub(crate) fn chain_step(before: u128, offset: u64, payload: u128) -> u128 {
     let mut hash = Xxh3::new();
     hash.update(&before.to_be_bytes());
@@ -40,7 +40,7 @@ pub(crate) fn chain_step(before: u128, offset: u64, payload: u128) -> u128 {
 }
 
 impl Finals {
-    /// The highest offset of each epoch.
+    /// Returns the highest offset of each epoch.
     pub(crate) fn heads(&self) -> BTreeMap<u64, u64> {
         let mut heads = BTreeMap::new();
         for dump in &self.dumps {
@@ -50,7 +50,8 @@ impl Finals {
         heads
     }
 
-    /// All was seen. `broken`: the topic was deleted, or a loss of it accepted.
+    /// Checks the dumps at the end of the run. `broken` is true if the topic was deleted or a data
+    /// loss was accepted.
     pub(crate) fn judge(
         &self,
         topic: &str,
@@ -81,7 +82,7 @@ impl Finals {
         self.chains(topic, slots, report);
     }
 
-    /// Who lacks a slot, and where in what it holds.
+    /// Describes which nodes lack a slot, and where it lies relative to what they hold.
     fn missing(&self, at: Position, holders: u64) -> String {
         let lacks = |(index, dump): (usize, &Dump)| {
             if holders & bit(index) != 0 {
@@ -100,7 +101,7 @@ impl Finals {
         texts.join(", ")
     }
 
-    /// Running hashes: equal at equal offsets, and what the known slots give.
+    /// Checks that running hashes are equal at equal offsets, and match the known slots.
     fn chains(&self, topic: &str, slots: &Slots, report: &mut Report) {
         let mut dumps: Vec<&Dump> = self.dumps.iter().filter(|dump| dump.start > 0).collect();
         dumps.sort_by_key(|dump| (dump.epoch, dump.start));
@@ -112,7 +113,7 @@ impl Finals {
                 epoch: base.epoch,
                 offset,
             };
-            // From the beginning of the stream, if all of it is known.
+            // Recompute the hash from the start of the stream, if every slot is known.
             let mut chain = Some(0);
             let mut acked = false;
             for offset in 1..base.start {
@@ -155,7 +156,7 @@ impl Finals {
     }
 }
 
-/// The bit of a dump.
+/// Returns the bit for the dump at `index`.
 pub(crate) fn bit(index: usize) -> u64 {
     1 << index.min(63)
 }

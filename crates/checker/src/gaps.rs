@@ -1,5 +1,5 @@
-//! Gaps that should not have been told: what a sample, a rule or a final dump says was still to be
-//! had (C16). Judged when all is seen, since samples come after the gaps that they belie.
+//! Detects false gaps: those over messages that a sample, a rule or a final dump shows were still
+//! available (C16). This runs at the end, because samples arrive after the gaps that they disprove.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +9,10 @@ use crate::run::Run;
 use crate::slots::Slots;
 use crate::verdict::{Report, Verdict};
 
-/// How far a sample may be from a gap that it is held against, in ns.
+/// The maximum time from a gap to a sample that it is compared with, in ns.
 const NEAR: u64 = 1_000_000_000;
 
-/// A gap by retention, as it was told.
+/// A gap caused by retention, as the client observed it.
 #[derive(Clone, Debug)]
 struct Trimmed {
     t: u64,
@@ -21,7 +21,7 @@ struct Trimmed {
     session: String,
 }
 
-/// What a node said of the topic.
+/// The start of the topic, as one node reported it.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     t: u64,
@@ -29,12 +29,12 @@ struct Sample {
     start: Position,
 }
 
-/// Gaps and samples of one topic.
+/// The gaps and samples of one topic.
 #[derive(Debug, Default)]
 pub(crate) struct Gaps {
     trimmed: Vec<Trimmed>,
     samples: Vec<Sample>,
-    /// Stretches that a change of epoch took, as told: end by beginning.
+    /// The ranges that were reported as lost in an epoch change, as a map from start to end.
     taken: BTreeMap<Position, Position>,
 }
 
@@ -48,7 +48,7 @@ impl Gaps {
         });
     }
 
-    /// A change of epoch took what lies between.
+    /// Records that an epoch change lost the messages between `from` and `to`.
     pub(crate) fn taken(&mut self, from: Position, to: Position) {
         let end = self.taken.entry(from).or_insert(to);
         *end = (*end).max(to);
@@ -58,7 +58,8 @@ impl Gaps {
         self.samples.push(Sample { t, node, start });
     }
 
-    /// `heads`: the highest offset of each epoch in the final dumps.
+    /// Reports false gaps, and counts declared losses. `heads` holds the highest offset of each
+    /// epoch in the final dumps.
     pub(crate) fn judge(
         &mut self,
         topic: &str,
@@ -82,7 +83,7 @@ impl Gaps {
                 });
             }
         }
-        // The furthest end of all stretches that begin before a slot says whether one covers it.
+        // A slot is covered if the furthest end of the ranges that start before it reaches it.
         let mut stretches = self.taken.iter().peekable();
         let mut end = Position::ZERO;
         for (at, slot) in slots.iter() {
@@ -94,7 +95,8 @@ impl Gaps {
         }
     }
 
-    /// All replicas were asked within a second after the gap, and none had trimmed so far.
+    /// Returns evidence if all replicas were sampled within a second after the gap, and none had
+    /// trimmed that far.
     fn sampled(&self, gap: &Trimmed, replicas: usize) -> Option<String> {
         let first = self.samples.partition_point(|sample| sample.t < gap.t);
         let soon = self.samples[first..]
@@ -110,7 +112,7 @@ impl Gaps {
     }
 }
 
-/// The topic's rule would have kept it.
+/// Returns evidence if the topic's retention rule should have kept the messages in the gap.
 fn early(
     gap: &Trimmed,
     topic: &str,

@@ -1,5 +1,5 @@
-//! The judge: reads observations in the order of their time and gives verdicts. Memory grows with
-//! the messages of the run, compactly, time linearly.
+//! The offline checker, which reads observations in time order and reports contract violations. It
+//! keeps a compact record of every message, and runs in linear time.
 
 mod publishing;
 
@@ -19,12 +19,12 @@ use crate::run::Run;
 use crate::slots::Slots;
 use crate::verdict::{Report, Verdict};
 
-/// Everything known of one topic.
+/// Everything that is known about one topic.
 #[derive(Debug)]
 struct Topic {
     id: TopicId,
     name: String,
-    /// By the first ack or dump that said it.
+    /// Whether the topic is durable, according to the first ack or dump.
     durable: Option<bool>,
     slots: Slots,
     delivery: Delivery,
@@ -32,16 +32,17 @@ struct Topic {
     keys: Keys,
     gaps: Gaps,
     finals: Finals,
-    /// The highest position acked durable so far.
+    /// The highest position acked as durable so far.
     acked: Option<Position>,
-    /// It was deleted, or a loss of it was accepted.
+    /// True if the topic was deleted, or a data loss was accepted for it.
     broken: bool,
-    /// The last ack, and the last sending that failed though it should not have: when it was sent.
+    /// The send time of the last attempt that was acked.
     served: Option<u64>,
+    /// The send time and the error of the last valid attempt that failed.
     failed: Option<(u64, String)>,
 }
 
-/// Judges one run.
+/// Checks the observations of one run against the contract.
 #[derive(Debug)]
 pub struct Judge {
     run: Run,
@@ -49,26 +50,29 @@ pub struct Judge {
     topics: Vec<Topic>,
     drafts: Drafts,
     presence: Presence,
-    /// Topics of a session.
+    /// The topics of each session.
     sessions: BTreeMap<String, BTreeSet<TopicId>>,
-    /// Nodes that samples and dumps come from.
+    /// The nodes that samples and dumps came from.
     samplers: BTreeMap<String, u32>,
     dumped: BTreeSet<String>,
-    /// Losses accepted for all topics, and the last moment of a fault and of a client.
+    /// True if a data loss was accepted for all topics.
     accepted: bool,
+    /// The time of the last fault.
     fault: Option<u64>,
     begun: Option<u64>,
+    /// The time of the last client event.
     end: u64,
     report: Report,
 }
 
 impl Judge {
-    /// A judge of a run whose durable topics have `replicas` replicas, all else by default.
+    /// Creates a checker for a run with `replicas` replicas per durable topic, and default settings
+    /// otherwise.
     pub fn new(replicas: usize) -> Self {
         Self::of(Run::with_replicas(replicas))
     }
 
-    /// A judge of such a run.
+    /// Creates a checker for a run with these settings.
     pub fn of(run: Run) -> Self {
         Self {
             run,
@@ -87,7 +91,8 @@ impl Judge {
         }
     }
 
-    /// Sees one line. Lines come by `t`; those of one writer in its order.
+    /// Processes one line. Lines must be ordered by `t`, and those of one writer must keep their
+    /// order.
     pub fn see(&mut self, line: &Line) {
         self.report.lines += 1;
         self.begun.get_or_insert(line.t);
@@ -196,12 +201,12 @@ impl Judge {
         }
     }
 
-    /// What can be said already. Most verdicts are given at the end.
+    /// Returns the findings so far. Most verdicts are only reached at the end.
     pub fn so_far(&self) -> &Report {
         &self.report
     }
 
-    /// All was seen: the report.
+    /// Runs the checks that need all observations, and returns the report.
     pub fn finish(mut self) -> Report {
         let until = self.end.saturating_sub(self.run.heal());
         let last = self.fault.or(self.begun).unwrap_or(0);
@@ -226,7 +231,7 @@ impl Judge {
             topic.order.judge(name, drafts, report);
             let held = &topic.finals;
             let majority = run.replicas.max(held.dumps.len()) / 2 + 1;
-            // Without the dumps of a majority nothing can be said of what it holds.
+            // The final state can only be checked with dumps from a majority.
             if dumped.len() >= majority {
                 held.judge(name, majority, broken, &topic.slots, drafts, report);
             }
@@ -384,7 +389,7 @@ impl Judge {
         }
     }
 
-    /// Somebody saw a draft in a slot.
+    /// Records that a draft was observed in a slot.
     fn placed(&mut self, topic: &str, at: Position, hash: u128, draft: &str) -> TopicId {
         let id = self.id(topic);
         let seen = self.split(id).0.slots.seen(at, hash, DraftId::of(draft));
@@ -432,7 +437,7 @@ impl Judge {
     }
 }
 
-/// The highest position that nodes hold of what was first sent before a moment.
+/// Returns the highest position that the nodes hold among the drafts first sent by `until`.
 fn head(slots: &Slots, drafts: &Drafts, until: u64) -> Option<Position> {
     let held = slots.iter().filter(|(_, slot)| {
         let sent = drafts.get(slot.draft).map(|draft| draft.first);
@@ -441,8 +446,8 @@ fn head(slots: &Slots, drafts: &Drafts, until: u64) -> Option<Position> {
     held.map(|(at, _)| at).max()
 }
 
-/// Judges all `*.jsonl` files of a directory, merged by time, with what its `run.json` says of the
-/// run, if there is one.
+/// Checks all `*.jsonl` files in a directory, merged by time. Uses the settings in its `run.json`,
+/// if there is one.
 pub fn judge_dir(dir: &Path) -> Result<Report, ReadError> {
     let mut judge = Judge::of(Run::read(dir)?.unwrap_or_default());
     let mut lines = Merge::dir(dir)?;

@@ -1,24 +1,24 @@
-//! Idempotency keys of one topic: within the window one key has one slot and one payload
-//! (C10, C11).
+//! Checks the idempotency keys of one topic: within the deduplication window, a key has one slot
+//! and one payload (C10, C11).
 
 use std::collections::BTreeMap;
 
 use crate::drafts::Sending;
 use crate::observation::Position;
 
-/// What the first ack of a key said.
+/// The first acked use of a key.
 #[derive(Clone, Copy, Debug)]
 struct Use {
     at: Position,
     hash: u128,
-    /// When it was first sent: the window begins later.
+    /// When it was sent. The node's window starts later than this.
     sent: u64,
 }
 
-/// What is wrong with an ack.
+/// A violation that an ack reveals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Misuse {
-    /// The key is in another slot already.
+    /// The key already has another slot.
     Second(Position),
     /// The key was used for another payload.
     OtherPayload(Position),
@@ -31,8 +31,9 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    /// A sending with a key was acked at `t`. Of two acks so near that the second sending was
-    /// judged within `window`, since running time is never ahead of real time.
+    /// Records that an attempt with a key was acked at `t`. Two uses are only compared if this ack
+    /// arrived within `window` of the first send. The node must then still have known the key,
+    /// because running time is never ahead of real time.
     pub(crate) fn acked(
         &mut self,
         key: u128,

@@ -1,5 +1,8 @@
-//! What happened, judged: observations and the verdicts of the contract. Knows nothing of how the
-//! product works: it reads what clients and dumps said, and names what must not have been.
+//! Verifies the observations of a run against the contract.
+//!
+//! The checker knows nothing about the implementation. It reads what clients observed and what
+//! nodes dumped, and reports each violation as a [`Verdict`]. A *slot* is a position in a topic,
+//! and a *draft* is a message that a client tries to publish.
 
 pub mod application;
 mod delivery;

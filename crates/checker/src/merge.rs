@@ -1,5 +1,5 @@
-//! The files of a run as one sequence in the order of time, read as they are judged: of each file
-//! only the lines that others may still come before are in memory.
+//! Merges the files of a run into one stream in time order. Only a bounded number of lines per file
+//! are held in memory.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 
 use crate::observation::Line;
 
-/// How many lines of one file are looked at before the earliest of them is given. Threads that
-/// share a recorder write a little out of order.
+/// The number of lines per file that are buffered and sorted. Threads that share a recorder write
+/// slightly out of order.
 const LOOK_AHEAD: usize = 4_096;
 
-/// Why a run cannot be read.
+/// The reason why a run could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     #[error("{path} cannot be read")]
@@ -39,15 +39,15 @@ pub enum ReadError {
     Nothing { path: PathBuf },
 }
 
-/// Lines of many files, by time; those of one writer at one time in their order.
+/// The lines of many files, ordered by time. A writer's lines with equal times keep their order.
 pub(crate) struct Merge {
     files: Vec<Source>,
-    /// The earliest line of each file: (t, file).
+    /// The time of each file's earliest line, and the file's index.
     next: BinaryHeap<Reverse<(u64, usize)>>,
 }
 
 impl Merge {
-    /// All `*.jsonl` files of a directory.
+    /// Opens all `*.jsonl` files in a directory.
     pub(crate) fn dir(dir: &Path) -> Result<Self, ReadError> {
         let failed = |source| ReadError::File {
             path: dir.to_owned(),
@@ -79,7 +79,7 @@ impl Merge {
         Ok(Self { files, next })
     }
 
-    /// The next line; `None` at the end.
+    /// Returns the next line, or `None` at the end.
     pub(crate) fn next(&mut self) -> Result<Option<Line>, ReadError> {
         let Some(Reverse((_, index))) = self.next.pop() else {
             return Ok(None);
@@ -102,7 +102,7 @@ pub(crate) fn open(path: &Path) -> std::io::Result<File> {
     File::open(path)
 }
 
-/// One file, and the lines of it that wait.
+/// One file and its buffered lines.
 struct Source {
     path: PathBuf,
     lines: Option<BufReader<File>>,
@@ -132,8 +132,8 @@ impl Source {
         Some(self.waiting.pop()?.line)
     }
 
-    /// Reads until enough lines wait. A last line without its end was being written when its
-    /// writer was killed: it is left out.
+    /// Fills the buffer. A final line without a newline is skipped, because its writer was killed
+    /// while writing it.
     fn fill(&mut self) -> Result<(), ReadError> {
         let mut text = Vec::new();
         while self.waiting.len() < LOOK_AHEAD {
@@ -163,7 +163,7 @@ impl Source {
     }
 }
 
-/// A line that waits: the earliest first, of one time the first written.
+/// A buffered line. Lines are ordered by time, and then by line number.
 struct Waiting {
     line: Line,
     number: u64,

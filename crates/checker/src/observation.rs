@@ -1,5 +1,5 @@
-//! Observations: one JSON object a line, one file a client process (docs/testing.md), and the
-//! recorder that writes them.
+//! The format of observations, and the recorder that writes them. Each client process writes one
+//! file, with one JSON object per line (docs/testing.md).
 
 use std::fmt;
 use std::io::{self, Write};
@@ -10,24 +10,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::roll::{Parting, Roll, Trouble};
 
-/// One line: when, who, what.
+/// One observation, with its time and writer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Line {
-    /// Monotonic ns of the run, one clock for all who write.
+    /// The monotonic time of the run in ns. All writers share this clock.
     pub t: u64,
-    /// Wall clock, ms.
+    /// The wall-clock time in ms.
     pub wall: u64,
-    /// Who wrote it.
+    /// The name of the writer.
     pub by: String,
     #[serde(flatten)]
     pub event: Event,
 }
 
-/// What was seen.
+/// An observed event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Event {
-    /// A sending begins; written before its first byte leaves.
+    /// A publish attempt starts. Written before its first byte is sent.
     Publish {
         op: u64,
         draft: String,
@@ -39,7 +39,7 @@ pub enum Event {
         hash: String,
         node: String,
     },
-    /// The sending was acked.
+    /// The attempt was acked.
     Acked {
         op: u64,
         topic: String,
@@ -49,15 +49,15 @@ pub enum Event {
         reached: Reached,
         duplicate: bool,
     },
-    /// The sending failed for good.
+    /// The attempt was rejected.
     Refused {
         op: u64,
         code: String,
         outcome: String,
     },
-    /// Nobody knows what became of the sending.
+    /// The outcome of the attempt is unknown.
     Unknown { op: u64, why: String },
-    /// A subscriber asks for a topic in a session.
+    /// A subscriber subscribes to a topic in a session.
     Subscribe {
         sub: String,
         session: String,
@@ -66,7 +66,7 @@ pub enum Event {
         topic: String,
         since: SinceText,
     },
-    /// It was answered.
+    /// The subscribe response arrived.
     Attached {
         session: String,
         topic: String,
@@ -76,7 +76,7 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         head: Option<Position>,
     },
-    /// A message came.
+    /// A message arrived.
     Message {
         session: String,
         topic: String,
@@ -85,12 +85,12 @@ pub enum Event {
         draft: String,
         hash: String,
     },
-    /// A gap came.
+    /// A gap arrived.
     Gap {
         session: String,
         topic: String,
         reason: String,
-        /// The contract's `by` of a gap; every line has a `by` of its own.
+        /// The gap's `by` in the contract. It is renamed because every line has its own `by`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         trimmed_by: Option<String>,
         from: Position,
@@ -103,24 +103,24 @@ pub enum Event {
         code: String,
         why: String,
     },
-    /// What a node says of a topic, each second.
+    /// A node's view of a topic, sampled every second.
     Sample {
         node: String,
         topic: String,
         epoch: u64,
         start: u64,
         head: u64,
-        /// When it was asked, if that was before the line's time.
+        /// When the sample was requested, if that was before the line's time.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         asked: Option<u64>,
     },
-    /// A fault of the run.
+    /// A fault that was injected into the run.
     Fault {
         fault: String,
         target: String,
         phase: String,
     },
-    /// What a node holds of a topic when all is over.
+    /// A node's dump of a topic at the end of the run.
     Final {
         node: String,
         topic: String,
@@ -131,39 +131,42 @@ pub enum Event {
         chain: String,
         rows: Vec<Row>,
     },
-    /// A visit of a topic begins, or says new `data`; written before its first byte leaves. Each
-    /// connection and each poll is a session, with a name that no other has.
+    /// A session joins a topic, or updates its `data`. Written before the first byte is sent. Each
+    /// connection and each poll is a session with a unique name.
     Join {
         session: String,
         topic: String,
         node: String,
-        /// `None`: a guest.
+        /// `None` for a guest.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         member: Option<String>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         data: Option<String>,
     },
-    /// The node has taken the join: `joined` came, a stream began, or a poll was answered.
+    /// The node accepted the join: `joined` arrived, a stream started, or a poll returned.
     Joined { session: String, topic: String },
-    /// `leave` is sent; written before its first byte leaves.
+    /// The session sends `leave`. Written before the first byte is sent.
     Leave { session: String, topic: String },
-    /// The visit is over. Every `join` ends so, answered or not, unless it outlives the run.
+    /// The membership ended. Every `join` ends with this event, even without a response, unless it
+    /// outlives the run.
     Parted {
         session: String,
         topic: String,
         how: Parting,
     },
-    /// A list came, in place of a `message`. A follower also writes `subscribe`, `attached`, `gap`
-    /// and `closed`, like any subscriber; in all of them, as here, `topic` is `$members.T`.
+    /// A member list arrived. It is written instead of a `message`. A follower also writes
+    /// `subscribe`, `attached`, `gap` and `closed`, like any subscriber. In all of these, `topic`
+    /// is `$members.T`.
     Members {
         session: String,
         topic: String,
         position: Position,
-        /// The message's own: the leader's wall clock, in ms. The line's `wall` is the true one.
+        /// The message's timestamp from the leader's wall clock, in ms. The line's `wall` is the
+        /// true time.
         time: u64,
         roll: Roll,
     },
-    /// A change came; all else as with `members`.
+    /// A membership change arrived. The fields are the same as for `members`.
     Change {
         session: String,
         topic: String,
@@ -171,17 +174,18 @@ pub enum Event {
         time: u64,
         roll: Roll,
     },
-    /// A question who is in a topic was answered.
+    /// The response to a member query arrived.
     Answer {
         topic: String,
-        /// The `t` before the question left.
+        /// The `t` just before the query was sent.
         asked: u64,
-        /// It names everybody: no `member`, no `after`, and not `more`.
+        /// True if it lists all members: no `member` or `after` in the query, and no `more`.
         whole: bool,
         roll: Roll,
     },
-    /// A node's trouble begins (written before it does) or is `over` (written after that). The
-    /// judge of presence reads no `fault`: it takes a node for well unless this says otherwise.
+    /// A node fault starts (written before it does) or is `over` (written afterwards). The presence
+    /// checker ignores `fault` events, and assumes that a node is healthy unless this event says
+    /// otherwise.
     Trouble {
         node: String,
         what: Trouble,
@@ -197,7 +201,7 @@ pub struct Row {
     pub draft: String,
 }
 
-/// What ack was asked for.
+/// The requested ack level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AckLevel {
@@ -205,7 +209,7 @@ pub enum AckLevel {
     None,
 }
 
-/// What an ack said.
+/// The durability that an ack reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reached {
@@ -214,7 +218,7 @@ pub enum Reached {
     Durable,
 }
 
-/// (epoch, offset), ordered so; written `EPOCH-OFFSET`.
+/// A position, ordered by epoch and then offset, and written as `EPOCH-OFFSET`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
     pub epoch: u64,
@@ -222,7 +226,7 @@ pub struct Position {
 }
 
 impl Position {
-    /// Before everything.
+    /// The lowest position.
     pub(crate) const ZERO: Self = Self {
         epoch: 0,
         offset: 0,
@@ -269,35 +273,36 @@ impl<'de> Deserialize<'de> for Position {
     }
 }
 
-/// From where a topic was asked: `latest`, `earliest`, `last:N`, or a position already processed.
+/// The start of a subscription: `latest`, `earliest`, `last:N`, or a position that was already
+/// processed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SinceText(pub String);
 
 impl SinceText {
-    /// The position, if one was presented.
+    /// Returns the position, if the start is one.
     pub fn position(&self) -> Option<Position> {
         self.0.parse().ok()
     }
 }
 
-/// The hash of a payload as observations spell it: xxh3-128, hex.
+/// Returns the hash of a payload as observations record it: xxh3-128 in hex.
 pub fn hash(payload: &[u8]) -> String {
     format!("{:032x}", xxhash_rust::xxh3::xxh3_128(payload))
 }
 
-/// A shorter hash of the same payload, for judges that keep many: xxh3-64.
+/// Returns a shorter hash of a payload (xxh3-64), for checkers that keep many in memory.
 pub fn digest(payload: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64(payload)
 }
 
-/// Writes lines, from any thread, whole.
+/// Writes observations from any thread, without interleaving lines.
 pub struct Recorder<W> {
     out: Mutex<W>,
 }
 
 impl<W: Write> Recorder<W> {
-    /// Records into `out`, which should be buffered.
+    /// Creates a recorder that writes to `out`, which should be buffered.
     pub fn new(out: W) -> Self {
         Self {
             out: Mutex::new(out),
@@ -311,7 +316,7 @@ impl<W: Write> Recorder<W> {
         self.out.lock().write_all(&text)
     }
 
-    /// Hands what is buffered to the system.
+    /// Flushes the underlying writer.
     pub fn flush(&self) -> io::Result<()> {
         self.out.lock().flush()
     }

@@ -1,5 +1,5 @@
-//! Publishers' order: of two drafts of one stream for one topic, neither sent again and both
-//! acked, the first has the lower position (C3).
+//! Checks publisher order (C3): if one stream sends two drafts to a topic, and both are acked
+//! without a retry, the first has the lower position.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::drafts::{DraftId, Drafts};
 use crate::observation::Position;
 use crate::verdict::{Report, Verdict};
 
-/// The drafts of one topic, by stream, in the order of sending.
+/// The drafts of one topic, by stream, in the order in which they were sent.
 #[derive(Debug, Default)]
 pub(crate) struct Order {
     sent: BTreeMap<String, Vec<DraftId>>,

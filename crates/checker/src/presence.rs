@@ -1,5 +1,5 @@
-//! Who was here (C28 to C32): takes the observations of presence, and has each topic judged when all
-//! is seen, since a list is right or wrong by what happens around it.
+//! Checks presence (C28 to C32). Observations are collected per topic and checked at the end,
+//! because whether a member list is correct depends on events before and after it.
 
 mod fold;
 mod room;
@@ -23,13 +23,13 @@ use crate::roll::Roll;
 use crate::run::Run;
 use crate::verdict::{Report, Verdict};
 
-/// What the topic that tells of the members of another begins with.
+/// The prefix of the topic that carries another topic's member lists and changes.
 const MEMBERS: &str = "$members.";
 
-/// See the module.
+/// The presence observations of a run.
 #[derive(Debug, Default)]
 pub(crate) struct Presence {
-    /// By the topic that is joined.
+    /// Keyed by the name of the joined topic.
     topics: BTreeMap<String, Topic>,
     troubles: Troubles,
 }
@@ -37,21 +37,21 @@ pub(crate) struct Presence {
 #[derive(Debug, Default)]
 struct Topic {
     room: Room,
-    /// By session: visits that are not over, and followers.
+    /// The index of each session's open visit.
     visiting: BTreeMap<String, usize>,
     followers: BTreeMap<String, Follower>,
 }
 
 #[derive(Debug)]
 struct Follower {
-    /// It had no position, and has received nothing.
+    /// True if it subscribed without a position and has received nothing yet.
     needs_list: bool,
-    /// When it was answered, and the head then.
+    /// The time of the subscribe response, and the head at that time.
     attached: Option<(u64, Position)>,
 }
 
 impl Presence {
-    /// Sees any line, and takes what is about presence.
+    /// Processes a line, and ignores it unless it concerns presence.
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "the rest is a follower's, or nothing"
@@ -123,7 +123,7 @@ impl Presence {
         }
     }
 
-    /// Takes what a follower says.
+    /// Processes an event from a subscriber of a `$members.` topic.
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "the rest is about other topics"
@@ -194,7 +194,7 @@ impl Presence {
         }
     }
 
-    /// All was seen. `end`: the last moment of a client.
+    /// Checks all topics at the end of the run. `end` is the time of the last client event.
     pub(crate) fn judge(self, run: &Run, end: u64, report: &mut Report) {
         let times = self.troubles.times(run);
         for (name, mut topic) in self.topics {
@@ -205,7 +205,7 @@ impl Presence {
         }
     }
 
-    /// Of `T` or of `$members.T`.
+    /// Returns the state of topic `T`, given either `T` or `$members.T`.
     fn topic(&mut self, name: &str) -> &mut Topic {
         let name = name.strip_prefix(MEMBERS).unwrap_or(name);
         self.topics.entry(name.to_owned()).or_default()
@@ -213,7 +213,7 @@ impl Presence {
 }
 
 impl Follower {
-    /// For how long it was attached, if it ends at `t`.
+    /// Returns the interval in which it was attached, if it ends at `t`.
     fn until(self, t: u64) -> Option<Span> {
         Some(Span::new(self.attached?.0, t))
     }

@@ -1,26 +1,27 @@
-//! What one subscriber gets of one topic, over its sessions: contiguous within a session (SKIP,
-//! REPEATED), and over sessions nothing missed that no gap told (GAP_UNSIGNALLED). A value.
+//! Checks what one subscriber receives from one topic. Messages must be contiguous within a session
+//! (SKIP, REPEATED), and anything missed between sessions must be reported as a gap
+//! (GAP_UNSIGNALLED). Does no I/O.
 
 use std::fmt;
 
 use crate::observation::Position;
 use crate::verdict::Verdict;
 
-/// What must not have been, and where.
+/// A violation, with the positions involved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// A session got this slot after that one, which is not before it.
+    /// A session received `got` after `after`, although it is not a later position.
     Repeated { got: Position, after: Position },
-    /// A session got this slot after that one, and left out what lies between.
+    /// A session received `got` after `after`, and skipped the slots in between.
     Skipped { got: Position, after: Position },
-    /// A resumed session begins after this position, though less was processed.
+    /// A resumed session starts after a position that is beyond the processed one.
     BeginsLate { after: Position, done: Position },
-    /// A resumed session's first message is not the one after what was processed.
+    /// A resumed session's first message does not directly follow the processed position.
     BeginsWith { got: Position, done: Position },
 }
 
 impl Finding {
-    /// The verdict that it gives.
+    /// Returns the corresponding verdict.
     pub fn verdict(&self) -> Verdict {
         match self {
             Self::Repeated { .. } => Verdict::Repeated,
@@ -46,18 +47,18 @@ impl fmt::Display for Finding {
     }
 }
 
-/// One subscription of one session. What its subscriber has processed is given with each call.
+/// One subscription of one session. Each call is passed the subscriber's processed position.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Session {
-    /// Last position delivered or passed over; `None` before the answer.
+    /// The last position that was delivered or skipped. `None` before the subscribe response.
     pub(crate) at: Option<Position>,
-    /// True once something of it was judged against the subscriber's processed position.
+    /// True once an item was checked against the subscriber's processed position.
     begun: bool,
 }
 
 impl Session {
-    /// The answer says after which position delivery begins: after `from`, or for `latest` after
-    /// the head. A gap follows as an item.
+    /// Processes the subscribe response. Delivery starts after `from`, or after the head for
+    /// `latest`. A gap follows as a separate item.
     pub(crate) fn attached(
         &mut self,
         done: Option<Position>,
@@ -72,13 +73,14 @@ impl Session {
         };
         self.at = after;
         let (after, done) = (after?, done?);
-        // While there is no topic the cursor follows the shard's counter (C27): nothing lies between.
+        // While a topic does not exist, the cursor follows the shard's counter (C27), so no
+        // messages lie in between.
         let unborn = after.offset == 0 && done.offset == 0;
         let late = after > done && answer == "recovered" && !unborn;
         late.then_some(Finding::BeginsLate { after, done })
     }
 
-    /// A message came: what is wrong in the session, and against what was processed before it.
+    /// Checks a message against the session's previous item, and against the processed position.
     pub(crate) fn message(
         &mut self,
         done: &mut Option<Position>,
@@ -86,7 +88,8 @@ impl Session {
     ) -> [Option<Finding>; 2] {
         let within = self.at.and_then(|after| {
             let next = after.offset.checked_add(1) == Some(got.offset) && after.epoch == got.epoch;
-            // A topic that did not exist has a counter as head; its first message begins a stream.
+            // The head of a topic that did not exist is a counter, and its first message starts a
+            // stream.
             let begins = got.offset == 1 && got.epoch > after.epoch && after.offset == 0;
             if got <= after {
                 Some(Finding::Repeated { got, after })
@@ -106,7 +109,7 @@ impl Session {
         [within, over.map(|done| Finding::BeginsWith { got, done })]
     }
 
-    /// A gap was told.
+    /// Records a gap.
     pub(crate) fn gap(&mut self, done: &mut Option<Position>, reason: &str, to: Position) {
         self.at = Some(to);
         self.begun = true;
@@ -117,7 +120,7 @@ impl Session {
     }
 }
 
-/// A subscriber of one topic, one session after the other.
+/// A subscriber of one topic, across consecutive sessions.
 #[derive(Clone, Debug, Default)]
 pub struct Reading {
     session: Session,
@@ -127,7 +130,7 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// A session's answer: how it begins.
+    /// Records a session's subscribe response, which determines where it starts.
     pub fn attached(
         &mut self,
         answer: &str,
@@ -139,17 +142,17 @@ impl Reading {
         self.session.attached(self.done, answer, from, head)
     }
 
-    /// A message came.
+    /// Records and checks a message.
     pub fn message(&mut self, got: Position) -> [Option<Finding>; 2] {
         self.session.message(&mut self.done, got)
     }
 
-    /// A gap was told.
+    /// Records a gap.
     pub fn gap(&mut self, reason: &str, to: Position) {
         self.session.gap(&mut self.done, reason, to);
     }
 
-    /// The session is over; another may begin.
+    /// Records that the session ended. Another may start.
     pub fn closed(&mut self) {
         self.open = false;
         self.session = Session {
@@ -158,18 +161,18 @@ impl Reading {
         };
     }
 
-    /// Everything up to here was delivered, told as left out, or was there before the first
-    /// session; `None` before the first answer.
+    /// Returns the position up to which everything was delivered, reported as a gap, or published
+    /// before the first session. Returns `None` before the first subscribe response.
     pub fn at(&self) -> Option<Position> {
         self.done.max(self.session.at)
     }
 
-    /// True while a session that was answered goes on: what is there can come.
+    /// Returns true while a session is attached, and so can receive the remaining messages.
     pub fn is_open(&self) -> bool {
         self.open
     }
 
-    /// True once a session was answered.
+    /// Returns true if any session has been attached.
     pub fn was_attached(&self) -> bool {
         self.attached
     }

@@ -1,5 +1,5 @@
-//! What a run says of itself beside its observations: `run.json`. A judge needs it to know what
-//! counts as a majority, as healed, as within a key's window, as trimmed too early.
+//! The settings of a run, stored in `run.json` next to its observations. They define the majority,
+//! the recovery time, the deduplication window and the retention that the checker expects.
 
 use std::io::{self, BufReader};
 use std::path::Path;
@@ -12,23 +12,23 @@ use crate::merge::{ReadError, open};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Run {
-    /// Replicas of a durable topic.
+    /// The number of replicas of a durable topic.
     pub replicas: usize,
-    /// T_heal, in ms (C26): so long after the last fault everything must be well again.
+    /// T_heal, in ms (C26): the cluster must be healthy this long after the last fault.
     pub heal_ms: u64,
-    /// Running time that a key is kept for, in ms (C10). `None`: keys are not judged.
+    /// How long a key is kept, in ms of running time (C10). If `None`, keys are not checked.
     pub dedup_ms: Option<u64>,
-    /// What topics keep. Of topics that are not named only samples say what was trimmed too early.
+    /// The retention rules. For topics that are not listed, only samples can reveal early trimming.
     pub rules: Vec<Rule>,
-    /// Most ms from what a client does until a leader knows of it, while all is well. It is allowed
-    /// beside each time that C29 to C31 name.
+    /// The maximum time in ms from a client's action until a leader knows of it, in a healthy
+    /// cluster. It is added to each bound in C29 to C31.
     pub lag_ms: u64,
-    /// Most ms after a trouble has begun or ended until shards have leaders, and those hear all
-    /// nodes that they can reach. Also the most that a follower is behind while all is well.
+    /// The maximum time in ms from the start or end of a fault until shards have leaders that are
+    /// in contact with all reachable nodes. It also bounds a follower's delay in a healthy cluster.
     pub relink_ms: u64,
 }
 
-/// What a topic keeps at least (C16).
+/// The minimum that a topic retains (C16).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Rule {
@@ -51,7 +51,7 @@ impl Default for Run {
 }
 
 impl Run {
-    /// A run with the default rules and so many replicas.
+    /// Returns the default settings with this number of replicas.
     pub fn with_replicas(replicas: usize) -> Self {
         Self {
             replicas,
@@ -59,7 +59,7 @@ impl Run {
         }
     }
 
-    /// Reads the `run.json` of a directory; `None` if there is none.
+    /// Reads the `run.json` in a directory. Returns `None` if there is none.
     pub fn read(dir: &Path) -> Result<Option<Self>, ReadError> {
         let path = dir.join("run.json");
         let file = match open(&path) {
@@ -72,12 +72,12 @@ impl Run {
             .map_err(|source| ReadError::Run { path, source })
     }
 
-    /// T_heal in ns of the run.
+    /// Returns T_heal in ns.
     pub(crate) fn heal(&self) -> u64 {
         self.heal_ms.saturating_mul(1_000_000)
     }
 
-    /// A key's window in ns of the run.
+    /// Returns the deduplication window in ns.
     pub(crate) fn dedup(&self) -> Option<u64> {
         Some(self.dedup_ms?.saturating_mul(1_000_000))
     }

@@ -1,5 +1,6 @@
-//! The slots of one topic, compact, and what they say of each other when all is seen: one value
-//! each, published so, in real-time order, in one epoch (C1, C4, C8, C9, C19, C20).
+//! A compact record of one topic's slots, which is checked at the end of the run. Each slot must
+//! have one value that was really published, in real-time order and in one epoch (C1, C4, C8, C9,
+//! C19, C20).
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use crate::drafts::{DraftId, Drafts, TopicId};
 use crate::observation::Position;
 use crate::verdict::{Report, Verdict};
 
-/// What is known of a slot.
+/// What is known about a slot.
 #[derive(Clone, Debug)]
 pub(crate) struct Slot {
     pub(crate) hash: u128,
@@ -15,9 +16,9 @@ pub(crate) struct Slot {
     /// When it was first acked.
     pub(crate) acked: Option<u64>,
     pub(crate) durable: bool,
-    /// A subscriber was given it.
+    /// True if a subscriber received it.
     pub(crate) delivered: bool,
-    /// Final dumps that hold it, a bit each.
+    /// A bit mask of the final dumps that contain it.
     pub(crate) holders: u64,
 }
 
@@ -25,12 +26,13 @@ pub(crate) struct Slot {
 #[derive(Debug, Default)]
 pub(crate) struct Slots {
     slots: BTreeMap<Position, Slot>,
-    /// When an epoch was first seen, by an ack or a message.
+    /// When each epoch was first seen, in an ack or a message.
     sights: BTreeMap<u64, u64>,
 }
 
 impl Slots {
-    /// Somebody saw this value in this slot.
+    /// Records a value observed in a slot. If the slot has another value, returns its draft as the
+    /// error.
     pub(crate) fn seen(
         &mut self,
         at: Position,
@@ -52,7 +54,7 @@ impl Slots {
         }
     }
 
-    /// A client saw the epoch, by an ack or a message.
+    /// Records that a client saw the epoch in an ack or a message.
     pub(crate) fn sighted(&mut self, epoch: u64, t: u64) {
         let first = self.sights.entry(epoch).or_insert(t);
         *first = (*first).min(t);
@@ -66,14 +68,15 @@ impl Slots {
         self.slots.iter().map(|(at, slot)| (*at, slot))
     }
 
-    /// Those above a position, in order.
+    /// Returns the slots after a position, in order.
     pub(crate) fn after(&self, at: Option<Position>) -> impl Iterator<Item = (Position, &Slot)> {
         let from = at.map_or(std::ops::Bound::Unbounded, std::ops::Bound::Excluded);
         let slots = self.slots.range((from, std::ops::Bound::Unbounded));
         slots.map(|(at, slot)| (*at, slot))
     }
 
-    /// All was seen. `durable`: the topic is; `broken`: it was deleted, or a loss of it accepted.
+    /// Checks the slots at the end of the run. `broken` is true if the topic was deleted or a data
+    /// loss was accepted.
     pub(crate) fn judge(
         &self,
         topic: (TopicId, &str),
@@ -108,7 +111,7 @@ impl Slots {
             if !durable {
                 continue;
             }
-            // Epochs that only an ack tells of are C19's too.
+            // C19 also applies to epochs that appear only in acks.
             if let Some(before) = epoch.filter(|before| *before != at.epoch && !broken) {
                 report.give(Verdict::EpochBroken, name, || {
                     format!("slot {at} comes after epoch {before}, and nobody deleted the topic or accepted a loss")

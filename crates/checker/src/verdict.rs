@@ -1,4 +1,5 @@
-//! Verdicts: what must not have been, counted, each with the lines that first proved it.
+//! Verdicts, which are the kinds of contract violation, and the report that counts them and keeps
+//! the first evidence of each.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,17 +8,17 @@ use serde::{Serialize, Serializer};
 
 macro_rules! verdicts {
     ($($(#[doc = $doc:literal])+ $variant:ident $name:literal;)*) => {
-        /// A broken promise (docs/contract.md).
+        /// A kind of contract violation (docs/contract.md).
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Verdict {
             $($(#[doc = $doc])+ $variant,)*
         }
 
         impl Verdict {
-            /// All verdicts, in the order of reports.
+            /// All verdicts, in the order in which reports list them.
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
-            /// The verdict's name in reports.
+            /// Returns the verdict's name in reports.
             pub fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)*
@@ -30,67 +31,73 @@ macro_rules! verdicts {
 pub(crate) use verdicts;
 
 verdicts! {
-    /// C1, C6: a slot with two values.
+    /// C1, C6: a slot has two different values.
     Diverged "DIVERGED";
-    /// C7: an acked durable message that a majority does not have.
+    /// C7: an acked durable message is missing from a majority.
     Lost "LOST";
-    /// C6: an acked ephemeral message that a subscriber, there throughout, was neither given nor told of.
+    /// C6: a continuously attached subscriber received neither an acked ephemeral message nor a gap
+    /// for it.
     LostSilent "LOST_SILENT";
-    /// C5: an ack that reached less than the class and the asked level want.
+    /// C5: an ack reports less durability than the topic's class and the requested level require.
     Downgraded "DOWNGRADED";
-    /// C8: a message that nobody published so.
+    /// C8: a message was never published with this content.
     Phantom "PHANTOM";
-    /// C9: a message all of whose sendings were refused for good.
+    /// C9: a message exists although all attempts to publish it were definitely rejected.
     AbortedRead "ABORTED_READ";
-    /// C1: a message under another topic than it was published to.
+    /// C1: a message is in a different topic than it was published to.
     WrongTopic "WRONG_TOPIC";
-    /// C10: a key, or a draft sent once, in two slots.
+    /// C10: a key, or a draft that was sent once, occupies two slots.
     Duplicated "DUPLICATED";
-    /// C11: an ack for a key that was first used for another payload.
+    /// C11: a key was acked although it was first used for another payload.
     KeyMismatch "KEY_MISMATCH";
     /// C2: a session skipped a slot.
     Skip "SKIP";
-    /// C2, C24: a session got a slot twice, or stepped back.
+    /// C2, C24: a session received a slot twice, or went backwards.
     Repeated "REPEATED";
-    /// C13, C15: a subscriber missed slots between sessions and was not told.
+    /// C13, C15: a subscriber missed slots between sessions without receiving a gap.
     GapUnsignalled "GAP_UNSIGNALLED";
-    /// C18: a subscriber went back, in position or in epoch.
+    /// C18: a subscriber went backwards, in position or in epoch.
     Stale "STALE";
-    /// C15, C16: a gap over what was delivered, or could have been.
+    /// C15, C16: a gap covers messages that were delivered, or could have been.
     FalseGap "FALSE_GAP";
-    /// C17: a gap `position_ahead`, and nobody had accepted a loss.
+    /// C17: a `position_ahead` gap occurred without an accepted data loss.
     Ahead "AHEAD";
-    /// C19: a durable topic with a second epoch, neither deleted nor with an accepted loss.
+    /// C19: a durable topic has a second epoch, without a deletion or an accepted data loss.
     EpochBroken "EPOCH_BROKEN";
-    /// C4: placed before what was acked before it was first sent.
+    /// C4: a message is ordered before one that was acked before it was first sent.
     RealtimeOrder "REALTIME_ORDER";
-    /// C3: two drafts of one stream in the wrong order.
+    /// C3: two drafts of one stream are in the wrong order.
     PublisherOrder "PUBLISHER_ORDER";
-    /// C20: acked in an old epoch, first sent after a newer one was seen.
+    /// C20: a message was acked in an old epoch, although it was first sent after a newer one was
+    /// seen.
     FenceBroken "FENCE_BROKEN";
-    /// C22, C23: an answer `latest` below what was acked before the question.
+    /// C22, C23: a `latest` response has a head below what was acked before the request.
     StaleHead "STALE_HEAD";
-    /// C21, C26: a session that had its time, and lacks what was acked.
+    /// C21, C26: a session lacks an acked message although it had time to receive it.
     Unseen "UNSEEN";
-    /// C1, C7: two replicas whose running hashes differ at one offset.
+    /// C1, C7: the running hashes of two replicas differ at the same offset.
     ReplicaDiverged "REPLICA_DIVERGED";
-    /// C26: after T_heal a topic refuses publishes, or a live subscriber is not at head.
+    /// C26: after T_heal, a topic rejects publishes, or a live subscriber is not at the head.
     NotLive "NOT_LIVE";
-    /// C31: a list, a change or an answer has a member that had to be gone.
+    /// C31: a list, a change or a query response has a member that should have been removed.
     Ghost "GHOST";
-    /// C29, C30: a whole list or an answer lacks a member that is connected, or in its grace.
+    /// C29, C30: a full list or a query response lacks a member that is connected or in its grace
+    /// period.
     Absent "ABSENT";
-    /// C30: `left` or `joined` for a member that was here all the while, or back within its grace.
+    /// C30: `left` or `joined` was reported for a member that stayed connected, or reconnected
+    /// within its grace period.
     Flapped "FLAPPED";
-    /// C28: a list or a change does not fit to the messages before it.
+    /// C28: a list or a change is inconsistent with the messages before it.
     Misfolded "MISFOLDED";
-    /// C28: an id, or data, with which nobody has joined.
+    /// C28: no client joined with this ID or data.
     Stranger "STRANGER";
-    /// C32: `count` or `guests` is not the number of those who are named, or who can be here.
+    /// C32: `count` or `guests` does not match the listed members, or those that can be present.
     Miscounted "MISCOUNTED";
-    /// C28: a stream, a subscription or what follows a gap begins with a change.
+    /// C28: a stream, a subscription or the messages after a gap start with a change instead of a
+    /// list.
     NoList "NO_LIST";
-    /// C30: `joined`, `left` or a count while the list is settling, or it settles for too long.
+    /// C30: `joined`, `left` or a count was reported while the list was settling, or it settled for
+    /// too long.
     Unsettled "UNSETTLED";
 }
 
@@ -106,14 +113,14 @@ impl Serialize for Verdict {
     }
 }
 
-/// What proves a verdict, in words that can be searched for in the observations.
+/// The evidence for a verdict, with identifiers that can be searched for in the observations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Witness {
     pub topic: String,
     pub proof: String,
 }
 
-/// How much of presence was judged. A message counts once, however many received it.
+/// How much presence activity was checked. A message counts once, however many received it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct PresenceCounts {
     /// Connections and polls that joined a topic, or tried to.
@@ -123,14 +130,15 @@ pub struct PresenceCounts {
     pub answers: u64,
     /// Members that a change reported as `left`.
     pub departures: u64,
-    /// Times that a member was back within its grace, so that nothing may be reported.
+    /// How often a member returned within its grace period, so that no change may be reported.
     pub returns: u64,
-    /// Messages and answers for which only one `count` was right.
+    /// Messages and query responses for which exactly one `count` was correct.
     pub exact: u64,
 }
 
 impl PresenceCounts {
-    /// What was never judged. A run with people proves little until this is `None`.
+    /// Returns a kind of event that was never checked. A presence run proves little until this is
+    /// `None`.
     pub fn lacks(&self) -> Option<&'static str> {
         let counts = [
             (self.lists, "lists"),
@@ -160,7 +168,7 @@ impl fmt::Display for PresenceCounts {
     }
 }
 
-/// Counts of a run and its verdicts.
+/// The event counts and verdicts of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
     pub lines: u64,
@@ -173,7 +181,7 @@ pub struct Report {
     pub sessions: u64,
     pub finals: u64,
     pub faults: u64,
-    /// Acked ephemeral messages that a gap told somebody of.
+    /// Acked ephemeral messages that were never delivered, and that a gap reported as lost.
     pub declared_loss: u64,
     pub presence: PresenceCounts,
     pub verdicts: BTreeMap<Verdict, u64>,
@@ -181,12 +189,12 @@ pub struct Report {
 }
 
 impl Report {
-    /// Times a verdict was given.
+    /// Returns how often a verdict was reported.
     pub fn count(&self, verdict: Verdict) -> u64 {
         self.verdicts.get(&verdict).copied().unwrap_or(0)
     }
 
-    /// True if no verdict was given.
+    /// Returns true if no verdict was reported.
     pub fn is_clean(&self) -> bool {
         self.verdicts.values().all(|count| *count == 0)
     }

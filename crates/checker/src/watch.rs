@@ -1,5 +1,6 @@
-//! A judge that watches a run as it goes, in bounded memory: of each topic a window of its newest
-//! slots and its highest ack. It gives LOST by what subscribers were delivered, not by dumps.
+//! The online checker, which verifies a run while it executes, in bounded memory. For each topic it
+//! keeps a window of the newest slots and the highest ack. It detects LOST from what subscribers
+//! received, not from dumps.
 
 use std::collections::BTreeMap;
 
@@ -9,21 +10,22 @@ use crate::observation::Position;
 use crate::reading::{Finding, Reading};
 use crate::verdict::{Report, Verdict};
 
-/// Slots kept over all topics, and bounds of one topic's share.
+/// The number of slots kept across all topics.
 const SLOTS: usize = 1 << 20;
+/// The bounds on the number of slots kept per topic.
 const SHARE: std::ops::RangeInclusive<usize> = 16..=1 << 16;
 
-/// The newest slots of a topic, and what was acked.
+/// The newest slots of a topic, and its highest acked position.
 #[derive(Debug, Default)]
 struct Topic {
-    /// Digest of the payload by slot; older ones are let go.
+    /// The payload digest of each slot. Older slots are evicted.
     slots: BTreeMap<Position, u64>,
-    /// The same, by digest: of drafts, which are all different.
+    /// The reverse index, from digest to slot. Every draft has a unique payload.
     drafts: BTreeMap<u64, Position>,
     acked: Option<Position>,
 }
 
-/// See the module. Shared by all publishers and subscribers of a run.
+/// The online checker. It is shared by all publishers and subscribers of a run.
 #[derive(Debug)]
 pub struct Watch {
     names: Vec<String>,
@@ -33,7 +35,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// What this judge can say.
+    /// The verdicts that this checker can detect.
     pub const JUDGED: [Verdict; 10] = [
         Verdict::Lost,
         Verdict::Repeated,
@@ -47,12 +49,12 @@ impl Watch {
         Verdict::Downgraded,
     ];
 
-    /// Watches these topics, by their place in the list.
+    /// Creates a checker for these topics, which other methods identify by their index.
     pub fn new(names: Vec<String>) -> Self {
         Self::with_slots(names, SLOTS)
     }
 
-    /// The same, with so many slots kept over all topics.
+    /// Like [`Self::new`], but keeps `slots` slots across all topics.
     pub fn with_slots(names: Vec<String>, slots: usize) -> Self {
         let share = slots.checked_div(names.len()).unwrap_or(slots);
         Self {
@@ -63,7 +65,7 @@ impl Watch {
         }
     }
 
-    /// A draft with this digest was acked at this position.
+    /// Records that the draft with this digest was acked at this position.
     pub fn acked(&self, topic: usize, at: Position, digest: u64) {
         self.note(|report| report.acked_durable += 1);
         self.placed(topic, at, digest);
@@ -73,12 +75,12 @@ impl Watch {
         }
     }
 
-    /// The highest acked position of a topic.
+    /// Returns the highest acked position of a topic.
     pub fn highest(&self, topic: usize) -> Option<Position> {
         self.topics.get(topic).and_then(|state| state.lock().acked)
     }
 
-    /// A session of a subscriber was answered.
+    /// Records a subscriber's subscribe response.
     pub fn attached(
         &self,
         topic: usize,
@@ -93,7 +95,8 @@ impl Watch {
         self.find(topic, sub, found);
     }
 
-    /// A message came to a subscriber; `digest` is of its payload, if it is one of this run.
+    /// Records a message that a subscriber received. `digest` is that of its payload, if this run
+    /// published it.
     pub fn message(
         &self,
         topic: usize,
@@ -111,20 +114,20 @@ impl Watch {
         }
     }
 
-    /// A gap was told to a subscriber.
+    /// Records a gap that a subscriber received.
     pub fn gap(&self, reading: &mut Reading, reason: &str, to: Position) {
         reading.gap(reason, to);
         self.note(|report| report.gaps += 1);
     }
 
-    /// Gives a verdict that the run itself came to.
+    /// Reports a violation that the caller detected.
     pub fn give(&self, verdict: Verdict, topic: usize, proof: impl FnOnce() -> String) {
         let name = self.names.get(topic).map_or("", String::as_str);
         self.note(|report| report.give(verdict, name, proof));
     }
 
-    /// The run is over and the subscriber had its time: what it still lacks of what was acked is
-    /// lost to it. A subscriber that was never attached lacks nothing.
+    /// Reports a loss if the subscriber still lacks acked messages. Call this at the end of the
+    /// run, after it has had time to catch up. A subscriber that was never attached is exempt.
     pub fn finish(&self, topic: usize, sub: &str, reading: &Reading) {
         let Some(acked) = self.highest(topic) else {
             return;
@@ -139,12 +142,12 @@ impl Watch {
         });
     }
 
-    /// Counts and verdicts so far.
+    /// Returns the counts and verdicts so far.
     pub fn report(&self) -> Report {
         self.report.lock().clone()
     }
 
-    /// Verdicts given so far.
+    /// Returns the number of violations so far.
     pub fn verdicts(&self) -> u64 {
         self.report.lock().verdicts.values().sum()
     }
@@ -156,7 +159,8 @@ impl Watch {
         }
     }
 
-    /// Somebody saw this value in this slot: it has no other, and the draft has no other slot.
+    /// Records a value observed in a slot. The slot must have no other value, and the draft no
+    /// other slot.
     fn placed(&self, topic: usize, at: Position, digest: u64) {
         let Some(state) = self.topics.get(topic) else {
             return;
@@ -182,7 +186,7 @@ impl Watch {
             drafts.remove(&old);
         }
         drop(state);
-        // Keys are forgotten with their epoch.
+        // Deduplication does not extend across epochs.
         if let Some(other) = other.filter(|other| other.epoch == at.epoch) {
             let proof = || format!("draft {digest:016x} is in slots {other} and {at}");
             self.give(Verdict::Duplicated, topic, proof);
@@ -194,23 +198,24 @@ impl Watch {
     }
 }
 
-/// The order of one publish stream (C3): of two of its drafts for one topic, neither sent again,
-/// the first has the lower position. Compares each ack with the newest draft's.
+/// Checks the order of one publish stream (C3): of two drafts for one topic that were not retried,
+/// the first has the lower position. Each ack is compared with that of the newest draft.
 #[derive(Debug, Default)]
 pub struct StreamOrder {
     newest: BTreeMap<usize, (u64, Position)>,
-    /// Drafts below this number may have been sent again.
+    /// Drafts below this number may have been retried.
     from: u64,
 }
 
 impl StreamOrder {
-    /// Something was sent again: drafts below `next` say nothing of order.
+    /// Records a retry, after which the order of the drafts below `next` is no longer checked.
     pub fn on_sent_again(&mut self, next: u64) {
         self.newest.clear();
         self.from = next;
     }
 
-    /// Draft `n` of the stream, for `topic`, is placed. The proof, if it is out of order.
+    /// Records the ack of the stream's draft `n` for `topic`. Returns evidence if it is out of
+    /// order.
     pub fn on_acked(&mut self, topic: usize, n: u64, at: Position) -> Option<String> {
         if n < self.from {
             return None;

@@ -1,4 +1,4 @@
-//! What can be typed. The doc comments are the manual that `--help` prints.
+//! Command-line arguments. The doc comments on clap types and fields are the text of `--help`.
 
 mod bench;
 mod cluster;
@@ -22,8 +22,8 @@ pub use presence::*;
 pub use token::*;
 pub use topic::*;
 
-/// Publish/subscribe for live updates: a client that reconnects, to any node and over any transport, gets
-/// exactly the messages it missed.
+/// Publish/subscribe for live updates. A client that reconnects, to any node and over any
+/// transport, receives exactly the messages it missed.
 #[derive(Debug, Parser)]
 #[command(name = "fanfare", version, arg_required_else_help = true, after_help = AFTER)]
 pub struct Args {
@@ -33,12 +33,13 @@ pub struct Args {
 
 const AFTER: &str = "\
 Examples:
-  fanfare dev                           # three nodes in one process, to try out
+  fanfare dev                           # start a local three-node cluster
   fanfare pub news '{\"home\": 2}'        # publish a message
-  fanfare sub news --from earliest      # print old messages, then new ones
+  fanfare sub news --from earliest      # print the history, then new messages
 
-Exit codes: 0 success, 1 the command ran and the answer is no, 2 wrong usage or configuration, 3 no node \
-could be reached, 4 a node refused (its error code is printed), 130 interrupted.";
+Exit codes: 0 success, 1 negative result (such as a failed check), 2 invalid usage or \
+configuration, 3 no node could be reached, 4 a node rejected the request (its error code is \
+printed), 130 interrupted.";
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -68,24 +69,24 @@ pub enum Command {
     Version(Version),
 }
 
-/// Run a whole cluster in one process, to try things out.
+/// Run a local development cluster in one process.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   fanfare dev                      # three nodes; data is kept in ./.fanfare-dev
   fanfare dev --nodes 1 --fresh    # one node, starting empty
-  fanfare dev --port-offset 100    # next to another one
+  fanfare dev --port-offset 100    # run alongside another dev cluster
 
 In a container:
   docker run --rm -p 127.0.0.1:8080-8082:8080-8082 \\
     -p 127.0.0.1:9090-9092:9090-9092 IMAGE dev --listen 0.0.0.0
 
-Everybody who can reach the nodes can publish and subscribe.
+No authentication is required: anyone who can reach the nodes can publish and subscribe.
 
 Node N listens at these ports plus the offset: 8079+N for clients (HTTP) and 9089+N for gRPC, on the address of \
 --listen; 7069+N for other nodes and 9099+N for administration, always on 127.0.0.1.
 
-To see what an outage does, kill a node and start it again:
+To simulate an outage, kill a node and restart it:
   curl -X POST localhost:8080/dev/nodes/2/kill     # loses unsynced data
   curl -X POST localhost:8080/dev/nodes/2/start    # recovers from disk
 
@@ -94,23 +95,24 @@ pub struct Dev {
     /// Number of nodes, 1 to 9.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub nodes: u16,
-    /// Added to every port number.
+    /// Offset to add to every port number.
     #[arg(long, default_value_t = 0)]
     pub port_offset: u16,
     /// IP address for clients (HTTP and gRPC). Use 0.0.0.0 in a container.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1", value_parser = listen_address)]
     pub listen: std::net::IpAddr,
-    /// A host name that clients may use besides `localhost` and IP addresses, such as the name of a Compose service.
-    /// Can be repeated.
+    /// Additional host name that clients may use, such as the name of a Compose service.
+    /// `localhost` and IP addresses are always allowed. Can be repeated.
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = host_name)]
     pub allow_host: Vec<String>,
     /// Data directory of the nodes.
     #[arg(long, default_value = "./.fanfare-dev")]
     pub dir: PathBuf,
-    /// Delete the data of earlier runs first. Refused if the directory holds anything else.
+    /// Delete the data of earlier runs first. Fails if the directory contains other files.
     #[arg(long)]
     pub fresh: bool,
-    /// What to log, such as `info` or `fanfare=debug`. By default, only warnings that need your attention.
+    /// Log filter, such as `info` or `fanfare=debug`. Default: only warnings that need your
+    /// attention.
     #[arg(long)]
     pub log: Option<String>,
 }
@@ -149,20 +151,20 @@ Three nodes on one machine:
 Start n2 and n3 in the same way, each with its own ports. Then create the cluster, once:
   fanfare cluster init --ops http://127.0.0.1:9100
 
-Flags override environment variables (such as FANFARE_EDGE__LISTEN), which override the file, which \
-overrides the defaults.")]
+Flags override environment variables (such as FANFARE_EDGE__LISTEN), which override the \
+configuration file, which overrides the defaults.")]
 pub struct Serve {
     /// The node's configuration file (TOML).
     #[arg(long)]
     pub config: Option<PathBuf>,
-    /// Create a cluster of this one node, if its data directory is empty.
+    /// Create a single-node cluster if the data directory is empty.
     #[arg(long)]
     pub single_node: bool,
     #[command(flatten)]
     pub flags: NodeFlags,
 }
 
-/// Keys of a node's configuration that have a flag.
+/// Flags that override keys of a node's configuration.
 #[derive(Debug, Default, Group)]
 pub struct NodeFlags {
     /// Name of the cluster.
@@ -180,25 +182,25 @@ pub struct NodeFlags {
     /// Address to listen on for gRPC.
     #[arg(long)]
     pub grpc: Option<SocketAddr>,
-    /// Address to listen on for the other nodes.
+    /// Address to listen on for connections from other nodes.
     #[arg(long)]
     pub peer: Option<SocketAddr>,
     /// Address to listen on for administration: health checks and metrics.
     #[arg(long)]
     pub ops: Option<SocketAddr>,
-    /// Peer addresses of the cluster's first nodes, separated by commas.
+    /// Peer addresses of the cluster's initial nodes, separated by commas.
     #[arg(long, value_delimiter = ',')]
     pub seeds: Vec<String>,
-    /// Run without authentication: anybody who can reach the ports can publish and subscribe.
+    /// Disable authentication: anyone who can reach the ports can publish and subscribe.
     #[arg(long)]
     pub insecure_open: bool,
 }
 
-/// Where nodes listen that are told nothing else, on this machine.
+/// The default addresses of a node on this machine.
 const EDGE: &str = "http://127.0.0.1:8080";
 const GRPC: &str = "http://127.0.0.1:9090";
 
-/// Where nodes are reached.
+/// The node addresses and credentials that a command connects with.
 #[derive(Clone, Debug, Group)]
 pub struct Reach {
     /// HTTP addresses of nodes, separated by commas: `http://HOST:PORT` or `https://HOST:PORT`.
@@ -209,7 +211,7 @@ pub struct Reach {
         value_delimiter = ','
     )]
     pub url: Vec<String>,
-    /// gRPC addresses of nodes, separated by commas, written in the same way.
+    /// gRPC addresses of nodes, separated by commas, in the same format as --url.
     #[arg(
         long,
         env = "FANFARE_GRPC",
@@ -222,13 +224,13 @@ pub struct Reach {
 }
 
 impl Reach {
-    /// True if it is said where edges are, and of gRPC nothing.
+    /// Returns true if `--url` is set and `--grpc` has its default value.
     pub fn names_edges_alone(&self) -> bool {
         self.url != [EDGE] && self.grpc == [GRPC]
     }
 }
 
-/// Where nodes are reached, and how what they say is printed.
+/// Connection flags and the output format, which most commands share.
 #[derive(Clone, Debug, Group)]
 pub struct Asked {
     #[command(flatten)]
@@ -238,21 +240,21 @@ pub struct Asked {
     pub json: bool,
 }
 
-/// Whom to believe that it is the node.
+/// The certificate authorities that verify a node's TLS certificate.
 #[derive(Clone, Debug, Default, Group)]
 pub struct Trust {
-    /// CA certificates (PEM) to trust for `https://`. Default: those of this machine.
+    /// CA certificates (PEM) to trust for `https://`. Default: the system's trusted certificates.
     #[arg(long, env = "FANFARE_CA", value_name = "FILE")]
     pub ca: Option<PathBuf>,
 }
 
-/// Credentials, and whom they are shown to.
+/// The client's credentials, and the CAs that verify the nodes that receive them.
 #[derive(Clone, Debug, Default, Group)]
 pub struct Token {
     #[command(flatten)]
     pub trust: Trust,
-    /// File with a token or an API key, read again when the token expires. Default: the token in the
-    /// variable FANFARE_TOKEN, if it is set.
+    /// File that contains a token or an API key. It is reread when the token expires. Default: the
+    /// token in the FANFARE_TOKEN environment variable, if set.
     #[arg(long, env = "FANFARE_TOKEN_FILE", value_name = "FILE")]
     pub token_file: Option<PathBuf>,
 }
@@ -267,18 +269,19 @@ Examples:
   tail -f access.log | fanfare pub log -
   fanfare pub news tick --rate 10 --count 100
 
-Prints the position of each message once it is saved. If an answer is lost, the message is sent again \
-with the same key, so it is never stored twice.
+Prints the position of each message once it is stored. If the response is lost, the message is \
+retried with the same idempotency key, so it is never stored twice.
 
-Messages go to the gRPC address, or to the HTTP address if only --url is given.")]
+Messages are sent to the gRPC address, or to the HTTP address if only --url is set.")]
 pub struct Publish {
-    /// Topic, such as `news` or `chat.7`.
+    /// Topic name, such as `news` or `chat.7`.
     pub topic: String,
-    /// The message; `@FILE` for the contents of a file, `-` for one message per line of standard input.
+    /// Message payload. Use `@FILE` to read it from a file, or `-` to publish each line of standard
+    /// input as a message.
     #[arg(default_value = "-")]
     pub data: String,
-    /// Idempotency key; several messages get `KEY-1`, `KEY-2` and so on. Default: a random one for each
-    /// message.
+    /// Idempotency key. Multiple messages get `KEY-1`, `KEY-2` and so on. Default: a random key for
+    /// each message.
     #[arg(long)]
     pub key: Option<String>,
     /// Event name, such as `score`.
@@ -287,11 +290,11 @@ pub struct Publish {
     /// Content type. Default: detected (JSON, text or binary).
     #[arg(long = "type")]
     pub content_type: Option<String>,
-    /// Tag, as `KEY:VALUE`; may be repeated.
+    /// Tag, as `KEY:VALUE`. Can be repeated.
     #[arg(long = "tag", value_name = "TAG")]
     pub tags: Vec<String>,
-    /// When to acknowledge: `committed`, once a majority of replicas has saved the message, or `none`, as
-    /// soon as a node has received it.
+    /// When to acknowledge a message: `committed`, once it is replicated to a majority, or `none`,
+    /// as soon as a node has received it.
     #[arg(long, default_value = "committed", value_parser = ["committed", "none"])]
     pub ack: String,
     /// Messages per second. Default: as fast as they are acknowledged.
@@ -315,34 +318,36 @@ Examples:
   fanfare sub news chat.7 --from last:10 --transport sse
   fanfare sub news chat.7 --from 7-42 --from 9-5
   fanfare sub orders --from earliest --cursor-file orders.cursor
-  fanfare sub run.42 --from first   # all of it, or a gap for what is gone
+  fanfare sub run.42 --from first   # every message, or a gap if some expired
   fanfare sub news --count 1 --json
   fanfare sub news --from earliest --until-head --json >news.jsonl
   fanfare sub chat.7 --join chat.7 --member anna --data '{\"name\": \"Anna\"}'
-  fanfare sub '$members.chat.7'     # lists and changes of who has joined
+  fanfare sub '$members.chat.7'     # presence: member lists and changes
 
-If the connection drops, it reconnects and prints what it missed. With a cursor file this also holds \
-after a restart of the command. Where messages are no longer available, it prints a gap instead.")]
+If the connection drops, the command reconnects and prints the messages it missed. With a cursor \
+file, it also resumes after a restart. If messages are no longer available, it prints a gap \
+instead.")]
 pub struct Subscribe {
-    /// Topics, up to 100 or the nodes' `edge.max_topics`. With --join there may be none.
+    /// Topics to subscribe to, up to the nodes' `edge.max_topics` (100 by default). Optional with
+    /// --join.
     #[arg(required_unless_present = "join")]
     pub topics: Vec<String>,
-    /// Transports, separated by commas: ws, sse, longpoll, poll, tail, grpc. Each new connection uses the
-    /// next one.
+    /// Transports, separated by commas: ws, sse, longpoll, poll, tail, grpc. Each reconnect uses
+    /// the next one in the list.
     #[arg(long, default_value = "ws", value_delimiter = ',')]
     pub transport: Vec<String>,
-    /// Where to start: `latest`; `first`, the topic's first message, with a gap if that is gone; `earliest`, the
-    /// oldest one that is kept; `last:N`; or after a position such as `7-42`. Give it once for
-    /// all topics, or once for each topic, in the same order.
+    /// Start position: `latest`; `first` (the topic's first message, with a gap if it is no longer
+    /// retained); `earliest` (the oldest retained message); `last:N`; or a position such as `7-42`
+    /// to start after. Specify it once for all topics, or once per topic, in the same order.
     #[arg(long, default_value = "latest")]
     pub from: Vec<String>,
-    /// Save the position in this file, and continue from it next time.
+    /// Save the position in this file, and resume from it on the next run.
     #[arg(long, value_name = "FILE", requires = "topics")]
     pub cursor_file: Option<PathBuf>,
-    /// Stop after this many messages.
+    /// Exit after this many messages.
     #[arg(long, requires = "topics")]
     pub count: Option<u64>,
-    /// Stop once all messages that existed at the start are printed.
+    /// Exit after printing all messages that existed when the command started.
     #[arg(long, requires = "topics")]
     pub until_head: bool,
     /// Print JSON, one line per message or gap.
@@ -354,9 +359,9 @@ pub struct Subscribe {
     pub reach: Reach,
 }
 
-/// The same for how long something is kept: a mistake drops messages.
+/// Parses a retention period. This is stricter than [`duration`], because a mistake drops messages.
 pub fn age(raw: &str) -> Result<Duration, String> {
-    // In a node's file it is a month.
+    // In a node's configuration file, `M` means months.
     if raw.trim_end().ends_with('M') {
         let why = "is it minutes or months? Write `m` for minutes, and days for months, as in 30d";
         return Err(format!("`{raw}`: {why}"));
@@ -364,7 +369,7 @@ pub fn age(raw: &str) -> Result<Duration, String> {
     duration(raw)
 }
 
-/// A number with a unit: `500ms`, `90s`, `15m`, `24h`, `7d`, or as people say it: `1 day`.
+/// Parses a number with a unit, such as `500ms`, `90s`, `15m`, `24h`, `7d` or `1 day`.
 pub fn duration(raw: &str) -> Result<Duration, String> {
     let text = raw.trim();
     let split = text

@@ -1,18 +1,18 @@
-//! Before something is lost for good, a person is told what, and asked. Programs are not: they are told
-//! afterwards.
+//! Asks for confirmation before a destructive operation. Scripts are not prompted; they get a
+//! report afterwards.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Write as _};
 
 use crate::failure::Failure;
 
-/// True if there is somebody who can answer, and did not say `--yes`. Who writes the output into a file or
-/// through a pipe still sits there.
+/// Returns true if stdin is a terminal and `--yes` was not given. Redirected output does not
+/// matter, because the user can still respond.
 pub fn asks(yes: bool) -> bool {
     !yes && io::stdin().is_terminal()
 }
 
-/// Shows a question to whoever sits at the terminal.
+/// Writes a prompt to the terminal, even if stderr is redirected.
 #[expect(
     clippy::disallowed_methods,
     reason = "a terminal is no part of a node's disk"
@@ -28,13 +28,14 @@ fn show(question: &str) -> io::Result<()> {
     err.flush()
 }
 
-/// Asks whether to go on with `act`, if there is somebody who can answer and did not say `--yes`.
+/// Asks the user to confirm `act`, and fails if they decline. Succeeds without a prompt if stdin is
+/// not a terminal or `yes` is set.
 pub async fn sure(act: &str, yes: bool) -> Result<(), Failure> {
     if !asks(yes) {
         return Ok(());
     }
     show(&format!("{act}. Continue? [y/N] "))?;
-    // Apart, so that an interruption ends the command.
+    // Read on a blocking thread, so that Ctrl-C can still end the command.
     let answer = tokio::task::spawn_blocking(|| {
         let mut line = String::new();
         io::stdin().read_line(&mut line).map(|_| line)
@@ -46,7 +47,7 @@ pub async fn sure(act: &str, yes: bool) -> Result<(), Failure> {
     }
 }
 
-/// `1 topic`, `2 topics`.
+/// Formats a count with its noun, such as `1 topic` or `2 topics`.
 pub fn count(number: u64, one: &str) -> String {
     match number {
         1 => format!("1 {one}"),

@@ -1,5 +1,5 @@
-//! `fanfare backup`: topics with their rules and all that is retained of them, as lines that `restore`
-//! reads.
+//! `fanfare backup`: exports topics, their rules and their retained messages as JSON lines for
+//! `fanfare restore`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
     let pattern = args.pattern.as_deref().map(str::parse::<TopicPattern>);
     let pattern = typed("PATTERN", pattern.transpose())?;
     reach::administer(&args.reach, async |machine, admin| {
-        // Hours of reading do not end with one answer that is lost.
+        // An export can take hours, so one lost response must not end it.
         let asked = Asked {
             admin,
             clock: machine.clock,
@@ -62,10 +62,10 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
     })
 }
 
-/// How long an outage is waited out.
+/// How long a request is retried during an outage.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Who is asked.
+/// An admin client that retries requests during an outage.
 struct Asked {
     admin: Admin,
     clock: Arc<dyn Clock>,
@@ -80,20 +80,21 @@ impl Asked {
     }
 }
 
-/// The rules by pattern, as the cluster has them.
+/// Fetches the cluster's pattern rules.
 pub async fn table(admin: &Admin) -> Result<RuleTable, AdminError> {
     let mut table = RuleTable::default();
     for (pattern, rules) in admin.patterns().await? {
-        // As many as there are fit.
+        // The cluster's table has the same capacity, so every pattern fits.
         let _fits = table.put(pattern, rules);
     }
     Ok(table)
 }
 
+/// The state of a running export.
 #[derive(Default)]
 struct Reading {
     table: RuleTable,
-    /// Patterns that were told.
+    /// Patterns whose rules have already been written.
     told: BTreeSet<TopicPattern>,
     topics: u64,
     messages: u64,

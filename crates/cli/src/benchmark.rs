@@ -1,5 +1,5 @@
-//! `fanfare bench`: what was typed becomes a plan; progress goes to a terminal, the outcome to
-//! stdout, what it means to the exit code.
+//! `fanfare bench`: builds a plan from the flags and runs it. Progress goes to the terminal and the
+//! results to stdout; the results also determine the exit code.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::args::Bench;
 use crate::failure::{Failure, typed};
 use crate::{output, paint, reach, runtime, topic};
 
-/// Files that are open beside the clients' sockets.
+/// File descriptors needed in addition to the clients' sockets.
 const OTHERS: u64 = 64;
 
 pub fn run(args: &Bench) -> Result<(), Failure> {
@@ -55,7 +55,7 @@ async fn carry_out(args: &Bench, plan: Plan) -> Result<Outcome, Failure> {
     })
 }
 
-/// What the exit code says.
+/// Returns the failure, and so the exit code, that corresponds to the outcome.
 fn verdict(outcome: &Outcome) -> Result<(), Failure> {
     let verdicts = outcome.verdicts();
     let failed: u64 = outcome.failed.values().sum();
@@ -118,7 +118,7 @@ fn plan(args: &Bench) -> Result<Plan, Failure> {
     })
 }
 
-/// Says if the system gives fewer open files than the plan needs.
+/// Raises the open file limit, and warns if it is still too low for the plan.
 fn allow_sockets(plan: &Plan) {
     let clients = plan.subscribers.saturating_add(plan.publishers);
     let wanted = u64::try_from(clients).unwrap_or(u64::MAX);
@@ -132,7 +132,7 @@ fn allow_sockets(plan: &Plan) {
     }
 }
 
-/// One line of progress.
+/// Formats the progress line.
 fn line(progress: &bench::Progress) -> String {
     let name = match progress.phase {
         Phase::Connecting => "connecting",

@@ -1,5 +1,5 @@
-//! Whether a cluster is calm: any one node may die now, and every shard goes on. What an operator waits for
-//! before the next step.
+//! Checks whether a cluster is healthy, meaning that every shard would survive the loss of any one
+//! node. Operators wait for this before they restart the next node.
 
 use std::time::Duration;
 
@@ -14,14 +14,15 @@ use crate::failure::Failure;
 use crate::node::{is_leaving_clients, name_of};
 use crate::{output, reach};
 
-/// Between two looks.
+/// Interval between checks.
 const LOOK: Duration = Duration::from_millis(500);
-/// Looks that must find it so, one after the other: what nodes tell of each other is a moment old.
+/// Consecutive checks that must pass, because what nodes report about each other is slightly stale.
 const LOOKS: u32 = 2;
-/// Replicas of a shard, if there are nodes enough.
+/// Replicas per shard, if there are enough nodes.
 const REPLICAS: usize = 3;
 
-/// Waits for calm, for at most `limit`; says on stderr what it waits for whenever that changes.
+/// Waits up to `limit` for the cluster to be healthy. Prints what it is waiting for to stderr
+/// whenever that changes.
 pub async fn wait(machine: &Machine, admin: &Admin, limit: Duration) -> Result<Survey, Failure> {
     let end = machine.clock.now() + limit;
     let mut last = String::new();
@@ -59,14 +60,14 @@ pub async fn wait(machine: &Machine, admin: &Admin, limit: Duration) -> Result<S
     }
 }
 
-/// Two nodes are as calm as they can be, and neither may go.
+/// Warns that a two-node cluster cannot lose a node, even when it is healthy.
 fn warn_of_two(overview: &Overview) {
     if here(overview).count() == 2 {
         output::note("all is well, but a cluster of two needs both nodes: do not stop either");
     }
 }
 
-/// The first thing that is not as it will be when all is done.
+/// Returns the first reason why the cluster is not healthy, if any.
 fn lack(survey: &Survey) -> Option<String> {
     let overview = &survey.overview;
     if here(overview).next().is_none() {
@@ -100,7 +101,7 @@ fn node_lacks(survey: &Survey, node: &NodeOverview) -> Option<String> {
         _ if node.state == Some(NodeState::Draining) => {
             "is draining: restart it to serve clients again".to_owned()
         }
-        // With TLS that may be a certificate that has not this name.
+        // With TLS, the cause may be a certificate that lacks this name, so the address is shown.
         _ if view.is_none() => format!("does not answer at {}", node.addresses.grpc),
         _ if is_leaving_clients(survey, node) => {
             "takes no clients until it is restarted".to_owned()
@@ -114,9 +115,9 @@ fn node_lacks(survey: &Survey, node: &NodeOverview) -> Option<String> {
     Some(format!("{name} {why}"))
 }
 
-/// The group that keeps the view must go on without any one node, too.
+/// Checks the metadata group, which must also survive the loss of any one node.
 fn metadata_lacks(survey: &Survey) -> Option<String> {
-    // An older binary does not tell.
+    // Older releases do not report on the metadata group.
     let metadata = survey.metadata.as_ref()?;
     let wanted = here(&survey.overview)
         .filter(|node| node.meta_voter)

@@ -1,4 +1,4 @@
-//! `fanfare clients`: who uses the cluster, added up over all nodes.
+//! `fanfare clients`: usage per client, summed over all nodes.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use crate::failure::Failure;
 use crate::table::{bytes, tame};
 use crate::{output, reach};
 
-/// Clients that each node is asked for: those that are loud on several nodes are among them.
+/// Number of clients requested from each node. It is high enough to include clients whose load is
+/// spread over several nodes.
 const ASKED: usize = 1_000;
 
 pub fn list(args: &Clients) -> Result<(), Failure> {
@@ -36,12 +37,12 @@ pub fn list(args: &Clients) -> Result<(), Failure> {
     })
 }
 
-/// What the nodes said, added up.
+/// The nodes' responses, summed per client.
 struct Found {
     rows: Vec<ClientRow>,
-    /// What is said of nodes that told nothing.
+    /// An error message for each node that did not return a list.
     silent: Vec<String>,
-    /// Some node has more than it was asked for.
+    /// True if a node has more clients than were requested.
     more: bool,
 }
 

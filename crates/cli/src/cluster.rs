@@ -1,4 +1,4 @@
-//! `fanfare cluster init` and `status`: makes the cluster once, and shows its nodes and shards.
+//! `fanfare cluster`: dispatches the subcommands, and implements `init` and `status`.
 
 mod cert;
 mod nodes;
@@ -59,7 +59,8 @@ fn init(args: &Init) -> Result<(), Failure> {
                 return ready;
             }
             match begin_cluster(&machine, &ops, args.shards).await {
-                // Of two reasons the one of the act: a member says so here.
+                // Report this error, not the readiness one: it shows that the node is already a
+                // member.
                 Ok(Begun::There { told, .. }) => Err(reach::refused(&told)),
                 Ok(Begun::Made(cluster)) => {
                     made = true;
@@ -95,7 +96,7 @@ fn tell_made(made: &Made, json: bool) -> Result<(), Failure> {
     ))
 }
 
-/// A program is told of the cluster, too, if it was there before.
+/// With `--json`, reports a cluster that already existed.
 fn tell_there(cluster: &str, json: bool) -> Result<(), Failure> {
     match json {
         true => output::line(&json!({ "cluster": cluster, "made": false }).to_string()),
@@ -122,7 +123,7 @@ fn status(args: &Status) -> Result<(), Failure> {
             return show(&calm::wait(&machine, &hasty, limit).await?, args);
         }
         let survey = match hasty.survey().await {
-            // It may wait for a cluster for ever; one that only starts is waited for.
+            // Retry if the node is only starting. A node without a cluster may never become ready.
             Err(AdminError::Refused(told)) if told.problem.field.as_deref() != Some("cluster") => {
                 admin.survey().await
             }
@@ -146,10 +147,10 @@ fn status(args: &Status) -> Result<(), Failure> {
     })
 }
 
-/// Shows the cluster again on each change, until the node that tells them ends.
+/// Prints the status after each change, until the watched node ends the stream.
 async fn follow(admin: &Admin, args: &Status) -> Result<(), Failure> {
     let mut changes = admin.watch().await?;
-    // The first is what was shown.
+    // The first event is the state that was just printed.
     let mut first = true;
     while let Ok(Some(_)) = changes.next().await {
         if !std::mem::take(&mut first) {

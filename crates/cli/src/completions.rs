@@ -1,4 +1,4 @@
-//! `fanfare completions`: a shell's script, made from the grammar itself.
+//! `fanfare completions`: generates a shell completion script from the clap definitions.
 
 use clap::CommandFactory as _;
 

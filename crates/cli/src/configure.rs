@@ -1,5 +1,5 @@
-//! `fanfare config`: what `serve` would read, from where, and what is wrong with it; and the layers
-//! that `serve` itself reads.
+//! `fanfare config`: validates and prints a node's configuration. Also loads the configuration
+//! layers for `fanfare serve`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub fn run(args: &args::Config) -> Result<(), Failure> {
     }
 }
 
-/// The layers of a node's configuration: a file, the environment, flags.
+/// Loads the layers of a node's configuration: the file, the environment (if `env`) and the flags.
 pub fn layers(file: Option<&Path>, env: bool, flags: &NodeFlags) -> Result<Layers, Failure> {
     let mut layers = Layers::default();
     if let Some(path) = file {
@@ -39,7 +39,7 @@ pub fn layers(file: Option<&Path>, env: bool, flags: &NodeFlags) -> Result<Layer
     if env {
         layers.environment(variables()?);
     }
-    // Whoever mounts a volume where the file says would find nothing there.
+    // An operator who mounts a volume at the path in the file would otherwise find it unused.
     if let (Some(file), Some(now), None) = (data, layers.value("data"), &flags.data)
         && file != now
     {
@@ -54,14 +54,15 @@ pub fn layers(file: Option<&Path>, env: bool, flags: &NodeFlags) -> Result<Layer
     Ok(layers)
 }
 
-/// Lowers the defaults of the memory budgets to what fits the memory limit of this process.
+/// Lowers the default memory budgets to fit the memory limit of this process.
 fn fit_budgets(layers: &mut Layers) {
     for (key, bytes) in Budgets::here(1).lowered() {
         layers.default_to(key, i64::try_from(bytes).unwrap_or(i64::MAX));
     }
 }
 
-/// The `auth` section of the configuration, and `true` if it names no key and so has the secret of `fanfare dev`.
+/// Returns the `auth` section of the configuration. If it has no key, the secret of `fanfare dev`
+/// is filled in and the second value is `true`.
 pub fn auth_or_dev(config: Option<&Path>) -> Result<(Auth, bool), Failure> {
     let mut auth = layers(config, true, &NodeFlags::default())?.auth()?;
     let is_of_dev = !auth.has_key();
@@ -71,7 +72,7 @@ pub fn auth_or_dev(config: Option<&Path>) -> Result<(Auth, bool), Failure> {
     Ok((auth, is_of_dev))
 }
 
-/// The variables of ours. Others may be no text, and are nobody's business here.
+/// Returns the `FANFARE_` environment variables. Others are ignored, and need not be UTF-8.
 fn variables() -> Result<Vec<(String, String)>, Failure> {
     let mut ours = Vec::new();
     for (name, value) in std::env::vars_os() {
@@ -119,7 +120,7 @@ fn put_flags(layers: &mut Layers, flags: &NodeFlags) {
     }
 }
 
-/// All that is wrong with a configuration.
+/// Reports all configuration problems as one usage error.
 impl From<Problems> for Failure {
     fn from(problems: Problems) -> Self {
         Self::Usage(problems.to_string())
@@ -154,7 +155,7 @@ fn check(args: &ConfigCheck) -> Result<(), Failure> {
         }
         Problems(all)
     });
-    // No problem yet: the node starts.
+    // These are only warnings, because the node can still start.
     for ending in resolved.iter().flatten() {
         output::note(ending);
     }

@@ -1,6 +1,7 @@
-//! The file in which `fanfare sub` keeps how far it has come. It is replaced as a whole and is on the
-//! disk before the command goes on; what was printed after the last time comes again. One command keeps
-//! its place in it at a time.
+//! The file in which `fanfare sub` saves its position.
+//!
+//! The file is replaced atomically and synced before the command continues. Items printed after the
+//! last save are printed again after a restart. Only one command can use a file at a time.
 
 use std::fs::{File, TryLockError};
 use std::io;
@@ -13,22 +14,23 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use crate::failure::Failure;
 use crate::text;
 
-/// Items after which it is written though more wait: as many as may come again after a crash.
+/// The file is saved after this many items even if more are ready. This bounds the number of items
+/// that are repeated after a crash.
 const BATCH: u32 = 256;
 
-/// A cursor file, or none: then nothing is kept.
+/// An optional cursor file. Without a path, nothing is saved.
 pub struct CursorFile {
     path: Option<PathBuf>,
-    /// The file that is at `path`, locked against other commands; `None` before the first is written.
+    /// The open file, locked against other commands. `None` if the file does not exist yet.
     held: Option<File>,
-    /// Items processed since it was written.
+    /// Items processed since the last save.
     unsaved: u32,
-    /// A topic was attached since it was written.
+    /// True if a topic was attached since the last save.
     attached: bool,
 }
 
 impl CursorFile {
-    /// Kept at `path`, if one is given.
+    /// Creates a cursor file that is stored at `path`, if there is one.
     pub fn at(path: Option<PathBuf>) -> Self {
         Self {
             path,
@@ -38,7 +40,7 @@ impl CursorFile {
         }
     }
 
-    /// What it holds; one that is not there is a beginning.
+    /// Locks and reads the file. Returns empty progress if it does not exist.
     pub async fn load(&mut self) -> Result<Progress, Failure> {
         let Some(path) = &self.path else {
             return Ok(Progress::default());
@@ -52,41 +54,42 @@ impl CursorFile {
         };
         let text = text::read(&bytes).map_err(|e| anew(&e))?;
         let progress: Progress = text.parse().map_err(|e: BadProgress| anew(&e))?;
-        // It is never left empty: to begin at the latest would lose unseen.
+        // The file is never saved empty, and starting from the latest message would silently skip
+        // messages.
         match progress == Progress::default() {
             true => Err(anew(&"the file is empty")),
             false => Ok(progress),
         }
     }
 
-    /// One more item is processed.
+    /// Records that an item was processed.
     pub fn processed(&mut self) {
         self.unsaved = self.unsaved.saturating_add(1);
     }
 
-    /// A topic was attached. Its place has to be in the file before an item is printed: who is killed
-    /// after that must not begin at the latest.
+    /// Records that a topic was attached. Its position must be saved before an item is printed, so
+    /// that a command that is killed afterwards does not restart from the latest message.
     pub fn attached(&mut self) {
         self.processed();
         self.attached = true;
     }
 
-    /// True if it has to be written before anything is printed.
+    /// Returns true if the file must be saved before anything is printed.
     pub fn lacks_a_topic(&self) -> bool {
         self.path.is_some() && self.attached
     }
 
-    /// True if it has to be written before anything else is done.
+    /// Returns true if a full batch is unsaved, so the file must be saved before continuing.
     pub fn is_full(&self) -> bool {
         self.unsaved >= BATCH
     }
 
-    /// True if it should be written before waiting.
+    /// Returns true if there is unsaved progress, which should be saved before waiting.
     pub fn is_behind(&self) -> bool {
         self.path.is_some() && self.unsaved > 0
     }
 
-    /// Writes it if it is behind. Before a topic is attached there is nothing to go on from.
+    /// Saves any unsaved progress. Until a topic is attached, there is no position to save.
     pub async fn save(&mut self, progress: &Progress) -> Result<(), Failure> {
         let behind = self.is_behind();
         (self.unsaved, self.attached) = (0, false);
@@ -108,7 +111,7 @@ fn bad(path: &Path, why: &dyn std::fmt::Display) -> Failure {
     Failure::Usage(format!("--cursor-file: {}: {why}", path.display()))
 }
 
-/// The file at `path`, locked, and what is in it; `None` if there is none.
+/// Opens, locks and reads the file at `path`. Returns `None` if it does not exist.
 async fn read(path: &Path) -> io::Result<Option<(File, Vec<u8>)>> {
     loop {
         let mut file = match tokio::fs::File::open(path).await {
@@ -120,7 +123,7 @@ async fn read(path: &Path) -> io::Result<Option<(File, Vec<u8>)>> {
         file.read_to_end(&mut bytes).await?;
         let file = file.into_std().await;
         lock(&file)?;
-        // Who held it may have replaced it before it was ours.
+        // The previous holder of the lock may have replaced the file after it was opened here.
         let (ours, there) = (file.metadata()?, tokio::fs::metadata(path).await?);
         if (ours.dev(), ours.ino()) == (there.dev(), there.ino()) {
             return Ok(Some((file, bytes)));
@@ -128,14 +131,14 @@ async fn read(path: &Path) -> io::Result<Option<(File, Vec<u8>)>> {
     }
 }
 
-/// Written beside it and synced, renamed, and the directory synced: whatever happens, the old or the
-/// new one is there, whole. It is locked from its beginning on.
+/// Replaces the file atomically: writes and syncs a temporary file, renames it, and syncs the
+/// directory. The new file is locked before it becomes visible.
 async fn replace(path: &Path, bytes: &[u8], held: bool) -> io::Result<File> {
     let mut beside = path.as_os_str().to_owned();
     beside.push(".new");
     let beside = PathBuf::from(beside);
     let mut options = tokio::fs::File::options();
-    // What another command writes there must not be cut before the lock says so.
+    // Do not truncate before taking the lock, because another command may be writing this file.
     let file = options
         .create(true)
         .truncate(false)
@@ -159,8 +162,8 @@ async fn replace(path: &Path, bytes: &[u8], held: bool) -> io::Result<File> {
     Ok(file.into_std().await)
 }
 
-/// Two commands with one file would each forget the other's place. Where files cannot be locked,
-/// nothing guards it.
+/// Locks the file, because two commands that share it would overwrite each other's position. On
+/// file systems without locks, the file is unprotected.
 fn lock(file: &File) -> io::Result<()> {
     match file.try_lock() {
         Err(TryLockError::WouldBlock) => Err(in_use()),

@@ -1,4 +1,4 @@
-//! `fanfare dev`: whole nodes in this process and a list of what to try.
+//! `fanfare dev`: runs a cluster in this process and prints commands to try.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -15,15 +15,16 @@ use crate::ask::count;
 use crate::failure::Failure;
 use crate::{configure, output, runtime};
 
-/// Nodes on a machine that builds things meanwhile are slower to answer than servers.
+/// The election timeout. Nodes on a busy development machine respond more slowly than on servers.
 const ELECTION: Duration = Duration::from_secs(1);
 
-/// The default log filter. It leaves out what nodes say when they are stopped, killed or paused, which the user does on
-/// purpose.
+/// The default log filter. It hides what nodes log when they are stopped, killed or paused, which
+/// the user does on purpose.
 const QUIET: &str = "warn,openraft=off,fanfare_server::node::readiness=error,\
                      fanfare_server::node::stop=error,fanfare_server::node::pauses=error";
 
-/// Threads of each node: together no more than there are CPUs, since they would only wake each other.
+/// Returns the worker threads per node. The total stays within the number of CPUs where possible,
+/// because extra threads would only wake each other.
 fn workers(nodes: usize) -> usize {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     (cpus / nodes.max(1)).clamp(1, 2)
@@ -32,7 +33,7 @@ fn workers(nodes: usize) -> usize {
 pub fn run(args: &Dev) -> Result<(), Failure> {
     let usage = |e: anyhow::Error| Failure::Usage(format!("{e:#}"));
     telemetry::init(&Logs {
-        // Who plays with topics needs no record of it.
+        // Experiments need no audit log.
         filter: format!(
             "fanfare::audit=warn,{}",
             args.log.as_deref().unwrap_or(QUIET)
@@ -75,7 +76,7 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         args.dir.display()
     ));
     let cluster = Cluster::start(&plan).map_err(usage)?;
-    // The cluster is there, whether anybody reads so or not.
+    // The cluster keeps running even if stdout is closed.
     output::line(&welcome(&plan, in_container())).ok();
     if !args.listen.is_loopback() {
         output::note(&format!(
@@ -93,7 +94,7 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
     }
 }
 
-/// Waits for a signal; gives the reason if a node ended by itself before.
+/// Waits for SIGTERM or SIGINT. If a node exits first, returns the reason.
 async fn until_told(cluster: &Cluster) -> Result<Option<String>, Failure> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -109,13 +110,13 @@ async fn until_told(cluster: &Cluster) -> Result<Option<String>, Failure> {
     }
 }
 
-/// Docker and Podman each leave a file in their containers.
+/// Detects a container by the marker file that Docker or Podman creates.
 fn in_container() -> bool {
     let marks = ["/.dockerenv", "/run/.containerenv"];
     marks.iter().any(|mark| Path::new(mark).exists())
 }
 
-/// Says who can reach the nodes, and how to let others in.
+/// Describes who can reach the nodes, and how to allow others.
 fn access(plan: &Plan, in_container: bool) -> &'static str {
     let loopback = plan.nodes.iter().all(|node| node.edge.ip().is_loopback());
     match (loopback, in_container) {
@@ -145,7 +146,7 @@ fn welcome(plan: &Plan, in_container: bool) -> String {
     let (Some(first), Some(last)) = (first, last) else {
         return text;
     };
-    // Else the commands find them by themselves.
+    // On the default ports, the other commands find the nodes without these variables.
     if Addresses::of(1, 0).is_some_and(|usual| usual.edge != first.edge) {
         let all = |at: fn(&Addresses) -> SocketAddr| {
             let urls = nodes.iter().map(|node| format!("http://{}", at(node)));

@@ -1,4 +1,4 @@
-//! `fanfare doctor`: what is wrong with a stopped node's disk, or with the way to an edge.
+//! `fanfare doctor`: diagnoses a stopped node's data directory, or the network path to a node.
 
 mod advice;
 mod disk;

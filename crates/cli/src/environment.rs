@@ -1,5 +1,5 @@
-//! Signing tokens with what the environment offers: the secret of the node that a command runs next to, as under
-//! `kubectl exec`, or else that of `fanfare dev`.
+//! Signs tokens with a secret from the environment: that of the node that the command runs next to,
+//! as under `kubectl exec`, or else that of `fanfare dev`.
 
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
@@ -32,7 +32,7 @@ fn is_loopback(address: &Address) -> bool {
     host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified())
 }
 
-/// Why a token of `fanfare dev` is not what the user wants, if the environment shows that.
+/// Returns a reason if the environment suggests that the user does not want a `fanfare dev` token.
 pub fn not_for_dev() -> Option<String> {
     for name in ["FANFARE_AUTH__SECRET", "FANFARE_AUTH__SECRET_FILE"] {
         if variable(name).is_some() {
@@ -54,11 +54,12 @@ pub fn not_for_dev() -> Option<String> {
         })
 }
 
-/// Lets an administrator without a credential fall back on the secret in the environment. Unless that is a node's own
-/// environment, the token is only sent to this machine, because the secret may belong to another cluster.
+/// Lets an administrator without a credential fall back on the secret in the environment. Outside a
+/// node's own environment, the token is only sent to this machine, because the secret may belong to
+/// another cluster.
 pub fn or_node_secret(machine: Machine, endpoints: &Endpoints) -> Machine {
     let needs_token = match variable("FANFARE_NAME") {
-        // The node has this very secret, so it accepts the token even if it is open.
+        // The node has the same secret, so it accepts the token even if it needs no authentication.
         Some(_) => OnceLock::from(true),
         None if endpoints.grpc.iter().all(is_loopback) => OnceLock::new(),
         None => return machine,
@@ -75,10 +76,10 @@ pub fn or_node_secret(machine: Machine, endpoints: &Endpoints) -> Machine {
 struct NodeSecret(Arc<Fallback>);
 
 struct Fallback {
-    /// Has the credential that the user gave, if any.
+    /// Provides the user's own credential, if there is one.
     machine: Machine,
     endpoints: Endpoints,
-    /// Read at the first request without a credential. `None`: there is no secret.
+    /// Loaded at the first request without a credential. `None` if there is no secret.
     signer: OnceLock<Option<Signer>>,
     /// Set once it is known whether to send a token.
     needs_token: OnceLock<bool>,
@@ -105,7 +106,8 @@ impl Signer {
 }
 
 impl Fallback {
-    /// An open node that has no key yet refuses every token, so one is only sent after a request without it was refused.
+    /// Returns true if the node rejects anonymous requests. A node without authentication or keys
+    /// rejects every token, so a token is only sent when it is needed.
     async fn needs_token(&self) -> bool {
         if let Some(known) = self.needs_token.get() {
             return *known;
@@ -118,7 +120,7 @@ impl Fallback {
             {
                 true
             }
-            // The node may be starting, so it is asked again before the next request.
+            // The node may be starting, so check again before the next request.
             Err(_) => return false,
         };
         *self.needs_token.get_or_init(|| is_refused)

@@ -1,4 +1,4 @@
-//! `fanfare errors`: the table of codes in words, by name or by number.
+//! `fanfare errors`: explains error codes, which can be looked up by name or number.
 
 use fanfare_core::code::{Code, Meaning, Outcome};
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::output;
 use crate::paint::{Ink, Paint, wrap};
 
-/// Columns of a terminal that need no scrolling.
+/// The column at which text is wrapped.
 const WIDTH: usize = 88;
 
 pub fn run(args: &Errors) -> Result<(), Failure> {
@@ -59,10 +59,10 @@ fn number(number: Option<u16>) -> String {
     number.map_or_else(|| "-".to_owned(), |number| number.to_string())
 }
 
-/// The codes that a name or number means.
+/// Returns the error codes that match a name or a number.
 fn find(asked: &str) -> Result<Vec<Code>, Failure> {
     let name = asked.trim().to_lowercase().replace('-', "_");
-    // Clients name an end without a code by its number.
+    // Clients report an error without a code as `http_N` or `close_N`.
     let digits = ["http_", "close_"]
         .iter()
         .find_map(|prefix| name.strip_prefix(prefix))
@@ -84,7 +84,7 @@ fn find(asked: &str) -> Result<Vec<Code>, Failure> {
     }
 }
 
-/// What a number says that no node sends.
+/// Explains an HTTP status or close code that nodes never send.
 fn foreign(number: u16) -> &'static str {
     match number {
         502 | 504 => {
@@ -119,7 +119,7 @@ fn unknown(asked: &str, name: &str) -> String {
     }
 }
 
-/// gRPC's names are spelt in capitals.
+/// Returns the name of the gRPC status, in upper snake case.
 fn grpc(code: Code) -> String {
     let mut out = String::new();
     for (at, c) in format!("{:?}", code.grpc()).char_indices() {

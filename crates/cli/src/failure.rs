@@ -1,18 +1,18 @@
-//! How a command fails: what it says and the exit code it ends with.
+//! The error type of all commands, with its messages and exit codes.
 
 use std::fmt::Display;
 use std::process::ExitCode;
 
-/// Why a command did not do what was asked.
+/// The reason why a command failed.
 #[derive(Debug)]
 pub enum Failure {
-    /// It ran, and the answer is no.
+    /// The command ran, and its result is negative.
     No(String),
-    /// Wrong usage or configuration.
+    /// Invalid usage or configuration.
     Usage(String),
-    /// No node answered.
+    /// No node responded.
     Unreachable(String),
-    /// A node refused; the code and what it said.
+    /// A node rejected the request with this error code and detail.
     Refused {
         code: String,
         detail: String,
@@ -21,7 +21,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// The exit code that scripts rely on.
+    /// Returns the exit code. Scripts depend on these values.
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
             Self::No(_) => 1,
@@ -32,7 +32,7 @@ impl Failure {
         })
     }
 
-    /// The line for people.
+    /// Returns the error message.
     pub fn text(&self) -> String {
         match self {
             Self::No(text) | Self::Usage(text) | Self::Unreachable(text) => text.clone(),
@@ -42,12 +42,13 @@ impl Failure {
     }
 }
 
-/// What was typed, or what is wrong with it.
+/// Converts the error from parsing an argument into a usage error that names `flag`.
 pub fn typed<T>(flag: &str, read: Result<T, impl Display>) -> Result<T, Failure> {
     read.map_err(|why| Failure::Usage(format!("{flag}: {why}")))
 }
 
-/// An error of the machine (a file, a runtime) counts as usage: nothing was asked of a node.
+/// A local I/O error (from a file or the runtime) counts as a usage error, because no node was
+/// involved.
 impl From<std::io::Error> for Failure {
     fn from(e: std::io::Error) -> Self {
         Self::Usage(e.to_string())

@@ -1,5 +1,5 @@
-//! `fanfare health`: whether a node is ready, by its operator's endpoint. Also what `cluster init --wait`
-//! asks before and after it makes the cluster.
+//! `fanfare health`: checks a node's readiness on its admin port. `fanfare cluster init --wait`
+//! uses the same check before and after it creates the cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +14,9 @@ use crate::failure::Failure;
 use crate::port::Port;
 use crate::{output, reach};
 
-/// How long one answer may take: less than a container's health check waits.
+/// Timeout of one request. It is shorter than the timeout of a container health check.
 const ANSWER: Duration = Duration::from_secs(3);
-/// Between two looks.
+/// Interval between attempts.
 const LOOK: Duration = Duration::from_millis(250);
 
 pub fn run(args: &Health) -> Result<(), Failure> {
@@ -41,7 +41,7 @@ pub fn run(args: &Health) -> Result<(), Failure> {
     })
 }
 
-/// The same machine with what an operator's listener may ask for.
+/// Replaces the credentials of `machine` with the admin port's token, from `FANFARE_OPS_TOKEN`.
 #[expect(
     clippy::disallowed_methods,
     reason = "a flag would show the token to everybody on the machine"
@@ -55,12 +55,12 @@ pub fn operator(machine: Machine) -> Machine {
     }
 }
 
-/// The address of an operator's endpoint.
+/// Parses the address of an admin port.
 pub fn address(ops: &str) -> Result<Address, Failure> {
     Address::read(ops).map_err(|e| Failure::Usage(format!("--ops: {e}")))
 }
 
-/// Asks once; what the node says if it says yes.
+/// Requests `path` once, and returns the response body if the check passes.
 pub async fn look(machine: &Machine, ops: &Address, path: &str) -> Result<String, Failure> {
     match ask_ops(machine, ops, path, ANSWER).await {
         Ok(answer) => read(answer, ops),
@@ -81,7 +81,7 @@ fn read(answer: OpsAnswer, ops: &Address) -> Result<String, Failure> {
     }
 }
 
-/// A refusal of the admin port, which is the line `CODE: why`.
+/// Parses an error response of the admin port, which has the form `CODE: detail`.
 pub fn refusal(text: &str) -> Option<Failure> {
     let (code, detail) = text.split_once(": ")?;
     let code = Code::by_name(code)?.as_str().to_owned();
@@ -89,7 +89,7 @@ pub fn refusal(text: &str) -> Option<Failure> {
     Some(Failure::Refused { code, detail })
 }
 
-/// True if the same attempt cannot succeed later.
+/// Returns true if retrying cannot succeed.
 fn is_final(failure: &Failure) -> bool {
     match failure {
         Failure::Usage(_) | Failure::Interrupted => true,
@@ -98,14 +98,15 @@ fn is_final(failure: &Failure) -> bool {
                 let advice = code.advice(Outcome::None);
                 matches!(advice, Advice::GiveUp | Advice::Reauthenticate)
             }
-            // Of a proxy, which says no more.
+            // An unknown code comes from a proxy, which only returns a status.
             None => matches!(code.as_str(), "http_401" | "http_403"),
         },
         Failure::No(_) | Failure::Unreachable(_) => false,
     }
 }
 
-/// Tries until it is done, for at most `limit`; then the last failure. What waiting cannot mend is not tried again.
+/// Retries `attempt` for up to `limit`, then returns the last failure. Permanent failures are
+/// returned immediately.
 pub async fn again<T>(
     machine: &Machine,
     limit: Duration,
@@ -135,7 +136,7 @@ pub async fn again<T>(
 mod tests {
     use super::*;
 
-    /// How often it is tried if a node gives these answers, and what it comes to.
+    /// Returns the number of attempts and the result when a node sends these responses.
     async fn waited(answers: &[(u16, &str)]) -> (usize, Result<String, Failure>) {
         let ops = Address::read("http://n1:9100").unwrap();
         let (machine, mut tried) = (Machine::real(), 0);

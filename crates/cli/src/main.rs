@@ -1,4 +1,4 @@
-//! The one binary, `fanfare`: parses what was typed and hands it to the command.
+//! The `fanfare` binary: parses the command line and runs the subcommand.
 
 #![expect(
     unreachable_pub,
@@ -50,7 +50,7 @@ use args::{Args, Command};
 use failure::Failure;
 use mimalloc::MiMalloc;
 
-/// That of glibc keeps twice the memory for idle connections, and takes more time for each message.
+/// glibc's allocator holds twice as much memory for idle connections, and is slower per message.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

@@ -1,4 +1,4 @@
-//! `fanfare man`: the man pages, made from the grammar itself.
+//! `fanfare man`: generates man pages from the clap definitions.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! `fanfare members`: who is in a topic, once or as it changes. How that is written is in `show`.
+//! `fanfare members`: lists the members of a topic, or follows their changes. The formatting is in
+//! `show`.
 
 mod show;
 
@@ -49,7 +50,7 @@ pub fn run(args: &Members) -> Result<(), Failure> {
     })
 }
 
-/// As many pages as it takes, as one.
+/// Fetches the requested members, merging all pages into one.
 async fn ask(
     client: &Client,
     topic: &TopicName,
@@ -81,7 +82,8 @@ async fn ask(
     Ok(all)
 }
 
-/// Scripts act on "nobody is here", so that is only said of a list that has settled.
+/// Looks up specific members. Scripts act on an empty result, so it is only returned once the list
+/// has settled.
 async fn ask_among(
     client: &Client,
     topic: &TopicName,
@@ -160,7 +162,7 @@ async fn follow(
             };
             output::line(&format!("-- {}{sample}", heading.text()))?;
         }
-        // What no change can say is said by a whole list.
+        // If the list was reset, print it in full instead of a change.
         change = Some(members.next().await.map_err(&failed)?).filter(|change| !change.anew);
     }
 }

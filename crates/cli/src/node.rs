@@ -1,11 +1,11 @@
-//! What a node is called, and what it is to its cluster, in a word.
+//! Display names and states of nodes.
 
 use fanfare_client::{NodeOverview, Overview, Survey};
 use fanfare_core::id::NodeId;
 use fanfare_core::readiness::Reason;
 use fanfare_core::view::{NodeState, StoreState};
 
-/// A node by its name, else by its id.
+/// Returns the node's name, or its ID if it has none.
 pub fn name_of(overview: &Overview, id: NodeId) -> String {
     let node = overview.nodes.iter().find(|node| node.id == id);
     match node.map(|node| node.name.as_str()) {
@@ -14,13 +14,13 @@ pub fn name_of(overview: &Overview, id: NodeId) -> String {
     }
 }
 
-/// What a node is to the cluster, in a word.
+/// Returns the node's state as a single word.
 pub fn state(node: &NodeOverview) -> &'static str {
     match node.state {
         Some(NodeState::Gone) => "gone",
         _ if node.store == Some(StoreState::DataLoss) || node.data_gone => "data_loss",
         _ if node.departing => "departing",
-        // Also one that was stopped in order, and has not come back.
+        // This includes a node that was shut down cleanly and has not restarted.
         Some(NodeState::Active | NodeState::Draining) if !node.alive => "silent",
         Some(NodeState::Active) if node.full => "full",
         Some(NodeState::Active) if node.slow_disk => "slow_disk",
@@ -30,7 +30,8 @@ pub fn state(node: &NodeOverview) -> &'static str {
     }
 }
 
-/// True if a node sends its clients away though nothing of the view says so: it was to leave, and stays.
+/// Returns true if the node itself reports that it is draining. After a cancelled removal it still
+/// does, although the view lists it as active.
 pub fn is_leaving_clients(survey: &Survey, node: &NodeOverview) -> bool {
     let why = survey.readiness.get(&node.id).and_then(Option::as_ref);
     why.is_some_and(|why| *why == Reason::Draining.to_string())

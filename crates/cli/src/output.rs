@@ -1,5 +1,5 @@
-//! What commands print: lines on stdout for programs, errors on stderr for people. A closed pipe
-//! ends a command without noise.
+//! Command output: results go to stdout, and notes and errors to stderr. A closed pipe ends the
+//! command silently.
 
 use std::io::{self, Write as _};
 
@@ -10,13 +10,14 @@ use crate::failure::Failure;
 use crate::paint::{self, Ink, Paint};
 use crate::table;
 
-/// Writes a line to stdout at once, as [`printable`] text.
+/// Writes a line of [`printable`] text to stdout and flushes it.
 pub fn line(text: &str) -> Result<(), Failure> {
     self::text(&format!("{}\n", printable(text)))
 }
 
-/// Makes text [`inert`](table::inert), except for line feeds, tabs and the colours of [`Paint`]. Every line passes through
-/// this, so that no command can hand a terminal what a client or a proxy wrote. JSON keeps its meaning.
+/// Escapes control characters with [`inert`](table::inert), except for line feeds, tabs and the
+/// colours of [`Paint`]. Every line passes through this, so that escape sequences from a client or
+/// a proxy never reach the terminal. JSON keeps its meaning.
 fn printable(mut text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     while let Some(at) = text.find(['\n', '\t', '\x1b']) {
@@ -32,7 +33,7 @@ fn printable(mut text: &str) -> String {
     out + &table::inert(text)
 }
 
-/// Writes text to stdout as it is.
+/// Writes text to stdout without escaping it.
 pub fn text(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     let written = out.write_all(text.as_bytes()).and_then(|()| out.flush());
@@ -42,14 +43,15 @@ pub fn text(text: &str) -> Result<(), Failure> {
     })
 }
 
-/// Writes rows under the names of their columns, which are faint.
+/// Writes a table with a dimmed header row.
 pub fn table<const N: usize>(head: &str, rows: &[[String; N]]) -> Result<(), Failure> {
     let mut lines = table::table(head, rows);
     lines[0] = Paint::stdout().ink(Ink::Faint, &lines[0]);
     lines.iter().try_for_each(|row| line(row))
 }
 
-/// Writes a line to stderr, in its log if the process has one; there is nobody to tell if that fails.
+/// Writes a line to stderr, through the logger if the process has one. Write errors are ignored,
+/// because there is nowhere to report them.
 pub fn note(text: &str) {
     let text = printable(text);
     if !telemetry::note(&text) {
@@ -57,7 +59,7 @@ pub fn note(text: &str) {
     }
 }
 
-/// Says why the command failed.
+/// Prints the error that a command failed with.
 pub fn error(failure: &Failure) {
     if matches!(failure, Failure::Interrupted) {
         return;
@@ -69,7 +71,7 @@ pub fn error(failure: &Failure) {
     }
 }
 
-/// `fanfare version`.
+/// Runs `fanfare version`.
 pub fn version(args: &Version) -> Result<(), Failure> {
     let (version, level) = (fanfare_server::VERSION, fanfare_core::level::KNOWN);
     if args.json {

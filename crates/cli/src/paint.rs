@@ -1,9 +1,9 @@
-//! Colours and progress: on a terminal only, and no colour where NO_COLOR is set (no-color.org) or
-//! the terminal is dumb. Through a pipe nothing but the words.
+//! Colours and progress lines, which are only shown on a terminal. Colours are also disabled by
+//! `NO_COLOR` (no-color.org) and by `TERM=dumb`.
 
 use std::io::{IsTerminal as _, Write as _};
 
-/// What a terminal shows in colour.
+/// A text style.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ink {
     Good,
@@ -13,24 +13,24 @@ pub enum Ink {
     Strong,
 }
 
-/// Puts colour on words, or does not.
+/// Applies styles to text, if colours are enabled.
 #[derive(Clone, Copy, Debug)]
 pub struct Paint {
     on: bool,
 }
 
 impl Paint {
-    /// For what is written to stdout.
+    /// Returns the painter for stdout.
     pub fn stdout() -> Self {
         Self::of(std::io::stdout().is_terminal())
     }
 
-    /// For what is written to stderr.
+    /// Returns the painter for stderr.
     pub fn stderr() -> Self {
         Self::of(std::io::stderr().is_terminal())
     }
 
-    /// Without colour, wherever it goes.
+    /// Returns a painter that never uses colours.
     #[cfg(test)]
     pub fn plain() -> Self {
         Self { on: false }
@@ -48,7 +48,7 @@ impl Paint {
         }
     }
 
-    /// The words in colour, on a terminal that has it.
+    /// Returns `text` in the given style, or unchanged if colours are disabled.
     pub fn ink(self, ink: Ink, text: &str) -> String {
         let code = match ink {
             Ink::Good => "32",
@@ -64,33 +64,34 @@ impl Paint {
     }
 }
 
-/// The length of the escape sequence that `text` begins with, if it is one that [`Paint::ink`] writes.
+/// Returns the length of the escape sequence at the start of `text`, if [`Paint::ink`] could have
+/// written it.
 pub fn code_length(text: &str) -> Option<usize> {
     let (code, _) = text.strip_prefix("\x1b[")?.split_once('m')?;
     let ours = ["0", "1", "2", "31", "32", "33"].contains(&code);
     ours.then_some(code.len() + "\x1b[m".len())
 }
 
-/// One line on stderr that the next one takes the place of; nothing without a terminal.
+/// A status line on stderr that each update overwrites. Prints nothing without a terminal.
 #[derive(Debug)]
 pub struct Progress {
     shows: bool,
 }
 
 impl Progress {
-    /// Progress on stderr, if that is a terminal.
+    /// Creates a status line, which is enabled if stderr is a terminal.
     pub fn start() -> Self {
         Self {
             shows: std::io::stderr().is_terminal(),
         }
     }
 
-    /// Shows what is going on.
+    /// Replaces the line with `text`.
     pub fn show(&self, text: &str) {
         self.put(&format!("\r\x1b[K{text}"));
     }
 
-    /// Takes the line away.
+    /// Erases the line.
     pub fn clear(&self) {
         self.put("\r\x1b[K");
     }
@@ -98,7 +99,7 @@ impl Progress {
     fn put(&self, text: &str) {
         if self.shows {
             let mut out = std::io::stderr().lock();
-            // Nobody is there to be told if that fails.
+            // There is nowhere to report a write error.
             drop(out.write_all(text.as_bytes()).and_then(|()| out.flush()));
         }
     }
@@ -110,7 +111,7 @@ impl Drop for Progress {
     }
 }
 
-/// Words in lines of at most `width` characters; lines after the first begin with `indent` spaces.
+/// Wraps text at `width` characters, indenting all lines after the first by `indent` spaces.
 pub fn wrap(text: &str, indent: usize, width: usize) -> String {
     let mut out = String::new();
     let mut column = indent;

@@ -1,4 +1,5 @@
-//! Which of a node's ports an address is. People mix them up, and what a wrong one answers tells them nothing.
+//! Detects which of a node's ports an address points to. Users often mix them up, and the error
+//! from the wrong port does not explain that.
 
 use std::time::Duration;
 
@@ -7,10 +8,10 @@ use futures_util::future::join_all;
 
 use crate::failure::Failure;
 
-/// How long a port has to show what it is.
+/// Timeout of the request that identifies a port.
 const ANSWER: Duration = Duration::from_secs(2);
 
-/// A port that commands reach.
+/// A port of a node that commands connect to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Port {
     Http,
@@ -35,7 +36,7 @@ impl Port {
         }
     }
 
-    /// Where nodes listen that are told nothing else.
+    /// Returns the default port number.
     fn usual(self) -> u16 {
         match self {
             Self::Http => 8080,
@@ -44,7 +45,7 @@ impl Port {
         }
     }
 
-    /// By what it answers to `GET /healthz`, which only the admin port knows.
+    /// Identifies a port by its response to `GET /healthz`, which only the admin port serves.
     pub fn of(status: u16, text: &str) -> Option<Self> {
         match (status, text) {
             (200, "") => Some(Self::Grpc),
@@ -54,7 +55,7 @@ impl Port {
         }
     }
 
-    /// Says so if one of the addresses is another port of a node than the one that is needed.
+    /// Returns an error if one of the addresses is a different port of a node than this one.
     pub async fn mistaken(self, machine: &Machine, addresses: &[Address]) -> Option<Failure> {
         let asked = addresses.iter().map(|address| async move {
             let answer = ask_ops(machine, address, "/healthz", ANSWER).await.ok()?;
@@ -73,7 +74,7 @@ impl Port {
         )
     }
 
-    /// A failure, or what is behind it if one of the addresses is another port.
+    /// Returns a wrong-port error if that explains `failure`, and otherwise `failure` itself.
     pub async fn explain(
         self,
         machine: &Machine,

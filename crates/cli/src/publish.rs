@@ -1,6 +1,7 @@
-//! `fanfare pub`: drafts from the command line, a file or stdin, published in order; positions on
-//! stdout, progress on a terminal's stderr, and there, too, what is waited for. From stdin it goes on
-//! through every outage, as `sub` does.
+//! `fanfare pub`: publishes messages from an argument, a file or stdin, in order.
+//!
+//! Positions go to stdout, and progress and delays to stderr. When it reads stdin, the command
+//! retries through any outage, as `fanfare sub` does.
 
 mod form;
 
@@ -24,13 +25,14 @@ use crate::port::Port;
 use crate::{output, reach, text};
 use form::{Form, Source};
 
-/// Outcomes waited for at one time: as many as the publisher has in flight, so that it takes each draft
-/// at once.
+/// Maximum number of unacknowledged messages. It equals the publisher's in-flight limit, so that
+/// submitting a draft never waits.
 const PENDING: usize = 256;
-/// With a rate: so much of what was late is made up for.
+/// With `--rate`, the longest delay that is made up for by sending faster.
 const LATE: Duration = Duration::from_millis(100);
-/// After so long without an outcome people are told what is waited for, and again after so long.
+/// How long to wait for an outcome before printing the reason for the delay.
 const QUIET: Duration = Duration::from_secs(3);
+/// How often the same reason is printed again.
 const AGAIN: Duration = Duration::from_secs(15);
 
 pub fn run(args: Publish) -> Result<(), Failure> {
@@ -54,7 +56,7 @@ pub fn run(args: Publish) -> Result<(), Failure> {
         let endpoints = reach::awake(&machine, endpoints).await;
         let publisher = Publisher::start(machine.clone(), endpoints, options);
         if let Source::Lines(_) = source {
-            // What feeds it, such as `tail -f`, would end with it.
+            // Exiting would also end the process that feeds stdin, such as `tail -f`.
             publisher.insist(true);
         }
         let to = To {
@@ -70,46 +72,48 @@ pub fn run(args: Publish) -> Result<(), Failure> {
     })
 }
 
-/// Where messages go.
+/// The nodes that messages are sent to.
 struct To {
     machine: Machine,
     port: Port,
     addresses: Vec<Address>,
 }
 
-/// One run of the command.
+/// The state of one run of the command.
 struct Run {
     to: To,
     form: Form,
-    /// True: each line of stdin is a message.
+    /// True if each line of stdin is a message.
     lines: bool,
     json: bool,
     clock: Arc<dyn Clock>,
     began: Duration,
-    /// Between two messages, if there is a rate; and when the next may leave.
+    /// The interval between messages, if `--rate` is set.
     every: Option<Duration>,
+    /// When the next message may be sent.
     next: Duration,
     shows: bool,
     shown_at: Duration,
     sent: u64,
     acked: u64,
     unknown: u64,
-    /// Messages that were not placed, and what was said of the first.
+    /// The number of rejected messages.
     refused: u64,
+    /// The first rejection.
     refusal: Option<Failure>,
     /// Messages that were not sent, because they would have followed one that timed out.
     skipped: u64,
-    /// One was refused for what holds for the others, too: nothing more is read.
+    /// True after an error that also applies to later messages. No more input is read.
     over: bool,
-    /// What came in the way of reading or telling: what is under way has its end first.
+    /// An input or output error. It is returned once the messages in flight have completed.
     broken: Option<Failure>,
-    /// When an outcome came, or was first waited for.
+    /// When the last outcome arrived, or when the wait for one began.
     heard_at: Duration,
-    /// When to see next whether something is waited for, however much is read meanwhile.
+    /// When to check next for a stall, regardless of how much input arrives in the meantime.
     look: Duration,
-    /// What was last said of waiting, and when.
+    /// The time and the text of the last note about a stall.
     waits: Option<(Duration, String)>,
-    /// Messages that look like text and are published as bytes.
+    /// The number of messages that look like text but are not UTF-8, and are published as bytes.
     strange: u64,
 }
 
@@ -190,7 +194,7 @@ impl Run {
                 },
             }
             if !open {
-                // What is under way tells where it ended.
+                // Stop retrying indefinitely, so that the messages in flight report their outcome.
                 publisher.insist(false);
             }
             self.show();
@@ -205,7 +209,7 @@ impl Run {
         self.end()
     }
 
-    /// Says of the first message that looks like text and is none to its readers what it is.
+    /// Warns about the first payload that looks like text but is not UTF-8.
     fn look_at(&mut self, payload: &[u8]) {
         if self.form.named_type.is_some() {
             return;
@@ -215,7 +219,7 @@ impl Run {
         };
         self.strange += 1;
         if self.strange == 1 {
-            // Of standard input each line is a message.
+            // Each line of stdin is a message, so the message number is the line number.
             let before = usize::try_from(self.sent).unwrap_or(usize::MAX) - 1;
             let why = why.after(before);
             output::note(&format!(
@@ -231,7 +235,7 @@ impl Run {
         }
     }
 
-    /// Says what is waited for: once it takes long, when that is another thing, and now and then.
+    /// Prints the reason for a stall: when it begins, when the reason changes, and periodically.
     async fn on_silence(&mut self, publisher: &Publisher) -> Result<(), Failure> {
         let now = self.clock.now();
         self.look = now.saturating_add(Duration::from_secs(1));
@@ -260,17 +264,17 @@ impl Run {
         Ok(())
     }
 
-    /// A message leaves. However long nothing came before it, the next one keeps its distance.
+    /// Schedules the next message after one was sent. A pause in the input does not cause a burst.
     fn pace(&mut self) {
         if let Some(every) = self.every {
             let now = self.clock.now();
-            // A moment late is made up for, a pause is not.
+            // Catch up after a short delay, but not after a pause.
             let at = self.next.max(now.saturating_sub(every.max(LATE)));
             self.next = at.saturating_add(every);
         }
     }
 
-    /// Says which message could not be read.
+    /// Adds the number of the last message to an error from reading stdin.
     fn ends_after(&self, failure: Failure) -> Failure {
         if let Failure::Usage(why) = &failure
             && self.lines
@@ -323,7 +327,8 @@ impl Run {
         }
     }
 
-    /// True if another line may be taken all the same.
+    /// Returns true if the error only concerns this line's payload, so that later lines may
+    /// succeed.
     fn is_of_line(&self, told: &Told) -> bool {
         let of_payload = [Code::PayloadTooLarge, Code::InvalidPayload];
         let code = told.problem.code.known();
@@ -384,7 +389,7 @@ impl Run {
     }
 }
 
-/// The outcome of the first of them; never if there is none. Safe to cancel.
+/// Waits for the outcome of the oldest pending message, or forever if there is none. Cancel safe.
 async fn first(pending: &mut VecDeque<Pending>) -> Result<Acked, PublishError> {
     match pending.front_mut() {
         Some(pending) => pending.outcome().await,
@@ -392,7 +397,7 @@ async fn first(pending: &mut VecDeque<Pending>) -> Result<Acked, PublishError> {
     }
 }
 
-/// The next payload, not before it is due. Safe to cancel.
+/// Waits until `due`, then returns the next payload. Cancel safe.
 async fn paced(
     clock: &dyn Clock,
     due: Duration,
@@ -402,7 +407,7 @@ async fn paced(
     source.next().await
 }
 
-/// An ack as it is printed.
+/// Formats an acknowledgement.
 fn shown(acked: &Acked, json: bool) -> String {
     if json {
         let mut line = json!({

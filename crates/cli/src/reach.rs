@@ -1,5 +1,5 @@
-//! How commands reach nodes: addresses from the flags, a small runtime that Ctrl-C ends, and what
-//! people are told if no node answers or one refuses.
+//! Connects commands to nodes: parses addresses and credentials, runs the command on a runtime that
+//! Ctrl-C interrupts, and converts client errors into messages.
 
 use std::sync::{Arc, Once};
 use std::time::Duration;
@@ -18,18 +18,18 @@ use crate::port::Port;
 use crate::token_file::{TokenFile, secret};
 use crate::{ask, output, runtime, text};
 
-/// Reads the addresses of edges and gRPC endpoints.
+/// Parses the HTTP and gRPC addresses.
 pub fn endpoints(reach: &Reach) -> Result<Endpoints, Failure> {
     Endpoints::read(&reach.url, &reach.grpc).map_err(|e| Failure::Usage(e.to_string()))
 }
 
-/// How long a node has to itself before the next one is asked for a sign of life, too.
+/// How long to wait for a node before also probing the next one.
 const NEXT: Duration = Duration::from_millis(300);
-/// How long any of them is waited for.
+/// How long to wait for any node to respond to a probe.
 const NOBODY: Duration = Duration::from_secs(3);
 
-/// The same nodes, beginning with the first that gives a sign of life: one that hangs takes connections, and
-/// would be waited for.
+/// Rotates the addresses so that a responsive node comes first. A hung node still accepts
+/// connections, so the command would otherwise wait for it.
 pub async fn awake(machine: &Machine, endpoints: Endpoints) -> Endpoints {
     let Endpoints { edges, grpc } = endpoints;
     let (edges, grpc) = tokio::join!(awake_first(machine, edges), awake_first(machine, grpc));
@@ -49,7 +49,7 @@ async fn awake_first(machine: &Machine, mut addresses: Vec<Address>) -> Vec<Addr
         tokio::select! { biased;
             Some((at, answer)) = signs.next() => match answer {
                 Err(AdminError::Unreachable(_)) => next = clock.now(),
-                // Whatever it says, somebody said it.
+                // Any response, even an error, shows that the node is alive.
                 _ => break at,
             },
             () = clock.sleep_until(next) => match left.next() {
@@ -69,7 +69,7 @@ async fn awake_first(machine: &Machine, mut addresses: Vec<Address>) -> Vec<Addr
     addresses
 }
 
-/// Runs a command with the credentials that are given, as [`run`] does.
+/// Runs a command like [`run`], with the configured credentials.
 pub fn with(
     token: &Token,
     command: impl AsyncFnOnce(Machine) -> Result<(), Failure>,
@@ -81,8 +81,8 @@ pub fn with(
     done.map_err(|failure| advised(token, failure))
 }
 
-/// A failure; who was refused for want of a credential is told how to send one. Of one that was sent the node says
-/// itself what is wrong with it.
+/// Adds a hint on how to set a token, if the request failed because it had none. For an invalid
+/// token, the node's own message explains the problem.
 pub fn advised(token: &Token, failure: Failure) -> Failure {
     match failure {
         Failure::Refused { code, detail }
@@ -101,7 +101,7 @@ pub fn advised(token: &Token, failure: Failure) -> Failure {
     }
 }
 
-/// This machine, with the credentials that are given.
+/// Returns a `Machine` with the configured credentials and CAs.
 pub fn machine(token: &Token) -> Result<Machine, Failure> {
     Ok(Machine {
         tokens: tokens(token)?.unwrap_or_else(none),
@@ -109,7 +109,7 @@ pub fn machine(token: &Token) -> Result<Machine, Failure> {
     })
 }
 
-/// This machine, without credentials, which believes the authorities that are given.
+/// Returns a `Machine` with the configured CAs and no credentials.
 fn trusting(trust: &Trust) -> Result<Machine, Failure> {
     let machine = Machine::real();
     let Some(path) = &trust.ca else {
@@ -124,14 +124,14 @@ fn none() -> Arc<dyn Tokens> {
     Arc::new(FixedToken(None))
 }
 
-/// The credentials that are given, if there are any.
+/// Returns the credentials from `--token-file` or `FANFARE_TOKEN`, if there are any.
 #[expect(
     clippy::disallowed_methods,
     reason = "a flag would show the token to everybody on the machine"
 )]
 fn tokens(token: &Token) -> Result<Option<Arc<dyn Tokens>>, Failure> {
     if let Some(path) = &token.token_file {
-        // What is wrong with it is said now, not at the first refusal.
+        // Report an invalid file now, not at the first rejected request.
         let first = text::file(path)
             .and_then(|text| secret(&text))
             .map_err(|why| Failure::Usage(format!("--token-file {}: {why}", path.display())))?;
@@ -147,7 +147,7 @@ fn tokens(token: &Token) -> Result<Option<Arc<dyn Tokens>>, Failure> {
     }
 }
 
-/// Runs a command until it is done or interrupted. What still runs then is left behind.
+/// Runs a command until it finishes or is interrupted. Remaining tasks are abandoned.
 pub fn run(
     trust: &Trust,
     command: impl AsyncFnOnce(Machine) -> Result<(), Failure>,
@@ -164,13 +164,13 @@ pub fn run(
     })?
 }
 
-/// How long a subscriber or a member waits for the first answer of any node.
+/// How long a subscriber or a member waits for the first response from any node.
 pub const FIRST_CONTACT: Duration = Duration::from_secs(10);
 
 /// How long a command waits for nodes that are starting.
 const STARTING: Duration = Duration::from_secs(30);
 
-/// Runs a command of an administrator who waits for nodes that are starting.
+/// Runs an administrative command, with a client that waits for nodes that are starting.
 pub fn administer(
     reach: &Reach,
     command: impl AsyncFnOnce(Machine, Admin) -> Result<(), Failure>,
@@ -187,7 +187,7 @@ pub fn administer(
     })
 }
 
-/// An administrator who waits for nodes that are starting, and says so.
+/// Returns an admin client that waits for nodes that are starting, and prints a note when it does.
 pub fn administrator(machine: Machine, endpoints: &Endpoints) -> Admin {
     let said = Once::new();
     let waits = move |told: &Told| {
@@ -196,10 +196,10 @@ pub fn administrator(machine: Machine, endpoints: &Endpoints) -> Admin {
     Admin::new(machine, endpoints).patient(STARTING, waits)
 }
 
-/// Between two attempts of a question that outlasts an outage.
+/// Interval between retries during an outage.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// Asks until an outage is over, for at most `limit`, and says what is waited for.
+/// Retries `call` for up to `limit` while it fails with transient errors, and prints each error.
 pub async fn insist<T>(
     clock: &dyn Clock,
     admin: &Admin,
@@ -214,7 +214,7 @@ pub async fn insist<T>(
         };
         let ends = match &error {
             AdminError::Refused(told) => {
-                // A code that nobody knows is no outage.
+                // An unknown error code is not treated as an outage.
                 matches!(told.advice(), Advice::GiveUp | Advice::Reauthenticate)
                     || told.problem.code.known().is_none()
             }
@@ -228,7 +228,7 @@ pub async fn insist<T>(
     }
 }
 
-/// A node's refusal, with its code and what it means.
+/// Converts a node's error response into a failure with its code and explanation.
 pub fn refused(told: &Told) -> Failure {
     let problem = &told.problem;
     let code = problem.code.as_str().to_owned();
@@ -254,7 +254,7 @@ pub fn refused(told: &Told) -> Failure {
     Failure::Refused { code, detail }
 }
 
-/// Why a `Client` did not do what was asked of it at this port.
+/// Converts an error from a `Client` that is connected to `port`.
 pub fn failed(reach: &Reach, port: Port, error: Error) -> Failure {
     match error {
         Error::Refused(told) => refused(&told),
@@ -266,7 +266,7 @@ pub fn failed(reach: &Reach, port: Port, error: Error) -> Failure {
     }
 }
 
-/// What the client library finds wrong with the value of a flag.
+/// Converts the client library's validation error for the value of `flag` into a usage error.
 pub fn invalid(flag: &str, error: &Error) -> Failure {
     if let Error::Invalid { why, .. } = error {
         return Failure::Usage(format!("{flag}: {why}"));
@@ -274,7 +274,7 @@ pub fn invalid(flag: &str, error: &Error) -> Failure {
     Failure::Usage(format!("{flag}: {error}"))
 }
 
-/// What is wrong with a list that lacks what some nodes did not tell.
+/// Returns an error if a list is incomplete because `silent` nodes did not contribute to it.
 pub fn lacks(what: &str, silent: usize) -> Result<(), Failure> {
     match silent as u64 {
         0 => Ok(()),
@@ -287,7 +287,7 @@ pub fn lacks(what: &str, silent: usize) -> Result<(), Failure> {
     }
 }
 
-/// What people are told of a node that did not do what all were asked for.
+/// Formats the error of one node for a request that was sent to all nodes.
 pub fn unheard(node: &str, why: &AdminError) -> String {
     match why {
         AdminError::Refused(told) => format!("{node} refused: {told}"),
@@ -297,10 +297,10 @@ pub fn unheard(node: &str, why: &AdminError) -> String {
     }
 }
 
-/// No node answered at any of the addresses that `flag` gives.
+/// Returns the error for when no node responded at any of the addresses in `flag`.
 pub fn unreachable(flag: &str, addresses: &[String], why: &str) -> Failure {
     let list = addresses.join(", ");
-    // It is named once.
+    // Avoid repeating the address if the reason starts with it.
     let bare = list.split_once("://").map_or("", |(_, at)| at);
     let why = why.strip_prefix(bare).unwrap_or(why);
     let why = why.strip_prefix(": ").unwrap_or(why);
@@ -308,8 +308,8 @@ pub fn unreachable(flag: &str, addresses: &[String], why: &str) -> Failure {
     Failure::Unreachable(format!("cannot reach a node at {list}: {why}{advice}"))
 }
 
-/// What else may be the matter with a node that was not reached; nothing if it is there, and what was said of
-/// its certificate says what to do.
+/// Returns a hint for an unreachable node. TLS errors get none, because the node is running and the
+/// error already contains advice.
 pub fn elsewhere(flag: &str, why: &str) -> String {
     if ["--ca", "TLS"].iter().any(|word| why.contains(word)) {
         return String::new();
@@ -317,7 +317,7 @@ pub fn elsewhere(flag: &str, why: &str) -> String {
     format!("\nIs it running? Set its address with {flag} http://HOST:PORT")
 }
 
-/// Says where the nodes are of which none answered an administrator.
+/// Returns a function that adds the gRPC addresses to a `Failure::Unreachable`.
 pub fn asked_at(reach: &Reach) -> impl Fn(Failure) -> Failure {
     |failure| match &failure {
         Failure::Unreachable(why) => unreachable("--grpc", &reach.grpc, why),
@@ -327,7 +327,7 @@ pub fn asked_at(reach: &Reach) -> impl Fn(Failure) -> Failure {
     }
 }
 
-/// Why an administrative call was not done; [`asked_at`] says where.
+/// Converts the error of an admin call. [`asked_at`] adds the addresses.
 impl From<AdminError> for Failure {
     fn from(error: AdminError) -> Self {
         match error {

@@ -1,4 +1,5 @@
-//! `fanfare restore`: publishes what `backup` or `sub --json` has read out, and nothing that is there.
+//! `fanfare restore`: publishes the output of `fanfare backup` or `fanfare sub --json`, skipping
+//! messages that already exist.
 
 mod place;
 
@@ -23,11 +24,11 @@ use crate::text::Lines;
 use crate::{backup, output, reach, token, topic};
 use place::{Place, Verdict};
 
-/// Acks waited for at one time.
+/// Maximum number of unacknowledged messages.
 const PENDING: usize = 256;
-/// Between two words about what is waited for.
+/// Interval between notes about a stall.
 const LOOK: Duration = Duration::from_secs(5);
-/// Messages at each end of a topic that are compared with those of the backup.
+/// Number of messages at each end of a topic that are compared with the backup.
 const COMPARED: u32 = 100;
 
 pub fn run(args: &Restore) -> Result<(), Failure> {
@@ -38,7 +39,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
         let by = machine.tokens.token(false).await;
         let clock = machine.clock.clone();
         let publisher = Publisher::start(machine, endpoints.clone(), PublishOptions::default());
-        // An outage is waited out.
+        // Retry through any outage.
         publisher.insist(true);
         let by = by.as_ref().and_then(|token| token::subject(token.expose()));
         let mut run = Run {
@@ -59,7 +60,8 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
             run.read(Lines::text(file)).await
         };
         if read.is_err() {
-            // Who waits for the reason waits for what is under way, and for no outage.
+            // After a read error, wait only for the messages in flight, not for the end of an
+            // outage.
             run.publisher.insist(false);
         }
         while !run.pending.is_empty() {
@@ -68,36 +70,37 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
         if read.is_err() && run.topics.is_empty() {
             return read;
         }
-        // What was placed before a line that cannot be read is told, too.
+        // Also report the messages that were restored before an unreadable line.
         let ended = run.end();
         read.and(ended)
     })
 }
 
-/// One topic of the backup, and what became of its messages.
+/// The state and the results of restoring one topic.
 #[derive(Default)]
 struct Row {
     place: Place,
+    /// Messages that were already published.
     there: u64,
-    /// Of these, messages that went by the topic's rules since.
+    /// How many of those have since expired under the topic's retention rules.
     gone: u64,
     restored: u64,
-    /// Not put back, since the topic has other messages or no room.
+    /// Messages that were skipped, for example because the topic has other messages or no room.
     left: u64,
     why: Option<Verdict>,
-    /// A publish that failed, or the topic could not be made: what was said.
+    /// The error, if a publish failed or the topic could not be created.
     failed: Option<String>,
     /// The first and the last new position.
     at: Option<(Position, Position)>,
-    /// A message was refused for a moment, and placed behind one that followed it.
+    /// True if a retried message was stored after a later one.
     mixed: bool,
 }
 
 struct Run<'a> {
     args: &'a Restore,
-    /// Topics that are put back; none: all.
+    /// The topics to restore. If empty, all are restored.
     only: Vec<TopicPattern>,
-    /// Whom the messages will be by, if this command has a token.
+    /// The subject of this command's token, which becomes the author of the messages.
     by: Option<Arc<str>>,
     admin: Admin,
     publisher: Publisher,
@@ -146,7 +149,7 @@ impl Run<'_> {
         }
     }
 
-    /// Asks until an outage is over: it is waited out, as by publishes.
+    /// Retries an admin call through any outage, as the publisher does.
     async fn ask<T>(
         &self,
         call: impl AsyncFn(&Admin) -> Result<T, AdminError>,
@@ -154,8 +157,8 @@ impl Run<'_> {
         reach::insist(&*self.clock, &self.admin, Duration::MAX, call).await
     }
 
-    /// Rules that are not there are set, unless messages that are there would go by them. Others stay: who
-    /// changed them had a reason.
+    /// Restores the rules on a `rules` or `topic` line, unless that would drop existing messages.
+    /// Existing rules are kept, because they may have been changed on purpose.
     async fn rules(&mut self, kind: &str, line: &Value) -> Result<(), Failure> {
         let text = |name: &str| line[name].as_str().unwrap_or_default();
         match kind {
@@ -178,7 +181,7 @@ impl Run<'_> {
                 let toll = self.ask(async |admin| admin.weigh_rules(&change).await);
                 let toll = match toll.await {
                     Ok(toll) => Some(toll),
-                    // An older node.
+                    // Older nodes do not support this call.
                     Err(AdminError::Refused(_)) => None,
                     Err(error) => return Err(error.into()),
                 };
@@ -209,7 +212,7 @@ impl Run<'_> {
                     {
                         output::note(&format!("{name}: keeps its present rules: {told}"));
                     }
-                    // By other rules it would not keep what it kept.
+                    // Under different rules, the topic might not retain the same messages.
                     Err(AdminError::Refused(told)) => {
                         let why = format!("it cannot be created as it was: {told}");
                         self.topics.entry(name).or_default().failed = Some(why);
@@ -242,7 +245,7 @@ impl Run<'_> {
             };
             self.topics.insert(name.clone(), row);
         }
-        // It counts as large as it will be.
+        // Set the author first, because it counts towards the size of the message.
         message.message.content.sign(self.by.clone());
         let row = self.topics.entry(name.clone()).or_default();
         let verdict = row.place.judge(&message, self.args.append);
@@ -301,7 +304,7 @@ impl Run<'_> {
         }
     }
 
-    /// How a topic stands before anything is put into it.
+    /// Reads the state of a topic before anything is restored to it.
     async fn look(&self, name: &TopicName) -> Result<Place, AdminError> {
         let row = self.ask(async |admin| topic::found(admin.topic_row(name).await));
         let Some(row) = row.await? else {
@@ -332,11 +335,11 @@ impl Run<'_> {
         Ok(place)
     }
 
-    /// Tells what became of each topic.
+    /// Reports the result for each topic.
     fn end(self) -> Result<(), Failure> {
         let (mut restored, mut there, mut gone, mut left, mut mixed) = (0, 0, 0, 0, 0);
         for (name, row) in &self.topics {
-            // None of them could be compared with what the topic has.
+            // If no message could be compared with the topic's contents, report them as skipped.
             let unsure = row.there > 0 && row.restored == 0 && !row.place.is_sure();
             let (here, missing) = match unsure {
                 true => (0, row.left + row.there),
@@ -398,7 +401,7 @@ impl Run<'_> {
     }
 }
 
-/// Why a line is none of a backup, and what to do if the whole file is none.
+/// Formats the error for an unreadable line, with a hint if the file is compressed.
 fn unreadable(number: u64, line: &[u8], why: &dyn fmt::Display) -> String {
     match line {
         [0x1f, 0x8b, ..] if number == 1 => {
@@ -408,7 +411,7 @@ fn unreadable(number: u64, line: &[u8], why: &dyn fmt::Display) -> String {
     }
 }
 
-/// Why messages were not put back, and what to do.
+/// Explains why messages were skipped, and what to do about it.
 fn left_out(name: &TopicName, row: &Row, missing: u64) -> String {
     let messages = count(missing, "message");
     if let Some(why) = &row.failed {

@@ -1,5 +1,5 @@
-//! The runtime of a command. Tokio's own waits, when it is dropped, for whatever still blocks: a command
-//! that is over ends its process instead, though a disk hangs or a line of stdin never comes.
+//! The Tokio runtime of a command. Dropping a runtime normally waits for its blocking tasks. This
+//! one does not, so that the process exits even if a disk or a read from stdin hangs.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -7,17 +7,17 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::runtime::Builder;
 
-/// Lets the process open as many files as the system allows: many systems allow more than they give to begin
-/// with. How many that are; `None`: any number.
+/// Raises the soft limit on open files to the hard limit, which is higher on many systems. Returns
+/// the resulting limit, or `None` if it is unlimited.
 pub fn open_all_files() -> Option<u64> {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
-    // It goes on with what it has.
+    // If this fails, continue with the current limit.
     setrlimit(Resource::Nofile, limit).ok();
     getrlimit(Resource::Nofile).current
 }
 
-/// Runs a command to its end. What it began and has not ended is left behind.
+/// Runs a command to completion, and abandons any tasks that are still running.
 pub fn run<T>(builder: &mut Builder, command: impl Future<Output = T>) -> io::Result<T> {
     let runtime = builder.enable_all().build()?;
     let ended = catch_unwind(AssertUnwindSafe(|| runtime.block_on(command)));

@@ -1,4 +1,4 @@
-//! `fanfare serve`: one real node, from its configuration to its last line.
+//! `fanfare serve`: loads the configuration and runs one node until it stops.
 
 use std::pin::pin;
 use std::process;
@@ -14,12 +14,12 @@ use crate::args::Serve;
 use crate::failure::Failure;
 use crate::{configure, output, runtime};
 
-/// Shards of a cluster of one.
+/// The number of shards in a single-node cluster.
 const SHARDS: u32 = 16;
 
 pub fn run(args: &Serve) -> Result<(), Failure> {
     let layers = configure::layers(args.config.as_deref(), true, &args.flags);
-    // Also what is wrong with the rest of the configuration is said as it wants to have it.
+    // Set up logging first, so that configuration errors are printed in the configured format.
     let readable = match &layers {
         Ok(layers) => layers.logs(),
         Err(_) => configure::layers(None, true, &args.flags)?.logs(),
@@ -55,7 +55,7 @@ async fn serve(config: Config, single: bool) -> Result<(), Failure> {
     until(stop, hangup, config, deps, mode, listening).await
 }
 
-/// Where the node listens, and where others are told to find it if that is another address.
+/// Formats the node's listen addresses, and its advertised addresses where they differ.
 fn line(bound: &Addresses, told: &Addresses, [edge, ops]: [&str; 2]) -> String {
     let at = |bound: &str, told: &str| match bound == told {
         true => bound.to_owned(),
@@ -75,7 +75,8 @@ fn usage(error: &anyhow::Error) -> Failure {
     Failure::Usage(format!("{error:#}"))
 }
 
-/// Runs a node until `stop`, or until it must end. At each `hangup` it reads its certificates and keys again.
+/// Runs a node until `stop` completes or the node has to exit. Each `hangup` signal reloads its
+/// certificates and keys.
 async fn until(
     stop: impl Future<Output = ()>,
     mut hangup: Signal,
@@ -88,7 +89,7 @@ async fn until(
     let mut stop = pin!(stop);
     let node = tokio::select! { biased;
         () = &mut stop => {
-            // It has promised nothing yet, and its log is left as a crash would leave it.
+            // The node has not acknowledged anything yet, and its log is left as after a crash.
             output::note("stopped while it was reading its log");
             return Ok(());
         }
@@ -103,8 +104,9 @@ async fn until(
         }
     };
     match fatal {
-        // What a node cannot trust it does not write out either: no stages.
-        // Nothing is wrong with it, and nobody should start it again.
+        // A removed node exits successfully, so that it is not restarted. After any other fatal
+        // error the graceful shutdown is skipped, because the node must not write state that it
+        // cannot trust.
         Some(fatal) if fatal.0.is::<Removed>() => {
             output::note(&fatal.0.to_string());
             node.shutdown(grace).await;

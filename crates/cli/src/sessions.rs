@@ -1,4 +1,5 @@
-//! `fanfare sessions` and `fanfare disconnect`: every node is asked for its own.
+//! `fanfare sessions` and `fanfare disconnect`. Both send a request to every node, because a node
+//! only knows its own sessions.
 
 use std::cmp::Reverse;
 use std::io::IsTerminal as _;
@@ -15,9 +16,9 @@ use crate::node::name_of;
 use crate::table::{age, bytes, tame};
 use crate::{ask, output, reach};
 
-/// Between two looks of `--watch`.
+/// Refresh interval of `--watch`.
 const AGAIN: Duration = Duration::from_secs(2);
-/// Rows of a watched screen.
+/// Maximum number of rows that `--watch` shows on a terminal.
 const SCREEN: usize = 40;
 
 pub fn list(args: &Sessions) -> Result<(), Failure> {
@@ -50,7 +51,7 @@ pub fn list(args: &Sessions) -> Result<(), Failure> {
     })
 }
 
-/// What a script leaves empty by mistake would mean everybody.
+/// Rejects empty filters. One that a script left empty by mistake would match every session.
 fn no_empty(typed: &args::Whom) -> Result<(), Failure> {
     let flags = [
         ("topic", &typed.topic),
@@ -70,7 +71,7 @@ fn no_empty(typed: &args::Whom) -> Result<(), Failure> {
     }
 }
 
-/// Whose sessions are meant, as it was typed. Who is empty is anybody.
+/// Parses the session filters. An empty subject or agent matches everything.
 fn whom(typed: &args::Whom) -> Result<Whom, Failure> {
     let bad = |flag: &str, raw: &str, why: &dyn std::fmt::Display| {
         Failure::Usage(format!("--{flag} `{raw}`: {why}"))
@@ -86,12 +87,12 @@ fn whom(typed: &args::Whom) -> Result<Whom, Failure> {
     Ok(whom)
 }
 
-/// What the nodes said.
+/// The sessions that the nodes returned.
 struct Found {
     rows: Vec<SessionInfo>,
-    /// There are more than were asked for.
+    /// True if there are more sessions than `--limit`.
     more: bool,
-    /// What is said of nodes that told nothing.
+    /// An error message for each node that did not return a list.
     silent: Vec<String>,
     overview: Overview,
 }
@@ -119,7 +120,7 @@ async fn look(args: &Sessions, admin: &Admin, whom: &Whom) -> Result<Found, Fail
     Ok(found)
 }
 
-/// All pages of one node, as far as there is room for them.
+/// Fetches the pages of one node until `limit` sessions have been collected.
 async fn collect(
     args: &Sessions,
     nodes: &Everywhere,
@@ -136,7 +137,7 @@ async fn collect(
     loop {
         let page = nodes.session_infos(node, &asked).await?;
         let wanted = page.sessions.into_iter();
-        // Older nodes do not know addresses, and list everybody.
+        // Filter again, because older nodes ignore the address filter and list all sessions.
         let wanted = wanted.filter(|row| {
             let means = |agent| whom.means(row.subject.as_deref(), row.address, agent);
             let lags = args.lagging.is_none_or(|least| row.lag >= least);
@@ -149,7 +150,7 @@ async fn collect(
             }
             found.rows.push(row);
         }
-        // A page that does not go on would come for ever.
+        // Stop if the page token does not advance, which would loop forever.
         match page.next {
             Some(next) if Some(next) > asked.after => asked.after = Some(next),
             Some(_) | None => return Ok(()),
@@ -241,7 +242,7 @@ impl Found {
     }
 }
 
-/// The first few of `count` topics, and how many more there are.
+/// Formats the first few of `count` topics, followed by the number of remaining ones.
 fn first_of<'a>(topics: impl Iterator<Item = &'a TopicName>, count: usize) -> String {
     let mut shown: Vec<String> = topics.take(3).map(|name| tame(name.as_str(), 40)).collect();
     if count > shown.len() {
@@ -303,7 +304,8 @@ pub fn disconnect(args: &Disconnect) -> Result<(), Failure> {
     })
 }
 
-/// How many sessions are meant, as far as it pays to count; `None`: nobody's.
+/// Describes how many sessions match, counting a limited number of pages. Returns `None` if there
+/// are none.
 async fn many(nodes: &Everywhere, whom: &Whom) -> Option<String> {
     const PAGES: usize = 20;
     let (mut count, mut silent) = (0, Vec::new());
@@ -331,7 +333,7 @@ async fn many(nodes: &Everywhere, whom: &Whom) -> Option<String> {
     let counted = ask::count(count, "session");
     match silent.is_empty() {
         true => (count > 0).then_some(counted),
-        // They may hear of the end all the same.
+        // These nodes may still receive the disconnect request.
         false => Some(format!(
             "{counted}, and those on {}, which did not say how many,",
             silent.join(", ")

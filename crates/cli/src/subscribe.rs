@@ -1,5 +1,5 @@
-//! `fanfare sub`: items as they come, on stdout; what happens to the session, on stderr. A cursor
-//! file is written after items are printed.
+//! `fanfare sub`: prints messages and gaps to stdout, and connection events to stderr. The cursor
+//! file is saved after items are printed.
 
 mod joins;
 
@@ -21,8 +21,9 @@ use crate::failure::{Failure, typed};
 use crate::port::Port;
 use crate::{output, reach, table};
 
-/// The highest value of `edge.max_topics`, and its default.
+/// The maximum value of `edge.max_topics`.
 const MOST_TOPICS: usize = 1_000;
+/// The default value of `edge.max_topics`.
 const USUAL_TOPICS: usize = 100;
 
 pub fn run(args: Subscribe) -> Result<(), Failure> {
@@ -53,7 +54,7 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
             },
             Err(error) => Err(failed(error)),
         };
-        // However it ended, what was printed is kept.
+        // Save the position of what was printed, however the command ended.
         let saved = kept.save(subscriber.progress()).await;
         match printed {
             Ok(()) => saved,
@@ -62,7 +63,7 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
     })
 }
 
-/// A topic begins there, unless it has a place already.
+/// Sets the start position of a topic, unless it already has a saved position.
 fn begin(progress: &mut Progress, topic: &TopicName, since: Since) {
     match since.position() {
         Some(_) if progress.holds(topic) || progress.wanted(topic).is_some() => {}
@@ -75,13 +76,14 @@ fn is_all_grpc(args: &Subscribe) -> bool {
     args.transport.iter().all(|transport| transport == "grpc")
 }
 
-/// What is wanted, and from where each topic begins, if that was said for each.
+/// Parses the subscription options. Also returns each topic's start position, if `--from` was given
+/// once per topic.
 fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<Since>), Failure> {
     let wrong = |why: &str| Err(Failure::Usage(why.to_owned()));
     let mut topics: Vec<TopicName> = Vec::new();
     for name in &args.topics {
         if name.starts_with('.') {
-            // A shell has taken `$members` for a variable.
+            // The shell has probably expanded `$members` as a variable.
             return Err(Failure::Usage(format!(
                 "TOPIC `{name}`: a topic does not begin with `.`; if you meant '$members{name}', put it in single quotes"
             )));
@@ -150,7 +152,8 @@ async fn print(
                 kept.attached();
                 continue;
             }
-            // A topic that cannot be read from the start is a mistake in the command. One that is lost later is not.
+            // A topic that fails before it is attached is an error in the command. One that ends
+            // later is not.
             Event::TopicEnded(end) if !begun.contains(&end.topic) => {
                 return Err(refused(args, end));
             }
@@ -185,10 +188,10 @@ async fn print(
     Ok(())
 }
 
-/// Where the command ends, if it ends at the heads as they were at its beginning.
+/// Tracks `--until-head`: the head that each topic had when it was first attached.
 struct Heads {
     wanted: bool,
-    /// Topics that are not there yet; `None`: not attached yet.
+    /// Topics that have not reached their head yet. `None` until the topic is attached.
     left: BTreeMap<TopicName, Option<Position>>,
 }
 
@@ -209,11 +212,11 @@ impl Heads {
         if let Some(head) = self.left.get_mut(&attached.topic) {
             head.get_or_insert(attached.head);
         }
-        // Of what is missing its reader must hear first.
+        // The gap must be printed before the command exits.
         if attached.answer.known() == Some(AnswerKind::Gap) {
             return;
         }
-        // Where there was never a message none is waited for.
+        // Do not wait for a topic that has never had a message.
         let is_empty = attached.head.offset == Offset(0);
         let from = attached.from.filter(|_| !is_empty);
         self.at(&attached.topic, from.unwrap_or(attached.head));
@@ -239,7 +242,7 @@ impl Heads {
     }
 }
 
-/// The next event. Before it is waited for, and after a whole batch, what was processed is kept.
+/// Returns the next event. Saves the progress before waiting, and after each full batch.
 async fn next(
     subscriber: &mut Subscriber,
     kept: &mut CursorFile,
@@ -299,7 +302,7 @@ fn attached_note(attached: &Attached) -> String {
     }
 }
 
-/// An item as it is printed.
+/// Formats a message or a gap.
 fn line(item: &Received, json: bool) -> String {
     if json {
         let mut out = Vec::new();
@@ -333,7 +336,7 @@ fn line(item: &Received, json: bool) -> String {
     }
 }
 
-/// A payload on one line, without what a terminal would obey.
+/// Formats a payload on one line, with control characters escaped.
 fn payload(content: &fanfare_core::message::Content) -> String {
     let bytes = &content.payload;
     let Ok(text) = std::str::from_utf8(bytes) else {

@@ -1,12 +1,12 @@
-//! Rows for people: columns as wide as their widest cell, and times and sizes in few characters.
+//! Formats tables, durations and sizes for the terminal.
 
 use std::time::Duration;
 
 /// The one function that escapes text for a terminal. The log uses it, too.
 pub use fanfare_host::escape_controls as inert;
 
-/// Columns under their names, which `head` has between `|`; no line ends with spaces. Behind a `>` a column
-/// is of numbers.
+/// Formats rows as aligned columns, without trailing spaces. `head` holds the column names,
+/// separated by `|`. A name that starts with `>` is a right-aligned column.
 pub fn table<const N: usize>(head: &str, rows: &[[String; N]]) -> Vec<String> {
     let (mut names, mut right) = ([""; N], [false; N]);
     for (at, name) in head.split('|').enumerate() {
@@ -37,7 +37,7 @@ pub fn table<const N: usize>(head: &str, rows: &[[String; N]]) -> Vec<String> {
         .collect()
 }
 
-/// An age in its largest unit.
+/// Formats a duration in a single unit.
 pub fn age(time: Duration) -> String {
     match time.as_secs() {
         s if s < 120 => format!("{s}s"),
@@ -47,7 +47,7 @@ pub fn age(time: Duration) -> String {
     }
 }
 
-/// Bytes in their largest unit.
+/// Formats a size in a single unit.
 pub fn bytes(count: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let mut left = count;
@@ -59,7 +59,8 @@ pub fn bytes(count: u64) -> String {
     format!("{left} {}", UNITS[unit])
 }
 
-/// Text from clients (subjects, names of programs) made [`inert`], and cut to `most` characters.
+/// Escapes untrusted text, such as a subject or a user agent, with [`inert`] and truncates it to
+/// `most` characters.
 pub fn tame(text: &str, most: usize) -> String {
     let shown = inert(text);
     match shown.chars().count() > most {

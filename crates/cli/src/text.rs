@@ -1,4 +1,5 @@
-//! Text as people save it, from files and standard input: the one place through which all of it passes.
+//! Decodes text from files and stdin, including byte order marks and UTF-16. All text input passes
+//! through this module.
 
 use std::io;
 use std::path::Path;
@@ -8,14 +9,14 @@ use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 pub use fanfare_server::text::{Foreign, read};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// Bytes that are read at a time.
+/// The number of bytes read at a time.
 const PIECE: usize = 64 << 10;
-/// Room for reading, below which there is a new buffer.
+/// The minimum free space in the buffer before a read.
 const LEAST: usize = 4 << 10;
-/// Longest line: far more than a node takes as one payload.
+/// The maximum line length, which is far above the largest payload that a node accepts.
 const LONGEST: usize = 16 << 20;
 
-/// The text of the file at `path`, or what is wrong with it.
+/// Reads and decodes the text file at `path`.
 #[expect(
     clippy::disallowed_methods,
     reason = "what people write is no part of a node's disk"
@@ -25,7 +26,8 @@ pub fn file(path: &Path) -> Result<String, String> {
     read(&bytes).map_err(|why| why.to_string())
 }
 
-/// A payload as a file or line holds it: text that a mark announces as UTF-8 without it, all else as it is.
+/// Converts a payload that starts with a byte order mark to UTF-8 without the mark. Other payloads
+/// are unchanged.
 pub fn payload(bytes: Vec<u8>) -> Bytes {
     match Encoding::for_bom(&bytes) {
         Some(_) => read(&bytes).map_or_else(|_| bytes.into(), Bytes::from),
@@ -33,9 +35,9 @@ pub fn payload(bytes: Vec<u8>) -> Bytes {
     }
 }
 
-/// Why a payload that looks like text will not be read as text.
+/// Returns the decoding error of a payload that looks like text but is not valid UTF-8.
 pub fn strange(payload: &[u8]) -> Option<Foreign> {
-    // Pictures and archives have control characters, text of an older code page has none.
+    // Images and archives contain control characters, and text in a legacy encoding does not.
     let control = |byte: &u8| *byte < b' ' && !b"\t\n\x0c\r\x1b".contains(byte);
     match read(payload) {
         Err(why @ Foreign::Nul { .. }) => Some(why),
@@ -44,31 +46,31 @@ pub fn strange(payload: &[u8]) -> Option<Foreign> {
     }
 }
 
-/// Lines of an input as they come, without their ends.
+/// Reads lines as they arrive, without their line endings.
 pub struct Lines<R> {
     input: R,
     form: Form,
-    /// What is read and not given yet. Lines are slices of it.
+    /// Input that was read but not yet returned. Lines are slices of this buffer.
     ready: BytesMut,
     over: bool,
 }
 
-/// What the beginning of an input says of its form.
+/// The encoding of an input, as detected from its first bytes.
 enum Form {
-    /// Nothing yet.
+    /// Not detected yet.
     Unread,
-    /// Lines are given as they are.
+    /// Lines are returned unchanged.
     Plain,
     Utf16(Box<Decoder>),
 }
 
 impl<R: AsyncRead + Unpin> Lines<R> {
-    /// Lines of text: a mark says its form, and is none of it.
+    /// Reads lines of text. A byte order mark selects the encoding, and is removed.
     pub fn text(input: R) -> Self {
         Self::new(input, Form::Unread)
     }
 
-    /// Lines of whatever bytes.
+    /// Reads lines of arbitrary bytes.
     pub fn bytes(input: R) -> Self {
         Self::new(input, Form::Plain)
     }
@@ -82,7 +84,7 @@ impl<R: AsyncRead + Unpin> Lines<R> {
         }
     }
 
-    /// The next line; `None` at the end. Safe to cancel.
+    /// Returns the next line, or `None` at the end. Cancel safe.
     pub async fn next(&mut self) -> io::Result<Option<Bytes>> {
         let mut searched = 0;
         loop {
@@ -139,7 +141,8 @@ fn decode(decoder: &mut Decoder, piece: &[u8], last: bool, to: &mut BytesMut) ->
     Ok(())
 }
 
-/// The form that a beginning says, and the length of its mark; `None` if more has to come.
+/// Detects the encoding and the length of its byte order mark. Returns `None` if more input is
+/// needed.
 fn form(start: &[u8], over: bool) -> Option<(Form, usize)> {
     const MARKS: [&[u8]; 3] = [b"\xEF\xBB\xBF", b"\xFF\xFE", b"\xFE\xFF"];
     match Encoding::for_bom(start) {
@@ -168,7 +171,7 @@ mod tests {
 
     const WORDS: &str = "grüße\r\n{\"a\": 1}\n\nlast Ċ";
 
-    /// Text in the forms in which it is saved, and how it is read: the same.
+    /// Returns the same text in each supported encoding.
     fn saved() -> Vec<Vec<u8>> {
         let units = |text: &str, order: fn(u16) -> [u8; 2]| -> Vec<u8> {
             let marked = format!("\u{feff}{text}");
@@ -227,7 +230,7 @@ mod tests {
         let wanted = ["grüße", "{\"a\": 1}", "", "last Ċ"];
         for bytes in saved() {
             assert_eq!(lines(Lines::text(&bytes[..])).await, wanted);
-            // One byte after the other: half a mark, half a character.
+            // Deliver one byte at a time, which splits byte order marks and characters.
             let (mut there, here) = tokio::io::duplex(1);
             let one_by_one = async move {
                 there.write_all(&bytes).await.unwrap();

@@ -1,4 +1,4 @@
-//! `fanfare token …`: tokens that the nodes of a cluster take, and what one says.
+//! `fanfare token`: issues and inspects tokens.
 
 mod api_keys;
 
@@ -123,7 +123,7 @@ fn read_grants(typed: &args::Grants) -> Result<Grants, Failure> {
 }
 
 fn patterns(flag: &str, raw: &[String]) -> Result<Vec<TopicPattern>, Failure> {
-    // Behind a last comma there is nothing.
+    // Ignore the empty entry after a trailing comma.
     let given = raw
         .iter()
         .filter(|one| raw.len() == 1 || !one.trim().is_empty());
@@ -144,8 +144,8 @@ fn patterns(flag: &str, raw: &[String]) -> Result<Vec<TopicPattern>, Failure> {
     read.collect()
 }
 
-/// What a node would know of credentials: by its file and the environment, else as `fanfare dev` does, unless
-/// `not_for_dev` gives a reason against that.
+/// Loads the `auth` settings from the file and the environment, as a node would. Without a key,
+/// falls back on the secret of `fanfare dev`, unless `not_for_dev` gives a reason not to.
 fn auth(config: Option<&Path>, not_for_dev: Option<String>) -> Result<Auth, Failure> {
     let (auth, is_of_dev) = auth_or_dev(config)?;
     if let (true, Some(config)) = (is_of_dev, config) {
@@ -227,13 +227,13 @@ fn inspect(token: &str, config: Option<&Path>, as_json: bool) -> Result<(), Fail
     }
 }
 
-/// What a token claims, whoever signed it.
+/// Decodes the claims of a token without verifying its signature.
 fn claims(token: &str) -> Option<Value> {
     let part = token.split('.').nth(1)?;
     serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
 }
 
-/// Who a token says that its bearer is.
+/// Returns the subject of a token without verifying its signature.
 pub fn subject(token: &str) -> Option<Arc<str>> {
     claims(token)?["sub"].as_str().map(Arc::from)
 }
@@ -270,7 +270,7 @@ fn granted(grants: &Grants) -> [(&'static str, Vec<&str>); 4] {
     ])
 }
 
-/// Topics by the name of what is allowed with them: to subscribe, to publish, to read the history, and to join.
+/// Pairs the name of each permission (subscribe, publish, history and presence) with its patterns.
 fn lists(all: [&[TopicPattern]; 4]) -> [(&'static str, Vec<&str>); 4] {
     let names = ["subscribe", "publish", "history", "presence"];
     std::array::from_fn(|at| {
@@ -301,7 +301,7 @@ fn as_object(found: &Result<Rights, BadToken>, says: &Option<Value>) -> Value {
     object
 }
 
-/// A time in its two largest units.
+/// Formats a duration in its two largest units.
 fn text_of_days(seconds: u64) -> String {
     let units = [(86_400, "d"), (3_600, "h"), (60, "m"), (1, "s")];
     let mut left = seconds;

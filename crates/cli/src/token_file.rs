@@ -1,5 +1,5 @@
-//! A token in a file that somebody else renews: it is read whenever one is needed. If a node refuses one that
-//! was good, the next may be about to be written.
+//! Reads a token from a file that another process renews. The file is read whenever a token is
+//! needed. If a node rejects a token after accepting one, the next may be about to be written.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use parking_lot::Mutex;
 
 use crate::{output, text};
 
-/// How long another token is waited for.
+/// How long to wait for a new token.
 const RENEWAL: Duration = Duration::from_secs(30);
 
-/// See the module.
+/// A token source that rereads a file.
 pub struct TokenFile {
     path: PathBuf,
     last: Arc<Mutex<Last>>,
@@ -24,12 +24,12 @@ struct Last {
     token: Secret,
     /// A node has accepted a token of this file, so the client will wait for the next one.
     good: bool,
-    /// The user has been told that this token needs a successor.
+    /// True once the user has been told that this token was rejected.
     reported: bool,
 }
 
 impl TokenFile {
-    /// `token` is what the file holds now.
+    /// Creates the source. `token` is the current content of the file.
     pub fn new(path: PathBuf, token: Secret) -> Self {
         let last = Last {
             token,
@@ -49,7 +49,8 @@ impl Tokens for TokenFile {
         async move {
             let read = read(&path).await;
             let mut last = last.lock();
-            // A file that is missing or empty is probably being replaced, and does not mean that the user has signed out.
+            // A missing or empty file is probably being replaced, and does not mean that the user
+            // has signed out.
             if let Some(token) = read.filter(|token| *token != last.token) {
                 (last.token, last.reported) = (token, false);
             } else if renew && last.good && !std::mem::replace(&mut last.reported, true) {
@@ -77,7 +78,7 @@ async fn read(path: &Path) -> Option<Secret> {
     secret(&text::read(&bytes).ok()?).ok()
 }
 
-/// The credential alone, of a header, a variable or a JSON string that was copied whole.
+/// Extracts the credential from a pasted header, variable or JSON string.
 pub fn bare(raw: &str) -> &str {
     let quotes = ['"', '\''];
     let mut rest = raw.trim_start_matches('\u{feff}').trim();
@@ -91,7 +92,7 @@ pub fn bare(raw: &str) -> &str {
     rest.trim_matches(quotes)
 }
 
-/// Reads a token as it stands in a file or variable.
+/// Parses a token from the contents of a file or an environment variable.
 pub fn secret(text: &str) -> Result<Secret, String> {
     match bare(text) {
         "" => Err("it is empty".to_owned()),

@@ -1,5 +1,5 @@
-//! `fanfare top`: the cluster at work. Looks are values, two of them make rates; a terminal is
-//! redrawn, a pipe gets one look.
+//! `fanfare top`: live load statistics, computed from pairs of consecutive samples. On a terminal
+//! the table is redrawn; otherwise it is printed once.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
@@ -28,7 +28,7 @@ pub fn run(args: &Top) -> Result<(), Failure> {
         let mut left = args.count.or((!screen).then_some(1));
         let began = machine.clock.now();
         let mut before = look(&admin).await?;
-        // A node that hangs is waited for in the first look, and that is time enough between two.
+        // The time spent waiting for a hung node in the first sample counts towards the interval.
         let mut next = began.saturating_add(args.interval);
         while left != Some(0) {
             machine.clock.sleep_until(next).await;
@@ -57,10 +57,10 @@ pub fn run(args: &Top) -> Result<(), Failure> {
     })
 }
 
-/// The last step in which nodes count times.
+/// The upper bound of the last finite bucket in the nodes' latency histograms.
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// What was seen at one time.
+/// A sample of the cluster state and of each node's counters.
 struct Look {
     overview: Overview,
     counts: BTreeMap<NodeId, NodeCounts>,
@@ -77,7 +77,7 @@ async fn look(admin: &Admin) -> Result<Look, fanfare_client::AdminError> {
     })
 }
 
-/// One node between two looks. `None`: it did not answer.
+/// One node's statistics between two samples. `told` is `None` if the node did not respond.
 #[derive(Debug, PartialEq)]
 struct Line {
     name: String,
@@ -95,17 +95,18 @@ struct Totals {
     requests: f64,
     gaps: f64,
     log: u64,
-    /// What 99 of 100 took at most, if there were any.
+    /// The p99 latencies (this field and the next two), if there were any events.
     ack: Option<Duration>,
     delivery: Option<Duration>,
     sync: Option<Duration>,
-    /// Sessions that lack messages.
+    /// The number of sessions that are behind.
     behind: u64,
-    /// Hundredths of what may be retained: of the node, or of the shard that is nearest to its share.
+    /// The percentage of the history budget in use, for the node or its fullest shard, whichever is
+    /// higher.
     history: u64,
 }
 
-/// What is shown at one time.
+/// One update of the display.
 #[derive(Debug, PartialEq)]
 struct Frame {
     version: u64,
@@ -148,7 +149,7 @@ impl Frame {
             requests: sum.requests + one.requests,
             gaps: sum.gaps + one.gaps,
             log: sum.log + one.log,
-            // The worst of all.
+            // For latencies, show the worst node.
             ack: sum.ack.max(one.ack),
             delivery: sum.delivery.max(one.delivery),
             sync: sum.sync.max(one.sync),
@@ -217,7 +218,8 @@ impl Frame {
     }
 }
 
-/// Entries that replicas lack. Of one whose state differs nobody counts them.
+/// Returns the total number of entries that replicas are behind. A diverged replica has no count,
+/// and is skipped.
 fn lag<'a>(shards: impl Iterator<Item = &'a ShardOverview>) -> u64 {
     let replicas = shards.flat_map(|shard| &shard.replicas);
     let behind = replicas.filter_map(|replica| replica.behind);
@@ -226,7 +228,8 @@ fn lag<'a>(shards: impl Iterator<Item = &'a ShardOverview>) -> u64 {
 
 fn told(before: Option<&NodeCounts>, now: &NodeCounts) -> Totals {
     let value = |counts: &NodeCounts, name: &str| counts.values.get(name).copied().unwrap_or(0);
-    // A clock or counter that goes back is a node that was started again: there is no rate yet.
+    // A clock or counter that goes backwards means that the node restarted, so there is no rate
+    // yet.
     let rate = |name: &str| {
         let Some(before) = before.filter(|before| before.at < now.at) else {
             return 0.0;
@@ -255,8 +258,8 @@ fn told(before: Option<&NodeCounts>, now: &NodeCounts) -> Totals {
     }
 }
 
-/// What 99 of 100 took at most since the look before, by the steps that nodes count in; `None` if there
-/// was nothing.
+/// Returns the p99 since the previous sample, as the upper bound of its histogram bucket. Returns
+/// `None` if there were no events.
 fn most_took(before: Option<&NodeCounts>, now: &NodeCounts, name: &str) -> Option<Duration> {
     let counted = |counts: &NodeCounts, step: &str| counts.values.get(step).copied().unwrap_or(0);
     let steps = now.values.iter().filter_map(|(step, count)| {
@@ -276,7 +279,7 @@ fn most_took(before: Option<&NodeCounts>, now: &NodeCounts, name: &str) -> Optio
     reached.filter(|_| all > 0).map(|(end, _)| end)
 }
 
-/// Of what is longer than the last step no more is known.
+/// Converts a latency to milliseconds, capped at the last finite bucket.
 fn millis(time: Duration) -> f64 {
     time.min(LONGEST).as_secs_f64() * 1_000.0
 }
@@ -311,7 +314,7 @@ fn cells(line: &Line) -> [String; 15] {
     ]
 }
 
-/// False of a node that was removed.
+/// Returns false for a removed node.
 fn is_here(node: &&NodeOverview) -> bool {
     node.state != Some(NodeState::Gone)
 }

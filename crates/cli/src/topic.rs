@@ -1,4 +1,4 @@
-//! `fanfare topic …`: topics and their rules, through an administrator's calls.
+//! `fanfare topic`: manages topics and their rules through the admin API.
 
 mod change;
 mod rates;
@@ -48,7 +48,8 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
         } => {
             let name = name(&topic)?;
             reach::administer(&asked.reach, async |_, admin| {
-                // Making a topic that is there with these rules does nothing, and is answered the same.
+                // Creating a topic that exists with the same rules succeeds with the same response,
+                // so check first.
                 let there = admin.topic(&name).await.is_ok();
                 let made = admin.create(&name, &layer(&rules)).await;
                 if let Err(AdminError::Refused(told)) = &made
@@ -117,7 +118,7 @@ fn word_of<T: PartialEq>(meant: &T, words: [(&'static str, T); 2]) -> Option<&'s
     words.find(|row| row.1 == *meant).map(|row| row.0)
 }
 
-/// The rules that were typed. Words are checked by the grammar.
+/// Converts the rule flags into a rule layer. Clap has already validated the keywords.
 pub fn layer(rules: &Rules) -> RuleLayer {
     RuleLayer {
         class: rules.class.as_deref().and_then(Class::spelled),
@@ -170,7 +171,7 @@ fn print_rules(rules: &[(TopicPattern, PatternRules)], json: bool) -> Result<(),
     Ok(())
 }
 
-/// Rules of a pattern on one line.
+/// Formats the rules of a pattern on one line.
 fn rule(pattern: &TopicPattern, rules: &PatternRules, json: bool) -> String {
     match json {
         true => json!({ "pattern": pattern.as_str(), "rules": rules_json(rules) }).to_string(),
@@ -178,7 +179,7 @@ fn rule(pattern: &TopicPattern, rules: &PatternRules, json: bool) -> String {
     }
 }
 
-/// What `create` came to.
+/// Formats the result of `create`.
 fn made(info: TopicInfo, new: bool, json: bool) -> String {
     if json {
         let mut line = info_json(&info.into());
@@ -194,7 +195,7 @@ fn made(info: TopicInfo, new: bool, json: bool) -> String {
     )
 }
 
-/// All rules that a topic goes by.
+/// Returns all effective rules of a topic.
 fn whole(row: &TopicRow) -> PatternRules {
     let rules = &row.info.rules;
     let rules = RuleLayer {
@@ -237,7 +238,7 @@ fn info_text(row: &TopicRow) -> String {
     text
 }
 
-/// A time in its largest unit, cut off.
+/// Formats a duration in a single unit, rounded down.
 fn about(time: Duration) -> String {
     match time.as_secs() {
         seconds if seconds < 120 => count(seconds, "second"),
@@ -266,7 +267,7 @@ fn millis(age: &Duration) -> Value {
     json!(u64::try_from(age.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Rules as an object.
+/// Converts rules to a JSON object.
 pub fn rules_json(said: &PatternRules) -> Value {
     let rules = &said.rules;
     let mut all = json!({
@@ -286,7 +287,7 @@ pub fn rules_json(said: &PatternRules) -> Value {
     all
 }
 
-/// Rules as [`rules_json`] writes them. Of words that nobody knows the careful one is meant.
+/// Parses the output of [`rules_json`]. An unknown keyword is read as the safer option.
 pub fn rules_of(json: &Value) -> PatternRules {
     let number = |name: &str| json[name].as_u64();
     let time = |name: &str| number(name).map(Duration::from_millis);

@@ -1,4 +1,4 @@
-//! `fanfare verify`: observations of a run, judged by the contract.
+//! `fanfare verify`: checks the recorded observations of a run against the contract.
 
 use fanfare_checker::judge_dir;
 

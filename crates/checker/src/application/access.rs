@@ -1,4 +1,4 @@
-//! Who was logged in at each time, and which topics that user could use.
+//! Tracks which user was logged in at each time, and which topics that user could access.
 
 use std::time::Duration;
 
@@ -32,14 +32,14 @@ impl<T> History<T> {
         }
     }
 
-    /// The index of the change that was current at this time.
+    /// Returns the index of the change that was current at this time.
     fn index(&self, at: Duration) -> usize {
         self.0
             .partition_point(|change| change.at <= at)
             .saturating_sub(1)
     }
 
-    /// The changes that a client could still act on at this time, and all later ones.
+    /// Returns the changes that a client could still act on at this time, and all later ones.
     fn effective_from(&self, at: Duration) -> &[Change<T>] {
         let enforced = |change: &Change<T>| change.enforced.is_some_and(|enforced| enforced <= at);
         &self.0[self.0.iter().rposition(enforced).unwrap_or(0)..]
@@ -55,7 +55,7 @@ pub(super) struct Access {
     newest: Option<(u64, String)>,
     /// When the token function returned for the first time.
     pub(super) first_token: Option<Duration>,
-    /// The code with which the client has to end.
+    /// The error code that the client must close with.
     pub(super) end: Option<&'static str>,
 }
 
@@ -88,7 +88,7 @@ impl Access {
         self.rights.enforce(now, now);
     }
 
-    /// The client has confirmed that it uses a token that it fetched after `began`.
+    /// Records that the client has confirmed the use of a token fetched after `began`.
     pub(super) fn refreshed(&mut self, began: Duration, now: Duration) {
         self.rights.enforce(began, now);
         self.users.enforce(began, now);
@@ -105,26 +105,26 @@ impl Access {
         self.rights.0.iter().any(|rights| allows(rights, topic))
     }
 
-    /// Whether a token that was fetched at `since` or later could lack the topic.
+    /// Returns true if a token fetched at `since` or later could lack access to the topic.
     pub(super) fn denied_since(&self, topic: &str, since: Duration) -> bool {
         let mut later = self.rights.0.iter().skip(self.rights.index(since));
         later.any(|rights| !allows(rights, topic))
     }
 
-    /// The time from which no token in use allows the topic, if that is so now.
+    /// Returns the time since which no token in use allows the topic, or `None` if one still may.
     pub(super) fn locked(&self, topic: &str) -> Option<Duration> {
         let changes = self.rights.0.iter().rev();
         let denying = changes.take_while(|rights| !allows(rights, topic));
         denying.filter_map(|rights| rights.enforced).min()
     }
 
-    /// Whether the client could have learned of a logout at `since` or later.
+    /// Returns true if the client could have learned of a logout at `since` or later.
     pub(super) fn logged_out_since(&self, since: Duration) -> bool {
         let mut later = self.users.effective_from(since).iter().skip(1);
         later.any(|user| user.value.is_empty())
     }
 
-    /// Whether a message that was published at this time may have this author.
+    /// Returns true if a message that was published at this time may have this author.
     pub(super) fn may_author(&self, by: &str, published: Duration) -> bool {
         let mut known = self.users.effective_from(published).iter();
         let current = self.users.index(published);
@@ -133,7 +133,8 @@ impl Access {
             .0
             .get(current)
             .is_some_and(|user| user.value.is_empty());
-        // A message of an anonymous client belongs to nobody, so it may leave after the next login.
+        // A message from an anonymous client has no author yet, so it may be sent after the next
+        // login.
         let next = self.users.0.get(current + 1).filter(|_| anonymous);
         known.any(|user| user.at <= published && user.value == by)
             || next.is_some_and(|user| user.value == by)

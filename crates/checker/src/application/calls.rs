@@ -1,4 +1,5 @@
-//! What each call returned: in time, with a reason for each failure, and true to what the nodes stored.
+//! Checks the result of each call: it must arrive in time, have a reason if it is a failure, and
+//! agree with what the nodes stored.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,13 +10,13 @@ use super::event::{Call, CallKind, Draft, Failure, Outcome, Topic, TopicKind};
 use super::ledger::Ledger;
 use super::report::{Report, Verdict};
 
-/// A library sends a message again for this long while its outcome is unknown.
+/// How long a library retries a message whose outcome is unknown.
 const UNKNOWN: Duration = Duration::from_secs(60);
-/// A library's timer may fire this much before the timeout, measured by another clock.
+/// How much earlier than the timeout a library's timer may fire, because it uses another clock.
 const EARLY: Duration = Duration::from_millis(500);
-/// A library holds this many messages that have no outcome.
+/// The maximum number of messages without an outcome that a library holds.
 const ROOM: usize = 1_000;
-/// These errors say that a request is wrong, so a timeout never explains them.
+/// These errors mean that the request is invalid, so a timeout never explains them.
 const WRONG: [&str; 6] = [
     "payload_too_large",
     "invalid_topic",
@@ -34,7 +35,8 @@ struct Record {
 }
 
 impl Record {
-    /// Its messages with their results. A stream has a result only for its last message.
+    /// Returns the call's messages with their results. A stream has a result only for its last
+    /// message.
     fn outcomes(&self) -> impl Iterator<Item = (&Draft, &Outcome)> {
         let skipped = self.call.drafts.len().saturating_sub(self.results.len());
         self.call.drafts.iter().skip(skipped).zip(&self.results)
@@ -48,7 +50,7 @@ impl Record {
         let plain = timeouts.patience + timeouts.slack;
         // Without any token nothing was sent, so no outcome is unknown.
         let unsent = access.first_token.is_none_or(|at| at > self.began + plain);
-        // The timeout of a message that waits for room begins when it gets some.
+        // The timeout of a message that waits for buffer space starts when it gets the space.
         let chunks = self.call.drafts.chunks(ROOM / 2);
         let sending: Duration = chunks.map(|_| plain + UNKNOWN).sum();
         match self.call.kind {
@@ -125,7 +127,7 @@ impl Calls {
         Some(index)
     }
 
-    /// Passes on what the successful results of a call prove.
+    /// Records what the successful results of a call prove.
     pub(super) fn learn(
         &self,
         index: usize,
@@ -179,7 +181,7 @@ impl Calls {
                     "invalid_topic" => topic.kind == TopicKind::Invalid,
                     "forbidden" | "unauthenticated" => denied,
                     "signed_out" => logged_out,
-                    // A message that is refused after an attempt without a response has this code.
+                    // A message that is rejected after an attempt without a response has this code.
                     "outcome_unknown" => {
                         denied || logged_out || oversized || topic.kind == TopicKind::Invalid
                     }
@@ -294,7 +296,8 @@ impl Calls {
         }
     }
 
-    /// Whether an earlier, valid message of its topic failed without the application knowing it at `began`.
+    /// Returns true if an earlier valid message on the same topic failed, and the application did
+    /// not know that at `began`.
     fn follows_failure(&self, draft: &Draft, began: Duration) -> bool {
         let unseen = self
             .all

@@ -20,7 +20,7 @@ pub enum Event {
     Unsubscribe {
         name: String,
     },
-    /// The handlers that hang return.
+    /// Handlers that were blocked now return.
     Release,
     Ready {
         name: String,
@@ -45,7 +45,7 @@ pub enum Event {
         name: String,
         results: Vec<Outcome>,
     },
-    /// Another program begins to publish this message, without the library.
+    /// Another program starts to publish this message, without the library.
     Sent(Draft),
     /// That program has received the ack.
     Placed {
@@ -69,11 +69,11 @@ pub type Outcome = Result<Option<u64>, Failure>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub code: String,
-    /// The library says that the message was not published.
+    /// True if the library reports that the message was not published.
     pub not_placed: bool,
 }
 
-/// A topic, with what the nodes will make of it.
+/// A topic, and how the nodes treat it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
     pub name: String,
@@ -97,7 +97,7 @@ pub struct Subscribe {
     pub name: String,
     pub topic: Topic,
     pub from: Start,
-    /// Its handler does not return before [`Event::Release`].
+    /// If true, its handler blocks until [`Event::Release`].
     pub hangs: bool,
 }
 
@@ -124,7 +124,7 @@ pub struct Call {
 pub enum CallKind {
     Publish,
     Bulk,
-    /// The messages are written one by one, which takes this long if nothing waits.
+    /// The messages are written one by one, which takes this long without backpressure.
     Stream(Duration),
     Page(Topic),
     Refresh,
@@ -136,7 +136,7 @@ pub struct Draft {
     pub id: String,
     pub topic: Topic,
     pub digest: u64,
-    /// Its payload is above the limit of the nodes.
+    /// True if the payload exceeds the nodes' size limit.
     pub oversized: bool,
 }
 

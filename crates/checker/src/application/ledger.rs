@@ -1,4 +1,4 @@
-//! Every message of a run: who published it when, and where it was seen.
+//! Records every message of a run: its publisher, its send time and where it was seen.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,12 +12,12 @@ use super::report::{Report, Verdict};
 pub(super) struct Entry {
     pub(super) draft: Draft,
     pub(super) sent: Duration,
-    /// It was published through the library.
+    /// True if it was published through the library.
     own: bool,
     pub(super) offset: Option<u64>,
     /// When it was first known to be in its topic.
     known: Option<Duration>,
-    /// The nodes had it at the end of the run.
+    /// True if the nodes had it at the end of the run.
     pub(super) stored: bool,
 }
 
@@ -45,7 +45,7 @@ impl Ledger {
         self.entries.get(id)
     }
 
-    /// Records the offset of a message, which must agree with all that was seen before.
+    /// Records the offset of a message, which must agree with all earlier observations.
     pub(super) fn placed(&mut self, id: &str, offset: u64, now: Duration, report: &mut Report) {
         let Some(entry) = self.entries.get_mut(id) else {
             return report.give(Verdict::Phantom, id, "nobody published it");
@@ -108,14 +108,14 @@ impl Ledger {
         }
     }
 
-    /// The offset that the topic's head had certainly reached at this time.
+    /// Returns a lower bound on the topic's head at this time.
     pub(super) fn head_at_least(&self, topic: &str, at: Duration) -> u64 {
         let mut newest_first = self.of(topic).rev();
         let known = newest_first.find(|(_, entry)| entry.known.is_some_and(|known| known <= at));
         known.map_or(0, |(offset, _)| offset)
     }
 
-    /// The offset that the topic's head had certainly not passed at this time.
+    /// Returns an upper bound on the topic's head at this time.
     pub(super) fn head_at_most(&self, topic: &str, at: Duration) -> u64 {
         let later = self.of(topic).find(|(_, entry)| entry.sent > at);
         later.map_or(u64::MAX, |(offset, _)| offset.saturating_sub(1))

@@ -30,11 +30,11 @@ verdicts! {
     Hole "HOLE";
     /// A subscription received a message from a topic that its user may not read.
     Leak "LEAK";
-    /// The faults are over, and a subscription or a call is still not served.
+    /// The faults are over, and a subscription or a call still makes no progress.
     Stuck "STUCK";
     /// A call did not return within its timeout.
     Late "LATE";
-    /// A valid call failed before its timeout, or for the fault of another one.
+    /// A valid call failed before its timeout, or because of an error in another call.
     Rejected "REJECTED";
     /// The client or a subscription ended without a permanent reason.
     GaveUp "GAVE_UP";
@@ -66,7 +66,7 @@ impl fmt::Display for Violation {
 pub struct Totals(BTreeMap<String, u64>);
 
 impl Totals {
-    /// Counts one more of these.
+    /// Increments the counter `what`.
     pub fn count(&mut self, what: &str) {
         *self.0.entry(what.to_owned()).or_default() += 1;
     }
@@ -78,7 +78,7 @@ impl Totals {
         }
     }
 
-    /// Names something that every run must have exercised, if it is missing.
+    /// Returns the name of something that every run must exercise but this one did not.
     pub fn lacks(&self) -> Option<&'static str> {
         let needed = ["messages delivered", "messages acked", "tokens"];
         needed.into_iter().find(|what| !self.0.contains_key(*what))

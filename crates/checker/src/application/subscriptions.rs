@@ -1,4 +1,4 @@
-//! What each subscription received, compared with what it asked for.
+//! Compares what each subscription received with what it requested.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,19 +17,20 @@ const REVOCATION: Duration = Duration::from_secs(8);
 struct Subscription {
     asked: Subscribe,
     began: Duration,
-    /// It must not take the topic's head for lower than it was at this time.
+    /// The head that it starts from must be at least the topic's head at this time.
     head_as_of: Duration,
     ready: Option<Duration>,
     /// The offset before its first item, and the offset of its last one.
     received: Option<(u64, u64)>,
-    /// The client had more topics than a session may have, while this one waited for its response.
+    /// True if the client exceeded the topic limit of a session while this one was waiting for its
+    /// response.
     crowded: bool,
     unsubscribed: bool,
     done: bool,
 }
 
 impl Subscription {
-    /// The lowest and the highest offset after which it may begin.
+    /// Returns the lowest and the highest offset after which it may start.
     fn start(&self, ledger: &Ledger) -> (u64, u64) {
         let topic = &self.asked.topic;
         let low = ledger.head_at_least(&topic.name, self.head_as_of);
@@ -56,7 +57,8 @@ pub(super) struct Subscriptions {
 
 impl Subscriptions {
     pub(super) fn subscribe(&mut self, asked: Subscribe, slack: Duration, now: Duration) {
-        // A subscription that shares a topic with an earlier one may receive what was already on its way.
+        // A subscription that shares a topic with an earlier one may receive messages that were
+        // already in flight.
         let sharing = self
             .all
             .values()
@@ -158,7 +160,7 @@ impl Subscriptions {
         self.advance(name, from, to, ledger, report);
     }
 
-    /// Takes an item that stands for the offsets after `from`, up to `to`.
+    /// Processes a message or gap that covers the offsets after `from`, up to and including `to`.
     fn advance(&mut self, name: &str, from: u64, to: u64, ledger: &Ledger, report: &mut Report) {
         let Some(one) = self.all.get_mut(name) else {
             return;
@@ -227,7 +229,7 @@ impl Subscriptions {
         }
     }
 
-    /// The subscriptions that still wait for something, and for what.
+    /// Returns the subscriptions that are still waiting, each with what it is waiting for.
     pub(super) fn waiting(&self, access: &Access, ledger: &Ledger) -> Vec<(String, String)> {
         let waits = |one: &Subscription| {
             let topic = &one.asked.topic.name;
@@ -257,7 +259,7 @@ impl Subscriptions {
             .collect()
     }
 
-    /// Verifies that none began too late, which needs the offsets of all messages.
+    /// Verifies that no subscription started too late. This needs the offsets of all messages.
     pub(super) fn finish(&self, ledger: &Ledger, report: &mut Report) {
         for (name, one) in &self.all {
             let (_, high) = one.start(ledger);

@@ -1,4 +1,4 @@
-//! Each verdict is given for the mistake that it names, and not for the correct behavior next to it.
+//! Tests that each verdict is reported for its violation, and not for similar correct behavior.
 
 use super::*;
 

@@ -1,5 +1,5 @@
-//! The publishers' side of the judge: sendings, what they ended with, and the drafts and keys that
-//! took more than one slot (C3, C5, C9, C10, C11).
+//! Checks publishing: attempts, their outcomes, and drafts or keys that occupy more than one slot
+//! (C3, C5, C9, C10, C11).
 
 use super::Judge;
 use crate::drafts::{DraftId, Sending, number};
@@ -7,7 +7,7 @@ use crate::keys::Misuse;
 use crate::observation::{AckLevel, Event, Line, Position, Reached};
 use crate::verdict::Verdict;
 
-/// Codes of a node that is not in a state to take what could be taken.
+/// Error codes that mean that a node is currently unable to accept a valid message.
 const UNABLE: [&str; 6] = [
     "overloaded",
     "storage_full",
@@ -145,7 +145,8 @@ impl Judge {
         }
     }
 
-    /// Drafts in two slots, though sent once, or within the window of their key (C10).
+    /// Reports drafts that are in two slots although they were sent once, or retried within their
+    /// key's deduplication window (C10).
     pub(super) fn doubles(&mut self) {
         for double in self.drafts.doubles().to_vec() {
             let Some(draft) = self.drafts.get(double.draft).cloned() else {
@@ -154,7 +155,7 @@ impl Judge {
             let within = |window| draft.last - draft.first < window;
             let keyed = draft.keyed && self.run.dedup().is_some_and(within);
             let same = double.first.epoch == double.second.epoch;
-            // What is left of a key's window ends with the epoch.
+            // Deduplication does not extend across epochs.
             let once = draft.sendings == 1 && (same || !draft.keyed);
             if once || (keyed && same) {
                 let (topic, report) = self.split(double.topic);

@@ -1,4 +1,5 @@
-//! A good history has no verdict; each of many kinds of damage to it is named, and nothing else.
+//! Tests that a correct history has no verdict, and that each injected anomaly gets exactly its
+//! own.
 
 use super::*;
 use crate::observation::Reached;
@@ -20,7 +21,7 @@ fn a_good_history_has_no_verdict() {
     assert_eq!((report.finals, report.declared_loss), (3, 1), "{report}");
 }
 
-/// What damage a history takes, what it must be called, and how it is done.
+/// A description of an anomaly, its expected verdict, and the function that injects it.
 type Damage = (&'static str, Verdict, fn(&mut History));
 
 const DAMAGES: &[Damage] = &[
@@ -303,7 +304,7 @@ fn every_verdict_is_given_for_some_damage() {
     assert_eq!(given, all);
 }
 
-/// What looks like damage and is none.
+/// A change that looks like an anomaly but is allowed.
 type Explained = (&'static str, fn(&mut History));
 
 #[test]

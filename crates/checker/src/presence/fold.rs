@@ -1,11 +1,12 @@
-//! What a follower knows, and whether the next message fits to that (C28). No clock is involved.
+//! Rebuilds a follower's member list, and checks that each message is consistent with it (C28).
+//! These checks do not depend on time.
 
 use std::collections::BTreeMap;
 
 use super::statement::{Message, Name, Names, Statement};
 use crate::verdict::Verdict;
 
-/// A list, and the changes since.
+/// A member list with all later changes applied.
 #[derive(Debug)]
 pub(super) struct Fold {
     pub(super) members: BTreeMap<Name, Option<Name>>,
@@ -14,7 +15,7 @@ pub(super) struct Fold {
     pub(super) partial: bool,
 }
 
-/// Why a message does not fit, and about whom.
+/// An inconsistency in a message, and the member that it concerns.
 pub(super) struct Misfit {
     pub(super) verdict: Verdict,
     what: &'static str,
@@ -56,7 +57,7 @@ impl Fold {
         (self.count, self.guests, self.partial) = (said.count, said.guests, said.partial);
     }
 
-    /// What is wrong with the message that comes next in the same epoch.
+    /// Checks the next message of the same epoch against this state.
     pub(super) fn misfit(&self, next: &Message) -> Option<Misfit> {
         let said = &next.said;
         match (self.count.is_none(), said.is_settling(), next.is_list) {
@@ -82,7 +83,7 @@ impl Fold {
                 Some(_) => {}
             }
         }
-        // One that is settling removes nobody, whom ever it lacks.
+        // A list that is settling does not remove the members that it omits.
         if !list.is_settling() && list.members.len() != self.members.len() {
             let listed = Self::of(list).members;
             return match self.members.keys().find(|id| !listed.contains_key(id)) {

@@ -1,5 +1,6 @@
-//! The verdicts on one topic: what its leaders said, held against its visits at the time at which
-//! they said it. Where that time is not known exactly, only what is wrong throughout is named.
+//! Checks presence on one topic, by comparing what its leaders reported with the visits at that
+//! time. If the time is only known as an interval, a statement must be wrong throughout it to
+//! count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,35 +13,36 @@ use super::visits::{Duties, GRACE, Visit};
 use crate::observation::Position;
 use crate::verdict::{Report, Verdict};
 
-/// Most time from a join to the lists (C29).
+/// The maximum time from a join until the member is listed (C29).
 const ARRIVAL: u64 = SECOND;
-/// Between two looks at all members of a stream that has only changes.
+/// The interval between checks of all members, in a stream that has only changes.
 const LOOK: u64 = SECOND;
-/// Members of a list that is partial for its size, and not for want of memory.
+/// The number of members in a list that is partial because of its size, not for lack of memory.
 const SAMPLE: usize = 100;
 
-/// All that was seen of one topic.
+/// All observations of one topic.
 #[derive(Debug, Default)]
 pub(super) struct Room {
     pub(super) ids: Names,
     pub(super) data: Names,
     pub(super) visits: Vec<Visit>,
-    /// When a member first said this data.
+    /// When each member first set each value of its data.
     pub(super) data_said: BTreeMap<(Name, Name), u64>,
     pub(super) messages: BTreeMap<Position, Message>,
     pub(super) answers: Vec<Answer>,
-    /// Where gaps end.
+    /// The positions at which gaps end.
     pub(super) gaps: BTreeSet<Position>,
-    /// When followers were attached.
+    /// The intervals in which followers were attached.
     pub(super) followed: Vec<Span>,
 }
 
-/// What is judged, and when it was said.
+/// The statement that is being checked, and the interval in which it was made.
 #[derive(Clone, Copy)]
 struct Saying {
     what: What,
     during: Span,
-    /// The turn that the message before it took, if that was a repeated list of a large topic.
+    /// The extra delay that is allowed if the previous message was a repeated list of a large
+    /// topic, which used up one send interval.
     lost_turn: u64,
 }
 
@@ -53,7 +55,7 @@ impl Saying {
         }
     }
 
-    /// For how long its news may have waited.
+    /// Returns how long the reported changes may have been delayed.
     fn wait(self, count: Option<u64>) -> u64 {
         pause(count) + self.lost_turn
     }
@@ -64,7 +66,7 @@ enum What {
     List(Position),
     Change(Position),
     Answer,
-    /// What followers are left with.
+    /// The state that followers have after the last message.
     Last(Position),
 }
 
@@ -80,7 +82,7 @@ impl fmt::Display for Saying {
     }
 }
 
-/// Between two messages, by how many are here (C32).
+/// Returns the interval between messages for a topic with `count` members (C32).
 fn pause(count: Option<u64>) -> u64 {
     match count.unwrap_or(0) {
         0..=1_000 => 200 * MS,
@@ -123,7 +125,7 @@ impl Hearing<'_> {
         let room = self.room;
         let mut fold: Option<Fold> = None;
         let mut last: Option<(Position, Span)> = None;
-        // When the epoch had begun, and when all members were last looked at.
+        // When the epoch began, and when all members were last checked.
         let (mut begun, mut looked) = (0, 0);
         let mut lost_turn = 0;
         for (at, message) in &room.messages {
@@ -174,7 +176,7 @@ impl Hearing<'_> {
         }
     }
 
-    /// When a message was written; not before `earliest`.
+    /// Returns the interval in which a message was written, which is not before `earliest`.
     fn written(&self, message: &Message, earliest: u64) -> Span {
         let Times {
             troubled, relink, ..
@@ -185,11 +187,11 @@ impl Hearing<'_> {
         if self.times.skewed.touches(by_followers) {
             return by_followers;
         }
-        // Both wall clocks are cut to whole ms.
+        // Both wall clocks are truncated to whole ms.
         Span::new(message.stamped, message.stamped + MS).earlier(MS)
     }
 
-    /// What can be said of a message without those before it.
+    /// Runs the checks that do not depend on earlier messages.
     fn alone(&mut self, at: Position, message: &Message, saying: Saying) {
         let said = &message.said;
         let counts = &mut self.report.presence;
@@ -211,7 +213,7 @@ impl Hearing<'_> {
         }
     }
 
-    /// Those whom it names have joined, with this data, and may still be here.
+    /// Checks that every listed member has joined with this data, and may still be present.
     fn named(&mut self, said: &Statement, saying: Saying) {
         for (id, data) in said.named() {
             let is_said = |data| {
@@ -245,7 +247,7 @@ impl Hearing<'_> {
         }
     }
 
-    /// Since when a member has had to be here, if it has.
+    /// Returns the time since which a member must have been listed, if it must be listed now.
     fn due_since(&self, id: Name, count: Option<u64>, saying: Saying) -> Option<u64> {
         let during = saying.during.earlier(ARRIVAL.max(saying.wait(count)));
         Some(self.duties.members[id.0 as usize].must.around(during)?.from)
@@ -261,7 +263,7 @@ impl Hearing<'_> {
                 });
             }
         }
-        // Until this moment, followers had them.
+        // Followers still had these members until this message.
         for id in &said.left {
             self.may_be_here(*id, said.count, saying);
         }
@@ -277,7 +279,8 @@ impl Hearing<'_> {
         }
     }
 
-    /// `looks`: at each member, which takes long; else only at their number.
+    /// Checks a follower's state. With `looks`, each member is checked, which is slow. Otherwise
+    /// only the counts are.
     fn folded(&mut self, fold: &Fold, looks: bool, saying: Saying) {
         let Some(count) = fold.count else {
             return;
@@ -288,7 +291,7 @@ impl Hearing<'_> {
         if looks && !fold.partial {
             self.nobody_is_missing(|id| fold.members.contains_key(&id), count, saying);
         }
-        // Those of a list were looked at as its names.
+        // The members of a list were already checked with the list itself.
         if looks && !matches!(saying.what, What::List(_)) {
             for id in fold.members.keys() {
                 self.may_be_here(*id, fold.count, saying);
@@ -308,7 +311,8 @@ impl Hearing<'_> {
         }
     }
 
-    /// `named`: how many members it names, if that is all. `lacks`: the leader has left some out.
+    /// Checks the member and guest counts. `named` is the number of listed members if the list is
+    /// complete, and `lacks` is true if the leader omitted some.
     fn counts(&mut self, counts: (u64, u64), named: Option<usize>, lacks: bool, saying: Saying) {
         let (count, guests) = counts;
         let wait = saying.wait(Some(count));
@@ -321,7 +325,8 @@ impl Hearing<'_> {
         if let Some(named) = named {
             of_members = named as u64..=named as u64;
         } else if lacks {
-            // No run is short of memory, and a `partial` without a reason would excuse every absence.
+            // Test runs never run out of memory, and an unexplained `partial` would excuse every
+            // absence.
             let what = "is partial, and no sample";
             return self.give(Verdict::Miscounted, saying, |_| what.to_owned());
         }
@@ -333,8 +338,8 @@ impl Hearing<'_> {
         }
     }
 
-    /// A stream that has stopped too early: what it said last must have been true not long before
-    /// the last follower went.
+    /// Checks that the stream did not stop too early: its final state must have been true shortly
+    /// before the last follower left.
     fn ending(&mut self, fold: &Fold, at: Position, begun: u64) {
         let Times {
             troubled, relink, ..

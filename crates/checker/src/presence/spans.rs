@@ -1,12 +1,12 @@
-//! Stretches of the run's time, in ns, and sets of them.
+//! Intervals of the run's time, in ns, and sets of intervals.
 
-/// A millisecond and a second.
+/// A millisecond and a second, in ns.
 pub(super) const MS: u64 = 1_000_000;
 pub(super) const SECOND: u64 = 1_000 * MS;
-/// The end of what outlives the run. Sums with it do not overflow.
+/// The end time of anything that outlives the run. It is small enough that sums do not overflow.
 pub(super) const NEVER: u64 = u64::MAX / 4;
 
-/// From one moment to another, both included.
+/// A closed interval of time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Span {
     pub(super) from: u64,
@@ -18,13 +18,13 @@ impl Span {
         Self { from, to }
     }
 
-    /// The same, beginning so much earlier.
+    /// Returns this span with its start moved earlier by `by`.
     pub(super) fn earlier(self, by: u64) -> Self {
         Self::new(self.from.saturating_sub(by), self.to)
     }
 }
 
-/// Spans in their order, none of which touches another.
+/// Sorted spans that do not overlap or touch.
 #[derive(Debug, Default)]
 pub(super) struct Spans(Vec<Span>);
 
@@ -48,13 +48,13 @@ impl Spans {
         self.0.iter().copied()
     }
 
-    /// Those that are not over at `t`.
+    /// Returns the spans that have not ended at `t`.
     pub(super) fn since(&self, t: u64) -> impl Iterator<Item = Span> {
         let first = self.0.partition_point(|span| span.to < t);
         self.0[first..].iter().copied()
     }
 
-    /// Those that have begun at `t`, the last one first.
+    /// Returns the spans that have started by `t`, latest first.
     pub(super) fn until(&self, t: u64) -> impl Iterator<Item = Span> {
         let end = self.0.partition_point(|span| span.from <= t);
         self.0[..end].iter().rev().copied()
@@ -65,12 +65,12 @@ impl Spans {
         next.is_some_and(|next| next.from <= span.to)
     }
 
-    /// The one that has all of `span`.
+    /// Returns the span that contains all of `span`.
     pub(super) fn around(&self, span: Span) -> Option<Span> {
         self.until(span.from).next().filter(|it| it.to >= span.to)
     }
 
-    /// What these leave of `span`.
+    /// Returns the parts of `span` that these spans do not cover.
     pub(super) fn gaps(&self, span: Span) -> Vec<Span> {
         let (mut gaps, mut from) = (Vec::new(), span.from);
         for next in self.since(from).take_while(|next| next.from <= span.to) {
@@ -81,7 +81,8 @@ impl Spans {
         gaps
     }
 
-    /// When so much `time` has passed after `t`, if it rests during these.
+    /// Returns when a timer of length `time` that starts at `t` expires, if it pauses during these
+    /// spans.
     pub(super) fn after(&self, mut t: u64, mut time: u64) -> u64 {
         for rest in self.since(t) {
             let free = rest.from.saturating_sub(t);
@@ -93,7 +94,7 @@ impl Spans {
         t + time
     }
 
-    /// The same, backwards.
+    /// Like `after`, but going backwards from `t`.
     pub(super) fn before(&self, mut t: u64, mut time: u64) -> u64 {
         for rest in self.until(t) {
             let free = t.saturating_sub(rest.to);
@@ -106,7 +107,7 @@ impl Spans {
     }
 }
 
-/// Spans that may overlap, to be counted.
+/// Spans that may overlap, stored for counting.
 #[derive(Debug)]
 pub(super) struct Tally {
     begins: Vec<u64>,
@@ -125,12 +126,12 @@ impl FromIterator<Span> for Tally {
 }
 
 impl Tally {
-    /// How many touch `span`.
+    /// Returns the number of spans that overlap `span`.
     pub(super) fn touching(&self, span: Span) -> u64 {
         self.begun_but_not_ended(span.to, span.from)
     }
 
-    /// How many have all of `span`, at least.
+    /// Returns a lower bound on the number of spans that contain all of `span`.
     pub(super) fn around(&self, span: Span) -> u64 {
         self.begun_but_not_ended(span.from, span.to)
     }

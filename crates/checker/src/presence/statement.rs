@@ -1,16 +1,16 @@
-//! What leaders said of one topic, kept small: texts are numbers, and each message is there once,
-//! however many followers received it.
+//! A compact form of what leaders reported about one topic. Strings are interned, and each message
+//! is stored once, however many followers received it.
 
 use std::collections::BTreeMap;
 
 use super::spans::Span;
 use crate::roll::{Named, Roll};
 
-/// An id, or data, by its number among those of a topic.
+/// An interned member ID or data value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Name(pub(super) u32);
 
-/// Texts and their numbers, which begin with 0.
+/// The interned strings of a topic, numbered from 0.
 #[derive(Debug, Default)]
 pub(super) struct Names(BTreeMap<String, Name>);
 
@@ -24,7 +24,7 @@ impl Names {
         name
     }
 
-    /// Slow: for proofs.
+    /// Returns the string for `name`. This is a linear search, meant only for reports.
     pub(super) fn text(&self, name: Name) -> &str {
         let found = self.0.iter().find(|(_, known)| **known == name);
         found.map_or("", |(text, _)| text)
@@ -35,10 +35,10 @@ impl Names {
     }
 }
 
-/// A member's id and data.
+/// A member's ID and data.
 pub(super) type Entry = (Name, Option<Name>);
 
-/// A [`Roll`].
+/// A [`Roll`] with interned strings.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Statement {
     pub(super) count: Option<u64>,
@@ -72,7 +72,7 @@ impl Statement {
         self.count.is_none()
     }
 
-    /// All of whom it says that they are here.
+    /// Returns all members that it reports as present.
     pub(super) fn named(&self) -> impl Iterator<Item = Entry> {
         let all = self.members.iter().chain(&self.joined).chain(&self.updated);
         all.copied()
@@ -84,15 +84,15 @@ impl Statement {
 pub(super) struct Message {
     pub(super) is_list: bool,
     pub(super) said: Statement,
-    /// When it was written, if the leader's wall clock was right.
+    /// When it was written, assuming that the leader's wall clock was correct.
     pub(super) stamped: u64,
-    /// When somebody first had it.
+    /// When any follower first received it.
     pub(super) received: u64,
-    /// The same among those who had subscribed before it was written.
+    /// When it was first received by a follower that had subscribed before it was written.
     pub(super) received_live: Option<u64>,
 }
 
-/// An answer to a question.
+/// The response to a member query.
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) during: Span,

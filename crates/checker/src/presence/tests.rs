@@ -1,4 +1,4 @@
-//! One good afternoon in a chat, and what each kind of damage to it is called.
+//! Tests that inject anomalies into a correct presence history, and expect the matching verdicts.
 
 mod afternoon;
 
@@ -8,14 +8,14 @@ use self::afternoon::{Afternoon, change, list, named, settling};
 use crate::roll::{Parting, Roll, Trouble};
 use crate::verdict::{PresenceCounts, Verdict};
 
-/// What is done to the afternoon.
+/// A change to the history.
 type Deed = fn(&mut Afternoon);
 
 fn left(count: u64, id: &str) -> Roll {
     change(count, &[], &[id])
 }
 
-/// Anna and Ben are here, and a guest. Each row goes on from second 10.
+/// Anna, Ben and a guest are present. Each case continues from second 10.
 const DAMAGES: &[(&str, Verdict, Deed)] = &[
     ("a list has who closed 17 s ago", Verdict::Ghost, |a| {
         a.part(10, "ben", Parting::Closed);
@@ -203,7 +203,7 @@ const DAMAGES: &[(&str, Verdict, Deed)] = &[
     }),
 ];
 
-/// What is close to a damage, and is none.
+/// Cases that resemble an anomaly but are allowed.
 const EXPLAINED: &[(&str, Deed)] = &[
     ("a grace of 15 s", |a| {
         a.part(10, "ben", Parting::Closed);
@@ -303,7 +303,7 @@ fn after(deed: Deed) -> crate::Report {
     afternoon.judged()
 }
 
-/// The verdicts of presence, for the test that no verdict is without a damage.
+/// Returns the presence verdicts, for the test that every verdict has a case.
 pub(crate) fn verdicts_given() -> BTreeSet<Verdict> {
     DAMAGES.iter().map(|(_, verdict, _)| *verdict).collect()
 }
@@ -313,7 +313,7 @@ fn each_damage_is_named_and_nothing_else_is() {
     for (what, verdict, damage) in DAMAGES {
         let report = after(*damage);
         let mut named: Vec<Verdict> = report.verdicts.keys().copied().collect();
-        // Who is reported as gone is missing from then on.
+        // A member that is wrongly reported as gone is also absent from then on.
         named.retain(|named| (*verdict, *named) != (Verdict::Flapped, Verdict::Absent));
         assert_eq!(named, [*verdict], "{what}\n{report}");
     }

@@ -1,4 +1,5 @@
-//! What the troubles of nodes excuse, and when. Nobody says which node leads, so any may.
+//! Computes the intervals in which node faults relax the presence guarantees. The observations do
+//! not record which node is the leader, so any node may be.
 
 use std::collections::BTreeMap;
 
@@ -6,43 +7,44 @@ use super::spans::{MS, NEVER, Span, Spans};
 use crate::roll::Trouble;
 use crate::run::Run;
 
-/// Troubles as they were told.
+/// The recorded fault intervals, by node and kind.
 #[derive(Debug, Default)]
 pub(super) struct Troubles(BTreeMap<(String, Trouble), Vec<Span>>);
 
-/// The times of one node.
+/// The fault intervals of one node.
 #[derive(Debug, Default)]
 pub(super) struct NodeTimes {
-    /// It may not reach a leader.
+    /// When it may be unable to reach a leader.
     pub(super) away: Spans,
-    /// It may end connections before their clients know.
+    /// When it may close connections before their clients notice.
     pub(super) broken: Spans,
-    /// It may not see that a connection has ended.
+    /// When it may not notice that a connection has closed.
     pub(super) stalled: Spans,
 }
 
-/// The times of a run.
+/// The timing bounds and fault intervals of a run.
 #[derive(Debug)]
 pub(super) struct Times {
-    /// See [`Run`], in ns.
+    /// `lag_ms` and `relink_ms` of [`Run`], in ns.
     pub(super) lag: u64,
     pub(super) relink: u64,
     nodes: BTreeMap<String, NodeTimes>,
     well: NodeTimes,
-    /// A shard may have no majority.
+    /// When a shard may have no majority.
     pub(super) resting: Spans,
-    /// That, or a leader may not hear a node that is well: it has just been cut off, or is just back.
+    /// As `resting`, and also when a leader may be out of contact with a healthy node, because it
+    /// has just been cut off or reconnected.
     pub(super) shaky: Spans,
-    /// That, or a leader may hear its majority only now and then.
+    /// As `shaky`, and also when a leader may reach its majority only intermittently.
     pub(super) unsure: Spans,
-    /// Some node may not reach a leader, or hold one up.
+    /// When some node may be unable to reach a leader, or may delay one.
     pub(super) troubled: Spans,
-    /// Some wall clock is wrong.
+    /// When some wall clock is wrong.
     pub(super) skewed: Spans,
 }
 
 impl Troubles {
-    /// The first `over` ends a trouble, however often it has begun.
+    /// Records the start or end of a fault. The first `over` ends it, however often it was started.
     pub(super) fn see(&mut self, t: u64, node: &str, what: Trouble, over: bool) {
         let spans = self.0.entry((node.to_owned(), what)).or_default();
         match (spans.last_mut().filter(|last| last.to == NEVER), over) {
@@ -52,7 +54,7 @@ impl Troubles {
         }
     }
 
-    /// Those of these kinds, of one node or of all.
+    /// Returns the intervals of these kinds of fault, for one node or for all.
     fn of(&self, node: Option<&str>, kinds: &[Trouble]) -> impl Iterator<Item = Span> {
         let rows = self.0.iter().filter(move |((name, what), _)| {
             node.is_none_or(|node| node == name) && kinds.contains(what)
@@ -104,7 +106,7 @@ impl Times {
     }
 }
 
-/// When at least so many of the spans last.
+/// Returns the intervals in which at least `so_many` of the spans overlap.
 fn at_once(spans: impl Iterator<Item = Span>, so_many: usize) -> Spans {
     let steps = spans.flat_map(|span| [(span.from, false), (span.to, true)]);
     let mut steps: Vec<(u64, bool)> = steps.collect();

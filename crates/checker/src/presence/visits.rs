@@ -1,20 +1,20 @@
-//! What the visits of one topic oblige a leader to: when it must have each member (C29, C30), and
-//! when it may (C31). Between the two, either is right.
+//! Derives from the visits of one topic when a leader must list each member (C29, C30), and when it
+//! may (C31). Between those bounds, both are correct.
 
 use super::spans::{MS, NEVER, SECOND, Span, Spans, Tally};
 use super::statement::Name;
 use super::troubles::Times;
 use crate::roll::Parting;
 
-/// For how long a member stays whose last connection has ended (C30).
+/// How long a member stays listed after its last connection has ended (C30).
 pub(super) const GRACE: u64 = 15 * SECOND;
-/// How much longer, if a node dies meanwhile (C31).
+/// How much longer it may stay if a node dies in the meantime (C31).
 const DEATH: u64 = 20 * SECOND;
 
-/// One connection, or one poll, in one topic.
+/// The membership of one connection or poll in one topic.
 #[derive(Debug)]
 pub(super) struct Visit {
-    /// `None`: a guest.
+    /// `None` for a guest.
     pub(super) member: Option<Name>,
     pub(super) node: String,
     pub(super) asked: u64,
@@ -23,25 +23,25 @@ pub(super) struct Visit {
     pub(super) parted: Option<(u64, Parting)>,
 }
 
-/// See the module.
+/// When each member of a topic must be listed, and when it may be.
 #[derive(Debug)]
 pub(super) struct Duties {
-    /// By the member's name.
+    /// Indexed by the member's interned ID.
     pub(super) members: Vec<Duty>,
     pub(super) all_members: Bounds,
     pub(super) guests: Bounds,
-    /// Times that a member without a connection was back within its grace.
+    /// How often a disconnected member returned within its grace period.
     pub(super) returns: u64,
 }
 
-/// When a leader must have one member, and when it may.
+/// When a leader must list one member, and when it may.
 #[derive(Debug)]
 pub(super) struct Duty {
     pub(super) must: Spans,
     pub(super) may: Spans,
 }
 
-/// The same for many, to count them.
+/// The same intervals for many members, for counting.
 #[derive(Debug)]
 pub(super) struct Bounds {
     pub(super) must: Tally,
@@ -52,22 +52,22 @@ fn ns(ms: u64) -> u64 {
     ms.min(u32::MAX.into()) * MS
 }
 
-/// A time in which one visit keeps its member in the lists.
+/// An interval in which one visit keeps its member listed.
 struct Hold {
     span: Span,
-    /// When the leader hears of the visit, if its connection may have ended by then. Its grace then keeps a member that
-    /// is listed, and brings nobody back.
+    /// When the leader learns of the visit, if the connection may have ended by then. In that case
+    /// the grace period keeps a member that is already listed, but does not add one.
     heard_late: Option<Span>,
 }
 
 impl Visit {
-    /// When its client ended it, or saw it end.
+    /// Returns when its client ended it, or saw it end.
     fn end(&self) -> u64 {
         let parted = self.parted.map(|(t, _)| t);
         self.leaves.or(parted).unwrap_or(NEVER)
     }
 
-    /// When it may keep its member in the lists.
+    /// Returns the interval in which it may keep its member listed.
     fn may(&self, times: &Times) -> Span {
         let Some((parted, how)) = self.parted else {
             return Span::new(self.asked, NEVER);
@@ -90,8 +90,8 @@ impl Visit {
         Span::new(self.asked, gone)
     }
 
-    /// When it keeps its member in the lists. `leaves`: when some `leave` of that member may arrive,
-    /// which ends all its graces.
+    /// Returns the intervals in which it must keep its member listed. `leaves` holds the times at
+    /// which a `leave` from that member may arrive, which ends all of its grace periods.
     fn must(&self, times: &Times, leaves: &Spans) -> Vec<Hold> {
         let Some(joined) = self.joined else {
             return Vec::new();
@@ -99,7 +99,7 @@ impl Visit {
         let node = times.node(&self.node);
         let broken = node.broken.since(self.asked).next();
         let broken = broken.map_or(NEVER, |broken| broken.from);
-        // A poll is like a connection whose grace ends with its `stay`.
+        // A poll is like a connection whose grace period ends with its `stay`.
         let (end, is_poll) = match self.parted {
             Some((t, Parting::Polled { stay_ms })) => (t + ns(stay_ms).saturating_sub(GRACE), true),
             _ => (self.end(), false),
@@ -127,7 +127,8 @@ impl Visit {
         node.away.gaps(known).into_iter().filter_map(held).collect()
     }
 
-    /// The same for a guest, who has no grace, and so is lost with any link.
+    /// Returns the intervals in which a guest must be counted. A guest has no grace period, so any
+    /// lost link may drop it.
     fn must_count(&self, times: &Times) -> Vec<Span> {
         let node = times.node(&self.node);
         let broken = node.broken.since(self.asked).next();
@@ -141,7 +142,7 @@ impl Visit {
 }
 
 impl Duties {
-    /// `names`: how many ids the topic has.
+    /// Computes the intervals. `names` is the number of member IDs in the topic.
     pub(super) fn of(visits: &[Visit], names: usize, times: &Times) -> Self {
         let mut by_name: Vec<Vec<&Visit>> = vec![Vec::new(); names];
         let mut guests = Vec::new();

@@ -1,4 +1,4 @@
-//! Made-up runs: a good one has no verdict, and each kind of damage to it is named.
+//! Tests with synthetic runs: a correct one has no verdict, and each anomaly is detected.
 
 use super::*;
 
@@ -8,7 +8,7 @@ fn at(offset: u64) -> Position {
     Position { epoch: 7, offset }
 }
 
-/// One topic, and alice, who was attached at its beginning.
+/// One topic and its subscriber alice, who was attached from the start.
 struct Run {
     watch: Watch,
     alice: Reading,
@@ -35,7 +35,7 @@ impl Run {
             .attached(NEWS, "alice", reading, answer, from, Some(at(head)));
     }
 
-    /// Draft `n` is acked at slot `n`.
+    /// Acks each draft `n` at slot `n`.
     fn ack(&self, offsets: std::ops::RangeInclusive<u64>) {
         offsets.for_each(|n| self.watch.acked(NEWS, at(n), 100 + n));
     }
@@ -51,7 +51,7 @@ impl Run {
         self.attach("recovered", Some(from), head);
     }
 
-    /// Verdicts after the end, each with its count.
+    /// Ends the run, and returns each verdict with its count.
     fn end(self) -> Vec<(Verdict, u64)> {
         self.watch.finish(NEWS, "alice", &self.alice);
         let report = self.watch.report();
@@ -67,7 +67,7 @@ fn a_subscriber_that_gets_everything_over_two_sessions_is_well_served() {
     let mut run = Run::begin();
     run.ack(1..=6);
     (1..=4).for_each(|n| run.get(n));
-    // The cursor it presents is older than what it processed: what comes again is no fault.
+    // The cursor is older than the processed position, so the repeated messages are allowed.
     run.resume(2, 6);
     (3..=6).for_each(|n| run.get(n));
     assert_eq!(run.end(), []);
@@ -157,7 +157,7 @@ fn memory_is_a_window_of_the_newest_slots() {
         (state.slots.len(), state.drafts.len())
     };
     assert_eq!((slots, drafts), (16, 16));
-    // An old slot is not compared any more, a new one is.
+    // An old slot is no longer compared, but a new one is.
     let strange = Some(5);
     (1..=999).for_each(|n| run.get(n));
     run.watch

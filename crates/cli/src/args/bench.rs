@@ -1,4 +1,4 @@
-//! The flags of `fanfare bench`.
+//! Arguments of `fanfare bench`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use clap::Args as Group;
 
 use super::{Reach, Rules, duration};
 
-/// Run a load test, and check every message that is delivered.
+/// Run a load test and verify every delivery.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -17,7 +17,7 @@ Examples:
   # Fan-out: each message goes to 1,000 subscribers
   fanfare bench --topics 1 --subscribers 1000 --transport ws --rate 500
 
-  # As fast as possible, with 256 unacknowledged messages at once
+  # As fast as possible, with 256 unacknowledged messages in flight
   fanfare bench --in-flight 256 --subscribers 0 --topics 200
 
   # Two nodes; each subscriber reconnects about every 5 seconds
@@ -26,30 +26,33 @@ Examples:
 
   fanfare bench --via http,ws --payload 100-4k --json
 
-Latency is measured from the time at which a message should have been sent. docs/bench.md explains the \
-results.
+Latency is measured from the time at which a message was scheduled to be sent. docs/bench.md \
+explains the results.
 
-Ctrl-C stops the load and prints the results; press it again to quit at once.
+Ctrl-C stops the load and prints the results; press it again to exit immediately.
 
-Exit codes: 0 all is well, 1 messages were lost, repeated or reordered, or a client gave up, 2 wrong usage, \
-3 no node could be reached, 4 a node refused, 130 interrupted.")]
+Exit codes: 0 success, 1 messages were lost, duplicated or reordered, or a client failed, 2 \
+invalid usage, 3 no node could be reached, 4 a node rejected a request, 130 interrupted.")]
 pub struct Bench {
     /// Duration of the measurement, in seconds.
     #[arg(long, default_value_t = 10)]
     pub seconds: u64,
-    /// Duration of the warm-up, in seconds: deliveries are checked, but not timed.
+    /// Duration of the warm-up, in seconds. Its deliveries are verified but not timed.
     #[arg(long, default_value_t = 3)]
     pub warmup: u64,
-    /// Messages per second, by all publishers together, however fast they are acknowledged [default: 1000].
+    /// Total messages per second across all publishers, regardless of how fast they are
+    /// acknowledged [default: 1000].
     #[arg(long, conflicts_with = "in_flight")]
     pub rate: Option<f64>,
-    /// Instead of a fixed rate: this many unacknowledged messages at once, by all publishers together.
+    /// Instead of a fixed rate, keep this many unacknowledged messages in flight across all
+    /// publishers.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub in_flight: Option<u16>,
     /// Number of publishers, each with its own connection.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     pub publishers: u16,
-    /// How they publish, separated by commas: grpc (streaming), http (one request at a time), ws.
+    /// Publisher transports, separated by commas: grpc (streaming), http (one request at a time),
+    /// ws.
     #[arg(long, default_value = "grpc", value_delimiter = ',', value_parser = ["grpc", "http", "ws"])]
     pub via: Vec<String>,
     /// Number of topics.
@@ -58,35 +61,37 @@ pub struct Bench {
     /// Number of subscribers, spread evenly over topics, transports and nodes.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(..=1_000_000))]
     pub subscribers: u32,
-    /// Number of topics for each subscriber.
+    /// Number of topics per subscriber.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=100))]
     pub topics_each: u8,
-    /// How they receive, separated by commas: ws, sse, longpoll, tail, grpc, poll (short polling).
+    /// Subscriber transports, separated by commas: ws, sse, longpoll, tail, grpc, poll (short
+    /// polling).
     #[arg(
         long,
         default_value = "ws,sse,longpoll,tail,grpc",
         value_delimiter = ','
     )]
     pub transport: Vec<String>,
-    /// Interval of short polling.
+    /// Interval between short polls.
     #[arg(long, default_value = "1s", value_parser = duration)]
     pub poll_every: Duration,
-    /// Message size in bytes, or a range: 128, 100-4k.
+    /// Message size in bytes, or a range of sizes, such as 128 or 100-4k.
     #[arg(long, default_value = "128", value_parser = sizes)]
     pub payload: (usize, usize),
-    /// Each subscriber drops its connection about this often, and resumes on the next node and transport.
+    /// Disconnect each subscriber about this often. It resumes on the next node and transport.
     #[arg(long, value_parser = duration)]
     pub drop_every: Option<Duration>,
-    /// At the end, wait this long for missing messages before they count as lost.
+    /// How long to wait for missing messages at the end before counting them as lost.
     #[arg(long, default_value = "30s", value_parser = duration)]
     pub settle: Duration,
-    /// Process ID of a node on this machine, to measure its CPU time and memory; may be repeated.
+    /// Process ID of a local node whose CPU time and memory are measured. Can be repeated.
     #[arg(long, value_delimiter = ' ')]
     pub server_pid: Vec<u32>,
-    /// Also measure this machine's limits, before and after: the time of a loopback send and of an fdatasync.
+    /// Also measure this machine's baseline before and after the run: the time of a loopback send
+    /// and of an fdatasync.
     #[arg(long)]
     pub limits: bool,
-    /// Directory on the disk to measure.
+    /// With --limits: a directory on the disk to measure.
     #[arg(long, default_value = ".", requires = "limits")]
     pub limits_dir: PathBuf,
     /// Prefix of the topic names.
@@ -107,7 +112,7 @@ pub struct Bench {
     pub reach: Reach,
 }
 
-/// `128` or `100-4k`: bytes, with `k` for 1,024.
+/// Parses a size such as `128` or a range such as `100-4k`, in bytes. `k` means 1,024.
 fn sizes(raw: &str) -> Result<(usize, usize), String> {
     let one = |text: &str| -> Result<usize, String> {
         let (digits, unit) = match text.strip_suffix(['k', 'K']) {

@@ -1,4 +1,4 @@
-//! What can be typed after `fanfare cluster`.
+//! Arguments of `fanfare cluster`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -28,16 +28,17 @@ pub enum ClusterCommand {
     Cert(Cert),
 }
 
-/// Create the cluster, once. All nodes in `seeds` must be running.
+/// Initialize a new cluster. Run this once, while all nodes in `seeds` are running.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   fanfare cluster init --ops http://127.0.0.1:9100 --shards 64
-  fanfare cluster init --wait 2m    # for a script that may run twice
+  fanfare cluster init --wait 2m    # idempotent, for scripts
 
-The number of shards can never be changed: 64 suits 32 to 64 busy nodes, 16 suits a small cluster.")]
+The number of shards cannot be changed later. Use 64 for 32 to 64 busy nodes, or 16 for a small \
+cluster.")]
 pub struct Init {
-    /// Admin address of one node.
+    /// Admin address of any node.
     #[arg(long, env = "FANFARE_OPS", default_value = "http://127.0.0.1:9100")]
     pub ops: String,
     #[command(flatten)]
@@ -45,7 +46,7 @@ pub struct Init {
     /// Number of shards, 1 to 1024.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub shards: u32,
-    /// Keep trying for this long, such as 90s or 5m, until the node is ready. Succeeds as well if the
+    /// Retry for up to this long, such as 90s or 5m, until the node is ready. Also succeeds if the
     /// cluster already exists.
     #[arg(long, value_parser = duration, value_name = "TIME")]
     pub wait: Option<Duration>,
@@ -54,14 +55,14 @@ pub struct Init {
     pub json: bool,
 }
 
-/// Finish an upgrade: raise the cluster's feature level.
+/// Finalize an upgrade by raising the cluster's feature level.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Example:
   fanfare cluster upgrade
 
-Run this after every node has been restarted with the new release. Until then you can still go back to the \
-old one; afterwards it will no longer start.")]
+Run this after every node has been restarted with the new release. Until then you can roll back; \
+afterwards the old release will no longer start.")]
 pub struct Upgrade {
     /// Do not ask for confirmation.
     #[arg(long)]
@@ -74,26 +75,29 @@ pub struct Upgrade {
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
-  fanfare cluster repair 12    # show what is left of shard 12, change nothing
+  fanfare cluster repair 12    # dry run: show the surviving replicas
   fanfare cluster repair metadata --lost n2,n3 --accept-data-loss
   fanfare cluster repair all --lost n2,n3 --accept-data-loss --wait 5m
 
-If the missing nodes still have their data, start them instead: nothing is lost.
+If the missing nodes still have their data, restart them instead, so that nothing is lost.
 
-If two disks of three are destroyed, recover the metadata first, then all shards, then replace the lost \
-nodes. Each one continues from the best copy that is left.")]
+If two of three disks are destroyed, recover the metadata first, then all shards, then replace \
+the lost nodes. The metadata and each shard are recovered from their most up-to-date surviving \
+replica.")]
 pub struct Repair {
     /// Shard number, `all` for every shard without a leader, or `metadata`.
     #[arg(value_name = "SHARD", value_parser = repair_target)]
     pub target: RepairTarget,
-    /// Continue without the messages that only the lost replicas had. Subscribers get a gap `data_loss`.
+    /// Accept the loss of messages that only the lost replicas had. Subscribers receive a
+    /// `data_loss` gap.
     #[arg(long)]
     pub accept_data_loss: bool,
-    /// Nodes (names or IDs, separated by commas) that will never return with their data. If one does, it
-    /// is turned away.
+    /// Nodes whose data is permanently lost (names or IDs, separated by commas). If one of them
+    /// returns, it is rejected.
     #[arg(long, value_delimiter = ',', value_name = "NODES")]
     pub lost: Vec<String>,
-    /// Keep trying for this long, such as 90s or 5m; with `all`, until every shard has a leader.
+    /// Retry for up to this long, such as 90s or 5m. With `all`, wait until every shard has a
+    /// leader.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub wait: Option<Duration>,
     #[command(flatten)]
@@ -103,7 +107,7 @@ pub struct Repair {
     pub json: bool,
 }
 
-/// What is to be repaired.
+/// The replication groups to repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RepairTarget {
     Metadata,
@@ -130,22 +134,22 @@ Examples:
   fanfare cluster cert --cluster prod n4 --host n4.example,192.0.2.4 --dir certs
   fanfare cluster cert --cluster prod n1 --renew --dir certs
 
-Writes NODE.pem and NODE.key for each node, and the first time also ca.pem and ca.key. Nodes and clients \
-need ca.pem. Keep ca.key secret: whoever has it can add nodes to the cluster.
+Writes NODE.pem and NODE.key for each node. The first run also creates ca.pem and ca.key. Nodes \
+and clients need ca.pem. Keep ca.key secret: anyone who has it can add nodes to the cluster.
 
-Nodes pick up new files within a minute.")]
+Nodes reload changed files within a minute.")]
 pub struct Cert {
-    /// Node names, as `name` in their configuration.
+    /// Node names, matching `name` in each node's configuration.
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
-    /// Name of the cluster, as `cluster` in their configuration.
+    /// Cluster name, matching `cluster` in the nodes' configuration.
     #[arg(long)]
     pub cluster: String,
-    /// Directory of the files.
+    /// Directory for the certificates and keys.
     #[arg(long, default_value = ".")]
     pub dir: PathBuf,
-    /// Other host names and IP addresses that clients use for these nodes, separated by commas. The node's name
-    /// and `localhost` are always included.
+    /// Additional host names and IP addresses that clients use for these nodes, separated by
+    /// commas. The node's name and `localhost` are always included.
     #[arg(long, value_delimiter = ',')]
     pub host: Vec<String>,
     /// How long the certificates are valid.
@@ -159,7 +163,7 @@ pub struct Cert {
     pub json: bool,
 }
 
-/// Show nodes, shards, leaders and replicas that are behind.
+/// Show nodes, shards, leaders and replication lag.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -169,11 +173,11 @@ Examples:
 pub struct Status {
     #[command(flatten)]
     pub reach: Reach,
-    /// Show it again after each change, until interrupted.
+    /// Print the status again after each change, until interrupted.
     #[arg(long)]
     pub watch: bool,
-    /// Wait until it is safe to stop any one node, and say what is missing until then. Exit code 1 if that
-    /// takes longer than TIME, such as 90s.
+    /// Wait until the cluster is healthy enough to stop any one node, and print what it is waiting
+    /// for. Exits with code 1 after TIME, such as 90s.
     #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with = "watch")]
     pub wait: Option<Duration>,
     /// Include removed nodes.
@@ -191,22 +195,22 @@ Examples:
   fanfare cluster shards
   fanfare cluster shards --node n1 --json")]
 pub struct Shards {
-    /// Only shards with a replica on this node (name or ID).
+    /// Show only shards with a replica on this node (name or ID).
     #[arg(long)]
     pub node: Option<String>,
     #[command(flatten)]
     pub asked: Asked,
 }
 
-/// Move leadership and clients away from a node, before you stop it.
+/// Move shard leadership and clients off a node before you stop it.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   fanfare cluster drain n2
   fanfare cluster drain n2 --timeout 5m --json
 
-The node keeps its data, and serves clients again after a restart. The command is refused if a shard would \
-lose its majority without the node.
+The node keeps its data, and serves clients again after a restart. The command fails if a shard \
+would lose its majority without the node.
 
 If you interrupt the command, the drain continues. Run it again to see the progress.")]
 pub struct Drain {
@@ -216,7 +220,7 @@ pub struct Drain {
     pub wait: Wait,
 }
 
-/// Remove a node for good, after moving its replicas to other nodes.
+/// Permanently remove a node, after moving its replicas to other nodes.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -225,19 +229,21 @@ Examples:
   fanfare cluster remove n2 --stay              # cancel the removal
   fanfare cluster remove n2 --fewer-replicas    # now, without moving replicas
 
-This also works for a node that is down. It is refused if the other nodes cannot hold all replicas, or if a \
-shard has no majority.
+This also works for a node that is down. The command fails if the other nodes cannot hold all \
+replicas, or if a shard has no majority.
 
-A removed node shuts down by itself. Its name can be used again by a node with an empty data directory.
+A removed node shuts down automatically. Its name can be reused by a node with an empty data \
+directory.
 
 If you interrupt the command, the removal continues. Run it again to see the progress.")]
 pub struct Remove {
     /// Node name or ID.
     pub node: String,
-    /// Remove it now. Its shards have fewer replicas until there are enough nodes again.
+    /// Remove the node immediately. Its shards have fewer replicas until there are enough nodes
+    /// again.
     #[arg(long, conflicts_with = "stay")]
     pub fewer_replicas: bool,
-    /// Cancel a removal that has not finished. Replicas that have moved stay where they are.
+    /// Cancel a removal that is in progress. Replicas that have already moved are not moved back.
     #[arg(long)]
     pub stay: bool,
     /// Do not ask for confirmation.
@@ -247,16 +253,17 @@ pub struct Remove {
     pub wait: Wait,
 }
 
-/// Replace a node, such as one that has lost its data, by a new one.
+/// Replace a node with a new one, for example after it has lost its data.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Example, after n2 has lost its disk. On the new machine, with the usual flags:
   fanfare serve --name n4 --data /new/disk --seeds n1:7070,n3:7070 …
 
-Then, anywhere:
+Then, from any machine:
   fanfare cluster replace n2 n4
 
-All replicas of the old node are rebuilt, on the new node where possible. The old node is then removed for good.
+All replicas of the old node are rebuilt, on the new node where possible. The old node is then \
+removed permanently.
 
 If you interrupt the command, the replacement continues. Run it again to see the progress.")]
 pub struct Replace {
@@ -271,7 +278,7 @@ pub struct Replace {
     pub wait: Wait,
 }
 
-/// Move the leadership of a shard to another replica.
+/// Transfer the leadership of a shard to another replica.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Example:
@@ -279,19 +286,19 @@ Example:
 pub struct Transfer {
     /// Shard number.
     pub shard: u32,
-    /// Node with a replica of the shard: name or ID.
+    /// The new leader (name or ID), which must have a replica of the shard.
     pub node: String,
     #[command(flatten)]
     pub wait: Wait,
 }
 
-/// How long a command that takes time is waited for, and what is shown.
+/// Flags of the commands that wait for a long-running cluster change.
 #[derive(Clone, Debug, Group)]
 pub struct Wait {
-    /// How long to wait, such as 90s or 1h. The change itself continues after that.
+    /// How long to wait, such as 90s or 1h. The operation continues in the cluster after a timeout.
     #[arg(long, default_value = "30m", value_parser = duration)]
     pub timeout: Duration,
-    /// Return at once, without waiting until it is done.
+    /// Return immediately instead of waiting for the operation to finish.
     #[arg(long)]
     pub no_wait: bool,
     /// Print JSON, one line per step.

@@ -1,5 +1,5 @@
-//! What can be typed to understand something: codes, configurations, data directories, what lies
-//! between here and an edge, whether a node is ready, what a run's clients observed.
+//! Arguments of the diagnostic and informational commands: `errors`, `config`, `doctor`,
+//! `completions`, `man`, `health` and `verify`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use clap::{Args as Group, Subcommand};
 
 use super::{NodeFlags, Trust, duration};
 
-/// Explain an error code: what it means and what to do.
+/// Explain an error code and how to handle it.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -17,9 +17,9 @@ Examples:
   fanfare errors 4501         # an HTTP status or a WebSocket close code
   fanfare errors --json
 
-Nodes answer the same at GET /v1/errors/CODE.")]
+Nodes serve the same information at GET /v1/errors/CODE.")]
 pub struct Errors {
-    /// A code such as `no_quorum`, or a number such as 503 or 4501.
+    /// An error code such as `no_quorum`, or a status or close code such as 503 or 4501.
     pub code: Option<String>,
     /// Print JSON, one line per code.
     #[arg(long)]
@@ -39,7 +39,7 @@ pub enum ConfigCommand {
     Print(ConfigPrint),
 }
 
-/// Find mistakes in a node's configuration.
+/// Validate a node's configuration.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -47,15 +47,16 @@ Examples:
   fanfare config check node.toml --no-env           # ignore the environment
   fanfare config check node.toml --insecure-open    # with flags for `serve`
 
-The configuration is read as `fanfare serve` does: flags override environment variables, which override \
-the file.
+The configuration is loaded as by `fanfare serve`: flags override environment variables, which \
+override the file.
 
-Exit codes: 0 it is valid, 2 it has mistakes; all of them are listed, each with its place.")]
+Exit codes: 0 the configuration is valid, 2 it has errors. Every error is listed with its \
+location.")]
 pub struct ConfigCheck {
     /// Configuration file (TOML).
     #[arg(required_unless_present = "config")]
     pub file: Option<PathBuf>,
-    /// The same, written as for `fanfare serve`.
+    /// Alternative to the FILE argument, as in `fanfare serve`.
     #[arg(long, value_name = "FILE", conflicts_with = "file")]
     pub config: Option<PathBuf>,
     /// Ignore environment variables, such as FANFARE_EDGE__LISTEN.
@@ -68,7 +69,7 @@ pub struct ConfigCheck {
     pub flags: NodeFlags,
 }
 
-/// Print a node's whole configuration, and where each value comes from.
+/// Print a node's effective configuration and the source of each value.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -76,14 +77,14 @@ Examples:
   fanfare config print node.toml --set      # only what is set
   fanfare config print node.toml --edge 0.0.0.0:80 --json
 
-Secrets are hidden. If the configuration has mistakes, they are listed and the exit code is 2.")]
+Secrets are hidden. If the configuration has errors, they are listed and the exit code is 2.")]
 pub struct ConfigPrint {
     /// Configuration file (TOML).
     pub file: Option<PathBuf>,
-    /// The same, written as for `fanfare serve`.
+    /// Alternative to the FILE argument, as in `fanfare serve`.
     #[arg(long, value_name = "FILE", conflicts_with = "file")]
     pub config: Option<PathBuf>,
-    /// Only keys that are set.
+    /// Print only keys that are set explicitly.
     #[arg(long)]
     pub set: bool,
     /// Ignore environment variables, such as FANFARE_EDGE__LISTEN.
@@ -96,23 +97,24 @@ pub struct ConfigPrint {
     pub flags: NodeFlags,
 }
 
-/// Diagnose the connection to a node, or the data of a stopped one.
+/// Diagnose the connection to a node, or the data directory of a stopped node.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   fanfare doctor http://push.example:80
-  fanfare doctor http://push.example:80 --patience 70s    # and idle timeouts
+  fanfare doctor http://push.example:80 --patience 70s    # test idle timeouts
   fanfare doctor http://127.0.0.1:8080 --grpc http://127.0.0.1:9090 --json
   fanfare doctor https://localhost:8443 --ca ca.pem
   fanfare doctor /var/lib/fanfare
   fanfare doctor ./data --json
 
-With a URL, it publishes a message to a topic of its own and tries every transport, through any proxy in \
-between: WebSocket, SSE, NDJSON, long and short polling, and gRPC if --grpc is given. For each problem it \
-says what to change in nginx, HAProxy or Caddy. If the proxy needs a path, put it in the URL.
+With a URL, the command publishes to a test topic and checks every transport, through any proxy \
+in between: WebSocket, SSE, NDJSON, long and short polling, and gRPC if --grpc is set. For each \
+problem, it suggests a fix for nginx, HAProxy or Caddy. If the proxy uses a path prefix, include \
+it in the URL.
 
-Exit codes: 0 no problems, 1 problems found, 2 wrong usage, or the directory cannot be read or is in use by \
-a running node, 3 the URL does not reach a node.")]
+Exit codes: 0 no problems, 1 problems found, 2 invalid usage, or the directory is unreadable or \
+in use by a running node, 3 no node is reachable at the URL.")]
 pub struct Doctor {
     /// URL of a node or of the proxy in front of it, or the data directory of a stopped node.
     #[arg(value_name = "URL|DIR")]
@@ -126,11 +128,11 @@ pub struct Doctor {
     /// With a URL: topic for the test messages.
     #[arg(long, default_value = "fanfare-doctor")]
     pub topic: String,
-    /// With a URL: keep idle connections open for this long, such as 70s. Many proxies close them after 30
-    /// to 60 s.
+    /// With a URL: test for idle timeouts by keeping connections open for this long, such as 70s.
+    /// Many proxies close idle connections after 30 to 60 s.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub patience: Option<Duration>,
-    /// With a URL: a message that takes longer than this is late.
+    /// With a URL: report messages that take longer than this as late.
     #[arg(long, value_name = "TIME", default_value = "3s", value_parser = duration)]
     pub within: Duration,
     #[command(flatten)]
@@ -145,17 +147,17 @@ Examples:
   fanfare completions zsh > ~/.zfunc/_fanfare
   fanfare completions fish > ~/.config/fish/completions/fanfare.fish")]
 pub struct Completions {
-    /// The shell.
+    /// Shell to generate the script for.
     pub shell: clap_complete::Shell,
 }
 
-/// Write man pages, one for each command, for packaging.
+/// Generate a man page for each command, for packaging.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Example:
   fanfare man /usr/local/share/man/man1")]
 pub struct Man {
-    /// An existing directory.
+    /// Output directory, which must exist.
     pub dir: PathBuf,
 }
 
@@ -164,22 +166,22 @@ pub struct Man {
 #[command(after_help = "\
 Examples:
   fanfare health
-  fanfare health --live       # only whether it is running
+  fanfare health --live       # liveness only
   fanfare health --wait 1m    # wait until it is ready
 
-Made for container health checks and scripts: it needs no curl.
+Intended for container health checks and scripts, where curl may not be available.
 
-Exit codes: 0 ready, 1 not ready (the reason is printed), 3 no answer.")]
+Exit codes: 0 ready, 1 not ready (the reason is printed), 3 no response.")]
 pub struct Health {
     /// Admin address of the node.
     #[arg(long, env = "FANFARE_OPS", default_value = "http://127.0.0.1:9100")]
     pub ops: String,
     #[command(flatten)]
     pub trust: Trust,
-    /// Only check that the node is running, not that it is ready.
+    /// Check only liveness (the node is running), not readiness.
     #[arg(long)]
     pub live: bool,
-    /// Keep trying for this long, such as 90s or 5m.
+    /// Retry for up to this long, such as 90s or 5m.
     #[arg(long, value_parser = duration, value_name = "TIME")]
     pub wait: Option<Duration>,
     /// Print JSON.
@@ -187,7 +189,7 @@ pub struct Health {
     pub json: bool,
 }
 
-/// Check the recorded results of a test run for lost, repeated or reordered messages.
+/// Check a recorded test run for lost, duplicated or reordered messages.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -195,14 +197,14 @@ Examples:
   fanfare verify ./run
   fanfare verify ./run --json | jq .verdicts
 
-DIR holds *.jsonl files, with one observation per line. Every broken guarantee is counted, and the first of \
-each kind is shown with the lines that prove it.
+DIR contains *.jsonl files with one observation per line. All violations are counted, and the \
+first of each kind is shown with the lines that prove it.
 
-DIR may also hold run.json, which describes the cluster:
+DIR may also contain run.json, which describes the cluster:
   {\"replicas\": 3, \"heal_ms\": 30000, \"dedup_ms\": 120000, \"rules\": [
     {\"topic\": \"news\", \"retain_count\": 1000, \"retain_age_ms\": 3600000}]}
 
-Exit codes: 0 every guarantee held, 1 one was broken, 2 the files are not readable.")]
+Exit codes: 0 all guarantees held, 1 a guarantee was violated, 2 the files could not be read.")]
 pub struct Verify {
     /// Directory with the recorded observations.
     pub dir: PathBuf,

@@ -1,4 +1,4 @@
-//! What can be typed to see and end sessions, and to watch a cluster at work.
+//! Arguments of `fanfare sessions`, `disconnect`, `clients` and `top`.
 
 use std::time::Duration;
 
@@ -14,15 +14,17 @@ Examples:
   fanfare sessions --topic news --lagging 100
   fanfare sessions --node n2 --subject alice --json
   fanfare sessions --address 192.0.2.0/24 --agent shop/
-  fanfare sessions --watch    # every two seconds, the slowest first
+  fanfare sessions --watch    # refresh every two seconds, slowest first
 
-LAG is the number of messages the client has not been sent yet. WAITING is the data that its connection has \
-not accepted yet; a few megabytes more may sit in network buffers, so a client that hangs can look up to \
-date for a while. HEARD is the time since the client last sent anything, or `-` if its transport cannot.
+LAG is the number of messages not yet sent to the client. WAITING is the amount of data queued \
+for its connection; network buffers can hold a few more megabytes, so a stalled client can look \
+up to date for a while. HEARD is the time since the client last sent data, or `-` if its \
+transport is one-way.
 
-Polling clients are not listed. `fanfare clients` shows totals by client.
+Polling clients are not listed. `fanfare clients` shows totals per client.
 
-Each node is asked at its own gRPC address. Nodes that do not answer are named, and the exit code is then 1.")]
+Each node is queried at its own gRPC address. If a node does not respond, it is reported and the \
+exit code is 1.")]
 pub struct Sessions {
     /// Only sessions on this node (name or ID).
     #[arg(long)]
@@ -35,7 +37,7 @@ pub struct Sessions {
     /// Maximum number of sessions to list.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub limit: u32,
-    /// Keep updating the list, the slowest first, until interrupted.
+    /// Keep refreshing the list, slowest sessions first, until interrupted.
     #[arg(long)]
     pub watch: bool,
     /// Print JSON, one line per session.
@@ -45,7 +47,7 @@ pub struct Sessions {
     pub reach: Reach,
 }
 
-/// Whose sessions: all that is given holds.
+/// Session filters. A session must match all filters that are set.
 #[derive(Debug, Default, Group)]
 pub struct Whom {
     /// Only sessions subscribed to this topic.
@@ -57,12 +59,12 @@ pub struct Whom {
     /// Only sessions from this IP address, or from a network such as 10.0.0.0/8.
     #[arg(long)]
     pub address: Option<String>,
-    /// Only sessions whose client name or `User-Agent` contains this text, in upper or lower case.
+    /// Only sessions whose client name or `User-Agent` contains this text (case-insensitive).
     #[arg(long, value_name = "TEXT")]
     pub agent: Option<String>,
 }
 
-/// Disconnect clients, by session, user, IP address, program or topic.
+/// Disconnect clients by session, user, IP address, user agent or topic.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -70,17 +72,17 @@ Examples:
   fanfare disconnect --subject alice
   fanfare disconnect --address 192.0.2.7 --agent old-app/1
 
-Clients are told `disconnected` and do not reconnect by themselves. A client can still connect again with a \
-valid token: to keep it out, revoke its token, too.
+Clients receive the error `disconnected` and do not reconnect automatically. A client can still \
+connect again with a valid token; to block it, also revoke its token.
 
-Exit code 1: no such session was found.")]
+The exit code is 1 if no matching session was found.")]
 pub struct Disconnect {
     /// Session ID.
     #[arg(conflicts_with_all = ["topic", "subject", "address", "agent"])]
     pub session: Option<String>,
     #[command(flatten)]
     pub whom: Whom,
-    /// Do not ask at a terminal.
+    /// Do not ask for confirmation.
     #[arg(long)]
     pub yes: bool,
     /// Print JSON.
@@ -90,26 +92,27 @@ pub struct Disconnect {
     pub reach: Reach,
 }
 
-/// Show which clients use the cluster most.
+/// Show the clients that put the most load on the cluster.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
-  fanfare clients                    # who publishes most
-  fanfare clients --sort sessions    # who has the most sessions
+  fanfare clients                    # top publishers
+  fanfare clients --sort sessions    # clients with the most sessions
   fanfare clients --by address --limit 5
   fanfare disconnect --address 192.0.2.7
 
-PUBLISHED and BYTES are per second, averaged over the last minute. A client is a combination of IP address, \
-program (`User-Agent`) and user (the subject of the token). Behind a proxy you see the proxy's address until \
-you list it in `edge.trusted_proxies`. A node tells 10,000 publishers apart; a row of dashes sums up the \
-others.
+PUBLISHED and BYTES are per second, averaged over the last minute. A client is identified by its \
+IP address, program (`User-Agent`) and user (the token's subject). Behind a proxy, the proxy's \
+address is shown unless it is listed in `edge.trusted_proxies`. A node tracks up to 10,000 \
+publishers; the rest are summed in a row of dashes.
 
-Each node is asked at its own gRPC address. Nodes that do not answer are named, and the exit code is then 1.")]
+Each node is queried at its own gRPC address. If a node does not respond, it is reported and the \
+exit code is 1.")]
 pub struct Clients {
     /// Sort by messages published, bytes published, or open sessions.
     #[arg(long, value_enum, default_value_t = ClientsBy::Published)]
     pub sort: ClientsBy,
-    /// Show totals by address, program or user.
+    /// Group the totals by IP address, user agent or user.
     #[arg(long, value_enum)]
     pub by: Option<ClientPart>,
     /// Only clients of this node (name or ID).
@@ -139,7 +142,7 @@ pub enum ClientPart {
     Subject,
 }
 
-/// Show live load figures for each node.
+/// Show live load statistics for each node.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
@@ -147,15 +150,16 @@ Examples:
   fanfare top --interval 5s
   fanfare top --count 60 --json >> load.ndjson
 
-On a terminal the table keeps updating; through a pipe it is printed once. Rates are averages over the last \
-interval. LAG is the total number of log entries that the followers of this node's shards are behind.
+On a terminal, the table refreshes continuously; otherwise it is printed once. Rates are \
+averaged over the last interval. LAG is the total replication lag, in log entries, of the shards \
+that the node leads.
 
-Each node is asked at its own gRPC address.")]
+Each node is queried at its own gRPC address.")]
 pub struct Top {
-    /// Time between two updates, at least 100ms.
+    /// Refresh interval, at least 100ms.
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = duration)]
     pub interval: Duration,
-    /// Number of updates. Default: on a terminal until interrupted, otherwise one.
+    /// Number of updates. Default: unlimited on a terminal, otherwise one.
     #[arg(long)]
     pub count: Option<u64>,
     /// Print JSON, one line per update.

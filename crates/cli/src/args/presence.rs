@@ -1,54 +1,59 @@
-//! What can be typed to join topics, and to see who has.
+//! Arguments for presence: `fanfare members` and `fanfare sub --join`.
 
 use clap::Args as Group;
 
 use super::Asked;
 
-/// Show who is in a topic.
+/// List the members of a topic (presence).
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   fanfare members chat.7
   fanfare members chat.7 --limit 0                    # only the counts
-  fanfare members chat.7 --member anna --member ben   # are they here?
-  fanfare members chat.7 --follow                     # who comes and goes
+  fanfare members chat.7 --member anna --member ben   # are they present?
+  fanfare members chat.7 --follow                     # print joins and leaves
   fanfare members chat.7 --json | jq -r '.members[].id'
 
-Members are the clients that have joined the topic, for example with `fanfare sub --join`. Subscribers are \
-not members: `fanfare sessions` lists those. You need the grant `presence`.
+Members are the clients that have joined the topic, for example with `fanfare sub --join`. \
+Subscribing does not make a client a member; use `fanfare sessions` to list subscribers. \
+Requires the `presence` permission.
 
-For up to 15 s after a change of leader the list is settling: members may be missing, and there is no count.
+For up to 15 s after a leader change, the list is marked as settling: members may be missing, \
+and there is no count.
 
-It asks the gRPC address, or the HTTP address if only --url is given.
+Requests are sent to the gRPC address, or to the HTTP address if only --url is set.
 
-Exit code 1: none of those named with --member is here. For that answer it waits until the list has settled.")]
+The exit code is 1 if none of the members given with --member is present. The command waits for \
+the list to settle before it reports that.")]
 pub struct Members {
-    /// Topic, such as `chat.7`.
+    /// Topic name, such as `chat.7`.
     pub topic: String,
     /// Show at most this many members. Default: all.
     #[arg(long, conflicts_with = "follow")]
     pub limit: Option<u32>,
-    /// Show only the member with this ID; may be repeated, up to 100 times.
+    /// Show only the member with this ID. Can be repeated up to 100 times.
     #[arg(long = "member", value_name = "ID", conflicts_with_all = ["limit", "follow"])]
     pub members: Vec<String>,
-    /// Print who is here, then who joins, changes or leaves, until interrupted.
+    /// Print the current members, then each join, update and leave, until interrupted.
     #[arg(long)]
     pub follow: bool,
     #[command(flatten)]
     pub asked: Asked,
 }
 
-/// The topics that a command is a member of while it runs.
+/// The topics that a command joins while it runs.
 #[derive(Debug, Group)]
 pub struct Joins {
-    /// Be a member of this topic until 15 s after the command ends; may be repeated.
+    /// Join this topic as a member. The membership ends 15 s after the command exits. Can be
+    /// repeated.
     #[arg(long, value_name = "TOPIC")]
     pub join: Vec<String>,
-    /// With --join: ID of the member, on an open node or with an API key. Default: the user of the token;
-    /// without one, a guest, who is only counted.
+    /// With --join: the member ID, on a node without authentication or with an API key. Default:
+    /// the token's subject. Without an ID, the command joins as a guest, which is counted but not
+    /// listed.
     #[arg(long, value_name = "ID", requires = "join")]
     pub member: Option<String>,
-    /// With --join: data of the member, up to 1 KiB.
+    /// With --join: the member data, up to 1 KiB.
     #[arg(long, value_name = "JSON", requires = "join")]
     pub data: Option<String>,
 }

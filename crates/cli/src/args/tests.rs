@@ -1,4 +1,4 @@
-//! What holds for every command: examples, JSON, its place in the documentation, help that wraps well.
+//! Checks that every command has examples, `--json`, an entry in the docs and help that wraps well.
 
 use clap::CommandFactory as _;
 
@@ -35,7 +35,7 @@ fn every_command_that_a_program_may_read_takes_json() {
     fn check(command: &clap::Command, path: &str) {
         let own = command.get_subcommands().filter(|c| c.get_name() != "help");
         let own: Vec<_> = own.collect();
-        // They run until they are ended, or write what other programs read.
+        // These commands run until they are stopped, or have their own output format.
         let others = [
             "fanfare dev",
             "fanfare serve",

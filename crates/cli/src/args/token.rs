@@ -1,4 +1,4 @@
-//! What can be typed after `fanfare token`.
+//! Arguments of `fanfare token`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -24,49 +24,53 @@ Examples:
   fanfare token issue shop --publish 'orders.>' --expires 30d --config node.toml
   FANFARE_TOKEN=$(fanfare token issue me --admin) fanfare cluster status
 
-PATTERN is a topic or a pattern: `*` stands for one segment, a final `>` for all the rest.
+PATTERN is a topic name or a pattern: `*` matches one segment, and a final `>` matches all \
+remaining segments.
 
-Without a pattern and without --admin, the token allows what `auth.user` gives every user.
+Without a pattern or --admin, the token has the permissions that `auth.user` grants to every \
+user.
 
-The token is signed with the secret of your nodes: set it with FANFARE_AUTH__SECRET or \
-FANFARE_AUTH__SECRET_FILE, or name the configuration file with --config. Without these, the token is valid for \
-`fanfare dev` only. That is an error if such a variable is empty, in the environment of a node, or if FANFARE_URL or \
-FANFARE_GRPC names another machine.")]
+The token is signed with your nodes' secret: set FANFARE_AUTH__SECRET or \
+FANFARE_AUTH__SECRET_FILE, or pass the configuration file with --config. Without a secret, the \
+token is valid only for `fanfare dev`. The command fails instead if one of these variables is \
+set but empty, if it runs in a node's environment, or if FANFARE_URL or FANFARE_GRPC points to \
+another machine.")]
     Issue {
         /// ID of the user in your application.
         subject: String,
         #[command(flatten)]
         grants: Grants,
-        /// Data with which the user joins topics, up to 1 KiB. The client cannot change it.
+        /// Member data that the user joins topics with, up to 1 KiB. The client cannot change it.
         #[arg(long, value_name = "JSON")]
         member_data: Option<String>,
-        /// How long it is valid, such as 15m or 30d.
+        /// Lifetime of the token, such as 15m or 30d.
         #[arg(long, default_value = "1h", value_parser = duration, value_name = "TIME")]
         expires: Duration,
-        /// Configuration file of a node, to read the secret from.
+        /// Node configuration file to read the secret from.
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
-        /// Sign with the public secret of `fanfare dev`, whatever the environment has.
+        /// Sign with the public secret of `fanfare dev`, ignoring any secret in the environment.
         #[arg(long, conflicts_with = "config")]
         dev: bool,
-        /// Print JSON: the token and when it expires.
+        /// Print JSON: the token and its expiry time.
         #[arg(long)]
         json: bool,
     },
-    /// Show what a token allows, or why it is rejected.
+    /// Show the permissions of a token, or why it is rejected.
     #[command(after_help = "\
 Examples:
   fanfare token inspect --config /etc/fanfare/node.toml <token.txt
   fanfare token inspect \"$TOKEN\"
 
-The token is checked as a node would, with the keys from FANFARE_AUTH__SECRET and from --config.
+The token is verified as a node would verify it, with the keys from FANFARE_AUTH__SECRET and \
+--config.
 
-Exit code 1: the token is rejected.")]
+The exit code is 1 if the token is rejected.")]
     Inspect {
-        /// The token, or `-` for standard input, which hides it from other users of this machine. Default:
-        /// the variable FANFARE_TOKEN, otherwise standard input.
+        /// The token, or `-` to read it from standard input, which hides it from other users of
+        /// this machine. Default: the FANFARE_TOKEN environment variable, otherwise standard input.
         token: Option<String>,
-        /// Configuration file of a node, to read the keys and rules from.
+        /// Node configuration file to read the keys and rules from.
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
         /// Print JSON.
@@ -79,19 +83,20 @@ Examples:
   fanfare token revoke anna
   fanfare token revoke anna --topic chat.7
 
-Takes effect on every node within 5 s, for all of the user's tokens and topics. Clients then ask your application for \
-a new token, and continue with the topics that it allows. To keep somebody out, change their permissions in your \
-application first.
+Takes effect on every node within 5 s, for all of the user's tokens and topics. Clients then \
+request a new token from your application, and continue with the topics that it allows. To block \
+a user, change their permissions in your application first.
 
-Tokens state their time of issue in whole seconds, so those issued in the same second as the revocation are revoked, \
-too. The command returns once that second is over: tokens issued afterwards are valid, unless the issuer's clock is \
-behind.
+A token's issue time is in whole seconds, so tokens issued in the same second as the revocation \
+are also revoked. The command returns after that second: tokens issued later are valid, unless \
+the issuer's clock is behind.
 
 For API keys, use `fanfare token key revoke`.")]
     Revoke {
         /// ID of the user: the `sub` of the tokens.
         subject: String,
-        /// Topics that the user has lost, separated by commas. They are only checked: all tokens are revoked either way.
+        /// Topics that the user has lost access to, separated by commas. The patterns are only
+        /// validated: all of the user's tokens are revoked regardless.
         #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
         topic: Vec<String>,
         #[command(flatten)]
@@ -101,19 +106,19 @@ For API keys, use `fanfare token key revoke`.")]
     Key(KeyCommand),
 }
 
-/// What a token or an API key allows.
+/// The permissions of a token or an API key.
 #[derive(Debug, Group)]
 pub struct Grants {
-    /// Topics to subscribe to, including their history, separated by commas.
+    /// Allow subscribing to these topics and reading their history. Separate patterns with commas.
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     pub subscribe: Vec<String>,
-    /// Topics to publish to, separated by commas.
+    /// Allow publishing to these topics. Separate patterns with commas.
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     pub publish: Vec<String>,
-    /// Topics whose history may be read by polling only, separated by commas.
+    /// Allow reading the history of these topics, by polling only. Separate patterns with commas.
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     pub history: Vec<String>,
-    /// Topics to join, and whose members may be seen, separated by commas.
+    /// Allow joining these topics and listing their members. Separate patterns with commas.
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     pub presence: Vec<String>,
     /// Allow administration of the cluster and its topics.
@@ -131,26 +136,27 @@ Examples:
   fanfare token key create reports --history 'orders.>' --expires 90d
   export FANFARE_TOKEN=$(fanfare token key create ci --admin --expires 1h)
 
-Send the key in the header `Authorization: Bearer KEY`; for these commands, set FANFARE_TOKEN.
+Send the key in an `Authorization: Bearer KEY` header. For fanfare commands, set FANFARE_TOKEN.
 
-PATTERN is a topic or a pattern: `*` stands for one segment, a final `>` for all the rest.
+PATTERN is a topic name or a pattern: `*` matches one segment, and a final `>` matches all \
+remaining segments.
 
-To replace a key, create a new one, give it to your backends, then revoke the old one.")]
+To rotate a key, create a new one, deploy it to your backends, then revoke the old one.")]
     Create {
         /// Name of the key: letters, digits, `.`, `_` and `-`.
         name: String,
         #[command(flatten)]
         grants: Grants,
-        /// How long it is valid, such as 90d [default: until it is revoked].
+        /// Lifetime of the key, such as 90d [default: until it is revoked].
         #[arg(long, value_parser = duration, value_name = "TIME")]
         expires: Option<Duration>,
         #[command(flatten)]
         reach: Reach,
-        /// Print JSON: the key, its name and when it expires.
+        /// Print JSON: the key, its name and its expiry time.
         #[arg(long)]
         json: bool,
     },
-    /// List the names of the API keys and what they allow.
+    /// List the names and permissions of the API keys.
     #[command(after_help = "Example:\n  fanfare token key list")]
     List {
         #[command(flatten)]

@@ -1,4 +1,4 @@
-//! What can be typed after `fanfare topic`, and to read topics out and put them back.
+//! Arguments of `fanfare topic`, `fanfare backup` and `fanfare restore`.
 
 use std::time::Duration;
 
@@ -20,9 +20,10 @@ pub enum TopicCommand {
         after_help = "Examples:\n  fanfare topic list\n  fanfare topic list 'chat.*' --rates"
     )]
     List {
-        /// Only topics that match this pattern, such as `chat.*`.
+        /// List only topics that match this pattern, such as `chat.*`.
         pattern: Option<String>,
-        /// Measure for TIME (2s if left out), and list the topics that received messages, the busiest first.
+        /// Measure message rates for TIME (default: 2s), and list the topics that received
+        /// messages, busiest first.
         #[arg(
             long,
             value_name = "TIME",
@@ -35,7 +36,7 @@ pub enum TopicCommand {
         #[command(flatten)]
         asked: Asked,
     },
-    /// Show a topic: its positions, size and rules.
+    /// Show the positions, size and rules of a topic.
     #[command(after_help = "Example:\n  fanfare topic show news")]
     Show {
         /// Name of the topic.
@@ -48,7 +49,7 @@ pub enum TopicCommand {
 Example:
   fanfare topic create live.score --class ephemeral --retain-count 100
 
-You only need this for special rules: publishing to a new topic creates it.")]
+Publishing creates a topic automatically, so you need this only for topic-specific rules.")]
     Create {
         /// Name of the topic.
         topic: String,
@@ -63,8 +64,8 @@ Examples:
   fanfare topic set 'chat.>' --retain-age 24h --retain-count 10000
   fanfare topic set 'user.*' --forget-after 30d
 
-Rules that you do not name stay as they are. If messages would be dropped, it says how many and asks for \
-confirmation first.
+Rules that you omit are unchanged. If the change would drop messages, the command prints how \
+many and asks for confirmation.
 
 If several patterns match a topic, the most specific one applies. A new pattern starts with the rules that \
 applied to its topics before.")]
@@ -73,8 +74,8 @@ applied to its topics before.")]
         pattern: String,
         #[command(flatten)]
         rules: Rules,
-        /// Remove empty topics that have had no message for this long [default: 7d]. The next message brings the
-        /// topic back.
+        /// Remove empty topics that have been idle for this long [default: 7d]. The next message
+        /// recreates the topic.
         #[arg(long, value_parser = age)]
         forget_after: Option<Duration>,
         /// Do not ask for confirmation before messages are dropped.
@@ -83,12 +84,12 @@ applied to its topics before.")]
         #[command(flatten)]
         asked: Asked,
     },
-    /// List the rules of all patterns, or delete those of one.
+    /// List the rules of all patterns, or delete the rules of one pattern.
     #[command(
         after_help = "Examples:\n  fanfare topic rules\n  fanfare topic rules --forget 'chat.>'"
     )]
     Rules {
-        /// Delete the rules of this pattern, or the own rules of this topic.
+        /// Delete the rules of this pattern, or the rules set directly on this topic.
         #[arg(long)]
         forget: Option<String>,
         /// Do not ask for confirmation before messages are dropped.
@@ -103,7 +104,7 @@ Examples:
   fanfare topic delete news
   fanfare topic delete news --yes    # for scripts
 
-Subscribers are told that the topic has ended.")]
+Subscribers are notified that the topic has ended.")]
     Delete {
         /// Name of the topic.
         topic: String,
@@ -115,55 +116,57 @@ Subscribers are told that the topic has ended.")]
     },
 }
 
-/// Reads a size as a node's file does.
+/// Parses a size in the syntax of a node's configuration file.
 fn size(raw: &str) -> Result<u64, String> {
     fanfare_server::config::bytes(raw)
         .map_err(|_| "expected a number of bytes, or a size such as 4MiB".to_owned())
 }
 
-/// Rules of topics; what is not said stays as it is by default.
+/// Flags for topic rules. An omitted rule keeps its current or default value.
 #[derive(Clone, Debug, Default, Group)]
 pub struct Rules {
-    /// Keep messages on disk on several nodes (`durable`), or in the memory of one (`ephemeral`).
+    /// Storage class: replicated on disk (`durable`), or in the memory of one node (`ephemeral`).
     #[arg(long, value_parser = ["durable", "ephemeral"])]
     pub class: Option<String>,
-    /// Number of messages to keep.
+    /// Maximum number of messages to retain.
     #[arg(long)]
     pub retain_count: Option<u64>,
-    /// Total size of the messages to keep, such as 4MiB.
+    /// Maximum total size of the retained messages, such as 4MiB.
     #[arg(long, value_parser = size)]
     pub retain_bytes: Option<u64>,
-    /// How long to keep messages, such as 90s or 24h.
+    /// How long to retain messages, such as 90s or 24h.
     #[arg(long, value_parser = age)]
     pub retain_age: Option<Duration>,
-    /// For clients that fall behind: deliver everything (`catch_up`), or skip to recent messages (`conflate`).
+    /// Policy for slow subscribers: deliver every message (`catch_up`), or skip to recent messages
+    /// (`conflate`).
     #[arg(long, value_parser = ["catch_up", "conflate"])]
     pub slow: Option<String>,
-    /// With `conflate`: skip once a client is this many messages behind.
+    /// With `conflate`: skip ahead once a subscriber is this many messages behind.
     #[arg(long)]
     pub slow_lag: Option<u64>,
-    /// How long idempotency keys are remembered, such as 2m.
+    /// Deduplication window: how long idempotency keys are kept, such as 2m.
     #[arg(long, value_parser = age)]
     pub dedup_age: Option<Duration>,
-    /// How `text/html` messages appear in HTML fragments: escaped, or as they are (`verbatim`).
+    /// How `text/html` messages are rendered in HTML fragments: escaped (`escape`) or unchanged
+    /// (`verbatim`).
     #[arg(long, value_parser = ["escape", "verbatim"])]
     pub html: Option<String>,
 }
 
-/// Export topics, with their messages and rules, as lines of JSON.
+/// Export topics, with their messages and rules, as JSON Lines.
 #[derive(Debug, Group)]
 #[command(after_help = "\
 Examples:
   fanfare backup >all.jsonl
   set -o pipefail; fanfare backup 'orders.>' | gzip >orders.jsonl.gz
 
-Messages that arrive during the export may be missing. `fanfare restore` imports the file.")]
+Messages published during the export may be missing. Use `fanfare restore` to import the file.")]
 pub struct Backup {
-    /// Only topics that match this pattern.
+    /// Export only topics that match this pattern.
     pub pattern: Option<String>,
     #[command(flatten)]
     pub reach: Reach,
-    /// Print JSON: there is nothing else.
+    /// Has no effect: the output is always JSON.
     #[arg(long, hide = true)]
     pub json: bool,
 }
@@ -176,19 +179,22 @@ Examples:
   zcat orders.jsonl.gz | fanfare restore
   fanfare restore all.jsonl --topic orders.eu --append
 
-Messages get new positions, which are printed for each topic. Messages that are already there are skipped: \
-if a restore is interrupted, run it again.
+Messages get new positions, which are printed for each topic. Messages that already exist are \
+skipped, so you can rerun an interrupted restore.
 
-Existing messages are never dropped. A topic that has other messages by now is skipped unless you give \
---append, and so are messages for which its rules leave no room. Exit code 1: something was skipped.")]
+Existing messages are never dropped. A topic that contains other messages is skipped unless you \
+pass --append. Messages that exceed a topic's retention limits are skipped as well. The exit \
+code is 1 if anything was skipped.")]
 pub struct Restore {
-    /// The file, or `-` for standard input.
+    /// Backup file, or `-` for standard input.
     #[arg(default_value = "-")]
     pub file: String,
-    /// If a topic has other messages by now, add those of the backup after them, as far as there is room.
+    /// If a topic already contains other messages, append the backup after them, up to the topic's
+    /// retention limits.
     #[arg(long)]
     pub append: bool,
-    /// Only topics that match, separated by commas. The rules of patterns are then not restored.
+    /// Restore only topics that match these patterns, separated by commas. Pattern rules are then
+    /// not restored.
     #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
     pub topic: Vec<String>,
     /// Print JSON, one line per topic.

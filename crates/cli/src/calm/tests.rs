@@ -1,11 +1,11 @@
-//! What calm is not.
+//! Tests for the conditions that make a cluster unhealthy.
 
 use fanfare_client::{Metadata, ReplicaOverview};
 use fanfare_core::id::{NodeId, ReplicaId, Term};
 
 use super::*;
 
-/// Three nodes that serve one shard, and say so.
+/// Returns a healthy survey of three nodes that serve one shard.
 fn calm() -> Survey {
     let node = |id| NodeOverview {
         id: NodeId(id),
@@ -42,7 +42,7 @@ fn calm() -> Survey {
     survey
 }
 
-/// What is said once something is not as it should be.
+/// Returns the problem that is reported after `change` is applied to a healthy cluster.
 fn lacks(change: impl FnOnce(&mut Survey)) -> String {
     let mut survey = calm();
     change(&mut survey);
@@ -111,7 +111,7 @@ fn a_node_that_could_not_take_over_is_waited_for() {
         lacks(|survey| drop(survey.readiness.insert(NodeId(3), why)))
     };
     assert_eq!(not_ready("cut off"), "n3 is not ready: cut off");
-    // One that was to leave, and stays after all.
+    // This node's removal was cancelled.
     let why = not_ready("draining");
     assert_eq!(why, "n3 takes no clients until it is restarted");
 }

@@ -1,4 +1,4 @@
-//! `fanfare cluster cert`: an authority for the nodes of a cluster, and a certificate for each of them.
+//! `fanfare cluster cert`: creates a cluster's certificate authority (CA) and node certificates.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -20,15 +20,17 @@ use crate::args::Cert;
 use crate::failure::Failure;
 use crate::{output, text};
 
-/// How long an authority is good.
+/// Lifetime of the CA certificate.
 const AUTHORITY: Duration = Duration::from_secs(20 * 365 * 86_400);
-/// Nodes read new files within a minute, and somebody has to bring them.
+/// Minimum lifetime of a node certificate. Distributing the files takes time, and nodes take up to
+/// a minute to reload them.
 const LEAST: Duration = Duration::from_secs(3_600);
-/// What stands before a certificate that has more names than its node: the next one gets them, too.
+/// Prefix of the line that records a certificate's additional host names, so that a renewal keeps
+/// them.
 const HOSTS: &str = "Hosts: ";
-/// Clocks of nodes may be behind.
+/// Certificates are backdated by this much, because node clocks may be behind.
 const BEFORE: Duration = Duration::from_secs(86_400);
-/// What an authority calls itself: two of them may be believed at a time.
+/// The common name of the CA. Nodes may trust two CAs at the same time.
 const SUBJECT: &str = "authority of fanfare nodes";
 
 pub fn run(args: &Cert) -> Result<(), Failure> {
@@ -59,7 +61,7 @@ pub fn run(args: &Cert) -> Result<(), Failure> {
         let why = "--expires: must be between 1 hour and 20 years, the lifetime of the authority";
         return Err(Failure::Usage(why.to_owned()));
     }
-    // A new authority would make certificates that no other node believes.
+    // A new CA would issue certificates that no other node trusts.
     let there = ["ca.pem", "ca.key"].map(|name| file(args, name).exists());
     if args.renew && there != [true; 2] {
         let dir = args.dir.display();
@@ -68,7 +70,7 @@ pub fn run(args: &Cert) -> Result<(), Failure> {
              --dir"
         )));
     }
-    // Before anything is written: all of them, or none.
+    // Check all nodes before writing anything, so that a conflict leaves no partial result.
     for node in &args.nodes {
         let at = file(args, &format!("{node}.pem"));
         if !args.renew && at.exists() {
@@ -118,7 +120,7 @@ fn file(args: &Cert, name: &str) -> PathBuf {
     args.dir.join(name)
 }
 
-/// The names that clients use: those given now, else those of the certificate that is there.
+/// Returns the additional host names: those of `--host`, or else those of the existing certificate.
 fn hosts(args: &Cert, old: &Path) -> Vec<String> {
     if !args.host.is_empty() || !old.exists() {
         return args.host.clone();
@@ -128,7 +130,7 @@ fn hosts(args: &Cert, old: &Path) -> Vec<String> {
     known.map_or_else(Vec::new, |all| all.split(',').map(str::to_owned).collect())
 }
 
-/// The authority's certificate, and what signs with its key. Both are made if neither is there.
+/// Returns the CA certificate and its issuer, creating the CA if it does not exist.
 fn authority(args: &Cert) -> Result<(String, Issuer<'static, KeyPair>), Failure> {
     let (cert, key) = (file(args, "ca.pem"), file(args, "ca.key"));
     let mut params = subject(SUBJECT, AUTHORITY);
@@ -144,7 +146,7 @@ fn authority(args: &Cert) -> Result<(String, Issuer<'static, KeyPair>), Failure>
         let pair = KeyPair::from_pem(&secret).map_err(|why| wrong(&key, &why))?;
         return Ok((cert, Issuer::new(params, pair)));
     }
-    // Of one that was cut short there is the key.
+    // An interrupted run may have left the key, which is then reused.
     let pair = pair(&key)?;
     let made = params
         .self_signed(&pair)
@@ -153,7 +155,8 @@ fn authority(args: &Cert) -> Result<(String, Issuer<'static, KeyPair>), Failure>
     Ok((made.pem(), Issuer::new(params, pair)))
 }
 
-/// A node's certificate, and its key, which stays if there is one: so both fit together at any moment.
+/// Issues a node certificate. An existing key is reused, so the two files match at every moment of
+/// a renewal.
 fn certificate(
     args: &Cert,
     node: &str,
@@ -187,14 +190,14 @@ fn certificate(
     Ok((signed.map_err(|why| wrong(&at, &why))?.pem(), pair))
 }
 
-/// The key of a file, which is made if it is not there.
+/// Loads the key at `at`, or generates it if the file does not exist.
 fn pair(at: &Path) -> Result<KeyPair, Failure> {
     if at.exists() {
         let secret = read(at).map_err(Failure::Usage)?;
         return KeyPair::from_pem(&secret).map_err(|why| wrong(at, &why));
     }
-    // Signing and checking cost several times less than with rcgen's default, P-384: when a node stops, all
-    // its clients shake hands with the others at once.
+    // P-256 signs and verifies several times faster than rcgen's default, P-384. That matters when
+    // a node stops and all of its clients handshake with the other nodes at once.
     let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|why| wrong(at, &why))?;
     create(at, &pair.serialize_pem())?;
     Ok(pair)
@@ -203,7 +206,8 @@ fn pair(at: &Path) -> Result<KeyPair, Failure> {
 fn subject(name: &str, life: Duration) -> CertificateParams {
     let now = date_time_ymd(1970, 1, 1) + Duration::from_millis(RealClock::new().wall_ms());
     let mut params = CertificateParams::default();
-    // By default it is that of the key, and browsers refuse two certificates with one number.
+    // The default serial number is derived from the key, and browsers reject two certificates with
+    // the same number.
     let serial = (SystemRng.next_u128() >> 1).to_be_bytes();
     params.serial_number = Some(SerialNumber::from_slice(&serial));
     params.distinguished_name = rcgen::DistinguishedName::new();
@@ -226,7 +230,7 @@ fn make_dir(path: &Path) -> Result<(), Failure> {
     fs::create_dir_all(path).map_err(|why| wrong(path, &why))
 }
 
-/// Writes a key that was not there, for its owner's eyes.
+/// Writes a new key file that only its owner can read.
 fn create(path: &Path, text: &str) -> Result<(), Failure> {
     let mut options = fs::OpenOptions::new();
     let written = options.write(true).create_new(true).mode(0o600).open(path);
@@ -237,7 +241,7 @@ fn create(path: &Path, text: &str) -> Result<(), Failure> {
     written.map_err(|why| wrong(path, &why))
 }
 
-/// Puts a file in the place of the one that is there: who reads it meanwhile has one of them, whole.
+/// Replaces a file atomically, so that a concurrent reader sees either the old or the new contents.
 #[expect(clippy::disallowed_methods, reason = "no part of a node's disk")]
 fn replace(path: &Path, text: &str) -> Result<(), Failure> {
     let beside = path.with_extension("pem.new");

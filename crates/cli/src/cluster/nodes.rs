@@ -1,5 +1,5 @@
-//! `fanfare cluster shards`, `drain`, `remove`, `replace`, `transfer`: has a change recorded, and shows
-//! how far it is until it is done.
+//! `fanfare cluster shards`, `drain`, `remove`, `replace` and `transfer`: requests a change to the
+//! cluster and shows its progress until it is done.
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
@@ -16,11 +16,11 @@ use crate::failure::Failure;
 use crate::node::name_of;
 use crate::{ask, output, reach};
 
-/// Between two looks at the cluster.
+/// Interval between polls of the cluster state.
 const LOOK: Duration = Duration::from_millis(500);
-/// How long a shard without a majority may take to have one again before nobody takes over from its nodes.
+/// How long `replace` waits for a shard to regain its majority before it fails.
 const BEGINS: Duration = Duration::from_secs(60);
-/// How long a leadership that was asked for is waited for before it is asked for again.
+/// How long to wait for a leadership transfer before requesting it again.
 const ASK_AGAIN: Duration = Duration::from_secs(3);
 
 pub fn shards(args: &Shards) -> Result<(), Failure> {
@@ -111,7 +111,7 @@ pub fn transfer(args: &Transfer) -> Result<(), Failure> {
             let now = machine.clock.now();
             if asked.is_none_or(|at| now.saturating_sub(at) >= ASK_AGAIN) {
                 match admin.transfer(ShardId(*shard), node).await {
-                    // Another one leads by now: it is asked next.
+                    // The leader has changed, so the next attempt goes to the new one.
                     Err(AdminError::Refused(told))
                         if asked.is_some() && told.advice() == Advice::Reroute => {}
                     other => other?,
@@ -140,7 +140,7 @@ pub fn transfer(args: &Transfer) -> Result<(), Failure> {
     })
 }
 
-/// A node by what would be missed of it.
+/// Describes how many shards a node leads and replicates, for a confirmation prompt.
 fn standing(view: &Overview, name: &str) -> Result<String, Failure> {
     let node = find(view, name)?;
     let rows = view.shards.iter();
@@ -151,17 +151,18 @@ fn standing(view: &Overview, name: &str) -> Result<String, Failure> {
     ))
 }
 
-/// How far a change is.
+/// The progress of a cluster change.
 struct Progress {
     left: usize,
-    /// For people, while it is not done.
+    /// The message to show while the change is in progress.
     text: String,
     done: bool,
-    /// For people, once it is done.
+    /// The message to show when the change is done.
     told: String,
 }
 
-/// Has a change recorded and shows its progress. `question`: what has no way back, and for which node.
+/// Requests a change and shows its progress. For an irreversible change, `question` holds the
+/// node's name and the consequence that the user must confirm.
 fn change(
     wait: &Wait,
     change: &ClusterChange,
@@ -177,7 +178,7 @@ fn change(
         let mut waits = false;
         let changed = loop {
             let changed = admin.change(change).await;
-            // A shard that begins anew has no majority for a moment.
+            // A shard that has just been repaired briefly has no majority.
             if let (ClusterChange::Replace { .. }, Err(AdminError::Refused(told))) =
                 (change, &changed)
                 && told.problem.code.known() == Some(Code::NoQuorum)
@@ -197,7 +198,7 @@ fn change(
         let mut last = String::new();
         loop {
             match admin.overview().await {
-                // A node that answers may be behind the one that recorded the change.
+                // The responding node may be behind the one that committed the change.
                 Ok(view) if view.version >= changed.version => {
                     let now = progress(&view, changed.node);
                     if now.done || wait.no_wait {
@@ -209,7 +210,8 @@ fn change(
                     }
                 }
                 Ok(_) => {}
-                // It goes on without this command; a node may be stopping, the one that is asked, too.
+                // The change continues without this command. The queried node may be the one that
+                // is stopping.
                 Err(AdminError::Unreachable(why) | AdminError::NoAnswer(why)) => {
                     let text = format!(
                         "no answer ({why}). If that was the node that is leaving, give the address of another one with --grpc"
@@ -271,7 +273,7 @@ fn leaving(view: &Overview, node: NodeId, name: &str) -> Progress {
     }
 }
 
-/// Shards in which the replica of a node, by name or id, does not vote yet: they would miss it.
+/// Counts the shards in which the node (given by name or ID) has a replica that cannot vote yet.
 fn voteless(view: &Overview, name: &str) -> usize {
     let Ok(node) = find(view, name) else {
         return 0;
@@ -288,13 +290,14 @@ fn holds(row: &ShardOverview, node: NodeId) -> bool {
     replicas.any(|replica| replica.node == node)
 }
 
+/// Counts the shards that the node leads, or could come to lead because they have no leader.
 fn led(view: &Overview, node: NodeId) -> usize {
     let leads = |row: &&ShardOverview| row.leader == Some(node) || row.leader.is_none();
     let rows = view.shards.iter().filter(|row| holds(row, node));
     rows.filter(leads).count()
 }
 
-/// The node of this name or id.
+/// Looks up a node by name or ID.
 fn find(view: &Overview, name: &str) -> Result<NodeId, Failure> {
     let there = || {
         view.nodes

@@ -1,5 +1,5 @@
-//! `fanfare cluster repair`: what is left of a shard, or of the metadata, that lost its majority; and
-//! its new beginning, if the loss is accepted.
+//! `fanfare cluster repair`: shows the surviving replicas of a shard, or of the metadata, that has
+//! lost its majority. If the data loss is accepted, restarts the group from the best replica.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,8 +16,8 @@ use crate::failure::Failure;
 use crate::node::name_of;
 use crate::{health, output, reach};
 
-/// What this command has printed last of each group, since who waits wants to see changes, and which shards it has had
-/// begin anew.
+/// State kept between attempts: the last text printed for each group, so that only changes are
+/// printed, and the shards that this command has already repaired.
 #[derive(Default)]
 struct Seen {
     said: RefCell<BTreeMap<Option<ShardId>, String>>,
@@ -39,7 +39,7 @@ pub fn run(args: &Repair) -> Result<(), Failure> {
     })
 }
 
-/// Looks at the groups once, and begins anew what may.
+/// Inspects the groups once, and repairs those that can be repaired.
 async fn look(admin: &Admin, args: &Repair, seen: &Seen) -> Result<(), Failure> {
     let overview = admin.overview().await?;
     let mut groups: Vec<Option<ShardId>> = match args.target {
@@ -50,7 +50,8 @@ async fn look(admin: &Admin, args: &Repair, seen: &Seen) -> Result<(), Failure> 
     if groups.is_empty() {
         return output::line("every shard has a leader: there is nothing to repair");
     }
-    // Until a new replica has read what it begins from, nobody seems to have any of it.
+    // Skip shards that were just repaired: until the new replica has loaded its data, no node
+    // appears to have a copy.
     let closed = groups.len();
     groups.retain(|shard| shard.is_none_or(|shard| !seen.begun.borrow().contains(&shard)));
     let (mut left, mut begun) = (0, closed - groups.len());
@@ -61,7 +62,7 @@ async fn look(admin: &Admin, args: &Repair, seen: &Seen) -> Result<(), Failure> 
             lost: args.lost.clone(),
         };
         let mut report = admin.repair(&request, None).await?;
-        // Metadata begins anew only on the node that has the best copy.
+        // The metadata can only be repaired on the node that has the best copy.
         if let (None, true, false, Verdict::Ready { node, .. }) = (
             shard,
             args.accept_data_loss,
@@ -88,7 +89,7 @@ async fn look(admin: &Admin, args: &Repair, seen: &Seen) -> Result<(), Failure> 
         }
     }
     match left {
-        // Who waits, waits for leaders.
+        // With `--wait`, keep going until the repaired shards have leaders.
         0 if begun > 0 && args.wait.is_some() && args.target == RepairTarget::All => Err(
             Failure::No(format!("shards that have no leader yet: {begun}")),
         ),
@@ -98,8 +99,8 @@ async fn look(admin: &Admin, args: &Repair, seen: &Seen) -> Result<(), Failure> 
     }
 }
 
-/// The shards that have no leader, or cannot have one: right after a loss the node that was asked still takes the lost
-/// leaders for leaders.
+/// Returns the shards that have no leader or no live majority. The second check is needed because,
+/// just after a loss, the queried node still lists the lost nodes as leaders.
 fn closed(overview: &Overview, lost: &[String]) -> Vec<Option<ShardId>> {
     let lives = |replica: &&ReplicaOverview| {
         let row = overview.nodes.iter().find(|row| row.id == replica.node);
@@ -267,7 +268,7 @@ mod tests {
         assert_eq!(closed(&overview, &[]), []);
         assert_eq!(closed(&overview, &lost[..1]), []);
         assert_eq!(closed(&overview, &lost), [Some(ShardId(0))]);
-        // The others are silent, and nobody has said that they are lost.
+        // The other nodes are down, but have not been declared lost.
         overview.nodes[1].alive = false;
         overview.nodes[2].store = Some(StoreState::DataLoss);
         assert_eq!(closed(&overview, &[]), [Some(ShardId(0))]);

@@ -1,4 +1,4 @@
-//! The cluster as tables for people and as JSON for programs.
+//! Formats the cluster status as tables and as JSON.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::node::{is_leaving_clients, name_of, state};
 use crate::table::{age, table};
 
-/// The same word, with what the node says of itself.
+/// Returns the node's state, taking its own readiness report into account.
 fn state_in(survey: &Survey, node: &NodeOverview) -> &'static str {
     match state(node) {
         "active" if is_leaving_clients(survey, node) => "draining",
@@ -20,7 +20,7 @@ fn state_in(survey: &Survey, node: &NodeOverview) -> &'static str {
     }
 }
 
-/// `all`: nodes that are gone, too.
+/// Formats the status as text. With `all`, removed nodes are included.
 pub(super) fn status_text(survey: &Survey, all: bool) -> String {
     let overview = &survey.overview;
     let (nodes, shards) = (&overview.nodes, &overview.shards);
@@ -76,10 +76,10 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
     text
 }
 
-/// Nodes that are named for one remark; of the others only how many there are.
+/// Maximum number of nodes named for one remark. The rest are only counted.
 const NAMED: usize = 3;
 
-/// Each remark once, with the nodes that make it.
+/// Maps each distinct remark to the nodes that report it.
 fn by_text(survey: &Survey) -> BTreeMap<&str, String> {
     let mut by_text: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (node, remarks) in &survey.remarks {
@@ -101,7 +101,7 @@ fn by_text(survey: &Survey) -> BTreeMap<&str, String> {
     by_text.into_iter().map(named).collect()
 }
 
-/// The shards that are `wanted`, a row each.
+/// Formats a table of the shards for which `wanted` returns true.
 pub(super) fn shards_text(overview: &Overview, wanted: impl Fn(&ShardOverview) -> bool) -> String {
     let mut rows = Vec::new();
     for (at, shard) in overview.shards.iter().enumerate() {
@@ -136,7 +136,7 @@ pub(super) fn status_json(survey: &Survey) -> Value {
     let overview = &survey.overview;
     let node = |node: &NodeOverview| {
         let at = &node.addresses;
-        // Of a node that does not answer nobody knows it.
+        // The readiness of a node that does not respond is unknown.
         let told = survey.readiness.get(&node.id);
         json!({
             "id": node.id.0,
@@ -165,7 +165,7 @@ pub(super) fn status_json(survey: &Survey) -> Value {
     })
 }
 
-/// The shards that are `wanted`.
+/// Returns the shards for which `wanted` returns true, as JSON.
 pub(super) fn shards_json(overview: &Overview, wanted: impl Fn(&ShardOverview) -> bool) -> Value {
     let replicas = |replicas: &[ReplicaOverview]| -> Vec<Value> {
         let one = |r: &ReplicaOverview| {

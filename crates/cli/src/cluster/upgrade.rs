@@ -1,4 +1,5 @@
-//! `fanfare cluster upgrade`: the last step of an upgrade, after which older binaries do not start.
+//! `fanfare cluster upgrade`: the last step of an upgrade, after which older binaries no longer
+//! start.
 
 use fanfare_client::Upgraded;
 use fanfare_core::level::KNOWN;
@@ -21,7 +22,7 @@ pub fn run(args: &Upgrade) -> Result<(), Failure> {
             }
             false => text(upgraded),
         })?;
-        // Whoever says it too early, and is answered by a node of the older release, is not done.
+        // A response from a node of an older release means that the command was run too early.
         match upgraded.known < KNOWN {
             true => Err(Failure::No(format!(
                 "not finished: a node still runs an older release, and this one supports level {KNOWN}. Restart every \
@@ -39,7 +40,7 @@ fn text(upgraded: Upgraded) -> String {
         false => format!("the cluster is at feature level {level}"),
     };
     match (known < KNOWN, level < known) {
-        // Of an older node's answer more is said below.
+        // The caller reports that an older node responded.
         (true, _) => done,
         (false, true) => format!("{done}; this release supports level {known}: run this again"),
         (false, false) => format!("{done}, the highest this release supports"),
@@ -65,7 +66,7 @@ mod tests {
         let raised = told(2, KNOWN, true);
         assert!(raised.starts_with("raised to feature level 2"), "{raised}");
         assert!(raised.ends_with("run this again"), "{raised}");
-        // An older node has answered.
+        // An older node responded.
         assert_eq!(told(3, 3, false), "the cluster is at feature level 3");
     }
 }

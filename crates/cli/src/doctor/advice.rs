@@ -1,22 +1,21 @@
-//! The faults that a way to an edge may have, by their stable names, and what to change in which
-//! proxy.
+//! The faults that can occur on the network path to a node, and how to fix them in each proxy.
 
-/// What is wrong. Names are for scripts: they do not change.
+/// A kind of fault. Scripts depend on the names, so they must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fault {
-    /// No edge answers.
+    /// No node responds.
     Unreachable,
-    /// A node refused what should be allowed.
+    /// A node rejected a request that should be allowed.
     Refused,
-    /// A WebSocket's handshake does not get through.
+    /// The WebSocket handshake fails.
     NoUpgrade,
-    /// What the edge has sent is held back.
+    /// Data that the node has sent is held back.
     Buffering,
-    /// An answer begins late, and then comes.
+    /// A response starts late, but does arrive.
     SlowFirstByte,
-    /// What was acked comes late, and comes: the node has too little of its machine.
+    /// Acknowledged messages arrive late, because the node is short of resources.
     Slow,
-    /// A stream was cut though it was not silent for longer than the heartbeat.
+    /// A stream was closed although it was never idle for longer than the heartbeat interval.
     IdleCut,
 }
 
@@ -44,7 +43,7 @@ impl Fault {
         }
     }
 
-    /// What it does to people.
+    /// Describes the effect on users.
     pub(super) fn means(self) -> &'static str {
         match self {
             Self::Unreachable => "no node answers here: clients cannot connect",
@@ -57,7 +56,7 @@ impl Fault {
         }
     }
 
-    /// What to change, for each proxy that may lie between: a line each, with its name before the colon.
+    /// Returns the suggested fixes, as pairs of a component (the node or a proxy) and a change.
     fn remedies(self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let lines = match self {
             Self::Unreachable => "\
@@ -105,7 +104,7 @@ cloud: raise the load balancer's idle timeout above 60 s",
         lines.lines().filter_map(|line| line.split_once(": "))
     }
 
-    /// What it is if the edge itself was asked, with nothing between that could hold anything back.
+    /// Returns the corresponding fault for a direct connection, where no proxy can be buffering.
     pub(super) fn when_direct(self) -> Self {
         match self == Self::Buffering {
             true => Self::Slow,
@@ -113,7 +112,8 @@ cloud: raise the load balancer's idle timeout above 60 s",
         }
     }
 
-    /// Those that fit what lies between: by what a proxy says of itself; all if that is nothing known.
+    /// Returns the fixes that apply to the proxy that identified itself, or those for all proxies
+    /// if it is unknown. For a direct connection, returns only the fixes for the node.
     pub(super) fn remedies_for(
         self,
         proxy: Option<&str>,

@@ -1,4 +1,4 @@
-//! `fanfare doctor DIR`: what a stopped node's data directory holds, and what is wrong with it.
+//! `fanfare doctor DIR`: reports the contents and faults of a stopped node's data directory.
 
 use std::io;
 use std::path::Path;
@@ -23,7 +23,7 @@ pub(super) fn run(args: &Doctor) -> Result<(), Failure> {
             format!("{shown} is not the data directory of a node: it has no identity and no log");
         return Err(Failure::Usage(text));
     }
-    // Held until all is read, so that no node starts on it meanwhile.
+    // Hold the lock while reading, so that no node starts on the directory in the meantime.
     let _held = disk.lock(dir, false).map_err(|error| {
         Failure::Usage(match error.kind() == io::ErrorKind::WouldBlock {
             true => format!(
@@ -98,7 +98,8 @@ fn fault(fault: &Fault) -> String {
     )
 }
 
-/// True of a directory in which a node was started that never joined a cluster.
+/// Returns true if no node has joined a cluster with this directory, though one may have started in
+/// it.
 fn is_unused(report: &Report) -> bool {
     report.marker.is_none() && report.faults.is_empty()
 }

@@ -1,4 +1,4 @@
-//! `fanfare doctor URL`: tries every transport through whatever lies between here and an edge.
+//! `fanfare doctor URL`: tests every transport through any proxies in front of a node.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::paint::{Paint, Progress};
 use crate::port::Port;
 use crate::{output, reach};
 
-/// What to do about a port that speaks TLS, asked in cleartext.
+/// The advice for a plaintext request to a TLS port.
 const WRITE_HTTPS: &str = "this port expects TLS: write https://";
 
 pub(super) fn run(args: &Doctor) -> Result<(), Failure> {
@@ -50,7 +50,7 @@ pub(super) fn run(args: &Doctor) -> Result<(), Failure> {
 }
 
 fn verdict(report: &Report) -> Result<(), Failure> {
-    // As many as the report names.
+    // Count distinct faults, as the report does.
     let faults = report.faults().len();
     let dead = |f: &&super::report::Finding| f.at == EDGE && f.fault == Fault::Unreachable;
     match (faults, report.findings().find(dead)) {
@@ -121,7 +121,7 @@ async fn examine(args: &Doctor, machine: Machine, mut ward: Ward, grpc: Option<A
     report
 }
 
-/// Streams that stood the first look are watched.
+/// Runs the idle timeout checks on the streams that passed the first check.
 async fn wait(ward: &Ward, limit: Duration, report: &mut Report) {
     let sound = |report: &Report, name: &str| {
         let found = report.sections.iter().find(|section| section.0 == name);
@@ -132,7 +132,7 @@ async fn wait(ward: &Ward, limit: Duration, report: &mut Report) {
         .into_iter()
         .filter(|f| sound(report, f.name()))
         .collect();
-    // A topic that nothing is published to.
+    // Nothing is published to this topic.
     let idle = format!("{}-idle", with_topic("", &ward.topic));
     let watched = flows
         .iter()
@@ -150,7 +150,7 @@ async fn wait(ward: &Ward, limit: Duration, report: &mut Report) {
     }
 }
 
-/// Is there an edge at all?
+/// Checks that a node responds at the URL. Also returns the proxy's name, if it sent one.
 async fn edge(ward: &Ward) -> (Section, Option<String>) {
     let mut section = Section::default();
     let limit = ward.limit();
@@ -168,7 +168,7 @@ async fn edge(ward: &Ward) -> (Section, Option<String>) {
     }
 }
 
-/// Says when a certificate ends, if that is soon. Of one that has ended the connection says so.
+/// Adds a note if the certificate expires soon. An expired one already fails the connection.
 fn note_end(certificate: Option<Shown>, ward: &Ward, section: &mut Section) {
     let now = Duration::from_millis(ward.clock.wall_ms());
     let soon = certificate.and_then(|shown| ends_soon(&shown, now));
@@ -210,14 +210,14 @@ fn judge_edge(answered: &Answered, within: Duration, section: &mut Section) {
     }
 }
 
-/// True if a port for TLS says so in cleartext: one of ours, or a proxy's.
+/// Returns true if the response is the plaintext error of a TLS port, either a node's or a proxy's.
 fn asks_for_tls(answered: &Answered) -> bool {
     let body = String::from_utf8_lossy(&answered.body).to_lowercase();
     let says = ["write https://", "https port", "https server"];
     answered.status == 400 && says.iter().any(|words| body.contains(words))
 }
 
-/// A first message, or why there are none.
+/// Publishes the first test message and returns its payload. If that fails, records why.
 async fn publish(ward: &mut Ward) -> (Section, Option<String>) {
     let mut section = Section::default();
     let mark = ward.mark();
@@ -273,7 +273,7 @@ async fn short_poll(
         (_, Some((code, detail))) => {
             section.find(Fault::Refused, name, format!("{code}: {detail}"));
         }
-        // As HTML a refusal says no code.
+        // An HTML error response has no error code.
         (status @ (401 | 403), None) => {
             let what =
                 format!("answered with HTTP {status}: set a token (FANFARE_TOKEN, --token-file)");
@@ -288,7 +288,7 @@ async fn short_poll(
     section
 }
 
-/// A long poll that waits for a message, and gets it.
+/// Checks that a waiting long poll receives a message promptly.
 async fn long_poll(ward: &Ward) -> Section {
     let mut section = Section::default();
     let name = "longpoll";
@@ -319,7 +319,7 @@ async fn long_poll(ward: &Ward) -> Section {
     let path = format!("/v1/poll?topic={topic}&cursor={cursor}&wait=20");
     let asked = ward.probe.get(&path, Duration::from_secs(20) + limit);
     let said = async {
-        // So that it waits at the edge; a poll that comes later is answered as well.
+        // Give the poll time to reach the node. If it arrives later, it still gets the message.
         ward.clock.sleep(Duration::from_millis(200)).await;
         ward.publish(&mark).await.map(|_| ward.clock.now())
     };
@@ -364,7 +364,7 @@ async fn long_poll(ward: &Ward) -> Section {
     section
 }
 
-/// A gRPC session, if an endpoint is named.
+/// Checks a gRPC subscription, if an address was given.
 async fn remote(ward: &Ward, machine: Machine, grpc: Option<Address>) -> Option<Section> {
     let address = grpc?;
     let name = "grpc";

@@ -1,5 +1,5 @@
-//! Streams that are left alone for longer than proxies like: with the heartbeat that clients use,
-//! which must keep them open, and with the longest, which shows how patient the way is.
+//! Checks for idle timeouts in proxies. Each stream is tested with the default heartbeat, which
+//! must keep it open, and with the longest one, which reveals the proxy's timeout.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use super::advice::Fault;
 use super::report::{Section, shown};
 use super::streams::Ward;
 
-/// What clients ask for.
+/// The heartbeat interval that clients request by default.
 const USUAL: Duration = Duration::from_secs(15);
-/// The longest that an edge takes.
+/// The longest heartbeat interval that a node accepts.
 const LONGEST: Duration = Duration::from_secs(55);
-/// A long poll that is said to be safe behind proxies.
+/// The long poll duration that is documented as safe behind proxies.
 const WAIT: Duration = Duration::from_secs(25);
 
-/// Watches one kind of stream for so long.
+/// Keeps idle streams of one transport open for `patience`, and reports whether they survive.
 pub(super) async fn watch(ward: Ward, flow: Flow, patience: Duration) -> Section {
     let usual = stays(&ward, flow, USUAL, patience);
     let longest = stays(&ward, flow, LONGEST, patience);
@@ -45,15 +45,16 @@ pub(super) async fn watch(ward: Ward, flow: Flow, patience: Duration) -> Section
     section
 }
 
+/// How a stream failed.
 struct Ended {
     fault: Fault,
     after: Duration,
-    /// How long it was silent before.
+    /// How long the stream was idle before it failed.
     quiet: Duration,
     how: String,
 }
 
-/// Holds a stream until `patience` is over; then it must still bring a message.
+/// Holds a stream open for `patience`, then checks that it still delivers a message.
 async fn stays(ward: &Ward, flow: Flow, beat: Duration, patience: Duration) -> Result<(), Ended> {
     let began = ward.clock.now();
     let end = began.saturating_add(patience);
@@ -97,7 +98,7 @@ async fn stays(ward: &Ward, flow: Flow, beat: Duration, patience: Duration) -> R
     }
 }
 
-/// An end that the node itself announced is nobody's fault between.
+/// Returns an error unless the node itself ended the stream, which is not the proxy's fault.
 fn told(shut: Shut) -> Result<(), String> {
     match shut {
         Shut::Told(_) => Ok(()),
@@ -107,7 +108,7 @@ fn told(shut: Shut) -> Result<(), String> {
     }
 }
 
-/// A long poll with nothing to say, through whatever cuts requests that are slow.
+/// Checks that an idle long poll is not cut off by a request timeout.
 pub(super) async fn poll(ward: Ward, topic: String, patience: Duration) -> Section {
     let mut section = Section::default();
     let wait = WAIT.min(patience).as_secs().max(1);

@@ -1,4 +1,4 @@
-//! What the doctor found on the way to an edge, as text and as JSON.
+//! The results of `fanfare doctor URL`, formatted as text or JSON.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,26 +9,26 @@ use super::advice::Fault;
 use crate::paint::{Ink, Paint, wrap};
 
 const WIDTH: usize = 96;
-/// The section about a node itself: if it cannot be reached, nothing more is to be found.
+/// The name of the section about the node itself. If it is unreachable, no other check runs.
 pub(super) const EDGE: &str = "edge";
 
-/// One thing that is wrong.
+/// A problem that a check found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) fault: Fault,
-    /// `ws`, `sse`, …, or `publish`, or `edge`.
+    /// The section: a transport such as `ws` or `sse`, `publish`, or `edge`.
     pub(super) at: &'static str,
     pub(super) what: String,
 }
 
-/// What was measured or could not be.
+/// The results of the checks for one transport.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Section {
     pub(super) times: Vec<(&'static str, Duration)>,
     pub(super) findings: Vec<Finding>,
-    /// What is good to know and no fault.
+    /// Information that does not indicate a fault.
     pub(super) notes: Vec<String>,
-    /// Checks that were not made, and why.
+    /// Checks that were skipped, with the reasons.
     pub(super) not_made: Vec<String>,
 }
 
@@ -43,18 +43,18 @@ impl Section {
     }
 }
 
-/// All of it.
+/// The results of all checks.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Report {
     pub(super) url: String,
     pub(super) topic: String,
     pub(super) proxy: Option<String>,
-    /// Whether the edge was asked with nothing between; `None`: nobody knows.
+    /// Whether the node was reached without a proxy. `None` if unknown.
     pub(super) direct: Option<bool>,
-    /// Something listens there, and one end speaks TLS and the other does not, or is not believed: the finding
-    /// says what to do.
+    /// True if the port is open but TLS failed: only one side uses it, or the certificate is not
+    /// trusted. The finding contains the advice.
     pub(super) no_tls: bool,
-    /// By the name of the transport, in the order they were tried.
+    /// The sections by transport name, in the order in which they were tested.
     pub(super) sections: Vec<(&'static str, Section)>,
 }
 
@@ -65,7 +65,7 @@ impl Report {
             .flat_map(|(_, section)| &section.findings)
     }
 
-    /// Nothing lies between that could be to blame.
+    /// Records whether the connection is direct. If it is, faults are attributed to the node.
     pub(super) fn set_direct(&mut self, direct: Option<bool>) {
         self.direct = direct;
         if direct != Some(true) {
@@ -77,7 +77,7 @@ impl Report {
         }
     }
 
-    /// Faults by their name, with where they were met.
+    /// Groups the findings by fault.
     pub(super) fn faults(&self) -> BTreeMap<Fault, Vec<&Finding>> {
         let mut out: BTreeMap<Fault, Vec<&Finding>> = BTreeMap::new();
         for finding in self.findings() {
@@ -86,11 +86,12 @@ impl Report {
         out
     }
 
-    /// What to type, or to change where. Proxies have nothing to do with certificates that nobody here believes.
+    /// Returns the suggested fixes for a fault. TLS failures get no proxy advice, because proxy
+    /// settings cannot make a certificate trusted.
     fn remedies(&self, fault: Fault, what: &str) -> Vec<(&'static str, String)> {
         if self.no_tls {
             if !what.contains("--ca") {
-                // It says itself what to do.
+                // The finding already contains the advice.
                 return Vec::new();
             }
             let typed = format!("`fanfare doctor {} --ca FILE`", self.url);
@@ -194,12 +195,12 @@ impl Report {
     }
 }
 
-/// What people call it.
+/// Returns the name to display for a section or component.
 fn label(name: &str) -> &str {
     if name == EDGE { "node" } else { name }
 }
 
-/// One transport on one line.
+/// Formats the summary line of a section.
 fn line(name: &str, section: &Section, paint: Paint) -> String {
     let mut words: Vec<String> = section
         .findings
@@ -219,7 +220,7 @@ fn line(name: &str, section: &Section, paint: Paint) -> String {
         .to_owned()
 }
 
-/// A time as people read it.
+/// Formats a duration in milliseconds or seconds.
 pub(super) fn shown(time: Duration) -> String {
     match time.as_millis() {
         ms if ms < 1_000 => format!("{ms} ms"),

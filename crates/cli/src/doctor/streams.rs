@@ -1,4 +1,4 @@
-//! Each stream in turn of its life: it opens, says its first words, brings a message, beats.
+//! Checks each stage of a stream: the connection, the first bytes, a message and a heartbeat.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,19 +10,19 @@ use fanfare_host::{Clock, Rng};
 use super::advice::Fault;
 use super::report::{Section, shown};
 
-/// Silence before a heartbeat: the shortest that an edge takes.
+/// The shortest heartbeat interval that a node accepts.
 const BEAT: Duration = Duration::from_secs(5);
 
-/// What all checks have in common.
+/// The state shared by all checks.
 #[derive(Clone)]
 pub(super) struct Ward {
     pub(super) probe: Probe,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) rng: Arc<dyn Rng>,
     pub(super) topic: TopicName,
-    /// What is later is slow, or held back.
+    /// Anything that takes longer than this counts as slow or buffered.
     pub(super) within: Duration,
-    /// Why nothing can be published.
+    /// The reason why publishing failed, if it did.
     pub(super) mute: Option<String>,
 }
 
@@ -31,17 +31,17 @@ impl Ward {
         self.clock.now().saturating_add(time)
     }
 
-    /// How long an answer is waited for.
+    /// Returns the timeout for a request.
     pub(super) fn limit(&self) -> Duration {
         self.within.max(Duration::from_secs(5)) * 2
     }
 
-    /// A text that no other message has.
+    /// Returns a unique payload for a test message.
     pub(super) fn mark(&self) -> String {
         format!("fanfare-doctor-{:016x}", self.rng.next_u64())
     }
 
-    /// Publishes a mark; how long its ack took, or why there is none.
+    /// Publishes `mark` and returns the time until it was acknowledged.
     pub(super) async fn publish(&self, mark: &str) -> Result<Duration, String> {
         if let Some(why) = &self.mute {
             return Err(why.clone());
@@ -58,7 +58,7 @@ impl Ward {
     }
 }
 
-/// The whole check of one stream, but for its patience.
+/// Runs all checks on one stream, except the idle timeout check.
 pub(super) async fn check(ward: Ward, flow: Flow) -> (Section, Option<String>) {
     let mut section = Section::default();
     let mut live = ward.probe.stream(flow, &ward.topic, BEAT);
@@ -69,7 +69,7 @@ pub(super) async fn check(ward: Ward, flow: Flow) -> (Section, Option<String>) {
 async fn live_check(ward: &Ward, flow: Flow, live: &mut Live, section: &mut Section) {
     let name = flow.name();
     let began = ward.clock.now();
-    // Three times as long as is good: late and never are two faults.
+    // Wait three times the threshold, because a late response and no response are different faults.
     let first = live.first(ward.after(ward.within * 3)).await;
     let began_late = match first {
         Waited::Heard(at) => {
@@ -102,8 +102,8 @@ async fn live_check(ward: &Ward, flow: Flow, live: &mut Live, section: &mut Sect
             format!("whether a message arrives at once, because publishing is refused ({why})");
         section.not_made.push(text);
     } else {
-        // What is published before the topic is attached is not owed to a stream from `latest`. Held
-        // back, this word shows in the message that does not come either.
+        // A stream from `latest` misses messages published before it is attached, so wait for
+        // `subscribed`. If that is buffered, the message will be too, and is reported below.
         let attached = live.text("subscribed", ward.after(ward.within * 3));
         if let Waited::Shut(shut) = attached.await {
             return section_shut(section, flow, &shut, ward, began);
@@ -136,7 +136,8 @@ async fn live_check(ward: &Ward, flow: Flow, live: &mut Live, section: &mut Sect
     beat(ward, flow, live, section).await;
 }
 
-/// The first heartbeat: what comes after a silence. Messages of the other checks come before it.
+/// Waits for the first heartbeat, which is the first data after an idle period. Messages from the
+/// other checks may arrive before it.
 async fn beat(ward: &Ward, flow: Flow, live: &mut Live, section: &mut Section) {
     loop {
         let quiet_since = live.heard_at();
@@ -161,7 +162,7 @@ async fn beat(ward: &Ward, flow: Flow, live: &mut Live, section: &mut Section) {
     }
 }
 
-/// A stream that did not open or has ended.
+/// Records a finding for a stream that failed to open or was closed.
 fn section_shut(section: &mut Section, flow: Flow, shut: &Shut, ward: &Ward, since: Duration) {
     let after = shown(ward.clock.now().saturating_sub(since));
     let name = flow.name();
@@ -181,7 +182,7 @@ fn section_shut(section: &mut Section, flow: Flow, shut: &Shut, ward: &Ward, sin
             let refusal = answered.refusal();
             let code = refusal.as_ref().map(|(code, _)| code.as_str());
             let (fault, what) = match (flow, code, answered.ours) {
-                // The handshake was good when it left.
+                // The handshake was valid when it was sent, so a proxy must have changed it.
                 (Flow::Ws, Some("protocol_error"), _) => (
                     Fault::NoUpgrade,
                     "the handshake reached the node without its Upgrade header".to_owned(),

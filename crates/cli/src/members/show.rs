@@ -1,4 +1,5 @@
-//! Members as lines for people and as JSON. Ids and data are the text of strangers: no terminal obeys what comes from here.
+//! Formats members as text and JSON. Member IDs and data are untrusted, so control characters are
+//! escaped.
 
 use fanfare_client::{Change, Member, MemberPage, Members};
 use fanfare_core::name::TopicName;
@@ -8,13 +9,13 @@ use serde_json::json;
 use crate::ask::count;
 use crate::table::{inert, tame};
 
-/// Characters of data in a table; `--json` has all.
+/// Maximum characters of member data in a table. `--json` prints all of it.
 const DATA: usize = 100;
 
-/// What is said of a topic as a whole.
+/// The member counts and flags of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heading {
-    /// `None`: settling.
+    /// `None` while the list is settling.
     counts: Option<Counts>,
     pub partial: bool,
 }
@@ -52,7 +53,7 @@ impl Heading {
         }
     }
 
-    /// The beginning of an object.
+    /// Returns the start of a JSON object, without the closing brace.
     fn json(self, topic: &TopicName) -> String {
         let counts = match self.counts {
             Some(Counts { count, guests }) => format!("\"count\":{count},\"guests\":{guests}"),
@@ -72,7 +73,7 @@ pub fn cells(member: &Member) -> [String; 2] {
     [inert(&member.id), tame(data, DATA)]
 }
 
-/// A line for each member, after a word.
+/// Formats one line per member, prefixed with `word`.
 pub fn lines<'a>(word: &str, members: impl IntoIterator<Item = &'a Member>) -> Vec<String> {
     let line = |Member { id, data, .. }: &Member| match data {
         Some(data) => inert(&format!("{word:<7} {id} {data}")),
@@ -90,7 +91,7 @@ pub fn change_lines(change: &Change) -> Vec<String> {
     all.concat()
 }
 
-/// As `GET /v1/members` answers.
+/// Formats a member list like the response of `GET /v1/members`.
 pub fn list_json<'a>(
     topic: &TopicName,
     heading: Heading,
@@ -101,7 +102,7 @@ pub fn list_json<'a>(
     inert(&format!("{begin},\"members\":{members},\"more\":{more}}}"))
 }
 
-/// As the data of `$change`, with the topic.
+/// Formats a change like the data of a `$change` event, with the topic added.
 pub fn change_json(topic: &TopicName, heading: Heading, change: &Change) -> String {
     let mut out = heading.json(topic);
     for (name, members) in [("joined", &change.joined), ("updated", &change.updated)] {
@@ -116,7 +117,8 @@ pub fn change_json(topic: &TopicName, heading: Heading, change: &Change) -> Stri
     inert(&(out + "}"))
 }
 
-/// Data stays as it was written: its numbers may be beyond what a parser keeps.
+/// Formats members as a JSON array. Their data is copied verbatim, because parsing it could lose
+/// the precision of numbers.
 fn array<'a>(members: impl IntoIterator<Item = &'a Member>) -> String {
     let object = |Member { id, data, .. }: &Member| match data {
         Some(data) => format!("{{\"id\":{},\"data\":{data}}}", json!(id)),

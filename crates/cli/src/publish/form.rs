@@ -1,4 +1,5 @@
-//! What is published: drafts from the flags, and payloads from the command line, a file or stdin.
+//! Builds the drafts of `fanfare pub` from its flags, and reads their payloads from an argument, a
+//! file or stdin.
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,12 +12,12 @@ use crate::args::Publish;
 use crate::failure::{Failure, typed};
 use crate::text::{self, Lines};
 
-/// What all drafts of a command have in common.
+/// The fields that all drafts of a command share.
 pub(super) struct Form {
     draft: Draft,
     pub(super) named_type: Option<ContentType>,
     key: Option<String>,
-    /// True: the key is followed by the message's number.
+    /// True if the message number is appended to the key.
     numbered: bool,
 }
 
@@ -58,13 +59,13 @@ impl Form {
             key: args.key.clone(),
             numbered: stdin || args.count > 1,
         };
-        // The longest key of the command, so that it does not fail half-way.
+        // Validate the longest possible key now, so that the command does not fail halfway.
         let longest = if stdin { u64::MAX } else { args.count };
         form.key_of(longest)?;
         Ok(form)
     }
 
-    /// True if payloads are text as far as it is said: not if they are named as something else.
+    /// Returns true unless `--type` names something other than UTF-8 text or JSON.
     pub(super) fn is_text(&self) -> bool {
         self.named_type.as_ref().is_none_or(|named| {
             let spelled = named.as_str().to_ascii_lowercase();
@@ -73,7 +74,7 @@ impl Form {
         })
     }
 
-    /// The key of message `number`, from 1.
+    /// Returns the idempotency key of message `number`, counting from 1.
     fn key_of(&self, number: u64) -> Result<Option<Key>, Failure> {
         let Some(key) = &self.key else {
             return Ok(None);
@@ -101,7 +102,7 @@ impl Form {
     }
 }
 
-/// JSON if it is JSON, else text if it is UTF-8, else bytes.
+/// Detects the content type of a payload: JSON, UTF-8 text or bytes.
 fn guess(payload: &[u8]) -> ContentType {
     let name = match std::str::from_utf8(payload) {
         Ok(_) if is_json(payload) => ContentType::JSON,
@@ -111,7 +112,7 @@ fn guess(payload: &[u8]) -> ContentType {
     name.parse().unwrap_or_default()
 }
 
-/// Where payloads come from.
+/// The source of the payloads.
 pub(super) enum Source {
     Repeated { payload: Bytes, left: u64 },
     Lines(Lines<Stdin>),
@@ -142,7 +143,7 @@ impl Source {
         Ok(Self::Repeated { payload, left })
     }
 
-    /// The next payload; `None` at the end. Safe to cancel.
+    /// Returns the next payload, or `None` at the end. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         match self {
             Self::Repeated { left: 0, .. } => Ok(None),

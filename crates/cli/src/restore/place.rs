@@ -1,5 +1,5 @@
-//! Where a topic of a backup stands as it is now: which of its messages are there, and whether the others
-//! may follow them. A value.
+//! Compares a backup with the current state of a topic, to decide which messages already exist and
+//! whether the rest can be appended. Does no I/O.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -9,43 +9,45 @@ use fanfare_client::{Content, Message, Position, Received, ReceivedMessage, Rule
 /// What to do with a message of the backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
+    /// The topic already contains the message.
     There,
-    /// It has been there, and went by the topic's rules.
+    /// The message was published, and has since expired under the topic's retention rules.
     Gone,
-    /// It follows what is there.
+    /// The message should be appended.
     Missing,
-    /// The topic has other messages: nothing is put between them.
+    /// The topic contains other messages, which the backup must not be mixed with.
     Other,
-    /// By its rules the topic would drop an older message for it.
+    /// Appending the message would exceed the retention limits and drop an older one.
     NoRoom,
 }
 
-/// A topic as it was when its first message was read.
+/// The state of a topic when its first message was read from the backup.
 #[derive(Clone, Debug, Default)]
 pub struct Place {
-    /// Of a topic of which something is retained.
+    /// The head of the topic, if it retains any messages.
     head: Option<Position>,
-    /// The offset of the oldest message that is retained.
+    /// The offset of the oldest retained message.
     oldest: u64,
-    /// Fingerprints of messages at the beginning and the end of what is retained, by offset.
+    /// Fingerprints of the oldest and newest retained messages, by offset.
     known: BTreeMap<u64, u64>,
-    /// True: its offsets are those of the backup, as after an accepted loss. False: they begin anew.
+    /// True if the topic has the same offsets as the backup, as after an accepted data loss. False
+    /// if its offsets have restarted.
     same_offsets: Option<bool>,
-    /// So many messages stand before those of the backup, whose offsets begin anew.
+    /// If the offsets have restarted, the number of other messages before those of the backup.
     before: u64,
-    /// The backup goes behind what is there.
+    /// True if the backup is being appended after other messages.
     behind: bool,
     compared: bool,
-    /// Messages of the backup so far.
+    /// The number of backup messages seen so far.
     seen: u64,
     /// How many messages and bytes still fit.
     room: (u64, u64),
-    /// Nothing more is put into it.
+    /// Once set, this applies to all remaining messages, and nothing more is restored.
     closed: Option<Verdict>,
 }
 
 impl Place {
-    /// A topic that retains nothing.
+    /// Returns the state of a topic that retains no messages.
     pub fn empty(rules: &Rules) -> Self {
         Self {
             room: (rules.retain_count, rules.retain_bytes),
@@ -53,7 +55,7 @@ impl Place {
         }
     }
 
-    /// A topic that retains `count` messages of `bytes` up to `head`.
+    /// Returns the state of a topic that retains `count` messages, `bytes` in total, up to `head`.
     pub fn held(rules: &Rules, head: Position, count: u64, bytes: u64) -> Self {
         let room = (
             rules.retain_count.saturating_sub(count),
@@ -67,14 +69,15 @@ impl Place {
         }
     }
 
-    /// A message that it retains.
+    /// Records a message that the topic retains.
     pub fn knows(&mut self, message: &ReceivedMessage) {
         let ReceivedMessage { topic, message } = message;
         let print = fingerprint(topic, &message.content);
         self.known.insert(message.position.offset.0, print);
     }
 
-    /// What to do with the next message of the backup. `append`: what stands behind others follows them.
+    /// Decides what to do with the next message of the backup. With `append`, the backup is added
+    /// after any other messages.
     pub fn judge(
         &mut self,
         ReceivedMessage { topic, message }: &ReceivedMessage,
@@ -104,7 +107,7 @@ impl Place {
         match verdict {
             Verdict::There | Verdict::Gone => {}
             Verdict::Missing => self.room = (self.room.0 - 1, self.room.1 - cost),
-            // What comes after it would leave a hole.
+            // Restoring later messages would leave a hole.
             Verdict::Other | Verdict::NoRoom => self.closed = Some(verdict),
         }
         verdict
@@ -115,7 +118,7 @@ impl Place {
             return Verdict::Missing;
         };
         if at.epoch == head.epoch {
-            // The stream that was read out.
+            // The backup was taken from this same epoch, so offsets are comparable.
             self.compared = true;
             return match at.offset <= head.offset {
                 true => self.was_there(at.offset.0),
@@ -126,7 +129,7 @@ impl Place {
         let same = || at.offset.0 > 1 && self.known.get(&at.offset.0) == Some(&print);
         let same = *self.same_offsets.get_or_insert_with(same);
         if !same && self.seen == 1 && self.known.get(&1) != Some(&print) {
-            // It may have been put back once, behind others.
+            // An earlier restore may have appended the backup after other messages.
             let mut known = self.known.iter();
             let first = known.find(|(_, have)| **have == print);
             self.before = first.map_or(0, |(offset, _)| offset - 1);
@@ -154,14 +157,14 @@ impl Place {
         }
     }
 
-    /// False if messages were taken for those of the backup, and none of them could be compared.
+    /// Returns false if the topic has messages, but none of them could be compared with the backup.
     pub fn is_sure(&self) -> bool {
         self.compared || self.head.is_none()
     }
 }
 
-/// Of what a subscriber gets of a message, beside its position and time, and by whom it is: that is whoever
-/// put it back.
+/// Hashes a message as a subscriber receives it, without its position, time and author. A restore
+/// changes all three.
 fn fingerprint(topic: &TopicName, content: &Content) -> u64 {
     let mut content = content.clone();
     content.sign(None);
@@ -196,7 +199,8 @@ mod tests {
         ReceivedMessage { topic, message }
     }
 
-    /// The messages `m1`, `m2`, … of epoch 7 from `first` on.
+    /// Returns the messages at offsets `first` to `last` of epoch 7, with payloads `m1`, `m2` and
+    /// so on.
     fn backup(first: u64, last: u64) -> Vec<ReceivedMessage> {
         let one = |n| message(7, n, &format!("m{n}"));
         (first..=last).map(one).collect()
@@ -209,7 +213,7 @@ mod tests {
         }
     }
 
-    /// A topic that retains these messages.
+    /// Returns the state of a topic that retains these messages.
     fn place(held: &[ReceivedMessage], keeps: u64) -> Place {
         let head = held.last().unwrap().message.position;
         let mut place = Place::held(&rules(keeps), head, held.len() as u64, 0);
@@ -273,7 +277,7 @@ mod tests {
         let others = [message(9, 1, "m1"), message(9, 2, "of today")];
         let (told, _) = judged(place(&others, 9), &backup(1, 3));
         assert_eq!(told, [There, Other, Other]);
-        // Too many came after it to compare any.
+        // So many messages were published since that none can be compared.
         let late = [message(9, 50, "of today")];
         assert_eq!(
             judged(place(&late, 9), &backup(1, 2)),
@@ -324,7 +328,7 @@ mod tests {
         assert_eq!(told(place(&held, 9)), [Missing; 3]);
         held.extend((1..=2).map(|n| message(9, n + 1, &format!("m{n}"))));
         assert_eq!(told(place(&held, 9)), [There, There, Missing]);
-        // One that was never lost gets nothing.
+        // Nothing is appended to a topic that was never lost.
         assert_eq!(told(place(&backup(1, 3), 9)), [There; 3]);
     }
 }

@@ -1,4 +1,4 @@
-//! A node that must end, ends: whatever its disk does, and whoever still waits for it.
+//! Tests that a node exits when it has to, even if its disk hangs or clients are waiting.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
@@ -12,7 +12,7 @@ use fanfare_host::{Disk, Faults, FaultyDisk, Operation, RealDisk};
 
 use super::*;
 
-/// Far above what anything here takes.
+/// A timeout that is far longer than anything here takes.
 const SOON: Duration = Duration::from_secs(60);
 
 fn config(dir: &Path) -> Config {
@@ -31,14 +31,14 @@ fn config(dir: &Path) -> Config {
     config
 }
 
-/// A process that runs a node.
+/// A thread that runs a node as `fanfare serve` does.
 struct Process {
     listening: mpsc::Receiver<Addresses>,
     ended: mpsc::Receiver<Result<(), Failure>>,
 }
 
 impl Process {
-    /// `stop` comes once it is true.
+    /// Starts a node, which is told to stop once `stop` returns true.
     fn start(dir: &Path, disk: Arc<dyn Disk>, stop: impl Fn() -> bool + Send + 'static) -> Self {
         let config = config(dir);
         let (says, listening) = mpsc::channel();
@@ -92,14 +92,14 @@ fn a_node_says_where_it_listens_and_not_only_what_it_tells_others() {
     );
 }
 
-/// True if the message was acked.
+/// Publishes a message, and returns true if it was acknowledged.
 fn publish(at: &Addresses) -> bool {
     let mut edge = TcpStream::connect(&at.edge).unwrap();
     let request = "POST /v1/publish?topic=a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\
                    Connection: close\r\n\r\nhi";
     edge.write_all(request.as_bytes()).unwrap();
     let mut answer = String::new();
-    // A node that ends cuts it off.
+    // A node that exits resets the connection.
     edge.read_to_string(&mut answer).ok();
     answer.starts_with("HTTP/1.1 200")
 }
@@ -110,7 +110,7 @@ fn wait(until: impl Fn() -> bool) {
     }
 }
 
-/// The directory is this process's, whatever has ended in it.
+/// Returns true if the directory is still locked, which it stays until the process exits.
 fn is_locked(dir: &Path) -> bool {
     let refused = RealDisk.lock(dir, true).map_err(|error| error.kind());
     matches!(refused, Err(ErrorKind::WouldBlock))

@@ -1,4 +1,4 @@
-//! `fanfare sub --join`: the visits that last as long as the command.
+//! `fanfare sub --join`: presence memberships that last as long as the command.
 
 use fanfare_client::{Client, Error, Visit, member_data};
 use fanfare_core::name::TopicName;
@@ -10,7 +10,7 @@ use crate::args::Joins;
 use crate::failure::{Failure, typed};
 use crate::{output, reach};
 
-/// What is to be joined, and as whom.
+/// The topics to join, and the member ID and data to join with.
 pub struct Wanted {
     topics: Vec<TopicName>,
     member: Option<MemberId>,
@@ -65,7 +65,7 @@ impl Wanted {
     }
 }
 
-/// Waits until one of them cannot go on.
+/// Waits until one of the memberships fails permanently.
 pub async fn ended(visits: &[Visit]) -> Error {
     match visits {
         [] => std::future::pending().await,

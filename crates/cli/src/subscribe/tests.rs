@@ -1,4 +1,4 @@
-//! What `fanfare sub` takes, prints and keeps.
+//! Tests for the arguments, output and start positions of `fanfare sub`.
 
 use std::sync::Arc;
 
@@ -132,7 +132,7 @@ fn each_topic_can_begin_at_a_place_of_its_own() {
     };
     let (options, starts) = of("ws,sse").unwrap();
     let [news, chat, log] = [0, 1, 2].map(|at| &options.topics[at]);
-    // What a cursor file says wins.
+    // A position in the cursor file takes precedence.
     let mut progress: Progress = "9-5 log\n".parse().unwrap();
     for (topic, since) in options.topics.iter().zip(starts) {
         begin(&mut progress, topic, since);

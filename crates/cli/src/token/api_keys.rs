@@ -1,4 +1,5 @@
-//! `fanfare token key …` and `fanfare token revoke`: what the cluster itself keeps of credentials.
+//! `fanfare token key` and `fanfare token revoke`: manages the API keys and revocations that the
+//! cluster stores.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -59,7 +60,7 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
         }),
         KeyCommand::Revoke { name, yes, asked } => {
             reach::administer(&asked.reach, async |_, admin| {
-                // Nobody need think about a key that is not there.
+                // Do not ask for confirmation if the key does not exist.
                 if ask::asks(yes) && admin.keys().await?.iter().any(|key| key.name == name) {
                     let act = format!(
                         "this revokes the API key {name} for good: its clients are disconnected"
@@ -76,7 +77,7 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
     }
 }
 
-/// `fanfare token revoke`.
+/// Runs `fanfare token revoke`.
 pub fn revoke_subject(subject: &str, asked: &Asked) -> Result<(), Failure> {
     reach::administer(&asked.reach, async |_, admin| {
         let revoked_ms = admin.revoke_subject(subject).await?;
@@ -98,8 +99,9 @@ pub fn revoke_subject(subject: &str, asked: &Asked) -> Result<(), Failure> {
     })
 }
 
-/// How long it takes until the second of a revocation is over, both on the node and on this machine, either of which
-/// may issue the next token. A clock that is far behind is not waited for.
+/// Returns the time until the second of a revocation is over, both on the node and on this machine,
+/// either of which may issue the next token. The wait is capped in case the local clock is far
+/// behind.
 fn until_valid_again(revoked_ms: u64, local_ms: u64) -> Duration {
     const LONGEST: Duration = Duration::from_secs(11);
     let next_second_ms = (revoked_ms / 1_000 + 1) * 1_000;

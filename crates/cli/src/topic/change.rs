@@ -1,5 +1,5 @@
-//! Changes that may drop messages: rules, and the end of a topic. What they touch is told before and
-//! after, and at a terminal they are asked for.
+//! Changes that may drop messages: setting or deleting rules, and deleting a topic. Their impact is
+//! reported, and must be confirmed on a terminal.
 
 use fanfare_client::{
     Admin, AdminError, Code, PatternRules, RuleChange, RuleLayer, Toll, TopicName, TopicPattern,
@@ -13,7 +13,8 @@ use crate::ask::{count, sure};
 use crate::failure::Failure;
 use crate::output;
 
-/// Sets rules of a pattern, or of a topic that has rules of its own: those win over patterns.
+/// Sets the rules of a pattern. If it names a topic that has its own rules, sets those instead,
+/// because they override patterns.
 pub async fn set(
     admin: &Admin,
     pattern: &TopicPattern,
@@ -43,7 +44,7 @@ pub async fn set(
     told(toll, &rule(pattern, &rules, json), json)
 }
 
-/// Forgets the rules of a pattern; those of a topic's own if there is no such pattern.
+/// Deletes the rules of a pattern or, if there is no such pattern, a topic's own rules.
 pub async fn forget(
     admin: &Admin,
     pattern: &TopicPattern,
@@ -66,9 +67,9 @@ pub async fn forget(
     told(toll, &line, json)
 }
 
-/// Ends a topic.
+/// Deletes a topic.
 pub async fn delete(admin: &Admin, name: &TopicName, yes: bool, json: bool) -> Result<(), Failure> {
-    // An ephemeral topic may have nothing to be told of, and its name be ended all the same.
+    // An ephemeral topic may not be found here, and can still be deleted.
     let held = found(admin.topic_row(name).await)?;
     let messages = held.as_ref().map_or(0, TopicRow::retained);
     let toll = Toll {
@@ -115,7 +116,7 @@ async fn own(
     told(toll, &line, json)
 }
 
-/// The one topic that a pattern names, if it was created with rules of its own.
+/// Returns the topic that a pattern names, if that topic was created with its own rules.
 async fn created(admin: &Admin, pattern: &TopicPattern) -> Result<Option<TopicRow>, AdminError> {
     let Some(name) = pattern.topic() else {
         return Ok(None);
@@ -124,7 +125,7 @@ async fn created(admin: &Admin, pattern: &TopicPattern) -> Result<Option<TopicRo
     Ok(row.filter(|row| row.own != RuleLayer::default()))
 }
 
-/// A topic that is not there is an answer.
+/// Converts a `topic_not_found` error into `None`.
 pub fn found(asked: Result<TopicRow, AdminError>) -> Result<Option<TopicRow>, AdminError> {
     match asked {
         Ok(row) => Ok(Some(row)),
@@ -137,12 +138,13 @@ pub fn found(asked: Result<TopicRow, AdminError>) -> Result<Option<TopicRow>, Ad
     }
 }
 
-/// What a change will do; `None` if no node can say, since one runs an older release or has no leader.
+/// Estimates the impact of a change. Returns `None` if it is unknown, because a node runs an older
+/// release or a shard has no leader.
 async fn weigh(admin: &Admin, change: &RuleChange) -> Result<Option<Toll>, AdminError> {
     match admin.weigh_rules(change).await {
         Ok(toll) => Ok(Some(toll)),
         Err(error @ AdminError::Unreachable(_)) => Err(error),
-        // What is wrong with the rules is told by the change itself.
+        // If the rules are invalid, the change itself will report that.
         Err(AdminError::Refused(_) | AdminError::NoAnswer(_)) => Ok(None),
     }
 }
@@ -155,7 +157,7 @@ async fn ask(toll: Option<Toll>, yes: bool) -> Result<(), Failure> {
     }
 }
 
-/// `3 messages of 1 topic`.
+/// Formats the dropped messages, such as `3 messages of 1 topic`.
 pub fn lost(toll: Toll) -> String {
     let (messages, topics) = (count(toll.messages, "message"), count(toll.losing, "topic"));
     format!("{messages} of {topics}")
@@ -165,7 +167,7 @@ fn dropped(toll: Toll) -> Value {
     json!({ "topics": toll.losing, "messages": toll.messages })
 }
 
-/// Prints what holds now, and says what it came to.
+/// Prints the new rules and the impact of the change.
 fn told(toll: Option<Toll>, line: &str, json: bool) -> Result<(), Failure> {
     let Some(toll) = toll else {
         output::note("no node could say how many topics and messages this affects");

@@ -1,4 +1,4 @@
-//! `fanfare topic list --rates`: which topics get most messages, by two looks at their heads.
+//! `fanfare topic list --rates`: finds the busiest topics by sampling their heads twice.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -12,20 +12,20 @@ use crate::failure::Failure;
 use crate::output;
 use crate::table::{age, table};
 
-/// Where a topic stood, and when that was heard.
+/// The head of a topic, and when it was sampled.
 struct Look {
     head: Position,
     at: Duration,
 }
 
-/// A topic that got messages between the two looks.
+/// A topic that received messages between the two samples.
 struct Grown {
     name: TopicName,
     per_second: f64,
     head: Position,
 }
 
-/// Prints the topics that grow, the fastest first, looking `apart` from each other.
+/// Takes two samples, separated by `apart`, and prints the topics that grew, fastest first.
 pub async fn list(
     machine: &Machine,
     admin: &Admin,
@@ -59,7 +59,7 @@ pub async fn list(
     print(&grown, apart, json)
 }
 
-/// Every topic that matches, with its head.
+/// Calls `seen` with the head of every matching topic.
 async fn each(
     machine: &Machine,
     admin: &Admin,
@@ -79,7 +79,7 @@ async fn each(
     Ok(())
 }
 
-/// Messages a second from one look to the other. What was not there before, or began anew, had none then.
+/// Returns the messages per second between two samples. A new or recreated topic counts from zero.
 fn rate(before: Option<&Look>, now: &Look, apart: Duration) -> f64 {
     let before = before.filter(|look| look.head.epoch == now.head.epoch);
     let (from, over) = before.map_or((0, apart), |look| {
@@ -129,7 +129,7 @@ mod tests {
         let now = look("7-130", 14);
         assert_eq!(rate(Some(&look("7-100", 11)), &now, two), 10.0);
         assert_eq!(rate(Some(&now), &now, two), 0.0);
-        // Made since, or deleted and made anew.
+        // The topic was created, or deleted and recreated, after the first sample.
         assert_eq!(rate(None, &now, two), 65.0);
         assert_eq!(rate(Some(&look("3-9000", 11)), &now, two), 65.0);
     }

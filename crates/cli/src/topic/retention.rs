@@ -1,4 +1,4 @@
-//! Warns when a topic's limit in bytes keeps it from ever holding as many messages as its limit in count.
+//! Warns when a topic's size limit prevents it from ever reaching its message count limit.
 
 use fanfare_core::message::Content;
 use fanfare_core::rule::{RuleLayer, Rules};
@@ -9,7 +9,8 @@ use crate::table::bytes;
 /// The size of the messages that the advice assumes.
 const TYPICAL_PAYLOAD: u64 = 100;
 
-/// Prints the warning for the `rules` that apply after a change, if the change (`typed`) set one of the two limits.
+/// Prints the warning for the `rules` that apply after a change, if the change (`typed`) set one of
+/// the two limits.
 pub fn warn(typed: &RuleLayer, rules: &Rules) {
     if let Some(warning) = warning(typed, rules) {
         output::note(&warning);

@@ -1,4 +1,4 @@
-//! Observations as they are read from a directory.
+//! Tests for reading observations from a directory.
 
 use super::*;
 
@@ -6,7 +6,7 @@ use super::*;
 fn a_directory_is_judged_in_the_order_of_time_over_files() {
     let dir = tempfile::tempdir().unwrap();
     let History { run, mut lines } = History::good();
-    // Threads that share a file write a little out of order, and one was cut off in a line.
+    // Threads that share a file write slightly out of order, and one file ends in a partial line.
     lines.chunks_mut(7).for_each(<[(u64, Event)]>::reverse);
     let (mut publishers, mut others) = (Vec::new(), Vec::new());
     for (t, event) in lines {
@@ -40,7 +40,7 @@ fn a_directory_is_judged_in_the_order_of_time_over_files() {
     let report = judge_dir(dir.path()).unwrap();
     assert!(report.is_clean(), "{report}");
     assert_eq!(report.acked_durable, 11);
-    // Without what the run says of itself the gap is not held against its rule, and T_heal is 30 s.
+    // A line that is not an observation is reported with its file and line number.
     write("c.jsonl", b"{}\n");
     let error = judge_dir(dir.path()).unwrap_err().to_string();
     assert!(error.contains("c.jsonl, line 1"), "{error}");

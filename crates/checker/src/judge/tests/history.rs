@@ -1,17 +1,17 @@
-//! A run in which every promise is kept, line by line, and the ways to damage it.
+//! A history that satisfies the whole contract, and helpers that inject anomalies into it.
 
 use super::*;
 use crate::finals::chain_step;
 use crate::observation::{AckLevel, Reached, SinceText};
 
-/// The run: ten messages of `news` (durable, epoch 7, of which the last eight are kept), five of
-/// `chat` (ephemeral, epochs 3 and 4), and who read them.
+/// A run with ten messages on `news` (durable, epoch 7, the last eight retained), five on `chat`
+/// (ephemeral, epochs 3 and 4), and their subscribers.
 pub(super) struct History {
     pub(super) run: Run,
     pub(super) lines: Vec<(u64, Event)>,
 }
 
-/// A moment of the run, in ms.
+/// Converts milliseconds to the run's time, which is in ns.
 const fn ms(ms: u64) -> u64 {
     ms * 1_000_000
 }
@@ -72,12 +72,12 @@ pub(super) fn attached(
     }
 }
 
-/// A message of `news` as it was published.
+/// Returns the correct delivery of a message on `news`.
 pub(super) fn message(session: &str, offset: u64) -> Event {
     delivered(session, "news", at(offset), &format!("d{offset}"))
 }
 
-/// A message of `chat` as it was published.
+/// Returns the correct delivery of a message on `chat`.
 pub(super) fn chat(session: &str, epoch: u64, offset: u64) -> Event {
     let draft = format!("c{epoch}-{offset}");
     delivered(session, "chat", Position { epoch, offset }, &draft)
@@ -155,7 +155,7 @@ impl History {
         history
     }
 
-    /// One draft a second, but for the eighth and ninth, which one stream sends together.
+    /// Publishes one draft per second, except that one stream sends the eighth and ninth together.
     fn published(&mut self) {
         for op in 1..=10 {
             let sent = match op {
@@ -173,7 +173,7 @@ impl History {
             self.add(sent, event);
             self.add(sent + ms(500), acked(op, "news", at(op), Reached::Durable));
         }
-        // The third is sent again, with its key.
+        // The third draft is retried with its key.
         self.again("d3", at(3));
         for (n, epoch, offset) in [(0, 3, 1), (1, 3, 2), (2, 3, 3), (3, 4, 1), (4, 4, 2)] {
             let (op, sent) = (200 + n, ms(11_000 + n * 400));
@@ -185,7 +185,7 @@ impl History {
     }
 
     fn read(&mut self) {
-        // Alice reads all, in two sessions; the second stays.
+        // Alice reads everything in two sessions. The second stays open.
         self.add(ms(100), subscribe("alice", "a1", "news", "earliest"));
         self.add(ms(200), attached("a1", "news", "recovered", at(0), at(0)));
         for n in 1..=5 {
@@ -197,13 +197,13 @@ impl History {
         for n in 6..=10 {
             self.add(ms(n * 1_000 + 600), message("a2", n));
         }
-        // Bob begins with what comes, just before the last; Ben after it.
+        // Bob subscribes from `latest` just before the last message, and Ben after it.
         self.add(ms(9_700), subscribe("bob", "b1", "news", "latest"));
         self.add(ms(9_800), attached("b1", "news", "latest", at(9), at(9)));
         self.add(ms(10_600), message("b1", 10));
         self.add(ms(15_000), subscribe("ben", "b2", "news", "latest"));
         self.add(ms(15_100), attached("b2", "news", "latest", at(10), at(10)));
-        // Carol was away, and is told what is not there any more.
+        // Carol resumes from a trimmed position, and receives a gap.
         self.add(ms(16_000), subscribe("carol", "g1", "news", "7-1"));
         self.add(ms(16_050), attached("g1", "news", "gap", at(1), at(10)));
         self.add(ms(16_100), gap("g1", "news", at(1), at(2), "trimmed"));
@@ -211,7 +211,7 @@ impl History {
             self.add(ms(16_200 + n), message("g1", n));
         }
         self.add(ms(16_900), closed("g1"));
-        // Eve is there when the leader of `chat` changes.
+        // Eve is subscribed when the leader of `chat` changes.
         let (old, new) = (
             |offset| Position { epoch: 3, offset },
             Position {
@@ -229,7 +229,7 @@ impl History {
         for node in ["n1", "n2", "n3"] {
             self.sampled(node, ms(16_300));
         }
-        // The last a client does.
+        // This is the last client event.
         self.add(ms(40_000), closed("g1"));
         for node in ["n1", "n2", "n3"] {
             self.add(ms(41_000), dump(node));
@@ -256,7 +256,7 @@ impl History {
         self.add(ms(t), event);
     }
 
-    /// A repeat of the third draft's key, at second 14.
+    /// Adds an attempt at second 14 that reuses the third draft's key.
     pub(super) fn again(&mut self, draft: &str, place: Position) {
         let mut event = publish(103, draft, "news", "again");
         if let Event::Publish { key, .. } = &mut event {
@@ -272,26 +272,26 @@ impl History {
         assert_eq!(self.lines.len() + 1, before, "{wanted:?} was there once");
     }
 
-    /// Puts events right after one.
+    /// Inserts an event right after `wanted`.
     pub(super) fn after(&mut self, wanted: &Event, more: Event) {
         let found = self.lines.iter().find(|(_, event)| event == wanted);
         let t = found.expect("it was there").0;
         self.add(t + 1, more);
     }
 
-    /// Changes every event that `edit` likes to change.
+    /// Applies `edit` to every event.
     pub(super) fn edit(&mut self, mut edit: impl FnMut(&mut Event)) {
         self.lines.iter_mut().for_each(|(_, event)| edit(event));
     }
 
-    /// Forgets that a sending ever was.
+    /// Removes a publish attempt and its ack.
     pub(super) fn forget(&mut self, gone: u64) {
         self.lines.retain(|(_, event)| {
             !matches!(event, Event::Publish { op, .. } | Event::Acked { op, .. } if *op == gone)
         });
     }
 
-    /// A slot of `news` holds another draft, for readers and nodes alike.
+    /// Puts another draft in a slot of `news`, for both subscribers and nodes.
     pub(super) fn relabel(&mut self, slot: u64, name: &str) {
         let (name, payload) = (name.to_owned(), format!("h-{name}"));
         self.edit(|event| {
@@ -315,7 +315,7 @@ impl History {
         });
     }
 
-    /// Two drafts of `news` are in each other's slots, and acked so.
+    /// Swaps the slots of two drafts of `news`, including their acks.
     pub(super) fn swap(&mut self, a: u64, b: u64) {
         self.relabel(a, &format!("d{b}"));
         self.relabel(b, &format!("d{a}"));
@@ -330,7 +330,7 @@ impl History {
         });
     }
 
-    /// A stranger is given the first message of epoch 8.
+    /// Delivers the first message of epoch 8 to a new subscriber.
     pub(super) fn another_epoch(&mut self, t: u64) {
         let first = |offset| Position { epoch: 8, offset };
         self.add_ms(t - 3, publish(300, "new", "news", "new"));

@@ -1,4 +1,4 @@
-//! The observations of a chat, as a test tells them. Times are seconds.
+//! Builds the presence observations of a chat for tests. Times are in seconds.
 
 use std::ops::Range;
 
@@ -10,10 +10,10 @@ use crate::verdict::Report;
 
 const CHAT: &str = "chat";
 const MEMBERS: &str = "$members.chat";
-/// The wall clock when the run begins.
+/// The wall-clock time at the start of the run.
 const WALL: u64 = 1_772_323_200_000;
 
-/// `id`, or `id=data`.
+/// Parses members written as `id` or `id=data`.
 pub(super) fn named(all: &[&str]) -> Vec<Named> {
     let one = |text: &&str| Named {
         id: text.split('=').next().unwrap().to_owned(),
@@ -29,7 +29,7 @@ pub(super) fn settling(members: &[&str]) -> Roll {
     }
 }
 
-/// These, and one guest.
+/// Returns a list of these members and one guest.
 pub(super) fn list(members: &[&str]) -> Roll {
     Roll {
         count: Some(members.len() as u64 + 1),
@@ -48,20 +48,21 @@ pub(super) fn change(count: u64, joined: &[&str], left: &[&str]) -> Roll {
     }
 }
 
-/// See the module. A visit's session has the name of its member.
+/// A presence history. A visit's session is named after its member.
 pub(super) struct Afternoon {
     lines: Vec<Line>,
     follower: String,
-    /// Of the last message.
+    /// The epoch and offset of the last message.
     epoch: u64,
     pub(super) offset: u64,
-    /// How wrong the leader's clock is, and for how long its messages are on their way.
+    /// The error of the leader's clock.
     pub(super) skew_ms: i64,
+    /// How long the leader's messages take to arrive.
     pub(super) delay: u64,
 }
 
 impl Afternoon {
-    /// Anna and a guest are at n1, Ben is at n2, and somebody follows.
+    /// Creates a history with Anna and a guest on n1, Ben on n2, and one follower.
     pub(super) fn new() -> Self {
         let mut a = Self {
             lines: Vec::new(),
@@ -142,7 +143,7 @@ impl Afternoon {
         }
     }
 
-    /// Messages go to this follower from now on.
+    /// Adds a follower, which receives all later messages.
     pub(super) fn follow(&mut self, second: u64, session: &str) {
         session.clone_into(&mut self.follower);
         let subscribe = Event::Subscribe {
@@ -197,7 +198,7 @@ impl Afternoon {
         self.list(second, first);
     }
 
-    /// Session, topic, position and time of the next message.
+    /// Returns the session, topic, position and time of the next message.
     fn next(&mut self, second: u64) -> (String, String, Position, u64) {
         self.offset += 1;
         let time = (WALL + second * 1_000).saturating_add_signed(self.skew_ms);
@@ -254,7 +255,8 @@ impl Afternoon {
         self.answered(second, false, roll);
     }
 
-    /// Judges it as it would be read from a file. The follower goes with its last message.
+    /// Checks the history as if it were read from a file. The follower closes with its last
+    /// message.
     pub(super) fn judged(mut self) -> Report {
         let is_told = |line: &&Line| {
             use Event::{Change, Closed, Members};

@@ -1,4 +1,4 @@
-//! Certificates in a directory of a test.
+//! Tests for `fanfare cluster cert`, in temporary directories.
 
 use clap::Parser as _;
 use fanfare_host::{Clock, RealDisk};
@@ -49,7 +49,7 @@ fn a_cluster_gets_an_authority_and_its_nodes_certificates_for_their_names() {
     );
     let refused = credentials(&dir, &ca, "staging", "n1").unwrap_err();
     assert!(refused.contains("refuse"), "{refused}");
-    // A third one comes later, signed by the same.
+    // A third node is added later, and signed by the same CA.
     made(&dir, "--cluster prod n3").unwrap();
     assert_eq!(text_of(&dir, "ca.pem"), ca);
     assert!(credentials(&dir, &ca, "prod", "n3").is_ok());
@@ -77,7 +77,7 @@ fn a_new_certificate_is_for_the_old_key() {
     made(&dir, "--cluster prod n1 --renew --host push.example").unwrap();
     assert_ne!(text_of(&dir, "n1.pem"), cert);
     assert_eq!(text_of(&dir, "n1.key"), key);
-    // Clients still know it by that name after the next one.
+    // The next renewal keeps the host name.
     made(&dir, "--cluster prod n1 --renew").unwrap();
     assert!(text_of(&dir, "n1.pem").starts_with("Hosts: push.example\n"));
 }
@@ -128,7 +128,7 @@ fn what_cannot_sign_is_told() {
         why.contains("ca.key") && why.contains("both files"),
         "{why}"
     );
-    // The authority's own files are nobody else's.
+    // A node cannot overwrite the CA's files.
     let before = text_of(&dir, "ca.pem");
     assert!(made(&dir, "--cluster prod CA --renew").is_err());
     assert_eq!(text_of(&dir, "ca.pem"), before);
@@ -137,7 +137,7 @@ fn what_cannot_sign_is_told() {
     }
 }
 
-/// A clock that stands, so many seconds from now.
+/// A clock that is this many seconds ahead of real time.
 struct Later(u64);
 
 impl Clock for Later {
