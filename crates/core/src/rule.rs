@@ -1,5 +1,7 @@
-//! Topic rules (protocol section 10): class, retention, slow policy, dedup window. A topic's rules
-//! are the defaults, then the most specific matching pattern, then those of its `Create`.
+//! Topic rules (protocol section 10): class, retention, slow-consumer policy and dedup window.
+//!
+//! A topic's rules are the defaults, overridden by the most specific matching pattern, and then by
+//! the topic's own rules.
 
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ mod text;
 
 pub use text::size;
 
-/// Where a topic's messages live and what an ack of them means (docs/contract.md).
+/// Where a topic's messages are stored, and what an ack guarantees (docs/contract.md).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Class {
     #[default]
@@ -17,17 +19,17 @@ pub enum Class {
     Ephemeral,
 }
 
-/// What a slow session of the topic gets (C25).
+/// What a slow subscriber of the topic receives (C25).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Slow {
-    /// Everything that is retained, from history.
+    /// Every retained message, read from history.
     #[default]
     CatchUp,
-    /// Beyond `slow_lag` messages: a gap up to the newest message, then that.
+    /// Once it lags by more than `slow_lag` messages, a gap and then the newest message.
     Conflate,
 }
 
-/// How `text/html` payloads are shown in HTML fragments.
+/// How `text/html` payloads are rendered in HTML fragments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Html {
     #[default]
@@ -35,7 +37,7 @@ pub enum Html {
     Verbatim,
 }
 
-/// Whether the first publish makes a topic.
+/// Whether the first publish creates a topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum CreatePolicy {
     #[default]
@@ -43,20 +45,20 @@ pub enum CreatePolicy {
     Explicit,
 }
 
-/// All rules of one topic, resolved.
+/// The effective rules of one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rules {
     pub class: Class,
-    /// Messages kept.
+    /// The maximum number of retained messages.
     pub retain_count: u64,
-    /// Bytes kept, by [`Content::cost`](crate::message::Content::cost).
+    /// The maximum retained bytes, measured by [`Content::cost`](crate::message::Content::cost).
     pub retain_bytes: u64,
-    /// Running time for which a message is kept.
+    /// The running time for which a message is retained.
     pub retain_age: Duration,
     pub slow: Slow,
-    /// Messages a session may lag before `Slow::Conflate` skips.
+    /// The number of messages by which a session may lag before `Slow::Conflate` skips.
     pub slow_lag: u64,
-    /// Running time for which a key is known.
+    /// The running time for which an idempotency key is remembered.
     pub dedup_age: Duration,
     pub html: Html,
 }
@@ -76,7 +78,7 @@ impl Default for Rules {
     }
 }
 
-/// One layer of rules: what is set here wins over the layers before.
+/// One layer of rules. The fields that are set override the layers below.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleLayer {
     pub class: Option<Class>,
@@ -90,7 +92,7 @@ pub struct RuleLayer {
 }
 
 impl RuleLayer {
-    /// Puts this layer over `below`.
+    /// Applies this layer on top of `below`.
     pub fn over(&self, below: &Rules) -> Rules {
         Rules {
             class: self.class.unwrap_or(below.class),
@@ -104,7 +106,7 @@ impl RuleLayer {
         }
     }
 
-    /// This layer with what `before` says of the rest.
+    /// Returns this layer with its unset fields taken from `before`.
     #[must_use]
     pub fn with(&self, before: &Self) -> Self {
         Self {
@@ -119,7 +121,7 @@ impl RuleLayer {
         }
     }
 
-    /// True if both say something of the same rule.
+    /// Returns true if both layers set the same rule.
     pub fn meets(&self, other: &Self) -> bool {
         fn both<T>(one: &Option<T>, other: &Option<T>) -> bool {
             one.is_some() && other.is_some()
@@ -134,7 +136,7 @@ impl RuleLayer {
             || both(&self.html, &other.html)
     }
 
-    /// Refuses what is out of range; names the rule. `payload_limit` is the cluster's.
+    /// Checks that every rule is in range. `payload_limit` is the cluster's maximum payload size.
     pub fn check(&self, payload_limit: u64) -> Result<(), BadRule> {
         let within = |value: Option<u64>, low: u64, high: u64, rule: &'static str| match value {
             Some(v) if v < low || v > high => Err(BadRule { rule, low, high }),
@@ -151,7 +153,7 @@ impl RuleLayer {
 /// A day, in seconds.
 const DAY: u64 = 86_400;
 
-/// Refuses a time below a second or above `high` seconds.
+/// Rejects a duration below one second or above `high` seconds.
 fn lasts(age: Option<Duration>, high: u64, rule: &'static str) -> Result<(), BadRule> {
     let range = Duration::from_secs(1)..=Duration::from_secs(high);
     match age {
@@ -160,18 +162,18 @@ fn lasts(age: Option<Duration>, high: u64, rule: &'static str) -> Result<(), Bad
     }
 }
 
-/// All that a pattern says: the rules of topics that match, and what no topic can be created with.
+/// The rules of a pattern: a layer for matching topics, plus settings that only a pattern can have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PatternRules {
     pub rules: RuleLayer,
-    /// Running time after which a topic that was made by use is forgotten if nobody publishes to it and
-    /// nothing of it is retained.
+    /// The running time without a publish after which an automatically created topic is removed,
+    /// once it retains nothing.
     pub forget_after: Option<Duration>,
 }
 
 impl PatternRules {
-    /// Rules, and when topics are forgotten.
+    /// Creates the rules of a pattern.
     pub fn new(rules: RuleLayer, forget_after: Option<Duration>) -> Self {
         Self {
             rules,
@@ -179,9 +181,11 @@ impl PatternRules {
         }
     }
 
-    /// What `pattern` says once these rules are set of it and the rest stays as it is: by its own rules
-    /// in `said` or, if it has none yet, by those of the pattern that rules its topics so far, which is
-    /// named then. `said`: from the least to the most specific.
+    /// Returns the rules of `pattern` after applying this partial update.
+    ///
+    /// Unset fields keep the pattern's values in `said`. If the pattern has no rules yet, they come
+    /// from the wider pattern that covers its topics, which is returned too. `said` must be sorted
+    /// from the least to the most specific pattern.
     #[must_use]
     pub fn set_of<'a>(
         &self,
@@ -200,7 +204,7 @@ impl PatternRules {
         (whole, Some(from).filter(|from| *from != pattern))
     }
 
-    /// Refuses what is out of range; names the rule. `payload_limit` is the cluster's.
+    /// Checks that every rule is in range. `payload_limit` is the cluster's maximum payload size.
     pub fn check(&self, payload_limit: u64) -> Result<(), BadRule> {
         self.rules.check(payload_limit)?;
         lasts(self.forget_after, 3_650 * DAY, "forget_after")
@@ -213,7 +217,7 @@ impl From<RuleLayer> for PatternRules {
     }
 }
 
-/// A rule out of its range. Times are in seconds.
+/// A rule whose value is out of range. Durations are in seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BadRule {
     pub rule: &'static str,
@@ -221,25 +225,25 @@ pub struct BadRule {
     pub high: u64,
 }
 
-/// The cluster's rules by pattern, with the version of the metadata that holds them. Replicated
-/// to each shard as one entry, so that every replica resolves alike.
+/// The cluster's rules by pattern, and the metadata version that they come from. The table is
+/// replicated to each shard as one entry, so that all replicas resolve rules identically.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleTable {
     pub version: u64,
     pub create: CreatePolicy,
-    /// Most topics of the cluster; 0 is the default, 1,000,000.
+    /// The maximum number of topics in the cluster. 0 means the default, 1,000,000.
     pub max_topics: u64,
-    /// Ascending by [`TopicPattern::cmp_specific`], then by text: the last match wins.
+    /// Sorted by [`TopicPattern::cmp_specific`] and then by text, so the last match wins.
     rows: Vec<(TopicPattern, PatternRules)>,
 }
 
 impl RuleTable {
-    /// Most patterns of a cluster.
+    /// Maximum number of patterns in a cluster.
     pub const MAX_ROWS: usize = 1_000;
-    /// When topics are forgotten if no pattern says it.
+    /// The default of [`PatternRules::forget_after`].
     pub const FORGET_AFTER: Duration = Duration::from_secs(7 * DAY);
 
-    /// Sets the rules of a pattern; false if the table is full.
+    /// Sets the rules of a pattern. Returns false if the table is full.
     #[must_use]
     pub fn put(&mut self, pattern: TopicPattern, rules: impl Into<PatternRules>) -> bool {
         match self.find(&pattern) {
@@ -250,7 +254,7 @@ impl RuleTable {
         true
     }
 
-    /// Forgets the rules of a pattern; false if there were none.
+    /// Removes the rules of a pattern. Returns false if it had none.
     pub fn remove(&mut self, pattern: &TopicPattern) -> bool {
         let found = self.find(pattern);
         if let Ok(at) = found {
@@ -259,35 +263,36 @@ impl RuleTable {
         found.is_ok()
     }
 
-    /// The patterns and their rules, from the least to the most specific.
+    /// Returns the patterns and their rules, from the least to the most specific.
     pub fn rows(&self) -> &[(TopicPattern, PatternRules)] {
         &self.rows
     }
 
-    /// The same, to be kept.
+    /// Like [`rows`](Self::rows), but clones the rules.
     pub fn patterns(&self) -> impl Iterator<Item = (&TopicPattern, PatternRules)> {
         let rows = self.rows.iter();
         rows.map(|(pattern, said)| (pattern, said.clone()))
     }
 
-    /// Running time after which a topic of this name is forgotten, if it was made by use.
+    /// Returns the idle running time after which the topic is removed, if it was created
+    /// automatically.
     pub fn forget_after(&self, topic: &TopicName) -> Duration {
         let said = self.row(topic).and_then(|(_, said)| said.forget_after);
         said.unwrap_or(Self::FORGET_AFTER)
     }
 
-    /// The pattern by which a topic goes: the most specific that matches.
+    /// Returns the most specific pattern that matches the topic.
     pub fn pattern_of(&self, topic: &TopicName) -> Option<&TopicPattern> {
         self.row(topic).map(|(pattern, _)| pattern)
     }
 
-    /// The most specific pattern that matches.
+    /// Returns the row of the most specific matching pattern.
     fn row(&self, topic: &TopicName) -> Option<&(TopicPattern, PatternRules)> {
         let mut rows = self.rows.iter().rev();
         rows.find(|(pattern, _)| pattern.matches(topic))
     }
 
-    /// The rules of `topic`, whose `Create` (if there was one) set `own`.
+    /// Returns the effective rules of a topic whose own rules are `own`.
     pub fn resolve(&self, topic: &TopicName, own: &RuleLayer) -> Rules {
         let base = Rules::default();
         let ruled = self

@@ -1,6 +1,6 @@
-//! What a shard keys its hashes with.
+//! The secret with which a shard keys its hashes.
 
-/// Key of the hashes in the dedup table, so that nobody outside can choose keys that collide.
+/// The key of the hashes in the dedup table. It keeps clients from choosing keys that collide.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Secret(pub [u8; 32]);
 

@@ -1,5 +1,5 @@
-//! Control of one session: hello, subscribe, publish, refresh, ping, heartbeats and the end. It
-//! decides; sockets, credentials and delivery are its owner's.
+//! The control state machine of one session: hello, subscribe, publish, refresh, ping, heartbeats
+//! and closing. The caller handles sockets, credential verification and delivery.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,48 +9,48 @@ use crate::grant::{Act, Rights};
 use crate::name::TopicName;
 use crate::receipt::Refusal;
 
-/// Bounds of a session.
+/// The limits of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     pub topics: usize,
-    /// Requests that may be unanswered before reading stops.
+    /// The number of unanswered requests at which the session stops reading.
     pub in_flight: usize,
-    /// The first frame comes within this.
+    /// The timeout for the first frame.
     pub hello: Duration,
-    /// A write without progress for so long ends the session.
+    /// The session is closed if a write makes no progress for this long.
     pub stall: Duration,
 }
 
-/// Highest request id: what JSON numbers hold exactly.
+/// The highest request ID, which is the largest integer that JSON numbers represent safely.
 pub const MAX_ID: u64 = (1 << 53) - 1;
 
-/// When the session last heard and said something. All on the node's monotonic clock.
+/// The latest I/O of a session. Times are on the node's monotonic clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pulse {
-    /// Any byte from the client; `None` on transports where a client says nothing.
+    /// When the last byte was received, or `None` on transports where the client sends nothing.
     pub heard: Option<Duration>,
-    /// The last byte the transport took.
+    /// When the transport last accepted a byte.
     pub sent: Duration,
-    /// Since when something waits that the transport does not take.
+    /// Since when a write has been blocked, if one is.
     pub stuck: Option<Duration>,
 }
 
-/// What the passing of time asks for.
+/// The action that a timer tick requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Due {
     Nothing,
-    /// Say that the session lives, and ask whether the client does.
+    /// Send a heartbeat, which also prompts the client to respond.
     Heartbeat,
-    /// End it.
+    /// Close the session with this code.
     Close(Code),
 }
 
-/// A sign of life that the client owes since it was asked for one.
+/// A heartbeat that the client has not responded to yet.
 #[derive(Clone, Copy, Debug)]
 struct Asked {
-    /// From here on its answer is waited for.
+    /// When the wait for the response began.
     since: Duration,
-    /// When it was last heard before.
+    /// When the client last sent something before the heartbeat.
     heard: Duration,
 }
 
@@ -59,22 +59,22 @@ struct Asked {
 pub struct Session {
     limits: Limits,
     opened: Duration,
-    /// False until `hello` came, on a session that needs one.
+    /// False until `hello` arrives, on a session that needs one.
     open: bool,
-    /// A second `hello` is refused, and any if the URL said all.
+    /// True if `hello` is no longer allowed, because it was sent or the URL named the topics.
     greeted: bool,
     rights: Rights,
     heartbeat: Duration,
     asked: Option<Asked>,
-    /// True of those that are attached.
+    /// The subscribed topics. The value is true once the topic is attached.
     topics: BTreeMap<TopicName, bool>,
     hashes: BTreeSet<u64>,
     unanswered: BTreeSet<u64>,
 }
 
 impl Session {
-    /// A session that begins. `open`: its topics are in the request, so that no `hello` is needed
-    /// or allowed.
+    /// Creates a session. `open` is true if the request named its topics, so that `hello` is
+    /// neither needed nor allowed.
     pub fn new(
         now: Duration,
         limits: Limits,
@@ -96,32 +96,32 @@ impl Session {
         }
     }
 
-    /// Silence after which a heartbeat is due.
+    /// Returns the idle time after which a heartbeat is sent.
     pub fn heartbeat(&self) -> Duration {
         self.heartbeat
     }
 
-    /// Whose it is, and what that allows.
+    /// Returns the client's identity and grants.
     pub fn rights(&self) -> &Rights {
         &self.rights
     }
 
-    /// True once requests are served.
+    /// Returns true once the session accepts requests.
     pub fn is_open(&self) -> bool {
         self.open
     }
 
-    /// Topics attached or attaching.
+    /// Iterates over the topics that are attached or attaching.
     pub fn topics(&self) -> impl Iterator<Item = &TopicName> {
         self.topics.keys()
     }
 
-    /// True while no more may be read from the client.
+    /// Returns true while reading from the client must pause.
     pub fn is_full(&self) -> bool {
         self.unanswered.len() >= self.limits.in_flight
     }
 
-    /// The first frame, and the rights of the credential in it.
+    /// Handles the `hello` frame. `rights` are those of the credential in it, if any.
     pub fn on_hello(
         &mut self,
         heartbeat: Option<Duration>,
@@ -142,7 +142,7 @@ impl Session {
         Ok(())
     }
 
-    /// Takes note of a request's id, which must be free. Without one it is not answered by id.
+    /// Registers a request's ID, which must not be in use. Requests without an ID are not tracked.
     pub fn on_request(&mut self, id: Option<u64>) -> Result<(), Refusal> {
         if !self.open {
             return Err(Refusal::new(
@@ -163,18 +163,18 @@ impl Session {
         Ok(())
     }
 
-    /// A request was answered.
+    /// Records that a request has its response.
     pub fn on_answered(&mut self, id: Option<u64>) {
         if let Some(id) = id {
             self.unanswered.remove(&id);
         }
-        // An empty set keeps the memory of its last rows, and most sessions are silent from then on.
+        // An emptied set keeps memory, and most sessions send no further requests.
         if self.unanswered.is_empty() {
             self.unanswered = BTreeSet::new();
         }
     }
 
-    /// May this topic be attached? `Ok`: it is attaching from now on.
+    /// Checks a subscribe request. On success, the topic is attaching.
     pub fn on_subscribe(&mut self, topic: &TopicName) -> Result<(), Refusal> {
         self.rights.check(Act::Subscribe, topic)?;
         if self.topics.contains_key(topic) {
@@ -198,20 +198,21 @@ impl Session {
         Ok(())
     }
 
-    /// The answer to an attachment came. False if nobody wants it any more.
+    /// Records that a topic is attached. Returns false if the session is no longer waiting for
+    /// that.
     #[must_use]
     pub fn on_attached(&mut self, topic: &TopicName) -> bool {
         let attached = self.topics.get_mut(topic);
         attached.is_some_and(|attached| !std::mem::replace(attached, true))
     }
 
-    /// The topic is over, or never came to be. False if it was not there.
+    /// Removes a topic that has ended or failed to attach. Returns false if it was not subscribed.
     pub fn on_detached(&mut self, topic: &TopicName) -> bool {
         self.hashes.remove(&topic.hash64());
         self.topics.remove(topic).is_some()
     }
 
-    /// May this topic be left?
+    /// Handles an unsubscribe request, which fails if the topic is not subscribed.
     pub fn on_unsubscribe(&mut self, topic: &TopicName) -> Result<(), Refusal> {
         if self.on_detached(topic) {
             Ok(())
@@ -223,8 +224,8 @@ impl Session {
         }
     }
 
-    /// New credentials: of the same subject, or the first that say who it is. Returns the topics that
-    /// they do not allow, which are over now.
+    /// Replaces the session's rights. The subject must stay the same, unless the session was
+    /// anonymous. Removes and returns the topics that the new rights do not allow.
     pub fn on_refresh(&mut self, rights: Rights) -> Result<Vec<TopicName>, Refusal> {
         let known = self.rights.subject.is_some();
         if known && rights.subject != self.rights.subject {
@@ -240,7 +241,7 @@ impl Session {
         Ok(lost)
     }
 
-    /// What is due now (protocol section 4; C25).
+    /// Returns the action that is due now (protocol section 4; C25).
     pub fn on_tick(&mut self, now: Duration, pulse: Pulse) -> Due {
         let since = |then: Duration| now.saturating_sub(then);
         if !self.open {
@@ -265,11 +266,11 @@ impl Session {
         }
     }
 
-    /// Whether the client has to be asked for a sign of life, or owes one for too long. How much
-    /// it is sent says nothing: who only reads has nothing to say until asked.
+    /// Checks whether the client must be sent a heartbeat or has failed to respond to one. Outgoing
+    /// traffic is irrelevant here, because a client that only reads sends nothing unprompted.
     fn listen(&mut self, now: Duration, heard: Duration, stuck: bool) -> Due {
         self.asked = self.asked.filter(|asked| asked.heard == heard);
-        // Then neither the question gets through nor is the answer read.
+        // In these states the heartbeat cannot be sent, or the response would not be read.
         let deaf = stuck || self.is_full();
         match &mut self.asked {
             Some(asked) if deaf => asked.since = now,

@@ -1,39 +1,43 @@
-//! Whose disks are so much slower than the others' that their nodes should lead nothing: each ack of a
-//! shard waits for its leader's disk. A value; what nodes have measured goes in, round by round.
+//! Detects nodes whose disks are so much slower than the others that they should not lead, since
+//! every ack waits for the leader's disk. The caller passes in the nodes' measurements in rounds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::id::NodeId;
 
-/// A disk that takes so many times as long as most is slow,
+/// A disk is slow if its syncs take this many times the median.
 const SLOW: u32 = 5;
-/// and is well again below so many times.
+/// A slow disk is healthy again below this many times the median.
 const WELL: u32 = 2;
-/// Syncs below this are quick, whatever the others take.
+/// Syncs below this duration are never slow, whatever the other disks take.
 const QUICK: Duration = Duration::from_millis(1);
-/// Who lets others wait for so long, and so many times as long as most, stands still: it is believed sooner.
+/// A node is stalled if its syncs take at least `STILL` and `STANDS` times the median. It is then
+/// marked slow `SOONER` times faster.
 const STILL: Duration = Duration::from_millis(100);
 const STANDS: u32 = 50;
 const SOONER: u32 = 5;
-/// How much longer a disk has to be well than it had to be slow; twice that after each relapse.
+/// Recovery takes this many times as long as being marked slow, and doubles with each relapse.
 const PROOF: u32 = 4;
 const MOST_RELAPSES: u32 = 5;
 
-/// How long whoever asks a node to sync something waits, as far as that is known: for its disk, which has measured
-/// `sync` lately if it was used, and for its process, which has stood still before if there is a `wait`.
+/// Returns the expected latency of a sync on a node, if known.
+///
+/// `sync` is the disk's recent sync time, if it was used. `wait` is the delay caused by process
+/// pauses, if the process has ever paused.
 #[must_use]
 pub fn latency(sync: Option<Duration>, wait: Option<Duration>, is_slow: bool) -> Option<Duration> {
     match (sync, wait) {
         (Some(sync), wait) => Some(sync + wait.unwrap_or_default()),
-        // Nothing is written: who was taken for slow because it stood still says that this is over.
+        // Even without writes, a node that was marked slow for pausing must report that it has
+        // recovered.
         (None, Some(wait)) if is_slow || !wait.is_zero() => Some(wait),
         (None, _) => None,
     }
 }
 
-/// The verdict on each node's disk. Fewer than half of the nodes can be slow: the others are what
-/// they are measured by.
+/// Tracks which nodes have slow disks. Fewer than half of the nodes can be slow, because the others
+/// are the reference.
 #[derive(Clone, Debug)]
 pub struct SlowDisks {
     patience: Duration,
@@ -43,14 +47,14 @@ pub struct SlowDisks {
 #[derive(Clone, Copy, Debug, Default)]
 struct Row {
     slow: bool,
-    /// Since when it is not as it is taken to be.
+    /// Since when the measurements have contradicted `slow`.
     otherwise: Option<Duration>,
-    /// How often it was found slow.
+    /// How often the disk has been marked slow.
     found: u32,
 }
 
 impl SlowDisks {
-    /// `patience`: how long a disk has to be slow before it counts as slow.
+    /// Creates a detector that marks a disk as slow once it has been slow for `patience`.
     #[must_use]
     pub fn new(patience: Duration) -> Self {
         Self {
@@ -59,8 +63,8 @@ impl SlowDisks {
         }
     }
 
-    /// Nodes whose disks are slow now. `syncs`: how long a sync takes on each node of the cluster, as
-    /// far as that was measured lately. Of a disk that was not nothing new is known.
+    /// Returns the nodes whose disks are slow now. `syncs` has each node's recent sync time. A node
+    /// without a measurement keeps its state.
     pub fn round(
         &mut self,
         now: Duration,
@@ -69,7 +73,7 @@ impl SlowDisks {
         self.rows.retain(|node, _| syncs.contains_key(node));
         let mut known: Vec<Duration> = syncs.values().flatten().copied().collect();
         known.sort_unstable();
-        // Of an even number the slower one: two nodes say nothing about each other.
+        // With an even count this is the upper median, so one of only two nodes is never slow.
         if let Some(most) = known.get(known.len() / 2).copied() {
             for (node, sync) in syncs {
                 if let Some(sync) = *sync {
@@ -80,7 +84,7 @@ impl SlowDisks {
         }
         let slow = self.rows.iter().filter(|(_, row)| row.slow);
         let slow: BTreeSet<NodeId> = slow.map(|(node, _)| *node).collect();
-        // Were there more, the others would lead everything.
+        // If half or more were slow, the remaining nodes would have to lead everything.
         match slow.len() * 2 < syncs.len() {
             true => slow,
             false => BTreeSet::new(),
@@ -118,8 +122,8 @@ impl Row {
 mod tests {
     use super::*;
 
-    /// Rounds of a second in which disks take so many ms; when the set of the slow ones changed, and
-    /// to what.
+    /// Runs rounds of one second with the given sync times in milliseconds. Returns each change of
+    /// the set of slow nodes, with its time.
     fn rounds(
         disks: &mut SlowDisks,
         seconds: std::ops::Range<u64>,

@@ -1,5 +1,8 @@
-//! Delivery of one topic to one session: a cursor that is Attaching, then Live or Behind, then
-//! Detached. `drain` is the only way an item leaves, whoever has the news (relay or pump).
+//! Delivers one topic to one session.
+//!
+//! A subscription is a cursor that goes from `Attaching` to `Live` or `Behind`, and finally to
+//! `Detached`. Every item is delivered through it, whether the relay or the session's pump drives
+//! it.
 
 use crate::gap::{Answer, Gap, Page, Policy, Resumed};
 use crate::injected::bug;
@@ -7,63 +10,64 @@ use crate::position::{Offset, Position};
 use crate::relay::{Block, Follow, Next, Span, conflate};
 use crate::rule::Slow;
 
-/// Where items go. It never waits: what it does not take it is offered again.
+/// The destination of items. It never blocks, and items that it does not accept are offered again.
 pub trait Sink<R> {
-    /// Takes messages of `run` from index `skip` on; says how many, from 0 to all.
+    /// Writes the messages of `run` from index `skip` on. Returns how many were accepted, which may
+    /// be 0.
     fn run(&mut self, span: &Span, run: &R, skip: u32) -> u32;
-    /// Takes a gap, or says no.
+    /// Writes a gap. Returns false if it was not accepted.
     fn gap(&mut self, gap: &Gap) -> bool;
 }
 
-/// How a subscription stands.
+/// The state of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// No answer yet.
+    /// Waiting for the resume response.
     Attaching,
-    /// At head: the relay writes to it.
+    /// At the head, so the relay writes to it directly.
     Live,
-    /// Its pump brings it to head: from the tail, or from pages.
+    /// Catching up: the session's pump reads from the tail or from pages.
     Behind,
-    /// Over.
+    /// Ended.
     Detached,
 }
 
-/// Why `drain` came back.
+/// Why `drain` returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Drained {
-    /// It has all there is, and is Live now.
+    /// The subscription reached the head and is now live.
     Head,
-    /// The sink takes no more: again when it does.
+    /// The sink is full. Drain again when it has room.
     Blocked,
-    /// What follows this position is not in the tail: bring a page.
+    /// The messages after this position are not in the tail, so a page must be read.
     Page(Position),
-    /// The relay has to come first; it will have news. True: the subscription is ahead of it, so
-    /// if that lasts ask the leader for a page.
+    /// The relay must advance first, and will then notify the session. If `ahead` is set and stays
+    /// set, the subscription is ahead of the relay and should ask the leader for a page.
     Wait { ahead: bool },
-    /// Not attached, or no more.
+    /// The subscription is not attached.
     Idle,
 }
 
-/// What became of a page.
+/// The result of receiving a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Paged {
-    /// It brings the subscription on: drain.
+    /// The page advances the subscription, so it should be drained.
     Progress,
-    /// It has nothing new. If it was a replica's, ask the leader.
+    /// The page has nothing new. If it came from a replica, ask the leader.
     Nothing,
 }
 
-/// One subscription.
+/// The delivery state of one topic in one session.
 #[derive(Clone, Debug)]
 pub struct Subscription<R> {
     phase: Phase,
     at: Position,
     policy: Policy,
-    /// A gap that is due before anything else.
+    /// A gap that must be delivered before anything else.
     due: Option<Gap>,
-    /// What a page brought and the sink has not taken.
+    /// The messages of a page that the sink has not fully accepted.
     page: Option<(Span, R)>,
-    /// It was at head once: only from then on it can be slow.
+    /// True once the subscription has reached the head. Only then can it count as slow.
     settled: bool,
 }
 
@@ -81,33 +85,34 @@ impl<R> Default for Subscription<R> {
 }
 
 impl<R: Clone> Subscription<R> {
-    /// How it stands.
+    /// Returns the current phase.
     pub fn phase(&self) -> Phase {
         self.phase
     }
 
-    /// All up to here was taken by the sink.
+    /// Returns the position up to which the sink has accepted everything.
     pub fn at(&self) -> Position {
         self.at
     }
 
-    /// The rules it is served by.
+    /// Returns the topic's delivery policy.
     pub fn policy(&self) -> Policy {
         self.policy
     }
 
-    /// The topic's rules changed: from now on it is served by these.
+    /// Replaces the policy after the topic's rules have changed.
     pub fn set_policy(&mut self, policy: Policy) {
         self.policy = policy;
     }
 
-    /// The answer came: delivery begins. Returns the position of the first cursor (C13).
+    /// Starts delivery from a resume response. Returns the position for the first cursor (C13).
     pub fn begin(&mut self, resumed: &Resumed) -> Position {
         self.phase = Phase::Behind;
         self.policy = resumed.policy;
         (self.at, self.due) = match resumed.answer {
             Answer::Latest => (resumed.head, None),
-            // Nothing exists between the two: the counter moves on, so that it does not grow old.
+            // No message lies between the two, so advance to the current counter to keep it from
+            // becoming stale.
             Answer::Recovered(from) if !resumed.exists => (from.max(resumed.head), None),
             Answer::Recovered(from) => (from, None),
             Answer::Gap(gap) => (gap.from, Some(gap)),
@@ -115,15 +120,17 @@ impl<R: Clone> Subscription<R> {
         self.at
     }
 
-    /// No item of it leaves any more.
+    /// Stops delivery.
     pub fn detach(&mut self) {
         self.phase = Phase::Detached;
         self.due = None;
         self.page = None;
     }
 
-    /// The relay has a new block in its hand. For a Live subscription this is all of delivery;
-    /// for any other it does nothing, and the pump must look. True if the pump has to be woken.
+    /// Offers a new block from the relay. Returns true if the session's pump must be woken.
+    ///
+    /// A live subscription delivers the block at once. In any other phase, nothing is delivered
+    /// here.
     #[must_use]
     pub fn offer(&mut self, block: &Block<R>, sink: &mut impl Sink<R>) -> bool {
         match self.phase {
@@ -132,12 +139,12 @@ impl<R: Clone> Subscription<R> {
             Phase::Live => {}
         }
         let taken = match block {
-            // Its pump was faster: it has this and maybe more.
+            // The pump has already delivered this run.
             Block::Run(span, _) if span.first.epoch == self.at.epoch && span.end() <= self.at => {
                 true
             }
             Block::Run(span, run) => match span.skip(self.at) {
-                // Injected: what a slow session does not take is left out in silence.
+                // Injected bug: messages that a slow session does not accept are skipped silently.
                 Some(have) if bug("B10") => {
                     self.take(span, run, have, sink);
                     self.at = span.end();
@@ -161,14 +168,15 @@ impl<R: Clone> Subscription<R> {
         !taken
     }
 
-    /// The tail began anew: whether this is at head, `drain` has to say.
+    /// Leaves the live phase after the tail was reset. `drain` then checks whether it is at the
+    /// head.
     pub fn doubt(&mut self) {
         if self.phase == Phase::Live {
             self.phase = Phase::Behind;
         }
     }
 
-    /// Gives the sink all that follows, as far as it takes and the tail has.
+    /// Writes items to the sink until it is full or the tail has no more.
     pub fn drain(&mut self, tail: &impl Follow<R>, sink: &mut impl Sink<R>) -> Drained {
         if matches!(self.phase, Phase::Attaching | Phase::Detached) {
             return Drained::Idle;
@@ -183,7 +191,7 @@ impl<R: Clone> Subscription<R> {
         drained
     }
 
-    /// A page came, asked for after `at()`. `run` is the form of its messages.
+    /// Handles a page that was requested after `at()`. `run` holds its messages in delivery form.
     pub fn on_page(&mut self, page: &Page, run: Option<(Span, R)>) -> Paged {
         if self.phase == Phase::Detached || self.page.is_some() || self.due.is_some() {
             return Paged::Nothing;
@@ -200,7 +208,7 @@ impl<R: Clone> Subscription<R> {
         if self.due.is_some() || self.page.is_some() {
             return Paged::Progress;
         }
-        // No topic, then and now: only the shard's counter has grown.
+        // The topic still does not exist, and only the shard's counter has grown.
         let unborn = self.at.offset == Offset(0) && page.head.offset == Offset(0);
         if unborn && page.head > self.at {
             self.at = page.head;
@@ -245,7 +253,7 @@ impl<R: Clone> Subscription<R> {
         }
     }
 
-    /// A slow session of a conflating topic: what it lags is one gap.
+    /// Skips a slow session of a conflating topic ahead with one gap. Returns true if it did.
     fn skip_ahead(&mut self, tail: &impl Follow<R>) -> bool {
         if !self.settled || self.policy.slow != Slow::Conflate {
             return false;
@@ -260,7 +268,7 @@ impl<R: Clone> Subscription<R> {
         gap.is_some()
     }
 
-    /// Gives the sink a run; true if it took the rest of it.
+    /// Writes a run to the sink. Returns true if the sink accepted all the remaining messages.
     fn take(&mut self, span: &Span, run: &R, have: u32, sink: &mut impl Sink<R>) -> bool {
         let wanted = span.count - have;
         let taken = sink.run(span, run, have).min(wanted);

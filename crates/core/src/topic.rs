@@ -1,5 +1,5 @@
-//! One topic of a shard: its stream, the rules of its own, and what the shard must remember of it.
-//! Append and trim; the same commands give the same offsets everywhere.
+//! One topic of a shard: its stream, its own rules and the shard's bookkeeping for it. Appending
+//! and trimming are deterministic, so the same commands give the same offsets on every replica.
 
 use std::sync::Arc;
 
@@ -13,36 +13,36 @@ use crate::position::Epoch;
 use crate::rule::{Class, RuleLayer, RuleTable, Rules};
 use crate::trace::Trace;
 
-/// A topic's row. Most topics of a cluster may retain nothing, so it is small then.
+/// A topic's row. It is small while the topic retains nothing, as most topics of a cluster may.
 #[derive(Clone, Debug)]
 pub struct Topic {
     class: Class,
-    /// For how long its keys are known, in ms; 0: no draft had one.
+    /// The dedup window in milliseconds, or 0 if no draft had a key.
     window_ms: u32,
     pub(crate) history: History,
-    /// Running time at which it is looked at next: its age or, if nothing is retained, whether it is
-    /// forgotten; 0: never.
+    /// The running time of its next check: when a message expires or, if it is empty, when it is
+    /// forgotten. 0 means never.
     pub(crate) due_ms: u64,
-    /// Running time of its last message or its creation; 0 before the level at which topics are
-    /// forgotten.
+    /// The running time of its last message or its creation, or 0 below the feature level that
+    /// forgets topics.
     pub(crate) used_ms: u64,
-    /// What few topics have.
+    /// Fields that few topics need.
     rare: Option<Box<Rare>>,
-    /// A cache while something is retained: what the table of this version says.
+    /// The effective rules and their table version, cached while the topic retains messages.
     resolved: Option<(u64, Box<Rules>)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Rare {
-    /// Rules of its `Create`.
+    /// The topic's own rules.
     own: RuleLayer,
-    /// The stream that this one continues since an accepted loss.
+    /// The stream that this one continues after an accepted data loss.
     continues: Option<Epoch>,
     narrower: Option<Narrower>,
 }
 
 impl Topic {
-    /// A topic whose stream begins.
+    /// Creates a topic with an empty stream.
     pub(crate) fn new(class: Class, own: RuleLayer, epoch: Epoch) -> Self {
         Self::with_history(class, own, History::new(epoch))
     }
@@ -61,7 +61,7 @@ impl Topic {
         topic
     }
 
-    /// A forgotten topic as it was.
+    /// Reconstructs a forgotten topic from its trace.
     pub(crate) fn recalled(trace: &Trace) -> Self {
         let (class, own) = (Class::Durable, RuleLayer::default());
         let mut topic = Self::with_history(class, own, trace.history());
@@ -69,7 +69,7 @@ impl Topic {
         topic
     }
 
-    /// What is left of it when it is forgotten.
+    /// Returns the state that is kept when the topic is forgotten.
     pub(crate) fn trace(&self) -> Trace {
         Trace::of(&self.history, self.used_ms)
     }
@@ -80,36 +80,37 @@ impl Topic {
         self.rare = Some(rare).filter(|rare| **rare != Rare::default());
     }
 
-    /// Fixed at its creation.
+    /// Returns the class, which is fixed at creation.
     pub fn class(&self) -> Class {
         self.class
     }
 
-    /// The stream.
+    /// Returns the retained messages.
     pub fn history(&self) -> &History {
         &self.history
     }
 
-    /// The rules of its `Create`.
+    /// Returns the topic's own rules.
     pub fn own(&self) -> RuleLayer {
         let rare = self.rare.as_ref();
         rare.map_or_else(RuleLayer::default, |rare| rare.own.clone())
     }
 
-    /// True if nobody has to make it anew: it is durable and has no rules of its own.
+    /// Returns true if a publish would recreate the topic, because it is durable and has no rules
+    /// of its own.
     pub(crate) fn is_made_by_use(&self) -> bool {
         let none = RuleLayer::default();
         let own = self.rare.as_ref().map(|rare| &rare.own);
         self.class == Class::Durable && own.is_none_or(|own| *own == none)
     }
 
-    /// From now on it has rules of its own.
+    /// Replaces the topic's own rules.
     pub(crate) fn set_own(&mut self, own: RuleLayer) {
         self.set_rare(|rare| rare.own = own);
         self.resolved = None;
     }
 
-    /// The stream that this one continues since an accepted loss.
+    /// Returns the stream that this one continues after an accepted data loss.
     pub(crate) fn continues(&self) -> Option<Epoch> {
         self.rare.as_ref()?.continues
     }
@@ -118,7 +119,7 @@ impl Topic {
         self.set_rare(|rare| rare.continues = epoch);
     }
 
-    /// How long its keys are known.
+    /// Returns the dedup window.
     pub(crate) fn window(&self) -> Window {
         Window {
             ms: self.window_ms.into(),
@@ -127,14 +128,14 @@ impl Topic {
     }
 
     pub(crate) fn set_window(&mut self, window: Window) {
-        // No window is longer, by `dedup::window_ms`.
+        // `dedup::window_ms` caps windows at this value.
         self.window_ms = u32::try_from(window.ms).unwrap_or(u32::MAX);
         if window.narrower != self.window().narrower {
             self.set_rare(|rare| rare.narrower = window.narrower);
         }
     }
 
-    /// Another look at what it retains, after which nothing may be left.
+    /// Schedules the next expiry check, and drops the cached rules if nothing is retained.
     pub(crate) fn settle(&mut self, limits: Limits) {
         self.due_ms = self.ages_out_at(limits).unwrap_or(0);
         if self.history.is_empty() {
@@ -142,7 +143,7 @@ impl Topic {
         }
     }
 
-    /// All its rules under `table`.
+    /// Returns the effective rules under `table`.
     pub fn rules(&self, name: &TopicName, table: &RuleTable) -> Rules {
         match &self.resolved {
             Some((version, rules)) if *version == table.version => Rules::clone(rules),
@@ -150,7 +151,7 @@ impl Topic {
         }
     }
 
-    /// The same, and keeps them for the next time.
+    /// Like [`rules`](Self::rules), but caches the result.
     pub(crate) fn rules_kept(&mut self, name: &TopicName, table: &RuleTable) -> &Rules {
         let kept = self.resolved.take();
         let kept = kept.filter(|(version, _)| *version == table.version);
@@ -167,7 +168,8 @@ impl Topic {
         }
     }
 
-    /// Places a message by the entry at `index` and trims by `limits`. Returns it and the bytes freed.
+    /// Appends a message for the log entry at `index` and trims to `limits`. Returns the message
+    /// and the bytes freed.
     pub(crate) fn place(
         &mut self,
         index: u64,
@@ -180,7 +182,7 @@ impl Topic {
         (message, self.history.trim(limits, now_ms))
     }
 
-    /// Among the topics of its shard; `None` if it is not looked at.
+    /// Returns the topic's rank in its shard, or `None` if it has no check scheduled.
     pub(crate) fn rank(&self) -> Option<Rank> {
         (self.due_ms != 0).then(|| Rank {
             bytes: self.history.bytes(),
@@ -188,14 +190,14 @@ impl Topic {
         })
     }
 
-    /// When its oldest message grows too old; `None` if nothing is retained.
+    /// Returns when the oldest message expires, or `None` if nothing is retained.
     pub(crate) fn ages_out_at(&self, limits: Limits) -> Option<u64> {
         let oldest = self.history.oldest_ms()?;
         Some(oldest.saturating_add(limits.age_ms).max(1))
     }
 }
 
-/// What a topic costs that retains nothing, beside its name and its place among the others.
+/// This is the memory of an empty topic, excluding its name and its map entry.
 const _: () = assert!(size_of::<Topic>() <= 96);
 
 impl From<&Rules> for Policy {

@@ -1,5 +1,7 @@
-//! What is left of a stream that nobody uses: where it goes on. Much smaller than a topic, and enough
-//! to tell who comes back what was missed, or that nothing was.
+//! What remains of an unused stream: the point at which it resumes.
+//!
+//! A trace is much smaller than a topic, but is enough to tell a returning reader what it missed,
+//! if anything.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -16,20 +18,20 @@ use crate::secret::Secret;
 #[cfg(test)]
 mod tests;
 
-/// Where a stream goes on of which nothing is retained.
+/// The point at which a stream without retained messages resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trace {
     pub epoch: Epoch,
-    /// Offset of the next message.
+    /// The offset of the next message.
     pub next: Offset,
-    /// Chain up to the head.
+    /// The hash chain at the head.
     pub chain: u128,
-    /// Running time at which it was used last, in ms: no key was placed after it.
+    /// The running time of its last use, in milliseconds. No key was stored after it.
     pub used_ms: u64,
 }
 
 impl Trace {
-    /// Of a stream that was used last at this running time.
+    /// Creates the trace of a stream that was last used at running time `used_ms`.
     pub(crate) fn of(history: &History, used_ms: u64) -> Self {
         Self {
             epoch: history.epoch(),
@@ -39,16 +41,16 @@ impl Trace {
         }
     }
 
-    /// The stream: empty, since everything in it has grown too old. Which entry placed the last of it the shard
-    /// remembers for all that it forgot.
+    /// Returns the stream's history, which is empty because all its messages have expired. The log
+    /// index of its last message is not kept here: the shard keeps one for all forgotten topics.
     pub(crate) fn history(&self) -> History {
         let by = (self.next > Offset(1)).then_some(TrimmedBy::Age);
         History::resumed(self.epoch, self.next, self.chain, by, 0)
     }
 }
 
-/// A topic's name under the secret of who keeps its trace: xxh3-128 of the secret and the name, so that
-/// nobody outside can choose names that collide. Part of the format.
+/// The xxh3-128 of a secret and a topic name. The secret keeps clients from choosing names that
+/// collide. Part of the stored format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TraceKey(pub u128);
 
@@ -61,28 +63,28 @@ impl TraceKey {
     }
 }
 
-/// Traces by name: at most [`Traces::MAX`]. Beyond, those of an eighth go, of the longest unused.
-/// A clone shares all until one of both changes.
+/// Traces by topic name, copied on write. Above [`Traces::MAX`], the least recently used eighth is
+/// evicted.
 #[derive(Clone, Debug, Default)]
 pub struct Traces {
     rows: Arc<BTreeMap<TraceKey, Trace>>,
 }
 
 impl Traces {
-    /// Most traces of a shard: about 10 MiB.
+    /// Maximum number of traces in a shard, which is about 10 MiB.
     pub const MAX: usize = 100_000;
 
-    /// How many there are.
+    /// Returns the number of traces.
     pub fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// True if there is none.
+    /// Returns true if there are no traces.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
-    /// The trace of a topic, if it left one.
+    /// Returns the trace of a topic, if it has one.
     pub fn get(&self, secret: &Secret, topic: &TopicName) -> Option<&Trace> {
         if self.is_empty() {
             return None;
@@ -90,14 +92,14 @@ impl Traces {
         self.rows.get(&TraceKey::new(secret, topic))
     }
 
-    /// Takes it out: the stream goes on.
+    /// Removes and returns the trace of a stream that resumes.
     pub fn take(&mut self, secret: &Secret, topic: &TopicName) -> Option<Trace> {
         self.get(secret, topic)?;
         Arc::make_mut(&mut self.rows).remove(&TraceKey::new(secret, topic))
     }
 
-    /// Keeps the trace of a topic. Returns the highest epoch of the streams of which nothing is known
-    /// from now on.
+    /// Stores a topic's trace. Returns the highest epoch of the traces that this replaced or
+    /// evicted.
     pub fn keep(&mut self, secret: &Secret, topic: &TopicName, trace: Trace) -> Option<Epoch> {
         let rows = Arc::make_mut(&mut self.rows);
         let before = rows.insert(TraceKey::new(secret, topic), trace);
@@ -119,19 +121,19 @@ impl Traces {
         highest
     }
 
-    /// Forgets all.
+    /// Removes all traces.
     pub(crate) fn clear(&mut self) {
         self.rows = Arc::default();
     }
 
-    /// At most so many after a key, ascending.
+    /// Returns up to `limit` traces after `key`, in key order.
     pub(crate) fn after(&self, key: Option<TraceKey>, limit: usize) -> Vec<(TraceKey, Trace)> {
         let from = key.map_or(Unbounded, Excluded);
         let rows = self.rows.range((from, Unbounded)).take(limit);
         rows.map(|(key, row)| (*key, *row)).collect()
     }
 
-    /// Takes one out of a snapshot; false if it does not come after those that are there.
+    /// Adds a trace from a snapshot. Returns false if it does not sort after all existing ones.
     pub(crate) fn adopt(&mut self, key: TraceKey, trace: Trace) -> bool {
         let last = self.rows.last_key_value();
         let next = last.is_none_or(|(last, _)| *last < key);

@@ -1,4 +1,4 @@
-//! Rules on one line, as the flags of the commands set them, and what is wrong with one: for people and for logs.
+//! Formats rules and rule errors for users and logs, with the names and units of the CLI flags.
 
 use std::fmt;
 use std::time::Duration;
@@ -68,7 +68,7 @@ impl fmt::Display for BadRule {
 
 impl std::error::Error for BadRule {}
 
-/// So many bytes, in their largest whole unit.
+/// Formats a size in the largest unit that divides it evenly.
 pub fn size(bytes: u64) -> String {
     let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
     let fits = units
@@ -80,7 +80,7 @@ pub fn size(bytes: u64) -> String {
     }
 }
 
-/// A time in its largest whole unit, as the flags read it.
+/// Formats a duration in the largest unit that divides it evenly, as the CLI flags accept it.
 fn age(time: Duration) -> String {
     let ms = time.as_millis();
     let units = [

@@ -1,4 +1,5 @@
-//! `Shard::apply`: what one committed entry does. No clock, no chance, no order but the log's.
+//! Applies committed entries to a shard. The result depends only on the log, never on a clock or on
+//! randomness.
 
 use std::sync::Arc;
 
@@ -17,23 +18,24 @@ use crate::position::Epoch;
 use crate::rule::{Class, RuleLayer, RuleTable};
 use crate::topic::Topic;
 
-/// An hour of running time, in ms.
+/// An hour of running time, in milliseconds.
 const HOUR_MS: u64 = 3_600_000;
-/// By how much an accepted loss raises the epoch counter: more than the lost copies can have used.
+/// How much an accepted data loss raises the epoch counter. It exceeds what the lost copies can
+/// have used.
 const REPAIR_STEP: u64 = 1 << 32;
 
-/// What is gathered while one entry is applied.
+/// The results collected while one entry is applied.
 #[derive(Default)]
 pub(super) struct Step {
-    /// Of the entry; 0 below the level at which that is noted.
+    /// The entry's log index, or 0 below the feature level that records indexes.
     pub(super) index: u64,
     pub(super) effects: Effects,
-    /// Of what it did to which topic.
+    /// A hash of the entry's changes to topics.
     pub(super) digest: Digest,
 }
 
 impl Shard {
-    /// Applies the entry at `at`, which follows the last one applied.
+    /// Applies the entry at `at`, which must follow the last applied entry.
     pub fn apply(&mut self, at: At, entry: &Entry) -> (Outcome, Effects) {
         let mut step = Step {
             index: self.noted(at),
@@ -53,12 +55,13 @@ impl Shard {
         }
     }
 
-    /// Goes past an entry of raft's own: nothing changes but that it is seen.
+    /// Skips one of Raft's own entries. Only the applied position and the hash chain change.
     pub fn pass(&mut self, at: At) {
         self.seal(at, &Digest::default());
     }
 
-    /// The chain is over what each entry did: replicas that applied alike have it alike.
+    /// Adds an entry's changes to the hash chain, so that replicas with equal results have equal
+    /// chains.
     fn seal(&mut self, at: At, did: &Digest) {
         let mut digest = Digest::default();
         digest.wide(self.row.chain);
@@ -175,7 +178,7 @@ impl Shard {
                 if class == Class::Durable && self.class_of(name) == Class::Ephemeral {
                     self.bury(name, 0);
                 }
-                // A forgotten stream ends here: its topic becomes an ephemeral one.
+                // The topic becomes ephemeral, so its forgotten durable stream ends here.
                 self.traces.take(&self.row.secret, name);
                 let epoch = self.next_epoch();
                 step.digest.layer(own);
@@ -186,7 +189,8 @@ impl Shard {
         self.get(name).ok_or(Refused::from(Code::Internal))
     }
 
-    /// An ephemeral topic made on use has no row, yet its name must be remembered as ended.
+    /// Deletes a topic. An automatically created ephemeral topic has no row, but still gets a
+    /// tombstone.
     fn delete(
         &mut self,
         name: &TopicName,
@@ -222,8 +226,8 @@ impl Shard {
         Ok(counter)
     }
 
-    /// Remembers that streams of this name are over, and which entry placed the last of them; their end is
-    /// the value returned.
+    /// Adds a tombstone for a name, with the log index of its last message. Returns the epoch that
+    /// marks the end of its streams.
     fn bury(&mut self, name: &TopicName, newest_index: u64) -> Epoch {
         let counter = self.next_epoch();
         self.tombstones.push(Tombstone {
@@ -250,12 +254,12 @@ impl Shard {
         step.effects.block_ended = true;
     }
 
-    /// The counter goes one further than the block, so that no stream of the block can have the
-    /// epoch of a head told for a topic that does not exist (C27).
+    /// Reserves a block of epochs. The counter moves one past the block, so that no stream in it
+    /// shares an epoch with the head reported for a nonexistent topic (C27).
     fn reserve(&mut self, count: u32) -> EpochBlock {
         let first = self.row.counter.0.saturating_add(1);
         let last = first.saturating_add(u64::from(count.max(1)) - 1);
-        // Injected: the next leader is given the same epochs.
+        // Injected bug: the next leader is given the same epochs.
         if !bug("B7") {
             self.row.counter = Epoch(last.saturating_add(1));
         }
@@ -265,8 +269,8 @@ impl Shard {
         }
     }
 
-    /// Streams go on with the messages of this copy; their epochs say that some may be lost. Keys
-    /// end with the epochs.
+    /// Continues all streams with the messages of this copy, under new epochs that signal the
+    /// possible loss. Idempotency keys end with the old epochs.
     fn repair(&mut self, step: &mut Step) {
         let raised = Epoch(self.row.counter.0.saturating_add(REPAIR_STEP));
         self.row.counter = raised;
@@ -279,7 +283,7 @@ impl Shard {
             topic.history.restamp(self.row.counter);
             note_topic(&mut step.digest, name, topic);
         }
-        // Where forgotten topics stood is from before the loss, too.
+        // The positions of forgotten topics also predate the loss.
         self.traces.clear();
         self.row.hour_counter = self.row.counter;
         step.effects.repaired = true;
@@ -287,7 +291,7 @@ impl Shard {
     }
 }
 
-/// Makes what happened to a topic part of the shard's chain.
+/// Adds a topic's current state to the entry's digest, and so to the shard's hash chain.
 pub(super) fn note_topic(digest: &mut Digest, name: &TopicName, topic: &Topic) {
     let history = topic.history();
     digest.text(name.as_str());

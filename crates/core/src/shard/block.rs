@@ -1,6 +1,8 @@
-//! The blocks of a shard's snapshot, as plain values, in the order in which they are written:
-//! one `Header`, `Topics` with `History` behind a topic that is larger than a block, `Keys`,
-//! `Tombstones`, `Traces`, one `End`. Their stored form is made elsewhere.
+//! The blocks of a shard's snapshot.
+//!
+//! They are written in this order: one `Header`, `Topics` (followed by `History` if a topic is
+//! larger than a block), `Keys`, `Tombstones`, `Traces`, and one `End`. Their encoding is defined
+//! outside this crate.
 
 use crate::dedup::{KeyRow, Window};
 use crate::gap::TrimmedBy;
@@ -15,112 +17,115 @@ use crate::trace::{Trace, TraceKey};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Block {
     Header(Box<Header>),
-    /// Ascending by name, over all blocks.
+    /// Topic rows, sorted by name across all blocks.
     Topics(Vec<TopicRow>),
-    /// More records of the last topic before it.
+    /// Further records of the preceding topic.
     History(Vec<Record>),
-    /// Rows of the dedup table, the oldest first, all placed under one window.
+    /// Rows of the dedup table that share one window, oldest first.
     Keys {
         window_ms: u64,
         rows: Vec<KeyRow>,
     },
-    /// The oldest first.
+    /// Deleted topics, oldest first.
     Tombstones(Vec<Tombstone>),
-    /// Of forgotten topics, ascending over all blocks. From level 5.
+    /// The traces of forgotten topics, sorted across all blocks. Requires feature level 5.
     Traces(Vec<(TraceKey, Trace)>),
     End(End),
 }
 
 impl Block {
-    /// A block is closed when its content costs this much, by the measure of retention.
+    /// A block is closed when its messages reach this size, measured as for retention.
     pub const TARGET_BYTES: u64 = 1 << 20;
-    /// Rows without payload of a block.
+    /// Maximum number of rows in a block, not counting message records.
     pub const MAX_ROWS: usize = 4_096;
 }
 
-/// The row of the shard itself.
+/// The state of the shard itself, apart from its topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Header {
-    /// The last entry that is in this state.
+    /// The last entry included in this state.
     pub applied: At,
-    /// False before `Begin`.
+    /// False until `Begin` is applied.
     pub begun: bool,
     pub running_ms: u64,
-    /// Epoch counter, now and at the last full hour of running time.
+    /// The epoch counter, now and at the last full hour of running time.
     pub counter: Epoch,
     pub hour_counter: Epoch,
     pub level: u32,
     pub secret: Secret,
     pub rules: RuleTable,
-    /// Over all entries.
+    /// The hash chain over all entries.
     pub chain: u128,
-    /// Highest counter of a tombstone that was dropped. Also raised to the counter by rules that
-    /// may have ended ephemeral streams, and by `Begin`: who waited before them cannot be sure.
+    /// The highest counter of any dropped tombstone. A reader that has waited since before it may
+    /// have missed a stream.
+    ///
+    /// It is also raised to the current counter by `Begin`, and by rules that may have ended
+    /// ephemeral streams.
     pub forgotten: Epoch,
-    /// Positions of an epoch below this are from before an accepted loss; 0: there was none.
+    /// Epochs below this predate an accepted data loss. It is 0 if there was none.
     pub repaired: Epoch,
-    /// The last entry that had placed a message of a topic that the shard has forgotten, and the entry of the
-    /// last accepted loss. From level 7, as all indexes here; else 0.
+    /// The last log index that appended a message to a topic that is now forgotten, and the index
+    /// of the last accepted data loss. Like all indexes here, they are 0 below feature level 7.
     pub forgotten_index: u64,
     pub repaired_index: u64,
-    /// Topics from this name on have not been looked at since the rules changed.
+    /// Topics from this name on have not been checked since the rules changed.
     pub sweep: Option<TopicName>,
 }
 
-/// The row of a topic.
+/// The stored state of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicRow {
     pub name: TopicName,
     pub class: Class,
-    /// Rules of its `Create`.
+    /// The topic's own rules.
     pub own: RuleLayer,
     pub epoch: Epoch,
-    /// Offset of the next message. The start is this less `retained`.
+    /// The offset of the next message. The start is this minus `retained`.
     pub next: Offset,
-    /// Chain up to the slot before the start, and up to the head.
+    /// The hash chain before the start, and at the head.
     pub start_chain: u128,
     pub head_chain: u128,
-    /// Which limit trimmed last.
+    /// The limit that trimmed last.
     pub trimmed_by: Option<TrimmedBy>,
-    /// The entry that had placed the newest message that is not retained any more.
+    /// The log index of the newest trimmed message.
     pub trimmed_index: u64,
-    /// The stream that this one continues since an accepted loss.
+    /// The stream that this one continues after an accepted data loss.
     pub continues: Option<Epoch>,
-    /// Running time at which it is looked at next; 0: never, nothing is retained.
+    /// The running time of the topic's next expiry check, or 0 if none is needed.
     pub due_ms: u64,
-    /// Running time at which it was used last; 0 before level 5.
+    /// The running time of its last use, or 0 below feature level 5.
     pub used_ms: u64,
     pub window: Window,
-    /// Messages retained: those here and those of the `History` blocks that follow.
+    /// The number of retained messages, in this row and in the `History` blocks that follow.
     pub retained: u64,
     pub records: Vec<Record>,
 }
 
-/// A name that was deleted.
+/// The record of a deleted topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tombstone {
     pub topic: TopicName,
-    /// The counter's value that stands for its end.
+    /// The value of the epoch counter that marks the topic's end.
     pub counter: Epoch,
-    /// Running time of the deletion.
+    /// The running time of the deletion.
     pub time_ms: u64,
-    /// The entry that had placed its newest message.
+    /// The log index of its newest message.
     pub newest_index: u64,
 }
 
-/// The last block: what must have come before it.
+/// The last block, with the counts and checksum of all earlier blocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct End {
     pub topics: u64,
     pub messages: u64,
     pub keys: u64,
     pub tombstones: u64,
-    /// xxh3-128 over every field of the blocks before.
+    /// The xxh3-128 of every field of the earlier blocks.
     pub checksum: u128,
 }
 
 impl End {
-    /// Goes by what is in one more block.
+    /// Adds a block's rows to the counts.
     pub(super) fn count(&mut self, block: &Block) {
         match block {
             Block::Topics(rows) => {
@@ -136,7 +141,7 @@ impl End {
     }
 }
 
-/// A snapshot that is not one: install nothing of it.
+/// An invalid snapshot, no part of which may be installed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadSnapshot {
     #[error("a snapshot has {found} where {expected} should be")]

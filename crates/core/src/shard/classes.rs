@@ -1,12 +1,15 @@
-//! Whether new rules may make a durable topic of a name that had ephemeral streams. Those leave no
-//! row behind, so readers of the name can no longer be told that nothing was missed (C27).
+//! Detects rule changes that may turn an ephemeral topic into a durable one.
+//!
+//! Ephemeral streams leave no row behind, so after such a change the shard cannot assure the
+//! topic's readers that they missed nothing (C27).
 
 use std::collections::BTreeMap;
 
 use crate::name::TopicPattern;
 use crate::rule::{Class, RuleTable};
 
-/// True if some name may be ephemeral by `old` and not by `new`. Errs on the side of true.
+/// Returns true if some name may be ephemeral under `old` but not under `new`. False positives are
+/// allowed.
 pub(super) fn may_end_streams(old: &RuleTable, new: &RuleTable) -> bool {
     let (before, after) = (classes(old), classes(new));
     let changed: Vec<_> = before
@@ -26,7 +29,7 @@ fn classes(table: &RuleTable) -> BTreeMap<&TopicPattern, Class> {
         .collect()
 }
 
-/// True if some name may match both.
+/// Returns true if some name may match both patterns.
 fn overlap(one: &TopicPattern, other: &TopicPattern) -> bool {
     let (mut one, mut other) = (one.as_str().split('.'), other.as_str().split('.'));
     loop {

@@ -1,5 +1,5 @@
-//! What a shard's log holds (`Entry`), what applying it gives the proposer (`Outcome`), and what
-//! the leader's shell must pass on to attached edges (`Effects`). Plain values.
+//! The entries of a shard's log (`Entry`), their results for the proposer (`Outcome`), and the
+//! changes that the leader must forward to attached edges (`Effects`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::position::{Epoch, Offset, Position};
 use crate::rule::{RuleLayer, RuleTable, Rules};
 use crate::secret::Secret;
 
-/// Place of an entry in the shard's log.
+/// The term and index of an entry in the shard's log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct At {
     pub term: Term,
@@ -23,112 +23,116 @@ pub struct At {
 /// One entry of a shard's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Running time of the shard at its leader when it proposed this, in ms; apply takes the
-    /// maximum of this and what it has.
+    /// The shard's running time at the leader when it proposed the entry, in milliseconds. Applying
+    /// it never moves the shard's time backwards.
     pub running_ms: u64,
     pub command: Command,
 }
 
-/// What an entry does. Its effect depends on nothing but the command and the shard's rows.
+/// The operation of an entry. Its effect depends only on the command and the shard's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// The first leader's first entry; a second one changes nothing.
+    /// Initializes the shard. The first leader proposes it, and a second one has no effect.
     Begin {
-        /// ms since 2026-01-01 at bootstrap: no epoch of an earlier cluster comes again.
+        /// Milliseconds from 2026-01-01 to the bootstrap, so that no epoch of an earlier cluster is
+        /// reused.
         epoch_counter: u64,
         secret: Secret,
         level: u32,
     },
-    /// Places drafts of durable topics, in order.
+    /// Appends drafts to durable topics, in order.
     Place(Batch),
-    /// Makes a topic with rules of its own.
+    /// Creates a topic with its own rules.
     Create { topic: TopicName, own: RuleLayer },
-    /// Changes the rules of a topic's own. Its class stays. Of level 6.
+    /// Changes a topic's own rules, except for its class. Requires feature level 6.
     SetOwn {
         topic: TopicName,
         own: RuleLayer,
-        /// True: it has these and no others. False: what they do not say stays as it is.
+        /// If true, `own` replaces all of them. Otherwise unset fields keep their values.
         whole: bool,
     },
-    /// Ends a topic; with `epoch`, only that stream.
+    /// Deletes a topic. With `epoch`, it does so only if that is the current stream.
     Delete {
         topic: TopicName,
         epoch: Option<Epoch>,
     },
-    /// The rules of the metadata group; ignored unless newer than what the shard has (0 at first).
+    /// Installs the metadata group's rules, unless they are not newer than the shard's version,
+    /// which starts at 0.
     SetRules(RuleTable),
-    /// Raises the feature level; never lowers it.
+    /// Raises the feature level. It is never lowered.
     SetLevel(u32),
-    /// Drops history of one stream up to and including an offset, for the node's budget.
+    /// Drops one stream's history up to and including an offset, for the node's budget.
     Trim {
         topic: TopicName,
         epoch: Epoch,
         through: Offset,
     },
-    /// Drops history until the shard retains at most so many bytes, for the node's budget: of the
-    /// largest topics first, and of small ones what would grow too old first. One entry drops a
-    /// bounded number of messages. Of level 4.
+    /// Drops history until the shard retains at most this many bytes, for the node's budget.
+    ///
+    /// The largest topics go first, and among small ones the messages that would expire first. One
+    /// entry drops a bounded number of messages. Requires feature level 4.
     TrimTo(u64),
-    /// Sets aside so many epochs for ephemeral streams of the leader that proposed it.
+    /// Reserves this many epochs for the ephemeral streams of the proposing leader.
     ReserveEpochs(u32),
-    /// Lets running time pass: drops what has grown too old.
+    /// Advances the running time, which drops expired data.
     Tick,
-    /// An operator accepted the loss of a majority's disks: every stream goes on under a new epoch.
+    /// Moves every stream to a new epoch, after an operator accepted the loss of a majority of the
+    /// disks.
     Repair,
 }
 
-/// Drafts proposed together.
+/// Drafts that are proposed in one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
-    /// Wall clock of the leader when it closed the batch, ms since 1970: for display only.
+    /// The leader's wall clock when it closed the batch, in Unix milliseconds. For display only.
     pub wall_ms: u64,
-    /// In the order of their arrival. Each `key_age_ms` includes the time the draft was held by the
-    /// leader up to the entry's running time.
+    /// The drafts in order of arrival. Each `key_age_ms` includes the time spent at the leader, up
+    /// to the entry's running time.
     pub drafts: Vec<Draft>,
 }
 
-/// What became of an entry, for its proposer.
+/// The result of an entry, for its proposer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Nothing to tell: `Begin`, `SetRules`, `SetLevel`, `Tick`, `Repair`.
+    /// The result of `Begin`, `SetRules`, `SetLevel`, `Tick` and `Repair`.
     Done,
-    /// Messages dropped for the budget, by `Trim` and `TrimTo`.
+    /// The number of messages that `Trim` or `TrimTo` dropped.
     Trimmed(u64),
-    /// One outcome a draft, in the order of the batch.
+    /// One outcome for each draft, in batch order.
     Placed(Vec<DraftOutcome>),
-    /// The topic as it is now, made, found with equal rules or, by `SetOwn`, with others.
+    /// The topic after it was created, found with equal rules, or changed by `SetOwn`.
     Created(Result<Box<TopicInfo>, Refused>),
-    /// The counter's value that stands for the end of the topic.
+    /// The value of the epoch counter that marks the topic's end.
     Deleted(Result<Epoch, Refused>),
     Reserved(EpochBlock),
 }
 
-/// What became of one draft. Each but the first two is definite: not placed, on every replica.
+/// The result of one draft. Except for the first two variants, no replica stored the draft.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DraftOutcome {
     Placed {
         position: Position,
-        /// Running time for which its key is known; `None` without a key.
+        /// The running time for which its key is remembered, or `None` without a key.
         dedup_remaining_ms: Option<u64>,
     },
-    /// The key has this slot already (C10).
+    /// A message with the same key is already stored at this position (C10).
     Duplicate {
         position: Position,
         dedup_remaining_ms: u64,
     },
     Refused(Refused),
-    /// The topic is ephemeral: its messages never go through the log. The proposer saw other rules
-    /// or rows than apply did; it hands the draft to the topic's ephemeral stream, as if it had
-    /// just arrived.
+    /// The topic is ephemeral, so its messages do not go through the log. The rules or the topic
+    /// changed after the proposal. The proposer passes the draft to the ephemeral stream as if it
+    /// had just arrived.
     Ephemeral,
 }
 
-/// Why apply refused: definite, `not_placed`.
+/// Why applying a command failed. The failure is definite (`not_placed`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refused {
     pub code: Code,
-    /// With `expectation_failed`: the head; [`Position::NONE`] if the topic does not exist, so that
-    /// the publisher may expect what it is told.
+    /// The head, for `expectation_failed`. It is [`Position::NONE`] if the topic does not exist, so
+    /// that the publisher can use the value as its next expectation.
     pub head: Option<Position>,
 }
 
@@ -138,70 +142,69 @@ impl From<Code> for Refused {
     }
 }
 
-/// What is told of a topic that has a row.
+/// The description of a topic that has a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicInfo {
     pub name: TopicName,
-    /// Lowest retained slot, or the one after head.
+    /// The lowest retained position, or the one after the head if nothing is retained.
     pub start: Position,
     pub head: Position,
-    /// Bytes retained.
+    /// The retained bytes.
     pub bytes: u64,
-    /// Rules of its `Create`.
+    /// The topic's own rules.
     pub own: RuleLayer,
-    /// All rules as they hold now, the class too.
+    /// The effective rules, including the class.
     pub rules: Rules,
-    /// Running time without a publish after which it is forgotten, once nothing is retained; `None`:
-    /// never.
+    /// The running time without a publish after which the topic is forgotten, once it retains
+    /// nothing. `None` means never.
     pub forget_after: Option<Duration>,
-    /// Running time since the last message of a topic that was forgotten; `None`: it was not.
+    /// For a forgotten topic, the running time since its last message.
     pub forgotten: Option<Duration>,
 }
 
 impl TopicInfo {
-    /// Messages retained.
+    /// Returns the number of retained messages.
     pub fn retained(&self) -> u64 {
         let Offset(next) = self.head.offset.next();
         next.saturating_sub(self.start.offset.0)
     }
 }
 
-/// Epochs that no other stream of the shard takes: `first` up to and including `last`.
+/// A range of reserved epochs, `first..=last`, that no other stream of the shard uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochBlock {
     pub first: Epoch,
     pub last: Epoch,
 }
 
-/// What one entry changed, as far as attached edges and ephemeral streams must learn it.
+/// The changes of one entry that affect attached edges and ephemeral streams.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effects {
-    /// New messages of durable topics, each topic's in order and contiguous.
+    /// The new messages of each durable topic, contiguous and in order.
     pub placed: BTreeMap<TopicName, Vec<Arc<Message>>>,
-    /// Topics made by this entry, by `Create` or by a first publish, before `placed`. An ephemeral
-    /// stream of that name is over.
+    /// Topics created by `Create` or by a first publish. This takes effect before `placed`, and
+    /// ends any ephemeral stream of the same name.
     pub created: Vec<TopicName>,
-    /// Topics ended by this entry, with the counter's value that stands for their end: their
-    /// attachments are over.
+    /// Deleted topics, each with the epoch that marks its end. Their attachments end.
     pub deleted: Vec<(TopicName, Epoch)>,
-    /// The table of rules is another: policies may have changed.
+    /// The rules changed, so policies may have changed too.
     pub rules_changed: bool,
-    /// Every stream has a new epoch: all attachments are over.
+    /// Every stream has a new epoch, so all attachments end.
     pub repaired: bool,
-    /// The leader's block of epochs must not be used any more.
+    /// The leader must stop using its block of reserved epochs.
     pub block_ended: bool,
-    /// A new block. Only the leader that proposed the entry uses it.
+    /// A new block of epochs. Only the leader that proposed the entry may use it.
     pub reserved: Option<EpochBlock>,
 }
 
 impl Effects {
-    /// True if nobody need be told anything.
+    /// Returns true if there is nothing to forward.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// Refused, with the head that was not the expected one.
+/// Returns an `expectation_failed` refusal with the actual head.
 pub(crate) fn expectation_failed(head: Position) -> Refused {
     Refused {
         code: Code::ExpectationFailed,

@@ -1,5 +1,4 @@
-//! Running hash over the shard's entries and over the blocks of its snapshots: xxh3-128, numbers
-//! big endian, texts and bytes after their length. Part of the format.
+//! The hash of a shard's entries and snapshot blocks. It is part of the stored format.
 
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use crate::position::Position;
 use crate::rule::{Class, CreatePolicy, Html, RuleLayer, RuleTable, Slow};
 use crate::trace::TraceKey;
 
-/// See the file's header.
+/// An xxh3-128 hasher that writes numbers big endian, and text and bytes after their length.
 #[derive(Clone, Default)]
 pub(super) struct Digest(Xxh3);
 
@@ -29,7 +28,8 @@ impl Digest {
         self.0.update(&number.to_be_bytes());
     }
 
-    /// What came with a later level counts where it is: the digests of before stay what they are.
+    /// Hashes a field that a later feature level added. Zero is skipped, so older digests stay
+    /// valid.
     fn later(&mut self, number: u64) {
         if number != 0 {
             self.number(number);
@@ -106,7 +106,7 @@ impl Digest {
         }
     }
 
-    /// Takes in a block, all but an `End`.
+    /// Hashes a block. An `End` block adds nothing.
     pub(super) fn block(&mut self, block: &Block) {
         match block {
             Block::Header(header) => self.header(header),

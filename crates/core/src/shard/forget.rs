@@ -1,6 +1,8 @@
-//! Topics that nobody uses are forgotten: the row goes, and with it its part in the limit on topics. The
-//! trace that is left says where the stream goes on, so whoever comes back, reader or publisher, finds
-//! the topic as it was.
+//! Forgets unused topics.
+//!
+//! The topic's row is removed, so it no longer counts against the topic limit. A
+//! [`Trace`](crate::trace::Trace) records where its stream continues, so a returning reader or
+//! publisher finds the topic as it was.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -18,14 +20,15 @@ use crate::rule::{Class, CreatePolicy, RuleLayer};
 use crate::topic::Topic;
 
 impl Header {
-    /// True if the topic is forgotten some day: the next use would make one like it.
+    /// Returns true if the topic may be forgotten, because the next use would create an identical
+    /// one.
     pub(super) fn forgets(&self, topic: &Topic) -> bool {
         let on_use = self.rules.create == CreatePolicy::OnUse;
         self.level >= FORGETS && on_use && topic.is_made_by_use()
     }
 
-    /// Running time at which a topic is forgotten if nothing happens to it; `None`: never, or not as long
-    /// as something is retained. By then no key of it is promised any more.
+    /// Returns the running time at which an idle topic is forgotten, which is after all its keys
+    /// have expired. Returns `None` if it cannot be forgotten or still retains messages.
     fn forgets_at(&self, name: &TopicName, topic: &Topic) -> Option<u64> {
         if !topic.history().is_empty() || !self.forgets(topic) {
             return None;
@@ -36,16 +39,16 @@ impl Header {
         Some(topic.used_ms.saturating_add(millis(after)).max(1))
     }
 
-    /// Says when a topic is looked at again, after a change of what it retains.
+    /// Schedules a topic's next expiry check after its retained messages have changed.
     pub(super) fn settle(&self, name: &TopicName, topic: &mut Topic, limits: Limits) {
         topic.settle(limits);
         self.settle_idle(name, topic);
     }
 
-    /// The same for a topic of which nothing is retained.
+    /// Schedules an empty topic to be forgotten.
     pub(super) fn settle_idle(&self, name: &TopicName, topic: &mut Topic) {
         if self.level >= FORGETS && topic.used_ms == 0 {
-            // Of before: nobody knows since when it is not used.
+            // The topic predates this feature level, so its last use is unknown.
             topic.used_ms = self.running_ms.max(1);
         }
         if let Some(at) = self.forgets_at(name, topic) {
@@ -53,21 +56,21 @@ impl Header {
         }
     }
 
-    /// A topic is used now: made, or about to get a message.
+    /// Records that a topic is being created or is about to get a message.
     pub(super) fn use_topic(&self, topic: &mut Topic) {
         if self.level < FORGETS {
             return;
         }
         topic.used_ms = self.running_ms.max(1);
         if topic.history().is_empty() {
-            // When it would have been forgotten says nothing of the message's age.
+            // `due_ms` was the time to forget the topic, which does not apply to the new message.
             topic.due_ms = 0;
         }
     }
 }
 
 impl Shard {
-    /// A topic as it is or, if it was forgotten, as it was.
+    /// Returns a topic, reconstructing it from its trace if it was forgotten.
     pub(super) fn find(&self, name: &TopicName) -> Option<Cow<'_, Topic>> {
         if let Some(topic) = self.topics.get(name) {
             return Some(Cow::Borrowed(topic));
@@ -76,7 +79,7 @@ impl Shard {
         Some(Cow::Owned(Topic::recalled(trace)))
     }
 
-    /// Forgets a topic that was settled just now, if its time has come.
+    /// Forgets a topic if it is due. Its next check must just have been scheduled.
     pub(super) fn forget_if_due(&mut self, name: &TopicName, step: &mut Step) {
         let now = self.row.running_ms;
         let due = |topic: &&Arc<Topic>| {
@@ -87,7 +90,7 @@ impl Shard {
             return;
         };
         let (rank, trace) = (topic.rank(), topic.trace());
-        // The trace has no name by which a pattern would find it.
+        // A trace has no name, so a query by pattern could not find it.
         let index = topic.history().trimmed_index();
         self.row.forgotten_index = self.row.forgotten_index.max(index);
         self.order.change(name, rank, None);
@@ -95,14 +98,15 @@ impl Shard {
         step.digest.text("forgotten");
         step.digest.text(name.as_str());
         if let Some(Epoch(lost)) = self.traces.keep(&self.row.secret, name, trace) {
-            // Who waits since before those streams cannot be sure any more (C27).
+            // Readers that have waited since before the evicted streams may have missed one (C27).
             let after = Epoch(lost.saturating_add(1));
             self.row.counter = self.row.counter.max(after);
             self.row.forgotten = self.row.forgotten.max(after);
         }
     }
 
-    /// Gives a forgotten topic its row again. It had one before, so no limit refuses it.
+    /// Restores the row of a forgotten topic. The topic limit does not apply, since the topic
+    /// existed before.
     pub(super) fn recall(&mut self, name: &TopicName) {
         let Some(trace) = self.traces.take(&self.row.secret, name) else {
             return;
@@ -116,8 +120,8 @@ impl Shard {
         self.topics.insert(name.clone(), Arc::new(topic));
     }
 
-    /// The same for one that is created now, unless that makes it ephemeral: its stream goes on, by the
-    /// rules that it gets.
+    /// Restores a forgotten topic for a `Create`, so that its stream continues under the new rules.
+    /// It does nothing if those make the topic ephemeral.
     pub(super) fn recall_with(&mut self, name: &TopicName, own: &RuleLayer, step: &mut Step) {
         let class = self.row.rules.resolve(name, own).class;
         if class == Class::Ephemeral || self.topics.contains_key(name) {
@@ -134,12 +138,12 @@ impl Shard {
         self.row.settle_idle(name, topic);
         self.order.change(name, rank, topic.rank());
         step.digest.layer(own);
-        // Who listens to it may be served by others.
+        // The topic's listeners may need a different policy now.
         step.effects.rules_changed = true;
     }
 
-    /// True if an ephemeral stream that ended because nobody used it may go on: nothing of its name has
-    /// come after it, as far as the shard knows.
+    /// Returns true if an ephemeral stream that was dropped as unused may be resumed, because the
+    /// shard knows of no later stream or deletion of that name.
     pub fn may_go_on(&self, name: &TopicName, epoch: Epoch) -> bool {
         let row = self.topics.get(name).map(|topic| topic.history().epoch());
         let over = self.ended(name).max(self.row.forgotten);

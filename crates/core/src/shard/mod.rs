@@ -1,5 +1,5 @@
-//! The shard's state machine: topics by name; `apply(Entry) -> (Outcome, Effects)`; reads; snapshot
-//! and restore. A plain value: the same entries give the same rows on every replica.
+//! The replicated state machine of a shard: its topics, `apply(Entry) -> (Outcome, Effects)`,
+//! reads, snapshots and restore. The same entries produce the same state on every replica.
 
 mod apply;
 mod block;
@@ -48,22 +48,22 @@ use tombstones::Tombstones;
 /// The replicated state of one shard.
 #[derive(Debug)]
 pub struct Shard {
-    /// Shards of the cluster, for this one's share of the bound on topics.
+    /// The number of shards in the cluster, which determines this shard's share of the topic limit.
     shards: u32,
     row: Header,
     topics: BTreeMap<TopicName, Arc<Topic>>,
-    /// Whose age is looked at next, and who gives way for the budget; derived from the topics.
+    /// The order of expiry checks and of evictions for the budget. It is derived from the topics.
     order: Order<TopicName>,
     dedup: Dedup,
     tombstones: Tombstones,
-    /// Of topics that were forgotten.
+    /// The traces of forgotten topics.
     traces: Traces,
-    /// Bytes retained by all topics; derived.
+    /// The bytes retained by all topics. It is derived from the topics.
     bytes: u64,
 }
 
 impl Shard {
-    /// A shard before its first entry, of a cluster of so many.
+    /// Creates an empty shard for a cluster with `shards` shards.
     pub fn new(shards: u32) -> Self {
         Self {
             shards,
@@ -77,7 +77,7 @@ impl Shard {
         }
     }
 
-    /// The same with room for so many keys. Replicas of one shard must agree on it.
+    /// Sets the capacity of the key table. All replicas of a shard must use the same value.
     #[must_use]
     pub fn with_keys(self, most: usize) -> Self {
         Self {
@@ -86,64 +86,68 @@ impl Shard {
         }
     }
 
-    /// The last entry applied.
+    /// Returns the last applied entry.
     pub fn applied(&self) -> At {
         self.row.applied
     }
 
-    /// True once `Begin` is applied; before, nothing is placed and nothing can be read.
+    /// Returns true once `Begin` is applied. Until then, the shard refuses writes and reads.
     pub fn begun(&self) -> bool {
         self.row.begun
     }
 
-    /// True once it has begun and goes by some rules of the cluster, if there are any: a topic made before would have
-    /// another class than the rules say, for ever.
+    /// Returns true once the shard has begun and has received the cluster's rules, if there are
+    /// any. A topic created earlier could get the wrong class, which is permanent.
     pub fn takes_topics(&self, cluster_has_rules: bool) -> bool {
         self.begun() && (self.rules_version() > 0 || !cluster_has_rules)
     }
 
-    /// Epochs below this are of streams that ended with a loss an operator accepted; 0 if none did.
+    /// Returns the epoch below which streams ended in an accepted data loss, or 0 if there was
+    /// none.
     pub fn repaired(&self) -> Epoch {
         self.row.repaired
     }
 
-    /// Running time, in ms: where a new leader's clock goes on.
+    /// Returns the running time in milliseconds, from which a new leader's clock continues.
     pub fn running_ms(&self) -> u64 {
         self.row.running_ms
     }
 
-    /// Feature level that apply branches on. A binary that does not know it must not start.
+    /// Returns the feature level that governs how entries are applied. A binary that does not
+    /// support it must not start.
     pub fn level(&self) -> u32 {
         self.row.level
     }
 
-    /// Version of the rules the shard goes by.
+    /// Returns the version of the shard's rules.
     pub fn rules_version(&self) -> u64 {
         self.row.rules.version
     }
 
-    /// Chain over all entries. Replicas that differ at one index have diverged.
+    /// Returns the hash chain over all entries. Replicas whose chains differ at one index have
+    /// diverged.
     pub fn chain(&self) -> u128 {
         self.row.chain
     }
 
-    /// Bytes retained by all topics, by [`Content::cost`](crate::message::Content::cost).
+    /// Returns the bytes retained by all topics, measured by
+    /// [`Content::cost`](crate::message::Content::cost).
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Topics with a row.
+    /// Returns the number of topics that have a row.
     pub fn topic_count(&self) -> usize {
         self.topics.len()
     }
 
-    /// Topics that are forgotten and have left a trace.
+    /// Returns the number of forgotten topics that have a trace.
     pub fn trace_count(&self) -> usize {
         self.traces.len()
     }
 
-    /// Most topics this shard takes: its share of `max_topics` and an eighth more, for names do
-    /// not fall evenly on shards.
+    /// Returns this shard's topic limit: its share of `max_topics` plus an eighth, because names do
+    /// not hash evenly.
     fn max_topics(&self) -> usize {
         let all = match self.row.rules.max_topics {
             0 => 1_000_000,

@@ -1,5 +1,5 @@
-//! Rules that operators change: those of a topic's own, and what any change would do to the topics that
-//! are there, asked before it is made.
+//! Rule changes by operators: changing a topic's own rules, and previewing the effect of a change
+//! on existing topics.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use crate::level::SETS_OWN;
 use crate::name::{TopicName, TopicPattern};
 use crate::rule::{Class, PatternRules, RuleLayer, RuleTable, Rules};
 
-/// A change of rules that may be made.
+/// A proposed change of rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuleChange {
-    /// What a pattern says; `None`: nothing any more.
+    /// Sets the rules of a pattern, or removes them if `None`.
     Pattern(TopicPattern, Option<PatternRules>),
-    /// The rules of a topic's own, as in [`Command::SetOwn`](super::Command::SetOwn).
+    /// Sets a topic's own rules, as in [`Command::SetOwn`](super::Command::SetOwn).
     Own {
         topic: TopicName,
         own: RuleLayer,
@@ -26,7 +26,7 @@ pub enum RuleChange {
 }
 
 impl RuleChange {
-    /// The topics that it may concern.
+    /// Returns true if the change may affect the topic.
     pub fn concerns(&self, topic: &TopicName) -> bool {
         match self {
             Self::Pattern(pattern, _) => pattern.matches(topic),
@@ -34,7 +34,7 @@ impl RuleChange {
         }
     }
 
-    /// The one topic that it can concern, if it is one.
+    /// Returns the topic that the change affects, if it can only be one.
     pub fn topic(&self) -> Option<TopicName> {
         match self {
             Self::Pattern(pattern, _) => pattern.topic(),
@@ -43,14 +43,14 @@ impl RuleChange {
     }
 }
 
-/// What a change of rules comes to.
+/// The impact of a rule change on existing topics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Toll {
-    /// Topics for which it holds.
+    /// The number of topics to which the change applies.
     pub topics: u64,
-    /// Topics that match, and go by rules of their own or of a more specific pattern.
+    /// The number of matching topics that keep their own rules or those of a more specific pattern.
     pub others: u64,
-    /// Topics that lose messages, and how many messages.
+    /// The number of topics that lose messages, and the number of messages lost.
     pub losing: u64,
     pub messages: u64,
 }
@@ -64,7 +64,7 @@ impl std::ops::AddAssign for Toll {
     }
 }
 
-/// Rules of a topic's own after a change. The class is fixed when a topic is made.
+/// Returns a topic's own rules after a change. The class is fixed at creation.
 fn changed(before: &RuleLayer, own: &RuleLayer, whole: bool) -> RuleLayer {
     let next = match whole {
         true => own.clone(),
@@ -77,7 +77,7 @@ fn changed(before: &RuleLayer, own: &RuleLayer, whole: bool) -> RuleLayer {
 }
 
 impl Shard {
-    /// True if the rules of a topic's own can be changed: older binaries could not follow.
+    /// Returns true if the feature level allows changing a topic's own rules.
     pub fn sets_own(&self) -> bool {
         self.row.level >= SETS_OWN
     }
@@ -101,16 +101,17 @@ impl Shard {
         step.digest.layer(&own);
         topic.set_own(own);
         self.look(name, usize::MAX, step);
-        // Who listens to it may be served by others, and an ephemeral stream is bound by them.
+        // The topic's listeners may need a different policy, and an ephemeral stream must adopt the
+        // new rules.
         step.effects.rules_changed = true;
         self.get(name).ok_or(Refused::from(Code::Internal))
     }
 
-    /// The rules by pattern after a change.
+    /// Returns the rule table as it would be after a change.
     pub fn table_after(&self, change: &RuleChange) -> RuleTable {
         let mut table = self.row.rules.clone();
         match change {
-            // A full table refuses the change: then nothing happens.
+            // A full table would refuse the change, so it stays as it is.
             RuleChange::Pattern(pattern, Some(rules)) => {
                 let _taken = table.put(pattern.clone(), rules.clone());
             }
@@ -122,7 +123,8 @@ impl Shard {
         table
     }
 
-    /// What a change does to one topic that it concerns; `table`: the rules by pattern after it.
+    /// Returns the impact of a change on one topic that it concerns. `table` is the rule table
+    /// after the change.
     pub fn toll(&self, change: &RuleChange, table: &RuleTable, info: &TopicInfo) -> Toll {
         let name = &info.name;
         let (own, holds) = match change {
@@ -156,7 +158,8 @@ impl Shard {
         }
     }
 
-    /// Messages of a topic beyond these rules. Of an ephemeral stream only their number is known here.
+    /// Returns how many of a topic's messages exceed `rules`. For an ephemeral stream, only the
+    /// count limit can be checked here.
     fn excess(&self, info: &TopicInfo, rules: &Rules) -> u64 {
         let row = self.topics.get(&info.name);
         match row.filter(|topic| topic.class() == Class::Durable) {

@@ -1,5 +1,6 @@
-//! What becomes of drafts: refused, known already, or placed at the next offset (docs/contract.md,
-//! "Publishing"). The same on every replica, whatever batch they came in.
+//! Applies drafts: each is refused, recognized as a duplicate, or appended at the next offset
+//! (docs/contract.md, "Publishing"). The result is the same on every replica, regardless of
+//! batching.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::position::{Epoch, Position};
 use crate::rule::{Class, CreatePolicy, RuleLayer};
 use crate::topic::Topic;
 
-/// The key of a draft that may be placed, and the window that its row gets.
+/// The key of an accepted draft, and the window of its dedup row.
 #[derive(Clone, Copy)]
 struct Keyed {
     hash: KeyHash,
@@ -39,7 +40,8 @@ impl Shard {
         outcomes
     }
 
-    /// A draft as every binary of the cluster reads it: older ones know of no authors.
+    /// Removes the draft's author below the feature level for authors, because older binaries
+    /// ignore it.
     fn known_to_all<'a>(&self, draft: &'a Draft) -> Cow<'a, Draft> {
         if self.row.level >= AUTHORS || draft.content.meta.by().is_none() {
             return Cow::Borrowed(draft);
@@ -49,8 +51,10 @@ impl Shard {
         Cow::Owned(draft)
     }
 
-    /// Judges a draft; makes the topic if that is all it lacks. A known key is looked up before
-    /// the expectation: a draft that was placed as expected is a duplicate when it comes again.
+    /// Checks a draft, and creates its topic if the draft is otherwise acceptable.
+    ///
+    /// The key is checked before the expectation, so that the retry of a stored conditional publish
+    /// is reported as a duplicate.
     fn admit(&mut self, draft: &Draft, step: &mut Step) -> Result<Option<Keyed>, DraftOutcome> {
         if !self.row.begun {
             return Err(DraftOutcome::Refused(Code::NotReady.into()));
@@ -67,7 +71,7 @@ impl Shard {
         self.admit_known(draft)
     }
 
-    /// A draft of a topic without a row.
+    /// Checks a draft whose topic has no row.
     fn admit_new(&self, draft: &Draft) -> Result<(), DraftOutcome> {
         let refused = |code: Code| Err(DraftOutcome::Refused(code.into()));
         let rules = self.row.rules.resolve(&draft.topic, &RuleLayer::default());
@@ -92,7 +96,7 @@ impl Shard {
         Ok(())
     }
 
-    /// A draft of a topic with a row.
+    /// Checks a draft whose topic has a row.
     fn admit_known(&mut self, draft: &Draft) -> Result<Option<Keyed>, DraftOutcome> {
         let refused = |code: Code| Err(DraftOutcome::Refused(code.into()));
         let now = self.row.running_ms;
@@ -172,7 +176,8 @@ impl Shard {
     }
 }
 
-/// Judges the key of a draft for a stream: an error if it has a slot there already (C10), or may have had one (C11).
+/// Checks a draft's idempotency key. Fails if the stream already has the key (C10), has it with
+/// different content (C11), or may have had it before it expired.
 pub(crate) fn judge_key(
     keys: &Dedup,
     window: &Window,

@@ -1,5 +1,5 @@
-//! What is asked of a shard: how a subscriber stands, pages of history, heads, topics; and what its
-//! leader asks itself before it proposes. Reads change nothing (C27).
+//! Queries on a shard: resume positions, history pages, heads, topics, and the checks that a leader
+//! makes before proposing. Reads never change the state (C27).
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -17,26 +17,26 @@ use crate::position::{Epoch, Offset, Position};
 use crate::rule::{Class, CreatePolicy, RuleLayer, Rules};
 use crate::topic::Topic;
 
-/// Why the rows do not answer a read.
+/// Why the shard cannot serve a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unreadable {
-    /// The leader's topic actor knows.
+    /// The leader's topic actor has the messages.
     #[error("the topic is ephemeral, so the shard does not store its messages")]
     Ephemeral,
-    /// Told to the client as `topic_not_found`.
+    /// The client receives `topic_not_found`.
     #[error("there is no such topic, and topics are not created automatically")]
     TopicNotFound,
-    /// Told to the client as `not_ready`.
+    /// The client receives `not_ready`.
     #[error("the shard has not started")]
     NotBegun,
 }
 
 impl Shard {
-    /// How a subscriber of a durable topic stands (C13, C15, C27). For a `poll` the head of a topic
-    /// that does not exist moves at most once an hour.
+    /// Returns where a subscriber of a durable topic starts (C13, C15, C27). For a `poll`, the head
+    /// of a nonexistent topic advances at most once an hour.
     ///
-    /// An answer with the gap `position_ahead` must not be told before the leader has confirmed
-    /// itself with a majority and has asked here once more (C17).
+    /// Before sending a `position_ahead` gap, the leader must confirm its leadership with a
+    /// majority and call this again (C17).
     pub fn resume_from(
         &self,
         name: &TopicName,
@@ -50,7 +50,7 @@ impl Shard {
         let policy = Policy::from(&topic.rules(name, &self.row.rules));
         let gap = |from| self.gap_after(name, &topic, from);
         let mut resumed = topic.history().resume_from(since, policy, term, gap);
-        // Injected: what was trimmed is passed over, as if nothing was missing.
+        // Injected bug: trimmed messages are skipped without a gap.
         if bug("B6")
             && let Answer::Gap(gap) = resumed.answer
             && gap.to > gap.from
@@ -82,10 +82,11 @@ impl Shard {
         }
     }
 
-    /// What follows `after` of a durable topic as far as this replica has applied: at most `limit`
-    /// messages, at most `bytes` but at least one message. A position that this replica has not
-    /// reached gives an empty page with a head below it, never a gap `position_ahead`: only the
-    /// leader may tell that.
+    /// Returns up to `limit` messages of a durable topic after `after`, as far as this replica has
+    /// applied them. They total at most `bytes`, except that the first message is always included.
+    ///
+    /// A position that this replica has not reached gives an empty page with a lower head. It never
+    /// gives a `position_ahead` gap, which only the leader may report.
     pub fn page(
         &self,
         name: &TopicName,
@@ -123,13 +124,15 @@ impl Shard {
         })
     }
 
-    /// The head of a durable topic; of one that does not exist, the shard's counter (C27).
+    /// Returns the head of a durable topic, or the shard's epoch counter if the topic does not
+    /// exist (C27).
     pub fn head(&self, name: &TopicName) -> Result<Position, Unreadable> {
         let topic = self.row_of(name)?;
         Ok(topic.map_or(self.counter_head(), |topic| topic.history().head()))
     }
 
-    /// A topic that has a row, or had one when it was forgotten. Ephemeral topics made on use have none.
+    /// Describes a topic that has a row or was forgotten. Automatically created ephemeral topics
+    /// have no row.
     pub fn get(&self, name: &TopicName) -> Option<TopicInfo> {
         let topic = self.find(name)?;
         let unused_ms = self.row.running_ms.saturating_sub(topic.used_ms);
@@ -140,18 +143,19 @@ impl Shard {
         })
     }
 
-    /// The epoch of a topic that has a row or had one.
+    /// Returns the epoch of a topic that has a row or was forgotten.
     pub fn epoch(&self, name: &TopicName) -> Option<Epoch> {
         self.find(name).map(|topic| topic.history().epoch())
     }
 
-    /// Streams of this name up to this epoch are over, as far as the shard remembers.
+    /// Returns the epoch up to which streams of this name have ended, as far as the shard
+    /// remembers.
     pub fn ended(&self, name: &TopicName) -> Epoch {
         self.tombstones.of(name).unwrap_or_default()
     }
 
-    /// Topics with a row that come after the name `after` and match, ascending, at most `limit`.
-    /// Without a pattern all match, those of the system too.
+    /// Returns up to `limit` topics that have a row, match `pattern` and sort after `after`, in
+    /// name order. Without a pattern all topics match, including system topics.
     pub fn list(
         &self,
         pattern: Option<&TopicPattern>,
@@ -168,8 +172,7 @@ impl Shard {
             .collect()
     }
 
-    /// The class by which a draft or a reader of this topic is served: of its row, else of the
-    /// rules.
+    /// Returns the topic's class, from its row if it has one and otherwise from the rules.
     pub fn class_of(&self, name: &TopicName) -> Class {
         match self.find(name) {
             Some(topic) => topic.class(),
@@ -177,7 +180,7 @@ impl Shard {
         }
     }
 
-    /// The class in which a topic is used now; `None` if nobody made it, and using it would not.
+    /// Returns the topic's class, or `None` if it does not exist and is not created automatically.
     pub fn usable_as(&self, name: &TopicName) -> Option<Class> {
         match self.find(name) {
             Some(topic) => Some(topic.class()),
@@ -186,7 +189,7 @@ impl Shard {
         }
     }
 
-    /// All rules of a topic as they hold now, whether it exists or not.
+    /// Returns the effective rules of a topic, whether or not it exists.
     pub fn rules_of(&self, name: &TopicName) -> Rules {
         match self.find(name) {
             Some(topic) => topic.rules(name, &self.row.rules),
@@ -194,14 +197,18 @@ impl Shard {
         }
     }
 
-    /// True if a key of this age, the time it was held here included, is beyond the window: the
-    /// leader refuses its draft with `idempotency_expired` instead of proposing it.
+    /// Returns true if a key of this age, including its time at the leader, is outside the dedup
+    /// window. The leader then refuses the draft with `idempotency_expired` instead of proposing
+    /// it.
     pub fn key_is_past(&self, name: &TopicName, age_ms: u64) -> bool {
         age_ms >= window_ms(&self.rules_of(name))
     }
 
-    /// False if a draft would find the table of keys full behind so many others. The leader refuses it then instead of
-    /// proposing it, and those behind it with it: what apply refuses is known too late for them.
+    /// Returns false if the key table could be full when the draft is applied after `before`
+    /// others.
+    ///
+    /// The leader then refuses the draft and those behind it instead of proposing them. A refusal
+    /// during apply would come too late to stop the later drafts.
     pub fn has_room_for_key(&self, draft: &Draft, before: usize) -> bool {
         let Some(key) = &draft.key else { return true };
         self.dedup.room() > before
@@ -212,22 +219,22 @@ impl Shard {
             })
     }
 
-    /// True if an entry with this running time would drop something: then the leader proposes a
-    /// `Tick`, at most once a second.
+    /// Returns true if an entry at this running time would drop something. The leader then proposes
+    /// a `Tick`, at most once a second.
     pub fn needs_tick(&self, running_ms: u64) -> bool {
         let due = self.order.first_turn();
         let next = [due, self.dedup.next_expiry(), self.tombstones.next_expiry()];
         self.row.sweep.is_some() || next.iter().flatten().any(|end| *end <= running_ms)
     }
 
-    /// What the leader proposes while the shard retains more than `most` bytes of a `share` that
-    /// is used up.
+    /// Returns the command that trims the shard towards `most` bytes when its `share` is used up,
+    /// or `None` if it does not retain more than that.
     pub fn trim_for(&self, most: u64, share: u64) -> Option<Command> {
         let excess = self.bytes.checked_sub(most).filter(|excess| *excess > 0)?;
         if self.row.level >= TRIMS_TO {
             return Some(Command::TrimTo(most));
         }
-        // Older binaries know how to trim one topic, of which half may go at once.
+        // Older binaries can only trim one topic at a time. Up to half of it is dropped at once.
         let name = self.order.first(share)?;
         let history = self.topics.get(name)?.history();
         let through = history.freeing(excess.min(history.bytes() / 2).max(1))?;
@@ -238,14 +245,14 @@ impl Shard {
         })
     }
 
-    /// How much the shard has to give while a share is used up: how large its largest topics are,
-    /// then all it retains. Compared with what else has a part in the share.
+    /// Returns the size class of the largest topics and the total retained bytes. When `share` is
+    /// used up, this is compared with the share's other users to decide which one is trimmed.
     pub fn weight(&self, share: u64) -> (u32, u64) {
         (self.order.large(share), self.bytes)
     }
 
-    /// The row of a durable topic, or what it was when it was forgotten; `None` if there is none and the
-    /// first use would make it.
+    /// Returns a durable topic, even if it was forgotten, or `None` if its first use would create
+    /// it.
     fn row_of(&self, name: &TopicName) -> Result<Option<Cow<'_, Topic>>, Unreadable> {
         if !self.row.begun {
             return Err(Unreadable::NotBegun);
@@ -285,7 +292,7 @@ impl Shard {
         }
     }
 
-    /// What a reader at `from` cannot have of a topic that exists; `None`: all after it follows.
+    /// Returns the gap, if any, for a reader at `from` of an existing topic.
     fn gap_after(&self, name: &TopicName, topic: &Topic, from: Position) -> Option<Gap> {
         let history = topic.history();
         let (head, begin) = (history.head(), history.start().before());
@@ -309,8 +316,8 @@ impl Shard {
         (begin.offset > Offset(0)).then(|| history.trimmed_after(from))
     }
 
-    /// What a reader at `from` cannot have of a topic that does not exist and whose head is told
-    /// as `head`.
+    /// Returns the gap, if any, for a reader at `from` of a nonexistent topic whose head is
+    /// reported as `head`.
     fn gap_absent(&self, name: &TopicName, from: Position, head: Position) -> Option<Gap> {
         let (reason, to) = if self.is_beyond_counter(from) {
             (GapReason::PositionAhead, self.counter_head())
@@ -324,20 +331,21 @@ impl Shard {
         Some(Gap::new(reason, from, to))
     }
 
-    /// No stream has the counter's present value but one that exists: deleting takes a value.
+    /// Returns true if `from` is ahead of any head that a nonexistent topic can have had. A
+    /// deletion advances the counter, so only an existing stream can have its current value.
     fn is_beyond_counter(&self, from: Position) -> bool {
         from > self.counter_head()
     }
 
-    /// True if `from` is a head (c, 0) told when there was no topic, and the shard knows that none
-    /// of this name has ended since (C27).
+    /// Returns true if `from` is a head (c, 0) that was reported while the topic did not exist, and
+    /// the shard knows that no topic of this name has ended since (C27).
     fn waits_since(&self, name: &TopicName, from: Position) -> bool {
         let least = self.row.forgotten.max(self.ended(name));
         from.offset == Offset(0) && from.epoch >= least
     }
 
-    /// The head told for a topic that does not exist to a reader at `from`: above `from` if a gap
-    /// leads there, and never so low that the next answer would find a gap again.
+    /// Returns the head to report for a nonexistent topic to a reader at `from`. It is above `from`
+    /// if a gap leads there, and high enough that the next request does not get a gap again.
     fn absent_head(&self, name: &TopicName, from: Option<Position>, poll: bool) -> Position {
         let present = self.counter_head();
         if !poll || from.is_some_and(|from| self.is_beyond_counter(from)) {

@@ -1,4 +1,4 @@
-//! Building a shard from the blocks of a snapshot, with every row checked against the others.
+//! Rebuilds a shard from the blocks of a snapshot, checking that all rows are consistent.
 
 use std::sync::Arc;
 
@@ -10,18 +10,18 @@ use crate::name::TopicName;
 use crate::position::Offset;
 use crate::topic::Topic;
 
-/// A shard in the making: blocks in, the shard out. Payloads are copied out of the blocks.
+/// Builds a shard from snapshot blocks. Payloads are copied out of the blocks.
 #[derive(Debug)]
 pub struct Restore {
     shard: Shard,
     stage: Stage,
-    /// The last topic, while records of it may follow.
+    /// The last topic, for which more records may follow.
     open: Option<Open>,
     digest: Digest,
     counted: End,
 }
 
-/// How far the blocks have come, and its name; they do not go back.
+/// The number and name of a section of the snapshot. Sections must arrive in ascending order.
 type Stage = (u8, &'static str);
 
 const NOTHING: Stage = (0, "nothing");
@@ -43,14 +43,14 @@ fn stage(block: &Block) -> Stage {
 struct Open {
     name: TopicName,
     topic: Topic,
-    /// What the topic must be once all its records are there.
+    /// The values that the topic must have once all its records have arrived.
     next: Offset,
     retained: u64,
     head_chain: u128,
 }
 
 impl Restore {
-    /// Begins with an empty shard.
+    /// Starts restoring into an empty shard.
     pub fn new(shard: Shard) -> Self {
         Self {
             shard,
@@ -61,7 +61,7 @@ impl Restore {
         }
     }
 
-    /// Takes the next block. After an error the whole must be dropped.
+    /// Adds the next block. After an error, the whole restore must be discarded.
     pub fn take(&mut self, block: &Block) -> Result<(), BadSnapshot> {
         let next = stage(block);
         let first = self.stage == NOTHING;
@@ -117,7 +117,7 @@ impl Restore {
         Ok(())
     }
 
-    /// The shard, if the end has come.
+    /// Returns the shard. Fails if the `End` block has not arrived.
     pub fn finish(mut self) -> Result<Shard, BadSnapshot> {
         self.close()?;
         if self.stage != END {

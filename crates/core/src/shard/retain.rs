@@ -1,4 +1,4 @@
-//! What retention does outside of placing: by the clock, after a change of rules, for the budget.
+//! Retention outside of publishing: expiry over time, after a rule change, and for the budget.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +12,14 @@ use crate::level::TICKS_IN_PIECES;
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset};
 
-/// Topics looked at by one entry, after a change of rules and by one tick: what bounds its time.
+/// The number of topics that one tick or one sweep step checks, which bounds the time of an entry.
 const LOOKS: usize = 1_024;
-/// Messages dropped by one entry, by age or for the budget: more than the entries placed meanwhile can
-/// bring.
+/// The number of messages that one entry drops for age or for the budget. It is more than the
+/// entries in between can append.
 const DROPS: usize = 4_096;
 
 impl Shard {
-    /// Returns the messages dropped.
+    /// Applies [`Command::Trim`](super::Command::Trim). Returns the number of messages dropped.
     pub(super) fn trim(
         &mut self,
         name: &TopicName,
@@ -42,7 +42,7 @@ impl Shard {
         (before - topic.history.len()) as u64
     }
 
-    /// Returns the messages dropped.
+    /// Applies [`Command::TrimTo`](super::Command::TrimTo). Returns the number of messages dropped.
     pub(super) fn trim_to(&mut self, most: u64, step: &mut Step) -> u64 {
         let (mut dropped, mut steps) = (0, 0_usize);
         while steps < DROPS && self.bytes > most {
@@ -56,8 +56,9 @@ impl Shard {
         dropped as u64
     }
 
-    /// Has a topic drop its oldest messages, at most so many, while others hold less and the shard
-    /// more than `most`. Nothing but its rank changes if that was not up to date.
+    /// Drops up to `drops` of a topic's oldest messages, while it is among the largest and the
+    /// shard retains more than `most` bytes. If the topic's rank was stale, only the rank is
+    /// updated.
     fn give_way(&mut self, name: &TopicName, most: u64, drops: usize, step: &mut Step) -> usize {
         let Some(topic) = self.topics.get_mut(name) else {
             return 0;
@@ -69,7 +70,7 @@ impl Shard {
         let mut dropped = 0;
         if freed == 0 && topic.ages_out_at(limits) == Some(topic.due_ms) {
             let held = topic.history.bytes();
-            // A small topic drops one message, and goes back into the line.
+            // A small topic drops one message and then waits for its next turn.
             let enough = stage(held, most).map_or(1, |stage| held - stage);
             let enough = enough.min(self.bytes - most);
             while freed < enough && dropped < drops {
@@ -84,14 +85,14 @@ impl Shard {
         dropped
     }
 
-    /// Lets go of what has grown too old: of the topics whose turn it is, as much as one entry may.
-    /// The leader proposes the next at once while something is left.
+    /// Drops expired messages from the topics that are due, up to the limit for one entry. The
+    /// leader proposes another tick at once if work remains.
     pub(super) fn tick(&mut self, step: &mut Step) {
         let now = self.row.running_ms;
         let due = self.order.by_turn().take(LOOKS);
         let due = due.take_while(|(due, _)| *due <= now);
         let names: Vec<TopicName> = due.map(|(_, name)| name.clone()).collect();
-        // Older binaries let go of all that a topic has.
+        // Older binaries drop all of a topic's expired messages at once.
         let mut room = match self.row.level >= TICKS_IN_PIECES {
             true => DROPS,
             false => usize::MAX,
@@ -104,7 +105,7 @@ impl Shard {
         }
     }
 
-    /// New rules bind idle topics too: some are looked at with each entry until all were.
+    /// Applies new rules to idle topics. Each entry checks some of them, until all are done.
     pub(super) fn sweep(&mut self, step: &mut Step) {
         let Some(from) = self.row.sweep.take() else {
             return;
@@ -123,8 +124,8 @@ impl Shard {
         }
     }
 
-    /// Trims a topic by its rules as they are now, at most so many messages, and says when to look
-    /// again; or forgets it, if nobody uses it. Returns how many messages went.
+    /// Trims up to `most` messages from a topic under its current rules, and schedules its next
+    /// check, or forgets it if it is unused. Returns the number of messages dropped.
     pub(super) fn look(&mut self, name: &TopicName, most: usize, step: &mut Step) -> usize {
         let Some(topic) = self.topics.get_mut(name) else {
             return 0;
@@ -143,21 +144,21 @@ impl Shard {
     }
 }
 
-/// When the leader of a shard has it let go of what has grown too old: rounds, each of as many entries as it takes,
-/// since the work of one has a bound.
+/// Schedules a leader's `Tick` entries in rounds. A round takes as many entries as needed, because
+/// the work of one entry is bounded.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Ticks {
-    /// When the next round may begin, by the leader's clock.
+    /// When the next round may begin, on the leader's clock.
     next: Duration,
-    /// Up to which running time the last one lets go.
+    /// The running time up to which the last round expires data.
     round_ms: u64,
 }
 
 impl Ticks {
-    /// Time between two rounds: what grows too old meanwhile goes together.
+    /// The interval between rounds. Everything that expires in between is dropped together.
     pub const EVERY: Duration = Duration::from_secs(1);
 
-    /// True if a round begins now, with a `Tick`.
+    /// Returns true if a new round begins, so that a `Tick` must be proposed.
     pub fn begin(&mut self, now: Duration, running_ms: u64, shard: &Shard) -> bool {
         let begins = now >= self.next && shard.needs_tick(running_ms);
         if begins {
@@ -167,7 +168,7 @@ impl Ticks {
         begins
     }
 
-    /// True if the last round is not over: the next `Tick` follows at once.
+    /// Returns true if the last round is unfinished, so that another `Tick` follows at once.
     pub fn go_on(&self, shard: &Shard) -> bool {
         shard.needs_tick(self.round_ms)
     }

@@ -1,5 +1,7 @@
-//! A shard's state written out as blocks and built from them again. `freeze` costs one count for
-//! each topic and each chunk of keys, so that blocks are made beside apply.
+//! Writes a shard's state as snapshot blocks, and restores it from them.
+//!
+//! `freeze` costs only one reference count per topic and per chunk of keys, so the blocks can be
+//! produced while new entries are applied.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,44 +20,44 @@ use crate::rule::Class;
 use crate::topic::Topic;
 use crate::trace::{TraceKey, Traces};
 
-/// A shard as it was when it was frozen: the blocks of its snapshot, made one by one.
+/// A point-in-time copy of a shard, which yields the blocks of its snapshot one by one.
 pub struct Frozen {
     header: Option<Box<Header>>,
-    /// Topics not written to their end; of the first, `written` records are.
+    /// The topics that are not fully written. `written` records of the first one are.
     topics: VecDeque<(TopicName, Arc<Topic>)>,
     written: usize,
     keys: FrozenKeys,
     tombstones: Ring<Tombstone, 256>,
-    /// Written up to and including this one.
+    /// The traces. Those up to and including `traced` are written.
     traces: Traces,
     traced: Option<TraceKey>,
     digest: Digest,
     end: Option<End>,
 }
 
-/// One topic as an observation `final` tells it.
+/// The contents of one topic, for the checker's `final` observation.
 #[derive(Clone, Debug)]
 pub struct TopicDump {
     pub name: TopicName,
     pub class: Class,
-    /// Lowest retained slot, or the one after head.
+    /// The lowest retained position, or the one after the head if nothing is retained.
     pub start: Position,
     pub head: Position,
-    /// Chain up to the slot before `start`.
+    /// The hash chain up to the position before `start`.
     pub chain: u128,
-    /// What is retained, with the hashes of the payloads.
+    /// The retained messages, with the hashes of their payloads.
     pub records: Vec<Record>,
 }
 
 impl Shard {
-    /// A copy that later entries do not change.
+    /// Returns a copy that later entries do not change.
     pub fn freeze(&self) -> Frozen {
         let row = |(name, topic): (&TopicName, &Arc<Topic>)| (name.clone(), Arc::clone(topic));
         Frozen {
             header: Some(Box::new(self.row.clone())),
             topics: self.topics.iter().map(row).collect(),
             written: 0,
-            // Injected: a snapshot has no keys.
+            // Injected bug: the snapshot omits the idempotency keys.
             keys: match bug("B5") {
                 true => FrozenKeys::default(),
                 false => self.dedup.freeze(),
@@ -68,8 +70,8 @@ impl Shard {
         }
     }
 
-    /// Builds the shard of a snapshot, of a cluster with so many shards. Nothing is built unless
-    /// all blocks are there and fit together.
+    /// Restores a shard from a snapshot, for a cluster with `shards` shards. Fails unless the
+    /// blocks are complete and consistent.
     pub fn restore(
         shards: u32,
         blocks: impl IntoIterator<Item = Block>,
@@ -83,7 +85,7 @@ impl Shard {
 }
 
 impl Frozen {
-    /// All topics with a row, ascending by name, before the first block is taken.
+    /// Iterates over all topics with a row, in name order. Call this before taking the first block.
     pub fn dump(&self) -> impl Iterator<Item = TopicDump> {
         self.topics.iter().map(|(name, topic)| TopicDump {
             name: name.clone(),
@@ -131,7 +133,7 @@ impl Frozen {
         Some(Block::History(records))
     }
 
-    /// Rows until the block is full; the last one's records may go on in the next block.
+    /// Fills a block with topic rows. The last topic's records may continue in the next block.
     fn topics(&mut self) -> Option<Block> {
         let mut room = Block::TARGET_BYTES;
         let mut rows = Vec::new();
@@ -177,8 +179,8 @@ impl Frozen {
     }
 }
 
-/// Records after the first `skip`, until `room` is used up. At least one if there is any room, and
-/// what is above the room is taken from it too.
+/// Returns the records after the first `skip`, until `room` is used up. The last record may exceed
+/// it, so at least one is returned if there is any room.
 fn fill(history: &History, skip: usize, room: &mut u64) -> Vec<Record> {
     let fits = |record: &&Record| {
         let some = *room > 0;

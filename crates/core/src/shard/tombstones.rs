@@ -1,5 +1,5 @@
-//! Names that were deleted, so that a reader who waits for a topic can be told whether one of that
-//! name came and went (C27).
+//! Remembers deleted topics, so that a reader waiting for a topic can learn whether one of that
+//! name was created and deleted in the meantime (C27).
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,8 @@ use crate::name::TopicName;
 use crate::position::Epoch;
 use crate::ring::Ring;
 
-/// The tombstones of a shard: kept for a day of running time, and at most [`Tombstones::MAX`]. What
-/// is dropped is remembered as one number, the highest counter among it.
+/// The tombstones of a shard. Each is kept for a day of running time, and there are at most
+/// [`Tombstones::MAX`]. Of dropped tombstones, only the highest counter is remembered.
 #[derive(Debug, Default)]
 pub(super) struct Tombstones {
     order: Ring<Tombstone, 256>,
@@ -17,9 +17,9 @@ pub(super) struct Tombstones {
 }
 
 impl Tombstones {
-    /// Most tombstones of a shard, the older of one name counted too.
+    /// Maximum number of tombstones in a shard, including older ones of the same name.
     pub(super) const MAX: usize = 100_000;
-    /// Running time for which a tombstone is kept, in ms.
+    /// The running time for which a tombstone is kept, in milliseconds.
     pub(super) const KEPT_MS: u64 = 24 * 3_600 * 1_000;
 
     pub(super) fn push(&mut self, stone: Tombstone) {
@@ -27,13 +27,15 @@ impl Tombstones {
         self.order.push(stone);
     }
 
-    /// The counter of the last deletion of this name.
+    /// Returns the counter of the last deletion of this name.
     pub(super) fn of(&self, topic: &TopicName) -> Option<Epoch> {
         self.latest.get(topic).copied()
     }
 
-    /// Drops what is too old or too many. Returns the highest counter dropped, 0 if none; one of a
-    /// name that has a later one is no loss. And the highest entry that had placed a message of them.
+    /// Drops expired and excess tombstones.
+    ///
+    /// Returns the highest counter dropped (0 if none), ignoring names that still have a later
+    /// tombstone, and the highest log index of a message of the dropped topics.
     pub(super) fn drop_old(&mut self, now_ms: u64) -> (Epoch, u64) {
         let (mut highest, mut index) = (Epoch(0), 0);
         while self.order.len() > Self::MAX || self.next_expiry().is_some_and(|end| end <= now_ms) {
@@ -47,7 +49,7 @@ impl Tombstones {
         (highest, index)
     }
 
-    /// Running time at which the oldest is dropped.
+    /// Returns the running time at which the oldest tombstone expires.
     pub(super) fn next_expiry(&self) -> Option<u64> {
         let oldest = self.order.first()?;
         Some(oldest.time_ms.saturating_add(Self::KEPT_MS))

@@ -1,4 +1,4 @@
-//! Whether what a replica retains is what was placed: its memory may have changed it since.
+//! Verifies retained messages against their hashes, to detect memory corruption.
 
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
@@ -8,14 +8,15 @@ use crate::history::Record;
 use crate::name::TopicName;
 use crate::topic::Topic;
 
-/// Topics of a shard as they were at one moment, to be verified beside it.
+/// A point-in-time copy of some of a shard's topics, which can be verified while the shard runs.
 #[derive(Clone, Debug)]
 pub struct Sample(Vec<(TopicName, Arc<Topic>)>);
 
 impl Shard {
-    /// The next topics after a name, until they retain so many bytes; none after the last.
+    /// Returns the next topics after `after`, until they retain `bytes` bytes. The sample is empty
+    /// after the last topic.
     pub fn sample(&self, after: Option<&TopicName>, bytes: u64) -> Sample {
-        /// Most topics, for most may retain nothing.
+        /// Limits the number of topics, because most of them may retain nothing.
         const TOPICS: usize = 10_000;
         let lower = after.map_or(Unbounded, Excluded);
         let mut left = bytes;
@@ -31,12 +32,12 @@ impl Shard {
 }
 
 impl Sample {
-    /// The last topic in it.
+    /// Returns the last topic in the sample.
     pub fn last(&self) -> Option<&TopicName> {
         self.0.last().map(|(name, _)| name)
     }
 
-    /// The first topic whose messages are not those that were placed.
+    /// Returns the first topic with a corrupt message.
     pub fn damaged(&self) -> Option<&TopicName> {
         let damaged = self.0.iter().find(|(_, topic)| !topic.history().is_sound());
         damaged.map(|(name, _)| name)
@@ -44,7 +45,7 @@ impl Sample {
 }
 
 impl Block {
-    /// False if a message in it is not the one that was placed: a snapshot with it would be none.
+    /// Returns false if the block has a corrupt message, which would make the snapshot invalid.
     pub fn is_sound(&self) -> bool {
         let sound = |records: &Vec<Record>| records.iter().all(Record::is_sound);
         match self {
@@ -60,8 +61,8 @@ impl Block {
 }
 
 impl Shard {
-    /// Changes a retained payload, as a bad memory would: only tests do. The topic, if
-    /// anything is retained.
+    /// Corrupts a retained payload, as faulty memory would. It is only for tests. Returns the
+    /// affected topic, or `None` if nothing is retained.
     pub fn damage(&mut self) -> Option<TopicName> {
         let mut topics = self.topics.iter_mut();
         let (name, topic) = topics.find(|(_, topic)| !topic.history().is_empty())?;

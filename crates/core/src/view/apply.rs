@@ -1,4 +1,4 @@
-//! Applying commands to the view: a function of the view and the command alone.
+//! Applies commands to the view. The result depends only on the view and the command.
 
 use std::collections::BTreeSet;
 
@@ -11,14 +11,14 @@ use crate::view::{
     StoreState, View,
 };
 
-/// Longest name of a node, in bytes: it is a label of a DNS name.
+/// Maximum length of a node name in bytes, since it is used as a DNS label.
 const MAX_NAME: usize = 63;
-/// Longest address, in bytes.
+/// Maximum length of an address, in bytes.
 const MAX_ADDRESS: usize = 261;
 
 impl View {
-    /// Applies a committed command. Refused commands change nothing, also not the version; nor do
-    /// those that say what holds already.
+    /// Applies a committed command. A command that is refused, or is already in effect, changes
+    /// nothing, not even the version.
     pub fn apply(&mut self, command: &Command) -> Outcome {
         let done = match command {
             Command::Bootstrap(bootstrap) => self.bootstrap(bootstrap),
@@ -250,8 +250,8 @@ impl View {
             node.addresses = addresses.clone();
             node.state = NodeState::Active;
         } else if addresses.peer != node.addresses.peer {
-            // Two machines with one identity; a run never changes its address. This changes what is
-            // answered and not the view, so it needs no level.
+            // Two machines have the same identity, since a running node never changes its address.
+            // This affects only the response and not the view, so it needs no feature level.
             return Err(Refusal::NameTaken { node: id });
         } else if !missed {
             return Ok(version);
@@ -320,7 +320,8 @@ impl View {
             {
                 return Err(Refusal::BadPlacement { shard });
             }
-            // Its group may be initialised right now, with the replicas of the present row.
+            // A shard that has not begun may be initializing its group with the current row's
+            // replicas.
             let moves = !row
                 .nodes
                 .iter()
@@ -335,7 +336,8 @@ impl View {
                 .shard(row.shard)
                 .map(|old| (old.replicas.clone(), old.leaving.clone()))
                 .unwrap_or_default();
-            // One replica of a shard a node: one that has not left yet, and may vote, is taken back.
+            // A node has at most one replica of a shard, so a leaving one, which may still vote, is
+            // taken back.
             let present = || old.iter().chain(&leaving);
             let kept = |node: &NodeId| present().find(|r| r.node == *node).copied();
             let replicas: Vec<Replica> = row
@@ -385,7 +387,7 @@ impl View {
         Ok(self.changed())
     }
 
-    /// The node, if it is known and not gone.
+    /// Returns a node, or an error if it is unknown or was removed.
     pub(super) fn present(&mut self, id: NodeId) -> Result<&mut Node, Refusal> {
         match self.nodes.get_mut(&id) {
             None => Err(Refusal::UnknownNode { node: id }),
@@ -396,7 +398,7 @@ impl View {
 }
 
 impl Placement {
-    /// True if the nodes are distinct, at least one, and the preferred one is among them.
+    /// Returns true if the nodes are distinct, are not empty, and include the preferred one.
     fn is_sound(&self) -> bool {
         let distinct: BTreeSet<&NodeId> = self.nodes.iter().collect();
         !self.nodes.is_empty()

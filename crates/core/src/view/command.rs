@@ -1,4 +1,4 @@
-//! What the metadata group replicates, and what applying it gives.
+//! The commands that the metadata group replicates, and their results.
 
 use std::sync::Arc;
 
@@ -8,20 +8,21 @@ use crate::name::TopicPattern;
 use crate::rule::{BadRule, CreatePolicy, PatternRules, RuleLayer};
 use crate::view::{Addresses, Replica};
 
-/// A change of the view. What its effect depends on is in it or in the view.
+/// A change to the view. Its effect depends only on the command and the view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// The first command of a cluster; a second one is refused.
+    /// Creates the cluster. It must be the first command, and a second one is refused.
     Bootstrap(Bootstrap),
-    /// A node joins: it gets a node id and a replica of the metadata group. Said again of the same
-    /// name and disk, it gives the same ids.
+    /// Adds a node, which gets a node ID and a metadata replica. Repeating it with the same name
+    /// and disk returns the same IDs.
     AddNode {
         name: String,
         disk: DiskId,
         level: u32,
         addresses: Addresses,
     },
-    /// A node began to run. Said again of the same generation, it changes nothing. Ends a drain.
+    /// Records that a node has started, which ends a drain. Repeating it for the same generation
+    /// changes nothing.
     NodeStarted {
         node: NodeId,
         generation: Generation,
@@ -29,75 +30,78 @@ pub enum Command {
         level: u32,
         addresses: Addresses,
     },
-    /// A node is to lead nothing and to take no new sessions until its next start. Of an older
-    /// start than the recorded one, it is refused.
+    /// Marks a node as draining: it leads nothing and accepts no new sessions until its next start.
+    /// It is refused for an older generation than the recorded one.
     Draining {
         node: NodeId,
         generation: Generation,
     },
-    /// A node leaves for ever. Refused if a group would be left without a majority.
+    /// Removes a node permanently. It is refused if a group would lose its majority.
     RemoveNode {
         node: NodeId,
     },
-    /// A node is to leave for ever: its replicas move, to `successor` if one is named, and then it is
-    /// removed. Said again with another successor, the last one counts. Refused if the others could not
-    /// have as many replicas of each shard.
+    /// Starts decommissioning a node: its replicas move, to `successor` if given, and it is then
+    /// removed. If repeated, the last successor applies. It is refused if the other nodes cannot
+    /// hold as many replicas of each shard.
     Depart {
         node: NodeId,
         successor: Option<NodeId>,
     },
-    /// A node stays after all; what has moved stays where it is.
+    /// Cancels a node's departure. Replicas that have already moved stay where they are.
     Stay {
         node: NodeId,
     },
-    /// An operator gave a node's disk up: it counts in no quorum, and the node never comes back.
+    /// Records that an operator gave up a node's disk. The node counts in no quorum and can never
+    /// return.
     RecordDataLoss {
         node: NodeId,
     },
-    /// A node was started on an empty disk, or on what is left of its own: it counts in no quorum until
-    /// it starts on the disk that is known. Refused if a group would be left without a majority.
+    /// Records that a node started on an empty or incomplete disk. It counts in no quorum until it
+    /// starts on its known disk. It is refused if a group would lose its majority.
     MissDisk {
         node: NodeId,
     },
-    /// Replicas of shards whose data on this node cannot be trusted any more: each gets a
-    /// successor under a fresh id on the same node. Those of shards that have not begun stay until
-    /// they have, and those without which a group has no majority until it has one; those that the
-    /// view does not place on the node are passed over.
+    /// Replaces replicas whose data on this node can no longer be trusted. Each gets a successor
+    /// with a new ID on the same node.
+    ///
+    /// A replica is not replaced until its shard has begun and has a majority without it. Replicas
+    /// that the view does not place on the node are ignored.
     ReplicasLost {
         node: NodeId,
         replicas: Vec<ReplicaId>,
     },
-    /// New placement of shards. `base` is the version of the view it was planned from. A replica that
-    /// its group has not let go yet is taken back if its node is named again.
+    /// Changes the placement of shards. `base` is the view version that the plan is based on. A
+    /// leaving replica is taken back if its node is listed again.
     Place {
         base: u64,
         rows: Vec<Placement>,
     },
-    /// An operator accepted the loss of a shard's majority: its group begins anew on `node`, as one
-    /// fresh replica, from what replica `from` there has. `base` is the version of the view in which
-    /// the copies were compared.
+    /// Re-bootstraps a shard after an operator accepted the loss of its majority. The group
+    /// restarts on `node` as one new replica, with the data of that node's replica `from`. `base`
+    /// is the view version in which the copies were compared.
     RepairShard {
         base: u64,
         shard: ShardId,
         node: NodeId,
         from: ReplicaId,
     },
-    /// A shard's group has let go replicas that are planned no more, by a committed change: they
-    /// may be deleted.
+    /// Records that a shard's group has committed the removal of leaving replicas, which may now be
+    /// deleted.
     Left {
         shard: ShardId,
         replicas: Vec<ReplicaId>,
     },
-    /// A shard's group has its first entry: nobody initialises it again, and it may be moved.
+    /// Records that a shard's group has its first entry. It is never initialized again, and may now
+    /// be moved.
     ShardBegun {
         shard: ShardId,
     },
-    /// Rules of a pattern, new or instead of those it has.
+    /// Adds or replaces the rules of a pattern.
     PutRule {
         pattern: TopicPattern,
         rules: RuleLayer,
     },
-    /// The same, with all that a pattern may say. Of level 5.
+    /// Like `PutRule`, with all settings that a pattern can have. Requires feature level 5.
     PutPattern {
         pattern: TopicPattern,
         rules: PatternRules,
@@ -105,23 +109,24 @@ pub enum Command {
     DeleteRule {
         pattern: TopicPattern,
     },
-    /// Whether topics are made on use, and how many there may be (0: the default).
+    /// Sets whether topics are created automatically, and the topic limit (0 for the default).
     SetCreatePolicy {
         create: CreatePolicy,
         max_topics: u64,
     },
-    /// Raises the feature level; refused while a node's binary is below it.
+    /// Raises the feature level. It is refused while any node's binary does not support the level.
     SetLevel {
         level: u32,
     },
-    /// A node's budget of history by its configuration, in bytes. Of an older start than the
-    /// recorded one, it is refused.
+    /// Records a node's configured history budget, in bytes. It is refused for an older generation
+    /// than the recorded one.
     SetBudget {
         node: NodeId,
         generation: Generation,
         history: u64,
     },
-    /// An API key, whose text nobody keeps. Of level 7, as the next two.
+    /// Adds an API key, of which only the digest is stored. This and the next two commands require
+    /// feature level 7.
     PutKey {
         digest: KeyDigest,
         key: ApiKey,
@@ -129,23 +134,23 @@ pub enum Command {
     DeleteKey {
         name: String,
     },
-    /// Refuses the tokens that a subject has by now.
+    /// Revokes all tokens issued to a subject so far.
     Revoke {
         subject: Arc<str>,
         row: Revoked,
     },
 }
 
-/// A new cluster. Ids of nodes and of the metadata group's replicas are given by who bootstraps,
-/// since they are needed before there is a group to give them.
+/// The initial state of a cluster. The bootstrapping node assigns the IDs of nodes and metadata
+/// replicas, because they are needed before the group exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bootstrap {
     pub cluster: ClusterId,
     pub level: u32,
-    /// Largest payload, in bytes.
+    /// The maximum payload size, in bytes.
     pub payload_limit: u64,
     pub nodes: Vec<NewNode>,
-    /// One a node.
+    /// The metadata replicas, one per node.
     pub meta: Vec<Replica>,
     /// Row `i` is shard `i`.
     pub shards: Vec<Placement>,
@@ -157,28 +162,28 @@ pub struct NewNode {
     pub id: NodeId,
     pub name: String,
     pub disk: DiskId,
-    /// Highest feature level its binary understands.
+    /// The highest feature level that its binary supports.
     pub level: u32,
     pub addresses: Addresses,
 }
 
-/// Where the replicas of a shard should be. A node that has one, or has not let one go, keeps it;
-/// others get fresh ids.
+/// The target placement of a shard. A node that has a replica, even a leaving one, keeps it. Other
+/// nodes get replicas with new IDs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
     pub shard: ShardId,
-    /// Distinct nodes, in the order of the row.
+    /// Distinct nodes, in row order.
     pub nodes: Vec<NodeId>,
-    /// One of `nodes`.
+    /// The preferred leader, which must be one of `nodes`.
     pub preferred: Option<NodeId>,
 }
 
-/// What applying a command gave, the same on every replica.
+/// The result of applying a command. It is the same on every replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It holds, since this version of the view or longer.
+    /// The change is in effect as of this view version, or earlier.
     Done { version: u64 },
-    /// The node is known since this version or longer; its replica is of the metadata group.
+    /// The node is a member as of this view version, or earlier. `replica` is its metadata replica.
     Added {
         version: u64,
         node: NodeId,
@@ -188,14 +193,15 @@ pub enum Outcome {
     Refused(Refusal),
 }
 
-/// Why a command changed nothing.
+/// Why a command was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("the cluster was not created yet")]
     NotBootstrapped,
     #[error("the cluster {cluster} was already created")]
     Bootstrapped { cluster: ClusterId },
-    /// The proposer's mistake: ids twice, rows of unknown nodes, no shards or too many.
+    /// The proposer made a mistake: duplicate IDs, rows with unknown nodes, or an invalid number of
+    /// shards.
     #[error("the request to create the cluster contradicts itself")]
     BadBootstrap,
     #[error("the node's name or an address is empty or too long")]
@@ -208,12 +214,13 @@ pub enum Refusal {
     NodeGone { node: NodeId },
     #[error("the name belongs to node {node}")]
     NameTaken { node: NodeId },
-    /// Another directory, volume or machine than the one that holds this node's data.
+    /// The node runs on a different directory, volume or machine than the one that holds its data.
     #[error("node {node} has disk {recorded}, not this one")]
     WrongDisk { node: NodeId, recorded: DiskId },
     #[error("node {node} lost its data and must be replaced")]
     DataLoss { node: NodeId },
-    /// A later start is recorded: the caller is a leftover, or its disk is an old copy.
+    /// A later start is recorded, so the caller is a stale process or runs on an old copy of its
+    /// disk.
     #[error("a later start of node {node} is recorded: generation {recorded}")]
     OldGeneration { node: NodeId, recorded: Generation },
     #[error("the cluster has feature level {level}, which this version does not support")]
@@ -222,23 +229,23 @@ pub enum Refusal {
     LevelNotAbove { level: u32 },
     #[error("node {node} only supports feature levels up to {level}")]
     NodeBelow { node: NodeId, level: u32 },
-    /// Once every node runs a newer binary: `fanfare cluster upgrade`.
+    /// Run `fanfare cluster upgrade` once every node has a newer binary.
     #[error("this needs feature level {needs}, and the cluster has {level}")]
     LevelBelow { needs: u32, level: u32 },
-    /// `shard`: of which one, `None` for the metadata group.
+    /// `shard` identifies the group, and is `None` for the metadata group.
     #[error("a group would no longer have a majority")]
     NoMajority { shard: Option<ShardId> },
-    /// `nodes`: that could hold replicas without it.
+    /// `nodes` is the number of other nodes that could hold replicas.
     #[error("shard {shard} has {replicas} replicas, and only {nodes} other nodes could hold them")]
     TooFewNodes {
         shard: ShardId,
         replicas: u32,
         nodes: u32,
     },
-    /// The successor is the node itself, leaves, or has lost its data.
+    /// The successor is the node itself, is leaving, or has lost its data.
     #[error("node {node} cannot take over replicas")]
     BadSuccessor { node: NodeId },
-    /// Plan again, from this version.
+    /// The plan must be recomputed from this version.
     #[error("the cluster state has changed to version {version}")]
     StalePlan { version: u64 },
     #[error("the placement of shard {shard} contradicts itself or the cluster state")]
@@ -268,7 +275,7 @@ pub enum Refusal {
 }
 
 impl Command {
-    /// The level of a cluster that may be told this: binaries of a lower one could not read it.
+    /// Returns the feature level that the command requires. Binaries below it could not decode it.
     #[must_use]
     pub fn level(&self) -> u32 {
         match self {

@@ -1,4 +1,5 @@
-//! API keys and revoked subjects in the view. They are shared by all copies of it, and written rarely.
+//! Changes to the API keys and revoked subjects in the view. They are rarely written, and are
+//! shared by all copies of the view.
 
 use std::sync::Arc;
 
@@ -6,7 +7,7 @@ use super::{Refusal, View};
 use crate::credential::{ApiKey, Credentials, KeyDigest, Revoked, check_subject};
 
 impl View {
-    /// Said again, it changes nothing.
+    /// Adds an API key. Repeating the command changes nothing.
     pub(super) fn put_key(&mut self, digest: KeyDigest, key: &ApiKey) -> Result<u64, Refusal> {
         key.check().map_err(|_| Refusal::BadKey)?;
         let known = &self.credentials;
@@ -36,7 +37,8 @@ impl View {
         Ok(self.credentials_changed())
     }
 
-    /// Of two revocations of one subject the later one counts. Those that are over give way.
+    /// Revokes a subject's tokens and removes expired revocations. Of two revocations of one
+    /// subject, the later times apply.
     pub(super) fn revoke(&mut self, subject: &str, new: Revoked) -> Result<u64, Refusal> {
         check_subject(subject).map_err(|_| Refusal::BadSubject)?;
         let known = &self.credentials.revoked;

@@ -1,4 +1,4 @@
-//! Leaving for ever: nodes that depart, are removed, and replicas that their groups let go.
+//! Permanent removal: nodes that depart or are removed, and replicas that have left their groups.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ impl View {
         match self.nodes.get(&id) {
             None => return Err(Refusal::UnknownNode { node: id }),
             Some(node) if node.state == NodeState::Gone => return Ok(version),
-            // A store that counts in no quorum takes nothing away when it leaves.
+            // Removing a store that counts in no quorum cannot cost a group its majority.
             Some(node) if node.store != StoreState::ReadWrite && !self.missed.contains(&id) => {}
             Some(_) => {
                 let voters = meta_voters(self);
@@ -73,7 +73,8 @@ impl View {
                 nodes: u32::try_from(nodes).unwrap_or(u32::MAX),
             });
         }
-        // Nothing is copied from a store that counts in no quorum.
+        // The replicas cannot be copied from a store that counts in no quorum, so the others need a
+        // majority.
         let closed = |row: &&ShardRow| !self.majority_without(&row.replicas, id);
         if store != StoreState::ReadWrite
             && let Some(row) = self.shards.iter().find(closed)
@@ -94,7 +95,8 @@ impl View {
         }
     }
 
-    /// True if `replicas` do not need `gone` for a majority of them to be on disks that count.
+    /// Returns true if `replicas` has no replica on `gone`, or has a majority on working disks
+    /// without it.
     pub(super) fn majority_without(&self, replicas: &[Replica], gone: NodeId) -> bool {
         if !replicas.iter().any(|r| r.node == gone) {
             return true;

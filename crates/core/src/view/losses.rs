@@ -1,5 +1,5 @@
-//! Disks that are missed, given up and found again, and replicas whose data is lost: what a loss may take
-//! from the others.
+//! Data loss in the view: disks that go missing, are given up or return, and lost replicas. It also
+//! checks that the remaining replicas keep their majority.
 
 use crate::id::{NodeId, ReplicaId};
 use crate::level;
@@ -30,7 +30,7 @@ impl View {
         Ok(self.changed())
     }
 
-    /// Refused if a group needs the node's disk for its majority.
+    /// Fails if a group needs the node's disk for its majority.
     pub fn can_do_without(&self, id: NodeId) -> Result<(), Refusal> {
         if !self.majority_without(&meta_voters(self), id) {
             return Err(Refusal::NoMajority { shard: None });
@@ -44,8 +44,9 @@ impl View {
         }
     }
 
-    /// True if a majority of a shard's replicas votes, on disks that count, without that on `gone`. The
-    /// successor of a lost one does not vote yet.
+    /// Returns true if a majority of the shard's replicas can vote without the one on `gone`.
+    /// Replicas on lost disks do not count, nor do successors of lost replicas, which do not vote
+    /// yet.
     fn votes_without(&self, row: &ShardRow, gone: NodeId) -> bool {
         let lost = self.given_up.get(&row.id);
         let is_new = |node: NodeId| lost.is_some_and(|lost| lost.iter().any(|r| r.node == node));
@@ -56,7 +57,7 @@ impl View {
         row.replicas.iter().filter(votes).count() > row.replicas.len() / 2
     }
 
-    /// The disk that was missed is back, with all that it had.
+    /// Records that a missing disk is back with all its data.
     pub(super) fn found_disk(&mut self, id: NodeId) -> u64 {
         self.missed.remove(&id);
         if let Some(node) = self.nodes.get_mut(&id) {
@@ -65,7 +66,8 @@ impl View {
         self.changed()
     }
 
-    /// A lost replica's id is given up with its data: an empty log under it could vote again.
+    /// Gives lost replicas new IDs. With its old ID and an empty log, a replica could vote a second
+    /// time.
     pub(super) fn replicas_lost(
         &mut self,
         node: NodeId,
@@ -128,7 +130,7 @@ mod tests {
         let version = done(&mut view, &missed);
         assert_eq!(done(&mut view, &missed), version, "said again");
         assert_eq!(view.nodes[&NodeId(2)].store, StoreState::DataLoss);
-        // A node that ran all the while says so of the start that is known.
+        // A node that kept running reports the generation that is already recorded.
         done(&mut view, &started(2, 1));
         assert_eq!(view.nodes[&NodeId(2)].store, StoreState::ReadWrite);
         done(&mut view, &missed);
@@ -179,7 +181,8 @@ mod tests {
         let first = lost(&view, 2);
         done(&mut view, &first);
         assert!(view.is_given_up(shard, old) && !view.has_left(shard, old));
-        // Another one would close the shard for ever: both had what the third may lack.
+        // A second loss would stop the shard permanently, since both replicas had entries that the
+        // third may lack.
         let second = lost(&view, 3);
         let no = refused(&mut view, &second);
         assert_eq!(no, Refusal::NoMajority { shard: Some(shard) });

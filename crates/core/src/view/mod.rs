@@ -1,5 +1,5 @@
-//! The metadata of a cluster as every node holds it: nodes, generations, disks, placement, rules,
-//! feature level. Changed by [`Command`]s alone, which the metadata group replicates.
+//! The cluster metadata that every node holds: nodes, generations, disks, placement, rules and the
+//! feature level. It changes only through [`Command`]s, which the metadata group replicates.
 
 mod apply;
 mod command;
@@ -23,58 +23,60 @@ use crate::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId};
 use crate::name::TopicName;
 use crate::rule::RuleTable;
 
-/// The whole metadata state machine.
+/// The state of the metadata state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
-    /// Counts the changes; 0 before the bootstrap.
+    /// Increases with every change. It is 0 before the bootstrap.
     pub version: u64,
     pub cluster: ClusterId,
-    /// Feature level: what every binary of the cluster understands.
+    /// The feature level, which every binary in the cluster supports.
     pub level: u32,
     pub nodes: BTreeMap<NodeId, Node>,
-    /// Nodes that are to be removed once others have their replicas, each with the node that is to
-    /// take them over, if one is named.
+    /// Nodes that will be removed once their replicas have moved, each with its successor, if one
+    /// is named.
     pub departing: BTreeMap<NodeId, Option<NodeId>>,
-    /// Nodes that were started on an empty disk: their data counts as lost until the real one is back.
+    /// Nodes that started on an empty disk. Their data counts as lost until the real disk is back.
     pub missed: BTreeSet<NodeId>,
-    /// Lost replicas that have successors and that their groups have not let go yet, by shard: they do not
-    /// run, and keep their files until then.
+    /// Lost replicas, by shard, that have a successor but are still members of their group. They do
+    /// not run, and keep their files until the group has removed them.
     pub given_up: BTreeMap<ShardId, Vec<Replica>>,
-    /// Replicas of the metadata group itself, one a node; [`placement::meta_voters`] says which vote.
+    /// The replicas of the metadata group, one per node. [`placement::meta_voters`] selects the
+    /// voters.
     ///
     /// [`placement::meta_voters`]: crate::placement::meta_voters
     pub meta: Vec<Replica>,
-    /// By shard id, from 0; never changes its length.
+    /// The shards, indexed by ID. Their number never changes.
     pub shards: Vec<ShardRow>,
     pub rules: RuleTable,
-    /// Apart, since every command copies the view.
+    /// Kept behind an `Arc`, because every command copies the view.
     pub credentials: Arc<Credentials>,
-    /// Largest payload, in bytes.
+    /// The maximum payload size, in bytes.
     pub payload_limit: u64,
-    /// The next ids to give; an id is never given again.
+    /// The next IDs to assign. IDs are never reused.
     pub next_node: u64,
     pub next_replica: u64,
 }
 
-/// A node, as the cluster knows it.
+/// The cluster's record of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     pub id: NodeId,
-    /// Unique, chosen by the operator.
+    /// A unique name, chosen by the operator.
     pub name: String,
-    /// Of its last recorded start.
+    /// The generation of its last recorded start.
     pub generation: Generation,
-    /// Highest feature level its binary understands.
+    /// The highest feature level that its binary supports.
     pub level: u32,
     pub disk: DiskId,
     pub store: StoreState,
     pub state: NodeState,
     pub addresses: Addresses,
-    /// Bytes of history that it may hold over all its replicas; 0 until it has told.
+    /// The bytes of history that it may hold across all its replicas, or 0 until it has reported
+    /// that.
     pub history_budget: u64,
 }
 
-/// Where a node is reached, each `HOST:PORT`.
+/// The addresses of a node, each as `HOST:PORT`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Addresses {
     pub peer: String,
@@ -83,59 +85,60 @@ pub struct Addresses {
     pub ops: String,
 }
 
-/// What a node is to the cluster.
+/// A node's membership state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum NodeState {
-    /// Takes part.
+    /// It is a regular member.
     Active,
-    /// Leads nothing it can give away, takes no new sessions.
+    /// It gives up every leadership that it can, and accepts no new sessions.
     Draining,
-    /// Removed; its id is never used again.
+    /// It was removed, and its ID is never reused.
     Gone,
 }
 
-/// What is known of a node's disk.
+/// The state of a node's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum StoreState {
     ReadWrite,
-    /// The disk came back empty or another: it counts in no quorum until replaced.
+    /// The node came back with an empty or different disk, and counts in no quorum until it is
+    /// replaced.
     DataLoss,
     Gone,
 }
 
-/// One replica of a group and the node it lives on.
+/// One replica of a group, and the node that hosts it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Replica {
     pub id: ReplicaId,
     pub node: NodeId,
 }
 
-/// A shard's placement: where its replicas should be.
+/// A shard's placement, which says where its replicas should be.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardRow {
     pub id: ShardId,
     pub replicas: Vec<Replica>,
-    /// Replicas that are planned no more and that the group has not let go yet: they vote, are
-    /// reached and keep their files until it has.
+    /// Replicas that are no longer planned but are still members of the group. They vote, are
+    /// reachable and keep their files until the group has removed them.
     pub leaving: Vec<Replica>,
-    /// Which node should lead it when all is calm.
+    /// The node that should lead the shard in a healthy cluster.
     pub preferred: Option<NodeId>,
-    /// True once its group has its first entry: from then on nobody initialises it again.
+    /// True once the group has its first entry, after which it is never initialized again.
     pub begun: bool,
-    /// Set once an operator has accepted the loss of its majority: where its group began anew.
+    /// Where the group was re-bootstrapped, if an operator has accepted the loss of its majority.
     pub repaired: Option<Repaired>,
 }
 
 impl View {
-    /// Most shards of a cluster.
+    /// Maximum number of shards in a cluster.
     pub const MAX_SHARDS: usize = 1_024;
-    /// Most nodes that are not gone.
+    /// Maximum number of nodes, excluding removed ones.
     pub const MAX_NODES: usize = 256;
-    /// Rows of gone nodes that are kept, so that one that comes back is told; older ones are
-    /// forgotten, and then told that they are unknown.
+    /// Maximum number of removed nodes that are remembered, so that one that returns learns of its
+    /// removal. Older ones are reported as unknown.
     pub const MAX_GONE: usize = 1_000;
 
-    /// The view before the bootstrap: it takes [`Command::Bootstrap`] and nothing else.
+    /// Returns the view before the bootstrap, which accepts only [`Command::Bootstrap`].
     #[must_use]
     pub fn empty() -> Self {
         Self {
@@ -156,32 +159,32 @@ impl View {
         }
     }
 
-    /// True once the bootstrap is applied.
+    /// Returns true once the bootstrap is applied.
     pub fn is_bootstrapped(&self) -> bool {
         self.version > 0
     }
 
-    /// The nodes that are not gone, by id.
+    /// Iterates in ID order over the nodes that have not been removed.
     pub fn living(&self) -> impl Iterator<Item = &Node> {
         self.nodes
             .values()
             .filter(|node| node.state != NodeState::Gone)
     }
 
-    /// True if rows keep replicas that are planned no more until their groups have let them go. Below
-    /// that level of the cluster a replica itself must see that its group has.
+    /// Returns true if rows list leaving replicas until their groups have removed them. Below that
+    /// feature level, a replica must detect its removal by itself.
     pub fn keeps_leaving(&self) -> bool {
         self.level >= crate::level::LEAVING
     }
 
-    /// True if a replica that leaves may be placed again where it is. Below that level of the cluster
-    /// its group must have let it go first, and such a placement is refused.
+    /// Returns true if a leaving replica may be placed on its node again. Below that feature level,
+    /// such a placement is refused until the group has removed the replica.
     pub fn takes_back(&self) -> bool {
         self.level >= crate::level::TAKEN_BACK
     }
 
-    /// True if a replica of a shard was given up for ever: its id was given, and no row has it any
-    /// more. Holds of every later view, too.
+    /// Returns true if a replica has left its shard permanently: its ID was assigned, and no row
+    /// lists it any more. This stays true in all later views.
     pub fn has_left(&self, shard: ShardId, replica: ReplicaId) -> bool {
         let row = self.shard(shard);
         replica.0 < self.next_replica
@@ -189,13 +192,13 @@ impl View {
             && !self.is_given_up(shard, replica)
     }
 
-    /// True if a replica is lost and has a successor that has not taken its place yet.
+    /// Returns true if a replica is lost and its successor has not replaced it yet.
     pub fn is_given_up(&self, shard: ShardId, replica: ReplicaId) -> bool {
         let lost = self.given_up.get(&shard);
         lost.is_some_and(|lost| lost.iter().any(|r| r.id == replica))
     }
 
-    /// True if a node's disk may still be there: it counts, or it was only missed.
+    /// Returns true if a node's data may still exist, because its disk is working or only missing.
     pub fn may_come_back(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|row| {
             row.state != NodeState::Gone
@@ -203,36 +206,36 @@ impl View {
         })
     }
 
-    /// True if any shard still has a replica on the node, or has not let one go.
+    /// Returns true if the node has a replica of any shard, including a leaving one.
     pub fn holds_replicas(&self, node: NodeId) -> bool {
         let mut present = self.shards.iter().flat_map(ShardRow::present);
         present.any(|replica| replica.node == node)
     }
 
-    /// The replica of the metadata group on a node.
+    /// Returns the metadata replica on a node.
     pub fn meta_on(&self, node: NodeId) -> Option<ReplicaId> {
         self.meta.iter().find(|r| r.node == node).map(|r| r.id)
     }
 
-    /// The shard of a topic.
+    /// Returns the shard of a topic.
     pub fn shard_of(&self, topic: &TopicName) -> Option<ShardId> {
         let count = u32::try_from(self.shards.len()).ok().filter(|n| *n > 0)?;
         Some(topic.shard(count))
     }
 
-    /// The placement of a shard.
+    /// Returns the placement of a shard.
     pub fn shard(&self, id: ShardId) -> Option<&ShardRow> {
         self.shards.get(usize::try_from(id.0).ok()?)
     }
 
-    /// The node of this name that is not gone.
+    /// Looks up a node by name, ignoring removed nodes.
     pub fn node_named(&self, name: &str) -> Option<&Node> {
         self.nodes
             .values()
             .find(|node| node.name == name && node.state != NodeState::Gone)
     }
 
-    /// The node that holds a replica of any group.
+    /// Returns the node that hosts a replica of any group.
     pub fn node_of(&self, replica: ReplicaId) -> Option<NodeId> {
         let shards = self.shards.iter().flat_map(ShardRow::present);
         self.meta
@@ -244,18 +247,18 @@ impl View {
 }
 
 impl ShardRow {
-    /// The replica of the shard on a node.
+    /// Returns the shard's replica on a node.
     pub fn on(&self, node: NodeId) -> Option<ReplicaId> {
         self.replicas.iter().find(|r| r.node == node).map(|r| r.id)
     }
 
-    /// True if `replica` is of a group that is over, since the shard began anew after it: nobody
-    /// follows it, and what it has was left behind by an operator who accepted that.
+    /// Returns true if `replica` belongs to the group from before a repair. No replica follows it,
+    /// and an operator has accepted the loss of its data.
     pub fn is_over(&self, replica: ReplicaId) -> bool {
         self.repaired.is_some_and(|repaired| replica < repaired.to)
     }
 
-    /// The replicas that are to run: those planned, and those that the group has not let go yet.
+    /// Iterates over the replicas that should run: the planned and the leaving ones.
     pub fn present(&self) -> impl Iterator<Item = &Replica> {
         self.replicas.iter().chain(&self.leaving)
     }

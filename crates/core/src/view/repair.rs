@@ -1,28 +1,28 @@
-//! After the loss of a majority, when an operator has accepted it: a shard's row begins again with
-//! one fresh replica, the metadata with one fresh group.
+//! Repairs the view after an operator has accepted the loss of a majority. A shard restarts with
+//! one new replica, and the metadata with a new group.
 
 use std::collections::BTreeSet;
 
 use crate::id::{NodeId, ReplicaId, ShardId};
 use crate::view::{Refusal, Replica, StoreState, View};
 
-/// By how much ids and versions rise when the metadata loses its tail: more than the lost copies
-/// can have given meanwhile, so that none is given twice.
+/// How much IDs are raised when the end of the metadata log is lost. It exceeds what the lost
+/// copies can have assigned, so no ID is assigned twice.
 const REPLICA_STEP: u64 = 1 << 32;
 const NODE_STEP: u64 = 1 << 16;
 
-/// Where a shard's group began anew.
+/// Where a shard's group was re-bootstrapped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Repaired {
-    /// Whose copy it began from; on the same node.
+    /// The replica, on the same node, whose copy was used.
     pub from: ReplicaId,
-    /// Its first replica. Those of lower ids are of the group before, which is over.
+    /// The first replica of the new group. Lower IDs belong to the previous group.
     pub to: ReplicaId,
 }
 
 impl View {
-    /// By how much the version rises when the metadata begins anew: more than the lost copies can
-    /// have counted meanwhile.
+    /// How much the version is raised when the metadata is re-bootstrapped. It exceeds what the
+    /// lost copies can have reached.
     pub const REPAIR_STEP: u64 = 1 << 20;
 
     pub(super) fn repair_shard(
@@ -58,9 +58,10 @@ impl View {
         Ok(self.changed())
     }
 
-    /// Begins the metadata anew on `node`, whose fresh replica is returned: `lost` nodes are marked
-    /// as having lost their data, every other one gets a fresh replica of the new group. Not a
-    /// command: the group that could take it is what was lost.
+    /// Re-bootstraps the metadata on `node`, and returns that node's new replica.
+    ///
+    /// The `lost` nodes are marked as having lost their data, and every other node gets a new
+    /// replica. This is not a command, because the group that would commit it is lost.
     pub fn repair_meta(
         &mut self,
         node: NodeId,
@@ -81,7 +82,8 @@ impl View {
         self.next_replica = self.next_replica.saturating_add(REPLICA_STEP);
         self.next_node = self.next_node.saturating_add(NODE_STEP);
         self.version = self.version.saturating_add(Self::REPAIR_STEP);
-        // Shards may have rules that only the lost copies knew: these are newer.
+        // Shards may have rule versions that only the lost copies knew, and these rules must be
+        // newer.
         self.rules.version = self.version;
         let others = self.living().filter(|row| row.id != node);
         let others = others.filter(|row| row.store == StoreState::ReadWrite);
@@ -140,11 +142,11 @@ mod tests {
             })
         );
         assert!(view.has_left(ShardId(0), old));
-        // The copy of the group before is no beginning of another one.
+        // A copy from the previous group cannot start another repair.
         let again = repair(&view, 0, old);
         let no = refused(&mut view, &again);
         assert_eq!(no, Refusal::BadPlacement { shard: ShardId(0) });
-        // With room again, the planner gives it the seats it lacks, and nobody else's copy.
+        // With new nodes, the planner adds the missing replicas and reuses no old copy.
         for name in ["n4", "n5"] {
             view.apply(&Command::AddNode {
                 name: name.to_owned(),
