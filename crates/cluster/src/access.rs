@@ -1,12 +1,13 @@
-//! Whether the nodes let in the same clients: one with another secret refuses whom the others take, and nobody but its
-//! clients would notice.
+//! Detects nodes with different client authentication settings. A node with a different secret
+//! rejects clients that the others accept, and otherwise only those clients would notice.
 
 use crate::alone::list;
 use crate::shared::Shared;
 
 impl Shared {
-    /// What is to be said of the nodes that let in other clients than this one, if there are any. Those of another
-    /// version may count more settings.
+    /// Returns a warning about the nodes whose authentication settings differ from this one's, if
+    /// there are any. Nodes of other releases are skipped, because their hash may cover different
+    /// settings.
     pub(crate) fn unlike_access(&self) -> Option<String> {
         let own = (self.deps.access)();
         let differs = |told: u32| told != 0 && own != 0 && told != own;

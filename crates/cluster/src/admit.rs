@@ -1,5 +1,5 @@
-//! Lets a node in after the bootstrap. Whether it may come in by itself, the configuration says;
-//! join tokens are not built.
+//! Admits a node to a cluster that has been bootstrapped. The configuration decides whether a node
+//! may join by itself. There are no join tokens.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use fanfare_rpc::members::{Adopt, AdoptError, CallError, JoinError, NodeInfo, St
 use crate::shared::Shared;
 use crate::{Admission, ClusterHandle, ProposeFailed};
 
-/// Why a node was not let in. Calling `admit` again is safe in all cases.
+/// The reason why a node was not admitted. It is always safe to call `admit` again.
 #[derive(Debug, thiserror::Error)]
 pub enum AdmitError {
     #[error("the node at {address} does not respond")]
@@ -29,7 +29,7 @@ pub enum AdmitError {
     Refused(#[source] Refusal),
     #[error("the node did not accept this cluster")]
     Adopt(#[source] AdoptError),
-    /// This node is no member yet, or its cluster is not made.
+    /// This node is not a member yet, or its cluster has not been bootstrapped.
     #[error("there is no cluster here")]
     NoCluster,
     #[error("this node is stopping")]
@@ -37,15 +37,16 @@ pub enum AdmitError {
 }
 
 impl ClusterHandle {
-    /// Makes the empty node at `address` a member and returns its id. It begins as a learner of
-    /// the metadata group. Of a member of this cluster it only returns the id.
+    /// Adds the empty node at `address` to the cluster, and returns its id. It starts as a learner
+    /// in the metadata group. If it is already a member, this only returns its id.
     pub async fn admit(&self, address: &str) -> Result<NodeId, AdmitError> {
         self.shared().admit(address).await
     }
 }
 
 impl Shared {
-    /// Lets in the node that asks with `info`, if it is that at the address it says.
+    /// Handles a join request by admitting the node at the address in `info`, unless admission is
+    /// closed.
     pub(crate) async fn join(&self, info: NodeInfo) -> Result<NodeId, JoinError> {
         if self.config.admission == Admission::Closed {
             return Err(JoinError::Closed);
@@ -103,8 +104,10 @@ impl Shared {
         Ok(node)
     }
 
-    /// The disk of a node that was made known before and never started, or a new one. Another machine
-    /// of the same name gets one of its own, and is refused by it: the first may be starting.
+    /// Returns the disk id of an earlier, unfinished admission of this node, or else a new one.
+    ///
+    /// Another machine with the same name gets a new id and is therefore refused, because the first
+    /// one may still be starting.
     fn disk_for(&self, info: &NodeInfo) -> DiskId {
         let view = self.newest_view();
         let begun = view.node_named(&info.name).filter(|node| {

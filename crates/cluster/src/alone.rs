@@ -1,4 +1,4 @@
-//! What a node says of itself that is not as it should be: which other nodes do not answer, above all.
+//! Diagnostics about this node's membership, mainly which other nodes it cannot reach.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,13 +11,14 @@ use crate::Cluster;
 use crate::registration::Registration;
 use crate::shared::{Missed, Shared};
 
-/// Names and addresses that are listed; of the others only how many there are.
+/// The maximum number of names in a list. The rest are only counted.
 const NAMED: usize = 8;
-/// How long nobody must answer before the log has it, and before it has it again.
+/// How long nodes must be unreachable before a warning is logged, and below it the interval at
+/// which the warning repeats.
 const PATIENCE: Duration = Duration::from_secs(3);
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// Names, in words.
+/// Formats a list of names for a message.
 pub(crate) fn list(names: &[&str]) -> String {
     match names.split_at_checked(NAMED) {
         Some((named, more)) if !more.is_empty() => {
@@ -28,20 +29,21 @@ pub(crate) fn list(names: &[&str]) -> String {
 }
 
 impl Cluster {
-    /// What a node waits for that is no member yet, or was not let in: whom it cannot reach. Empty if it
-    /// reaches all.
+    /// Describes the nodes that this one cannot reach while it waits to join or register. The
+    /// result is empty if it reaches them all.
     #[must_use]
     pub fn waits_for(&self) -> String {
         self.shared.waits_for()
     }
 
-    /// What seems to be wrong with the address that it tells the others; `None` if it meets itself there.
+    /// Describes a suspected problem with this node's advertised address. Returns `None` if the
+    /// node can reach itself there.
     #[must_use]
     pub fn not_met(&self) -> Option<String> {
         self.shared.not_met.borrow().clone()
     }
 
-    /// What an operator should look at, though the node may be ready.
+    /// Returns warnings for the operator, which can apply even if the node is ready.
     #[must_use]
     pub fn remarks(&self) -> Vec<String> {
         let shared = &self.shared;
@@ -58,14 +60,14 @@ impl Cluster {
         all.into_iter().flatten().collect()
     }
 
-    /// Addresses of the other nodes, as this one knows them or is told of them.
+    /// Returns the addresses of the other known nodes and of the seeds.
     #[must_use]
     pub fn others(&self) -> BTreeSet<String> {
         self.shared.others()
     }
 
-    /// True if this node runs and belongs to no cluster, nor does anybody whom it reaches; whom it does not
-    /// reach, [`Cluster::waits_for`] says.
+    /// Returns true if this node is running and neither it nor any node that it reaches belongs to
+    /// a cluster. [`Cluster::waits_for`] lists the nodes that it cannot reach.
     #[must_use]
     pub fn has_no_cluster(&self) -> bool {
         *self.shared.stage.borrow() == Some(Stage::Empty) && *self.shared.no_cluster.borrow()
@@ -73,7 +75,7 @@ impl Cluster {
 }
 
 impl Shared {
-    /// Notes what became of a call to another node.
+    /// Records whether a request to another node got a response.
     pub(crate) fn note_call<T>(&self, address: &str, answer: &Result<T, CallError>) {
         let why = match answer {
             Err(CallError::Unreachable(why)) => why.clone(),
@@ -86,12 +88,12 @@ impl Shared {
         self.missed.lock().insert(address.to_owned(), why);
     }
 
-    /// The other nodes that do not answer, and how many others there are.
+    /// Returns the other nodes that do not respond, and the total number of other nodes.
     fn unreached(&self) -> (Missed, usize) {
         let known = self.deps.routes.nodes().into_iter();
         let registered = matches!(*self.registration.borrow(), Registration::Done);
         let mut others: BTreeSet<String> = match registered {
-            // Seeds are asked only until then.
+            // Seeds are no longer contacted once the node is registered.
             true => known.map(|target| target.address).collect(),
             false => self.others(),
         };
@@ -101,7 +103,7 @@ impl Shared {
         (missed.clone(), others.len())
     }
 
-    /// What a node that was not let in yet waits for, in words; empty: for its turn.
+    /// Describes the nodes that this one cannot reach. The result is empty if it reaches them all.
     pub(crate) fn waits_for(&self) -> String {
         let (missed, _) = self.unreached();
         let addresses: Vec<&str> = missed.keys().map(String::as_str).collect();
@@ -112,7 +114,7 @@ impl Shared {
     }
 }
 
-/// Says in the log whom a node cannot reach that hears no other, or waits to be let in.
+/// Logs the unreachable nodes while this node is isolated or is waiting to be accepted.
 pub(crate) async fn tell(shared: Arc<Shared>) {
     let clock = Arc::clone(shared.deps.clock());
     let mut since: Option<Duration> = None;

@@ -1,4 +1,4 @@
-//! Work with the disk beside the tasks of membership, on threads that may block.
+//! Runs blocking disk work for the membership tasks off the async runtime.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use crate::HintError;
 use crate::shared::Shared;
 
 impl Shared {
-    /// Does something with the disk on a thread that may block.
+    /// Runs `work` on a thread that may block.
     pub(crate) async fn disk<T, E>(
         &self,
         work: impl FnOnce(&dyn Disk) -> Result<T, E> + Send + 'static,
@@ -28,7 +28,8 @@ impl Shared {
     }
 }
 
-/// Work with the disk that did not come to its end: the thread panicked or the runtime stops.
+/// The error for disk work that did not finish, because it panicked or the runtime is shutting
+/// down.
 pub(crate) struct Interrupted {
     path: PathBuf,
 }

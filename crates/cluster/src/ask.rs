@@ -1,4 +1,4 @@
-//! Calls to other nodes, each with an end.
+//! Requests to other nodes, each with a timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,14 +14,14 @@ use futures_util::future::join_all;
 use crate::routes::Target;
 use crate::shared::Shared;
 
-/// The answer of a seed.
+/// A seed's response to `identify`.
 pub(crate) struct Answer {
     pub(crate) seed: String,
     pub(crate) info: Result<NodeInfo, CallError>,
 }
 
 impl Shared {
-    /// Asks all seeds at once who they are, in the order of the configuration.
+    /// Identifies all seeds concurrently, and returns the responses in configuration order.
     pub(crate) async fn ask_seeds(&self) -> Vec<Answer> {
         join_all(self.config.seeds.iter().map(async |seed| Answer {
             seed: seed.clone(),
@@ -30,12 +30,12 @@ impl Shared {
         .await
     }
 
-    /// What a call to another node gives, `None` if it takes too long.
+    /// Runs a request with the call timeout. Returns `None` if it times out.
     pub(crate) async fn in_time<T>(&self, call: impl Future<Output = T>) -> Option<T> {
         within(&**self.deps.clock(), self.config.times.call, call).await
     }
 
-    /// The same, where that is an error like others.
+    /// Like `in_time`, but reports a timeout as [`CallError::NoAnswer`].
     pub(crate) async fn answer<T>(
         &self,
         call: impl Future<Output = Result<T, CallError>>,
@@ -54,24 +54,26 @@ impl Shared {
         info
     }
 
-    /// Has the node at an address become a member.
+    /// Asks the node at `address` to become a member.
     pub(crate) async fn adopted(&self, address: &str, adopt: Adopt) -> Result<(), AdoptError> {
         let adopted = self.in_time(self.dial(address).adopt(adopt)).await;
         adopted.unwrap_or(Err(AdoptError::Call(CallError::NoAnswer)))
     }
 
-    /// Who answers at an address. Asked under no name: whoever asks under this node's is taken for a copy of it.
+    /// Identifies the node at `address`. The request carries no name, because this node would count
+    /// a request with its own name as a duplicate of itself.
     pub(crate) async fn who_is(&self, address: &str) -> Result<NodeInfo, CallError> {
         self.answer(self.dial(address).identify(String::new()))
             .await
     }
 
-    /// True if an answer is that of this node, met at an address of its own.
+    /// Returns true if `info` describes this node, which means that it reached itself.
     pub(crate) fn is_mine(&self, info: &NodeInfo) -> bool {
         info.name == self.config.name && info.addresses == self.config.addresses
     }
 
-    /// Notes where members say that they and the others are, which may be newer than any view here.
+    /// Updates the routes with the addresses that the seeds report, which may be newer than any
+    /// local view.
     pub(crate) async fn find_members(&self) {
         let Some(me) = self.member() else { return };
         for Answer { seed, info } in self.ask_seeds().await {
@@ -100,8 +102,9 @@ impl Shared {
         }
     }
 
-    /// Notes where all are as this member knows it. The leader may have moved, too, and be no seed: then nobody would
-    /// tell this node where it is, nor the leader where this node is.
+    /// Updates the routes from the view of the member at `seed`. The leader may have changed its
+    /// address too and may not be a seed, in which case it and this node could not otherwise find
+    /// each other.
     async fn find_others(&self, seed: &str, node: NodeId) {
         let Some(envelope) = self.envelope(node) else {
             return;
@@ -114,7 +117,7 @@ impl Shared {
         }
     }
 
-    /// Proposes at one node. No answer in time means unknown.
+    /// Sends a proposal to one node. After a timeout, the outcome is unknown.
     pub(crate) async fn propose_at(
         &self,
         member: &dyn Members,
@@ -127,12 +130,12 @@ impl Shared {
         answer.unwrap_or(Err(ProposeError::Unknown))
     }
 
-    /// A way to the members at `address`.
+    /// Returns a client for the membership service at `address`.
     pub(crate) fn dial(&self, address: &str) -> Arc<dyn Members> {
         self.deps.dial.members(address)
     }
 
-    /// The envelope of a call from this node, `None` before it is a member.
+    /// Returns the envelope for a request from this node, or `None` if it is not a member yet.
     pub(crate) fn envelope(&self, to: NodeId) -> Option<Envelope> {
         let me = self.member()?;
         Some(Envelope {

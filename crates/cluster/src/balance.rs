@@ -1,6 +1,9 @@
-//! Which leaderships go back to the nodes that the view prefers, and which leave a node whose disk is
-//! slow: one a round, to a successor that has all but little, and but for the slow ones only in calm. A value; who leads a shard,
-//! and whether it does as it is asked, is known by the reports of the nodes.
+//! Decides which shard leaderships to transfer, either back to the view's preferred node or away
+//! from a node with a slow disk.
+//!
+//! It picks at most one in each round, and only if the successor has nearly caught up. Unless the
+//! leader's disk is slow, it waits until the cluster is stable. This module does no I/O: it learns
+//! the leaders and the outcomes from the nodes' reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,21 +13,21 @@ use fanfare_core::leader::MAX_BEHIND;
 use fanfare_core::view::{Node, NodeState, Replica, View};
 use fanfare_rpc::members::{HandOver, ReplicaStatus};
 
-/// What is known of the cluster in one round.
+/// The state of the cluster in one round.
 #[derive(Clone, Copy)]
 pub(crate) struct World<'a> {
     pub(crate) view: &'a View,
-    /// Of all nodes that are heard, this one too.
+    /// The replica reports of all live nodes, including this one.
     pub(crate) reports: &'a [ReplicaStatus],
-    /// Nodes of the view that are not heard.
+    /// The nodes in the view that are not responding.
     pub(crate) silent: &'a BTreeSet<NodeId>,
-    /// Nodes whose disks are full: they would hand over again.
+    /// The nodes whose disks are full. They would give leadership away again.
     pub(crate) full: &'a BTreeSet<NodeId>,
-    /// Nodes whose disks are slow: they should lead nothing that others can.
+    /// The nodes whose disks are slow. They should not lead a shard that another node can lead.
     pub(crate) slow: &'a BTreeSet<NodeId>,
 }
 
-/// What stays as it is while the cluster is calm.
+/// The state that must stay unchanged for the cluster to count as stable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Picture {
     terms: BTreeMap<ShardId, Term>,
@@ -32,29 +35,30 @@ struct Picture {
     starts: BTreeMap<NodeId, Generation>,
 }
 
-/// Calm, and since when.
+/// Tracks how long the cluster has been stable, and chooses leadership transfers.
 #[derive(Debug)]
 pub(crate) struct Balance {
     calm: Duration,
     seen: Option<(Picture, Duration)>,
-    /// What was asked for lately.
+    /// The transfers that were requested recently.
     asked: BTreeMap<ShardId, Asked>,
 }
 
-/// A shard's leader was asked to hand over. Between nodes far apart that takes several rounds, without a
-/// leader in some.
+/// A requested transfer. Between distant nodes it takes several rounds, and the shard may have no
+/// leader in some of them.
 #[derive(Clone, Copy, Debug)]
 struct Asked {
-    /// Its term then: the next one is no unrest.
+    /// The leader's term at the time of the request. The change from this term does not count as
+    /// instability.
     term: Term,
-    /// It is not asked again before: a leadership that does not stay where it should be is not tossed to
-    /// and fro.
+    /// The shard is not transferred again before this time, which keeps its leadership from
+    /// bouncing between nodes.
     until: Duration,
 }
 
 impl Balance {
-    /// `calm`: how long nothing may have happened before leaderships move, and before the same one
-    /// moves again.
+    /// Creates a balancer. `calm` is how long the cluster must be stable before a transfer, and
+    /// also the minimum interval between transfers of one shard.
     pub(crate) fn new(calm: Duration) -> Self {
         Self {
             calm,
@@ -63,12 +67,12 @@ impl Balance {
         }
     }
 
-    /// Forgets the calm: another node looks after the cluster.
+    /// Resets the state when this node stops leading the metadata group.
     pub(crate) fn reset(&mut self) {
         *self = Self::new(self.calm);
     }
 
-    /// What should be handed over now.
+    /// Returns the transfer to request now, if any.
     pub(crate) fn round(&mut self, now: Duration, world: &World<'_>) -> Option<HandOver> {
         self.asked.retain(|_, asked| asked.until > now);
         let leaders = leaders(world.reports);
@@ -82,7 +86,8 @@ impl Balance {
         };
         self.seen = Some((picture, since));
         let calm = now.saturating_sub(since) >= self.calm;
-        // A node that stands still loses some by elections, which are no calm: its clients wait meanwhile.
+        // Do not wait for stability if the leader is slow. A stalling node keeps causing elections,
+        // and its clients are delayed meanwhile.
         let urgent = |leader: &ReplicaStatus| {
             let node = world.view.node_of(leader.replica);
             node.is_some_and(|node| world.slow.contains(&node))
@@ -101,7 +106,7 @@ impl Balance {
         Some(hand_over)
     }
 
-    /// True if nothing happened between two rounds but what was asked for.
+    /// Returns true if nothing changed between two rounds except the requested transfers.
     fn is_same(&self, before: &Picture, now: &Picture) -> bool {
         let kept = |(shard, term): (&ShardId, &Term)| {
             let asked = self.asked.get(shard);
@@ -112,7 +117,7 @@ impl Balance {
     }
 }
 
-/// Of each shard the leader with the highest term.
+/// Returns the leader with the highest term for each shard.
 pub(crate) fn leaders(reports: &[ReplicaStatus]) -> BTreeMap<ShardId, &ReplicaStatus> {
     let mut leaders: BTreeMap<ShardId, &ReplicaStatus> = BTreeMap::new();
     for report in reports.iter().filter(|report| report.leads) {
@@ -124,8 +129,8 @@ pub(crate) fn leaders(reports: &[ReplicaStatus]) -> BTreeMap<ShardId, &ReplicaSt
     leaders
 }
 
-/// The cluster if it is whole: every node is heard and stays, every shard has a leader, or is being handed
-/// over, and exactly the replicas of its row.
+/// Returns the cluster's state, or `None` unless it is healthy. Every node must be live and active.
+/// Every shard must have a leader and exactly its planned replicas, or be in a requested transfer.
 fn picture(
     world: &World<'_>,
     leaders: &BTreeMap<ShardId, &ReplicaStatus>,
@@ -157,7 +162,7 @@ fn picture(
     })
 }
 
-/// How many shards each node leads.
+/// Counts the shards that each node leads.
 fn led(world: &World<'_>, leaders: &BTreeMap<ShardId, &ReplicaStatus>) -> BTreeMap<NodeId, usize> {
     let mut led = BTreeMap::new();
     for leader in leaders.values() {
@@ -168,8 +173,11 @@ fn led(world: &World<'_>, leaders: &BTreeMap<ShardId, &ReplicaStatus>) -> BTreeM
     led
 }
 
-/// The handover that brings a shard to its preferred node, if it could be done at once. If that one's
-/// disk is slow, it goes from whichever slow node leads it to the one that leads least.
+/// Returns the transfer that moves a shard to its preferred node, if that node can take over
+/// immediately.
+///
+/// If there is no preferred node or its disk is slow, a slow leader transfers to the healthy node
+/// that leads the fewest shards.
 fn hand_over(
     world: &World<'_>,
     leader: &ReplicaStatus,

@@ -1,4 +1,5 @@
-//! Tells the metadata how much history this node may hold, whenever the view says otherwise.
+//! Reports this node's history budget to the metadata group whenever the view has a different
+//! value.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ pub(crate) async fn tell(shared: Arc<Shared>, me: Identity) {
     }
 }
 
-/// Proposes a budget until the view of this run has it, and again if it is lost.
+/// Proposes the budget until the view has it for this generation, and again whenever it differs.
 async fn propose(shared: &Arc<Shared>, me: Identity, history: u64) {
     let told = Command::SetBudget {
         node: me.node,
@@ -28,7 +29,8 @@ async fn propose(shared: &Arc<Shared>, me: Identity, history: u64) {
     };
     let untold = |view: &View| {
         let node = view.nodes.get(&me.node);
-        // A cluster of an older level could not read it: it is told once the level has risen.
+        // Nodes at an older feature level could not decode the command, so wait until the level is
+        // raised.
         view.level >= told.level()
             && node.is_some_and(|node| {
                 node.generation == me.generation && node.history_budget != history

@@ -1,4 +1,4 @@
-//! Wall clocks of the nodes beside this one's, from the answers to heartbeats.
+//! Estimates the clock skew between nodes from heartbeat responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,11 +8,12 @@ use fanfare_core::id::NodeId;
 
 use crate::shared::Shared;
 
-/// An answer that took longer tells nothing of a clock.
+/// A response that takes this long is too imprecise for estimating skew.
 const LATE: Duration = Duration::from_millis(400);
 
 impl Shared {
-    /// Notes the wall clock that a node told in an answer which took so long; 0: it tells none.
+    /// Records the wall clock time that a node reported in a response with round-trip time `took`.
+    /// A time of 0 means that it reported none.
     pub(crate) fn note_clock(&self, node: NodeId, told: u64, took: Duration) {
         if told == 0 || took >= LATE {
             return;
@@ -23,7 +24,8 @@ impl Shared {
         self.ahead.lock().insert(node, ahead);
     }
 
-    /// How far the clock of each node that is heard, this one too, is ahead of most, in ms.
+    /// Returns how many milliseconds each live node's clock, including this one's, is ahead of the
+    /// majority.
     pub(crate) fn clocks(&self) -> BTreeMap<NodeId, i64> {
         let Some(me) = self.member() else {
             return BTreeMap::new();
@@ -36,7 +38,8 @@ impl Shared {
         clocks::ahead_of_most(&ahead)
     }
 
-    /// Says in the log whose clock differs from now on, and whose does no more. Every node does.
+    /// Logs the nodes whose clocks have become skewed or have recovered. Every node runs this
+    /// check.
     pub(crate) fn judge_clocks(&self, known: &mut BTreeSet<NodeId>) {
         let ahead = self.clocks();
         let off = clocks::off(known, &ahead);

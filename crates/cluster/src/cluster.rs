@@ -1,5 +1,5 @@
-//! A node's membership from its first start to its last: reads the marker, waits to be adopted if
-//! there is none, starts the metadata group and the tasks around it.
+//! The lifecycle of a node's membership. It reads the identity marker, waits to be adopted if there
+//! is none, and starts the metadata group and its background tasks.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,14 +14,14 @@ use crate::{
     keep_hint, losses, own_address, register, renew, repair, strangers,
 };
 
-/// A node's membership. A clone is the same.
+/// A node's cluster membership. Clones share the same state.
 #[derive(Clone)]
 pub struct Cluster {
     pub(crate) shared: Arc<Shared>,
 }
 
 impl Cluster {
-    /// Membership that has not begun: it answers nothing yet.
+    /// Creates the membership, which serves no requests until it is started.
     #[must_use]
     pub fn new(config: Config, deps: Deps) -> Self {
         Self {
@@ -29,29 +29,31 @@ impl Cluster {
         }
     }
 
-    /// What other nodes call, for the peer listener. Serve it before `start`: a node without a
-    /// marker must be found to be adopted.
+    /// Returns the membership service for the peer listener. Serve it before calling `start`,
+    /// because a node without a marker must be reachable to be adopted.
     #[must_use]
     pub fn members(&self) -> Arc<dyn Members> {
         Arc::new(self.clone())
     }
 
-    /// Changes how many bytes of history this node may hold. The leaders of its shards trim them to fit, on all
-    /// replicas.
+    /// Sets how many bytes of history this node may hold. The leaders of its shards trim the
+    /// history on all replicas to fit.
     pub fn set_history_budget(&self, bytes: u64) {
         self.shared.history_budget.send_replace(bytes);
     }
 
-    /// How far the node is; `None` before `start` has looked for the marker.
+    /// Returns the node's membership stage, or `None` until `start` has looked for the marker.
     #[must_use]
     pub fn stage(&self) -> Option<Stage> {
         *self.shared.stage.borrow()
     }
 
-    /// Begins this run of the node. With a marker: adds one to the generation, durably, and starts
-    /// the metadata group. Without one: asks the seeds whether they know this node, which then has
-    /// lost its data, and waits until it is adopted or [`Cluster::init`] is called. Returns once
-    /// the group runs; [`ClusterHandle::ready`] says when the cluster has let the node in.
+    /// Starts the node's membership, and returns once the metadata group is running.
+    /// [`ClusterHandle::ready`] waits until the cluster has accepted the node.
+    ///
+    /// With a marker, this durably increments the generation and starts the group. Without one, it
+    /// asks the seeds whether they know this node, which would mean that it has lost its data.
+    /// Otherwise it waits until it is adopted or [`Cluster::init`] is called.
     pub async fn start(&self) -> Result<ClusterHandle, StartError> {
         let shared = &self.shared;
         if shared.started.swap(true, Ordering::SeqCst) {
@@ -72,7 +74,8 @@ impl Cluster {
         let hint = shared.read_hint(marker).await?;
         shared.knows(hint.as_ref())?;
         let (marker, replica) = Box::pin(shared.own_replica(marker, hint.as_ref())).await?;
-        // Others may ask this node while it asks them.
+        // Publish the identity first, because other starting nodes may query this one while it
+        // queries them.
         shared.enter(marker);
         let renewed = shared.renewed().await;
         shared.renewed.get_or_init(|| renewed);
@@ -85,7 +88,7 @@ impl Cluster {
         };
         let identity = match heard {
             true => shared.count(marker).await?,
-            // Written down once somebody could judge it: see `register`.
+            // `register` stores the new generation once another node has verified the directory.
             false => marker.next(),
         };
         shared.enter(identity);

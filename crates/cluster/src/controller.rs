@@ -1,7 +1,8 @@
-//! What the leader of the metadata group does about the view: records which shards have begun and
-//! keeps the metadata group's own members as the view says, places shards anew when a node came,
-//! leaves, lost its data or is away, and removes departing nodes that hold nothing any more. Moving
-//! the replicas is the work of their shards' leaders.
+//! The controller, which runs on the leader of the metadata group.
+//!
+//! It records which shards have started, and keeps the metadata group's membership in line with the
+//! view. It plans a new placement when a node joins, leaves, loses its data or stays down, and
+//! removes departing nodes once they are empty. The shard leaders carry out the moves.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,20 +25,21 @@ use crate::balance::{Balance, World};
 use crate::moves;
 use crate::shared::{Shared, tell};
 
-/// Who does not answer.
+/// The nodes that are not responding.
 struct Unheard<'a> {
     silent: &'a BTreeSet<NodeId>,
-    /// For so long that others take their places.
+    /// The nodes that have been silent for long enough to be replaced.
     away: &'a BTreeSet<NodeId>,
 }
 
-/// How long a successor may take to have all of the log.
+/// The time allowed for a successor to catch up on the whole log.
 const HAND_OVER: Duration = Duration::from_secs(1);
 
-/// Before a leader has listened for a while it takes nobody for away.
+/// A new leader uses this empty set of down nodes until it has observed the cluster for a while.
 static NOBODY: BTreeSet<NodeId> = BTreeSet::new();
 
-/// Works in rounds until it is cancelled; all but snapshots only while this node leads.
+/// Runs the controller until it is cancelled. Every node checks disks and clocks and writes
+/// snapshots, but only the leader does the rest.
 pub(crate) async fn control(shared: Arc<Shared>) {
     let mut away: BTreeSet<NodeId> = BTreeSet::new();
     let mut led_since: Option<Duration> = None;
@@ -49,7 +51,7 @@ pub(crate) async fn control(shared: Arc<Shared>) {
         shared.deps.clock().sleep(shared.config.times.round).await;
         shared.judge_disks(&mut disks);
         shared.judge_clocks(&mut clocks);
-        // None while the group begins anew; at the node's stop this task is cancelled.
+        // There is no group during a repair. This loop ends by cancellation when the node stops.
         let Some(group) = shared.group() else {
             continue;
         };
@@ -58,7 +60,7 @@ pub(crate) async fn control(shared: Arc<Shared>) {
         if may_write && writing.as_ref().is_none_or(JoinHandle::is_finished) {
             writing = write_snapshot(&shared, &group);
         }
-        // One that hears no majority may have been followed by another, whose turn it is.
+        // A leader without a majority may already have been replaced, so it must not act.
         let leads = group.role().borrow().serves && group.hears_majority();
         if !leads || !view.is_bootstrapped() {
             away.clear();
@@ -102,7 +104,7 @@ pub(crate) async fn control(shared: Arc<Shared>) {
     }
 }
 
-/// Writes a snapshot of this node's replica if one is due, beside the rounds.
+/// Starts writing a snapshot of this node's metadata replica in the background, if one is due.
 fn write_snapshot(shared: &Shared, group: &Group<MetaMachine>) -> Option<JoinHandle<()>> {
     let why = group.due()?;
     let group = group.clone();
@@ -114,7 +116,7 @@ fn write_snapshot(shared: &Shared, group: &Group<MetaMachine>) -> Option<JoinHan
 }
 
 impl Shared {
-    /// What this node and those that are heard say of their shard replicas.
+    /// Returns the shard replica reports of this node and of all live nodes.
     pub(crate) fn reports(&self) -> Vec<ReplicaStatus> {
         let mut reports = self.deps.replicas.borrow().clone();
         let now = self.deps.clock().now();
@@ -127,8 +129,8 @@ impl Shared {
         reports
     }
 
-    /// Replicas of the metadata group that lack what they had acknowledged are not replicated to any more:
-    /// each gets a successor, one at a time, so that the others are a majority meanwhile.
+    /// Replaces metadata replicas that have lost acknowledged entries and no longer receive the
+    /// log. It replaces one at a time, so that the rest remain a majority.
     async fn give_successors(&self, view: &View, group: &Group<MetaMachine>) {
         let went_back = group.went_back();
         let Some(lost) = view.meta.iter().find(|row| went_back.contains(&row.id)) else {
@@ -152,7 +154,7 @@ impl Shared {
         }
     }
 
-    /// Places shards anew, as far as it is their turn.
+    /// Proposes the part of the placement plan that may start now.
     async fn place(&self, view: &View, away: &BTreeSet<NodeId>) {
         let silent = self.silent(view);
         let plan = placement::plan_around(view, away, &silent);
@@ -174,7 +176,7 @@ impl Shared {
             rows,
         };
         let _alone = self.placing.lock().await;
-        // A stale plan is refused; the next round makes another.
+        // A stale plan is refused, and the next round makes a new one.
         match self.propose(&place, self.config.times.propose).await {
             Ok(Outcome::Done { .. } | Outcome::Added { .. }) => {
                 tracing::info!(?shards, "shards were placed on other nodes");
@@ -187,7 +189,8 @@ impl Shared {
         }
     }
 
-    /// Looks whose disks are slow now. Every node does, and comes to the same by the same heartbeats.
+    /// Updates the set of nodes with slow disks. Every node does this, and gets the same result
+    /// from the same heartbeats.
     fn judge_disks(&self, disks: &mut SlowDisks) {
         let syncs = self.syncs();
         let slow = disks.round(self.deps.clock().now(), &syncs);
@@ -203,7 +206,7 @@ impl Shared {
         tell(&self.slow, slow);
     }
 
-    /// Says which leadership should go to another node now, if one should.
+    /// Requests the next leadership transfer, if one is due.
     fn balance(&self, balance: &mut Balance, view: &View) {
         let world = World {
             view,
@@ -221,7 +224,7 @@ impl Shared {
         self.ask(hand_over);
     }
 
-    /// Nodes of the view that are not heard now.
+    /// Returns the nodes in the view that are not responding.
     pub(crate) fn silent(&self, view: &View) -> BTreeSet<NodeId> {
         let me = self.member().map(|me| me.node);
         let (now, detector) = (self.deps.clock().now(), self.detector.lock().clone());
@@ -229,7 +232,7 @@ impl Shared {
         view.living().map(|node| node.id).filter(silent).collect()
     }
 
-    /// Removes departing nodes that have no replica of a shard and no vote any more.
+    /// Removes departing nodes that have no shard replicas and no metadata vote.
     async fn remove_empty(&self, status: &Status) {
         let view = Arc::clone(&self.views.borrow());
         for node in view.departing.keys().copied() {
@@ -243,8 +246,9 @@ impl Shared {
                 continue;
             }
             self.deps.barriers.pass(Barrier::Emptied, None).await;
-            // An operator may have been told meanwhile that it stays. What is proposed elsewhere or
-            // again comes later still.
+            // Check again, because an operator may have cancelled the departure meanwhile. For the
+            // same reason, propose only locally and once: a forwarded or retried proposal would
+            // arrive even later.
             if !may_go(&self.views.borrow()) {
                 continue;
             }
@@ -259,7 +263,7 @@ impl Shared {
         }
     }
 
-    /// Records the shards whose groups are led and have applied an entry, by what nodes report.
+    /// Records each shard as begun once its leader reports that it has applied an entry.
     async fn record_begun(&self, view: &View) {
         let reports = self.reports().into_iter();
         let begun = reports.filter(|report| {
@@ -272,7 +276,7 @@ impl Shared {
         for shard in begun {
             let begun = Command::ShardBegun { shard };
             let proposed = self.propose(&begun, self.config.times.propose).await;
-            // The next round says it again if it must.
+            // The next round retries if necessary.
             if proposed.is_err() {
                 return;
             }
@@ -280,11 +284,14 @@ impl Shared {
     }
 }
 
-/// What the view wants of this group. No vote goes to a node that does not answer or departs, and none is taken from
-/// one that is silent for a short time.
+/// Returns the next membership change that brings the metadata group in line with the view.
+///
+/// A silent or departing node is never made a voter, and a voter keeps its vote during a short
+/// outage.
 fn next_step(view: &View, status: &Status, me: ReplicaId, unheard: &Unheard<'_>) -> Option<Step> {
     let mut members = Members::from(status);
-    // A node whose first start is not recorded has promised nothing yet that it could keep.
+    // Do not promote a node before its first start is recorded, because the cluster cannot hold it
+    // to its promises until then.
     members.behind.retain(|id, _| {
         let node = view.node_of(*id).and_then(|node| view.nodes.get(&node));
         node.is_some_and(|node| node.generation > Generation(0))

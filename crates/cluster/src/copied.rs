@@ -1,6 +1,8 @@
-//! Whether the others know more of this node than its data directory does: a later start, or more renewals
-//! (see `renewals`). Then that is an old copy, or one beside its original: it has forgotten what the node
-//! promised since, and must not run.
+//! Detects a stale copy of a data directory by asking what the other nodes know about this one.
+//!
+//! If they know a later generation or a higher renewal count (see `renewals`), the directory is an
+//! old backup or a duplicate of the original. It lacks what the node has acknowledged since, so it
+//! must not run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,9 +18,11 @@ use crate::registration::Word;
 use crate::shared::Shared;
 
 impl Shared {
-    /// Asks the others what they know of this node, whose last start `marker` tells of. Without an answer it
-    /// waits a little, since nodes are often switched on together; not for long, since whoever is left
-    /// alone must run to be repaired. The error is [`StartError::Stopped`].
+    /// Asks the other nodes whether `marker` is this node's latest start. Only fails with
+    /// [`StartError::Stopped`].
+    ///
+    /// If none responds, this retries briefly, because nodes often start together. It does not wait
+    /// long, because a sole survivor must be able to start in order to be repaired.
     pub(crate) async fn is_the_last(
         self: &Arc<Self>,
         marker: Identity,
@@ -42,7 +46,7 @@ impl Shared {
         }
     }
 
-    /// Why a node must not run on a directory that is not the one it used last.
+    /// Returns the startup error for a directory that is not the one that the node last used.
     pub(crate) fn copied(&self, marker: Identity, word: Word) -> StartError {
         let (name, dir) = (self.config.name.clone(), self.deps.dir.clone());
         match word {
@@ -57,7 +61,8 @@ impl Shared {
         }
     }
 
-    /// Where others may be, and where this node was when it ran last.
+    /// Returns the seeds and the known node addresses, except this node's current one. Its previous
+    /// address is included, in case the original still runs there.
     pub(crate) fn others(&self) -> BTreeSet<String> {
         let known = self.deps.routes.nodes().into_iter();
         let known = known.map(|target| target.address);
@@ -66,7 +71,8 @@ impl Shared {
         all
     }
 
-    /// One round. Who answers late may have nothing to add: they are not waited for long.
+    /// Queries all other nodes once. After the first useful response, the rest get only a short
+    /// time, since they rarely add anything.
     async fn ask_others(&self, others: &BTreeSet<String>, marker: Identity) -> Word {
         let clock = self.deps.clock();
         let mut calls: FuturesUnordered<_> = others
@@ -112,7 +118,8 @@ impl Shared {
         if node == marker.node {
             return Word::Runs(address.to_owned());
         }
-        // Without the file nothing is known of it, and a real node must come back.
+        // Without the renewal file the count cannot be compared, and a genuine node must still be
+        // able to start.
         let renewed = self.renewed.get().copied().flatten();
         let renewed = renewed.and_then(|renewed| renewed.in_start(marker.generation));
         match info.you.filter(|you| you.node == marker.node) {
@@ -124,7 +131,8 @@ impl Shared {
                 Word::RanOn
             }
             Some(_) => Word::Fine,
-            // It knows the cluster, and nothing of this node: who leads will say why.
+            // The peer knows the cluster but not this node. The metadata leader will explain why at
+            // registration.
             None if view > 0 => Word::Fine,
             None => Word::Nothing,
         }

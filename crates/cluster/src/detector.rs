@@ -1,12 +1,15 @@
-//! Who is silent, and for how long. A value: time is an argument. It feeds placement and what
-//! operators see, and decides nothing: each group notices the loss of a node by itself.
+//! The failure detector, which tracks how long each node has been silent. It does no I/O, and takes
+//! the time as an argument.
+//!
+//! It informs placement and status output, but never elections: each Raft group detects failures by
+//! itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fanfare_core::id::NodeId;
 
-/// When each node was last heard.
+/// The time at which each node was last heard from.
 #[derive(Clone, Debug)]
 pub struct Detector {
     suspect: Duration,
@@ -16,7 +19,8 @@ pub struct Detector {
 }
 
 impl Detector {
-    /// Suspects a node after `suspect` of silence, takes it for away after `away`.
+    /// Creates a detector that suspects a node after `suspect` of silence, and considers it down
+    /// after `away`.
     #[must_use]
     pub fn new(suspect: Duration, away: Duration) -> Self {
         Self {
@@ -27,8 +31,10 @@ impl Detector {
         }
     }
 
-    /// To be called at least twice within `suspect`, with the nodes to watch. A new one counts as
-    /// heard now. If this call is late, it was this node that stood still: all count as heard now.
+    /// Sets the nodes to monitor. Call this at least twice in each `suspect` interval.
+    ///
+    /// A new node counts as heard from now. So do all nodes if this call is late, because that
+    /// means that this process was paused.
     pub fn tick(&mut self, nodes: &BTreeSet<NodeId>, now: Duration) {
         let last = self.ticked.replace(now);
         let paused = last.is_some_and(|last| now.saturating_sub(last) >= self.suspect);
@@ -41,27 +47,28 @@ impl Detector {
         }
     }
 
-    /// A node gave a sign of life. Ignored for nodes that are not watched.
+    /// Records a message from `node`. Nodes that are not monitored are ignored.
     pub fn heard(&mut self, node: NodeId, now: Duration) {
         if let Some(at) = self.heard.get_mut(&node) {
             *at = now.max(*at);
         }
     }
 
-    /// How long a node has been silent; `None` if it is not watched.
+    /// Returns how long a node has been silent, or `None` if it is not monitored.
     #[must_use]
     pub fn silence(&self, node: NodeId, now: Duration) -> Option<Duration> {
         self.heard.get(&node).map(|at| now.saturating_sub(*at))
     }
 
-    /// True if the node is watched and was heard within the time of suspicion.
+    /// Returns true if the node is monitored and is not suspected.
     #[must_use]
     pub fn is_alive(&self, node: NodeId, now: Duration) -> bool {
         let silence = self.silence(node, now);
         silence.is_some_and(|silence| silence < self.suspect)
     }
 
-    /// The nodes whose replicas should be made anew elsewhere.
+    /// Returns the nodes that have been down for so long that their replicas should be rebuilt
+    /// elsewhere.
     #[must_use]
     pub fn away(&self, now: Duration) -> BTreeSet<NodeId> {
         let heard = self.heard.iter();

@@ -1,4 +1,5 @@
-//! What the rest of the node holds of the cluster: propose, view, leader, who is heard.
+//! The handle through which the rest of the node proposes commands, and reads the view, the leader
+//! and the state of other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,12 +18,12 @@ use crate::registration::Registration;
 use crate::shared::Shared;
 use crate::{ProposeFailed, StartError};
 
-/// Entries a voter may be behind to take the metadata group over.
+/// A voter must be fewer than this many entries behind to take over the metadata group.
 const SUCCESSOR_BEHIND: u64 = 64;
-/// How long that, and the successor's election, may take.
+/// The timeout for the transfer, and again for the successor's election.
 const HAND_OVER: Duration = Duration::from_millis(500);
 
-/// A running node's way to the metadata. A clone is the same.
+/// A running node's handle to the cluster metadata. Clones share the same state.
 #[derive(Clone)]
 pub struct ClusterHandle {
     shared: Arc<Shared>,
@@ -38,21 +39,23 @@ impl ClusterHandle {
         &self.shared
     }
 
-    /// Who this node is, with the generation of this run.
+    /// Returns this node's identity, with its current generation.
     #[must_use]
     pub fn identity(&self) -> Identity {
         self.identity
     }
 
-    /// Proposes to whoever leads the metadata group, within the time of the configuration. The
-    /// outcome may be that the command is refused. It is applied where it was proposed: wait for
-    /// its version to see it in [`ClusterHandle::view`].
+    /// Proposes `command` to the metadata leader, with the configured timeout. The outcome may be a
+    /// refusal.
+    ///
+    /// The command has then been applied on the leader. To see it in [`ClusterHandle::view`], wait
+    /// for the outcome's version.
     pub async fn propose(&self, command: &Command) -> Result<Outcome, ProposeFailed> {
         let time = self.shared.config.times.propose;
         self.shared.propose(command, time).await
     }
 
-    /// The same, within `within`.
+    /// Like [`ClusterHandle::propose`], with the timeout `within`.
     pub async fn propose_within(
         &self,
         command: &Command,
@@ -61,33 +64,34 @@ impl ClusterHandle {
         self.shared.propose(command, within).await
     }
 
-    /// The highest feature level that this binary knows.
+    /// Returns the highest feature level that this binary supports.
     #[must_use]
     pub fn level(&self) -> u32 {
         self.shared.config.level
     }
 
-    /// The newest view this node has applied; version 0 until there is one.
+    /// Returns a channel with the latest applied view. Its version is 0 until there is one.
     #[must_use]
     pub fn view(&self) -> watch::Receiver<Arc<View>> {
         self.shared.views.subscribe()
     }
 
-    /// The node that leads the metadata group, as far as this one knows.
+    /// Returns the metadata leader, as far as this node knows.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         self.shared.leader()
     }
 
-    /// How often another process asked under this node's name: a copy of its data directory, which is refused.
+    /// Returns how often another process has used this node's name. Such a process usually runs on
+    /// a copy of the data directory, and is refused.
     #[must_use]
     pub fn namesakes(&self) -> u64 {
         let shared = &self.shared;
         shared.namesakes.count(shared.deps.clock().now())
     }
 
-    /// True if it leads with a majority, or hears the node that does as far as it knows: what becomes of
-    /// the cluster reaches it.
+    /// Returns true if metadata changes reach this node: either it is the leader and has a
+    /// majority, or the leader that it knows is alive.
     #[must_use]
     pub fn is_informed(&self) -> bool {
         let shared = &self.shared;
@@ -101,15 +105,15 @@ impl ClusterHandle {
         }
     }
 
-    /// The metadata group as this node's replica sees it.
+    /// Returns the status of this node's metadata replica.
     #[must_use]
     pub fn status(&self) -> Status {
         let group = self.shared.group();
         group.map(|group| group.status()).unwrap_or_default()
     }
 
-    /// Waits until a view that holds this run of the node is applied here. An error means that
-    /// the node must exit.
+    /// Waits until this node has applied a view that records its current start. On error, the node
+    /// must exit.
     pub async fn ready(&self) -> Result<Arc<View>, StartError> {
         let mut registration = self.shared.registration.subscribe();
         let ended = tokio::select! {
@@ -134,40 +138,43 @@ impl ClusterHandle {
         }
     }
 
-    /// How this node is, as it tells the others.
+    /// Returns the heartbeat that this node would send now.
     #[must_use]
     pub fn heartbeat(&self) -> Heartbeat {
         self.shared.own_heartbeat()
     }
 
-    /// How the other nodes are, by their heartbeats.
+    /// Returns the state of the other nodes, based on their heartbeats.
     #[must_use]
     pub fn seen(&self) -> BTreeMap<NodeId, Seen> {
         self.shared.seen()
     }
 
-    /// Nodes whose disk has no room: those that said so in their last heartbeat, and this one.
+    /// Returns the live nodes whose disks are full, which may include this one.
     #[must_use]
     pub fn full(&self) -> BTreeSet<NodeId> {
         self.shared.full()
     }
 
-    /// Nodes whose disks are much slower than most, by what they measure: they should lead nothing.
+    /// Returns the nodes whose measured disk latency is much higher than most. They should not lead
+    /// any shard.
     #[must_use]
     pub fn slow(&self) -> BTreeSet<NodeId> {
         self.shared.slow.borrow().clone()
     }
 
-    /// How far the wall clock of each node that is heard, this one too, is ahead of most, in ms.
+    /// Returns how many milliseconds each live node's clock, including this one's, is ahead of the
+    /// majority.
     #[must_use]
     pub fn clocks(&self) -> BTreeMap<NodeId, i64> {
         self.shared.clocks()
     }
 
-    /// Says that this node leaves or pauses: it should lead nothing and get no new sessions. Ends
-    /// with the node's next start.
+    /// Marks this node as draining until its next start. A draining node should lead no shards and
+    /// get no new sessions.
     pub async fn drain(&self) -> Result<Outcome, ProposeFailed> {
-        // A copy that was made while it ran is older than what it leaves behind.
+        // Renew the directory once more, so that any copy made during this run is detected as
+        // stale.
         self.shared.renewals.want();
         let Identity {
             node, generation, ..
@@ -175,15 +182,15 @@ impl ClusterHandle {
         self.propose(&Command::Draining { node, generation }).await
     }
 
-    /// Leaderships that the metadata leader wants to go to another replica, one at a time. Whoever
-    /// leads that shard in that term hands it over; the others need not mind.
+    /// Returns a channel with the metadata leader's latest transfer request. Only the replica that
+    /// leads that shard in that term acts on it.
     #[must_use]
     pub fn handovers(&self) -> watch::Receiver<Option<HandOver>> {
         self.shared.asked.subscribe()
     }
 
-    /// Hands the metadata group over, if this node leads it and a voter on a node that stays could
-    /// take over at once: what is proposed next waits for no election.
+    /// Transfers the metadata leadership, if this node has it and a voter on an active node can
+    /// take over immediately. Later proposals then need not wait for an election timeout.
     pub async fn hand_over(&self) {
         let Some(group) = self.shared.group() else {
             return;
@@ -201,7 +208,7 @@ impl ClusterHandle {
         match group.hand_over(successor, HAND_OVER).await {
             Ok(()) => {
                 let mut role = group.role();
-                // An error: the group has stopped, and leads nothing.
+                // An error means that the group has stopped, so it is not the leader either.
                 let led = role.wait_for(|role| role.leader.is_some() && !role.leads);
                 within(&**self.shared.deps.clock(), HAND_OVER, led).await;
             }
@@ -211,10 +218,11 @@ impl ClusterHandle {
         }
     }
 
-    /// Completes if this node must exit though nobody stopped it. Either its replica of the metadata
-    /// group has ended: its log has bad bytes, or cannot be read; the next start says what is wrong,
-    /// and nothing is changed. Or the cluster has gone on without this node while it was cut
-    /// off, and refuses it.
+    /// Waits until this node must exit without having been asked to stop. There are two causes:
+    ///
+    /// - Its metadata replica stopped because its log is corrupt or unreadable. Nothing is changed,
+    ///   and the next start reports the problem.
+    /// - The cluster continued without this node while it was cut off, and now refuses it.
     pub async fn failed(&self) -> StartError {
         tokio::select! {
             biased;
@@ -238,7 +246,8 @@ impl ClusterHandle {
             let running = groups.borrow_and_update().clone();
             if let Some(group) = running {
                 group.ended().await;
-                // One that is stopped is taken out before.
+                // A group that is stopped on purpose is unpublished first, so this one must have
+                // failed.
                 let now = self.shared.group();
                 if now.is_some_and(|now| now.replica() == group.replica()) {
                     return group.give_up().await.into();
@@ -250,8 +259,8 @@ impl ClusterHandle {
         }
     }
 
-    /// Stops this node's replica of the metadata group. Cancel the token of the deps as well: it
-    /// ends the tasks around it.
+    /// Stops this node's metadata replica. Also cancel the `stop` token in the deps, which ends the
+    /// background tasks.
     pub async fn stop(&self) {
         if let Some(group) = self.shared.group.send_replace(None) {
             group.stop().await;
@@ -260,7 +269,7 @@ impl ClusterHandle {
 }
 
 impl Shared {
-    /// True while this node leads the metadata group, as far as it knows.
+    /// Returns true if this node believes that it leads the metadata group.
     pub(crate) fn leads(&self) -> bool {
         self.group()
             .is_some_and(|group| group.role().borrow().leads)
@@ -271,8 +280,8 @@ impl Shared {
         self.leader_node(leader)
     }
 
-    /// Proposes here or where the leader is, until it has an outcome or `within` has passed. What
-    /// was surely not proposed is sent again.
+    /// Proposes `command` locally or at the leader, until it has an outcome or `within` has passed.
+    /// It only retries when the command was definitely not proposed.
     pub(crate) async fn propose(
         &self,
         command: &Command,
@@ -306,7 +315,7 @@ impl Shared {
         }
     }
 
-    /// Asks this node, then whom it takes for the leader, then those that may be it.
+    /// Tries this node, then the node that it believes is the leader, then the other likely voters.
     async fn propose_round(&self, command: &Command, time: Time) -> Result<Outcome, ProposeError> {
         let clock = &**self.deps.clock();
         let mut last = ProposeError::NotLeader { leader: None };
@@ -317,15 +326,17 @@ impl Shared {
         let cut_off = here == Err(ProposeError::NoQuorum);
         let mut told = match here {
             Err(ProposeError::NotLeader { leader }) => leader,
-            // Cut off from the other voters alone, it may lead no more and hear last of that.
+            // This node may be cut off from the other voters only, and not know yet that it was
+            // deposed.
             Err(ProposeError::NoQuorum) => None,
             done => return done,
         };
         let Some(me) = self.member() else {
             return Err(ProposeError::NotLeader { leader: None });
         };
-        // Votes move away from who does not answer; and a leader that hears nobody can say for certain
-        // that nothing was proposed, if it does not ask who is silent.
+        // Rank silent nodes last, since the controller moves votes away from them. A leader that is
+        // cut off skips them entirely, so that it can report that nothing was proposed instead of
+        // timing out.
         let view = self.newest_view();
         let silent = self.silent(&view);
         let rank = |replica: &Replica| {
@@ -365,17 +376,17 @@ impl Shared {
     }
 }
 
-/// How long a proposal may take.
+/// The time budget of a proposal.
 #[derive(Clone, Copy)]
 struct Time {
     deadline: Duration,
-    /// Nobody is asked with less time for the answer: whoever is cut short may have placed the command, and
-    /// what was surely not placed could no longer be told so.
+    /// No request is sent with less time than this. If it timed out, a definite failure would
+    /// become an unknown outcome.
     least: Duration,
 }
 
 impl Time {
-    /// What is left, if it is enough to ask somebody.
+    /// Returns the remaining time, if it is enough for another request.
     fn left(self, clock: &dyn Clock) -> Option<Duration> {
         let left = self.deadline.saturating_sub(clock.now());
         Some(left).filter(|left| *left > self.least)

@@ -1,5 +1,5 @@
-//! Heartbeats to all nodes of the view, and what theirs say. One call to a node at a time, so that
-//! one that hangs delays nobody else.
+//! Sends heartbeats to all nodes in the view, and records theirs. Each node has at most one request
+//! in flight, so a hung node delays no other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,16 +15,16 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
 use crate::shared::{Shared, tell};
 
-/// Another node, by its heartbeats.
+/// The state of another node, based on its heartbeats.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// The last one; empty if there was none yet.
+    /// Its latest heartbeat, which is empty if there has been none.
     pub heartbeat: Heartbeat,
-    /// Time since the last sign of life, or since this node began to listen.
+    /// The time since its last message, or since this node started to monitor it.
     pub silence: Duration,
-    /// False once it is suspected.
+    /// False once it is suspected to have failed.
     pub alive: bool,
-    /// True once its replicas should be made anew elsewhere.
+    /// True once its replicas should be rebuilt elsewhere.
     pub away: bool,
 }
 
@@ -76,7 +76,8 @@ async fn call(shared: Arc<Shared>, node: NodeId) -> NodeId {
             cluster: Some(cluster),
             ..
         }) if cluster != target.cluster => shared.note_astray(node, &target.address).await,
-        // From before its last start: it is not the node that is meant.
+        // The response is from an earlier generation, so it is not from the current process of that
+        // node.
         Ok(_) => {}
         Err(CallError::OldGeneration { known }) => {
             tracing::warn!(%node, %known, "a later start of this node is known: was its data copied?");
@@ -89,7 +90,7 @@ async fn call(shared: Arc<Shared>, node: NodeId) -> NodeId {
 }
 
 impl Shared {
-    /// Takes the nodes of the view under watch; returns the others than this one.
+    /// Makes the failure detector monitor the other nodes in the view, and returns them.
     fn watch(&self) -> BTreeSet<NodeId> {
         let me = self.member().map(|me| me.node);
         let nodes = self.deps.routes.nodes().into_iter();
@@ -104,12 +105,12 @@ impl Shared {
         others
     }
 
-    /// Notes a sign of life, and what it says.
+    /// Records a message from `node`, with its heartbeat if there is one.
     pub(crate) fn hear(&self, node: NodeId, heartbeat: Option<Heartbeat>) {
         let now = self.deps.clock().now();
         let mut detector = self.detector.lock();
         detector.heard(node, now);
-        // Of a node that is not watched nothing is kept.
+        // Keep no state for nodes that are not monitored.
         if let Some(heartbeat) = heartbeat.filter(|_| detector.silence(node, now).is_some()) {
             self.ask(heartbeat.hand_over);
             self.renewals
@@ -118,8 +119,8 @@ impl Shared {
         }
     }
 
-    /// Notes the answer to a heartbeat. Whoever has removed this node says no more to it than that:
-    /// its view is how this node learns of it.
+    /// Records the response to a heartbeat. Peers send no heartbeats to a removed node, so the view
+    /// version in this response is how it finds out.
     fn answered(&self, node: NodeId, answer: &Heartbeat) {
         self.hear(node, None);
         let now = self.deps.clock().now();
@@ -129,14 +130,14 @@ impl Shared {
         }
     }
 
-    /// Passes on what the metadata leader wants of a shard's leader, here perhaps.
+    /// Publishes the metadata leader's transfer request, in case this node leads that shard.
     pub(crate) fn ask(&self, hand_over: Option<HandOver>) {
         if hand_over.is_some() {
             tell(&self.asked, hand_over);
         }
     }
 
-    /// How this node is.
+    /// Builds this node's heartbeat.
     pub(crate) fn own_heartbeat(&self) -> Heartbeat {
         let mut replicas = self.deps.replicas.borrow().clone();
         replicas.truncate(Heartbeat::MAX_REPLICAS);
@@ -163,7 +164,8 @@ impl Shared {
         }
     }
 
-    /// The names of the running nodes of this node's release whose last heartbeat matches.
+    /// Returns the names of the live nodes of this node's release whose last heartbeat satisfies
+    /// `matches`.
     pub(crate) fn names_of_same_release(
         &self,
         matches: impl Fn(&Heartbeat) -> bool,
@@ -184,7 +186,7 @@ impl Shared {
         latency(sync, *self.deps.standstill.borrow(), is_slow)
     }
 
-    /// How long a sync takes on each node that is heard, this one too, as far as they know.
+    /// Returns the sync latency of each live node, including this one, where it is known.
     pub(crate) fn syncs(&self) -> BTreeMap<NodeId, Option<Duration>> {
         let seen = self.seen().into_iter().filter(|(_, seen)| seen.alive);
         let seen = seen.map(|(node, seen)| (node, seen.heartbeat.sync));
@@ -192,7 +194,7 @@ impl Shared {
         seen.chain(own).collect()
     }
 
-    /// Nodes whose disk has no room, this one too.
+    /// Returns the live nodes whose disks are full, which may include this one.
     pub(crate) fn full(&self) -> BTreeSet<NodeId> {
         let seen = self.seen().into_iter();
         let full = seen.filter(|(_, seen)| seen.alive && seen.heartbeat.full);

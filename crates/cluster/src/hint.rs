@@ -1,5 +1,7 @@
-//! A copy of a view in the data directory: where the members were when it was written, and which
-//! replica of the metadata group this node has. Never served: the group's log is the truth.
+//! The hint, a copy of the view in the data directory.
+//!
+//! At startup it provides the members' last known addresses and the id of this node's metadata
+//! replica. It is never served, because the group's log is the source of truth.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,22 +16,22 @@ use tokio::sync::Mutex;
 use crate::HintError;
 
 const MAGIC: &[u8; 8] = b"ffview1\n";
-/// Magic, begun, crc32c of all that follows the checksum's place and of `begun`.
+/// The size of the header: magic, the `begun` flag, and a CRC-32C of that flag and the view.
 const HEAD: usize = 13;
-/// Longest file that is read, in bytes.
+/// The maximum number of bytes that are read from the file.
 const MAX: u64 = 64 << 20;
 
-/// What the file holds.
+/// The contents of the hint file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hint {
-    /// True once this node's replica of the metadata group has a log: from then on an empty log
-    /// is a lost one.
+    /// Whether this node's metadata replica has had a log. If so, an empty log means that data was
+    /// lost.
     pub(crate) begun: bool,
     pub(crate) view: View,
 }
 
 impl Hint {
-    /// Reads the copy in `dir`; `None` if there is none, or none that can be trusted.
+    /// Reads the hint in `dir`. Returns `None` if it is missing or corrupt.
     pub(crate) fn read(
         disk: &dyn Disk,
         dir: &Path,
@@ -43,7 +45,7 @@ impl Hint {
         }
     }
 
-    /// Replaces the copy in `dir`. Durable when it returns.
+    /// Durably replaces the hint in `dir`.
     pub(crate) fn write(
         &self,
         disk: &dyn Disk,
@@ -62,13 +64,13 @@ impl Hint {
     }
 }
 
-/// Who writes the copy takes a turn, and keeps it until the disk is done: a write goes on though
-/// nobody waits for it any more.
+/// Serializes writes to a file. The blocking work owns the lock, because a write continues even if
+/// its caller is cancelled.
 #[derive(Debug, Default)]
 pub(crate) struct Turns(Arc<Mutex<()>>);
 
 impl Turns {
-    /// Waits for a turn; it ends with the work that is returned.
+    /// Acquires the lock, and returns `work` wrapped so that it releases the lock when it finishes.
     pub(crate) async fn take<T, F: FnOnce(&dyn Disk) -> T>(
         &self,
         work: F,
@@ -81,7 +83,7 @@ impl Turns {
     }
 }
 
-/// Where the copy is.
+/// Returns the path of the hint in `dir`.
 pub(crate) fn path(dir: &Path) -> PathBuf {
     dir.join("view.hint")
 }
@@ -112,7 +114,7 @@ mod tests {
 
     use super::*;
 
-    /// As nodes store it.
+    /// The codec that nodes use in production.
     struct Stored;
 
     impl Codec<View> for Stored {

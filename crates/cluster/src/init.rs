@@ -1,5 +1,6 @@
-//! Makes a cluster of the seeds, once, by an explicit act on one of them. Every step can be done
-//! again: after a crash between two of them `init` on an adopted node goes on from there.
+//! Creates a cluster from the seeds, once, when an operator calls `init` on one of them.
+//!
+//! Every step is idempotent. After a crash, calling `init` on an adopted node resumes the process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,16 +17,19 @@ use tokio::sync::watch;
 use crate::ask::Answer;
 use crate::{Cluster, InitError, ProposeFailed};
 
-/// A node of the cluster to be, and the address it answered at; `None`: this node.
+/// A founding node, and the seed address at which it responded. The address is `None` for this
+/// node.
 struct Founder {
     info: NodeInfo,
     seed: Option<String>,
 }
 
 impl Cluster {
-    /// Makes a cluster of the seeds with `shards` shards, a number that never changes. All seeds
-    /// must answer and be empty. `start` must be under way. Returns once the metadata group has
-    /// taken the bootstrap.
+    /// Creates a cluster from the seeds, and returns once the metadata group has committed the
+    /// bootstrap.
+    ///
+    /// The number of `shards` can never change. All seeds must respond and be empty, and `start`
+    /// must be in progress.
     pub async fn init(&self, shards: u32) -> Result<ClusterId, InitError> {
         let shared = &self.shared;
         let _one = shared.init.lock().await;
@@ -43,7 +47,7 @@ impl Cluster {
             placement::meta_voters(&view).iter().map(|r| r.id).collect();
         let own = shared.member().and_then(|me| view.meta_on(me.node));
         if !own.is_some_and(|own| voters.contains(&own)) {
-            // This node only learns: one that votes begins the group.
+            // This node is only a learner, and only a voter can initialise the group.
             return Err(InitError::Begin(InitializeError::NotMember));
         }
         match group.initialize(voters).await {
@@ -59,8 +63,8 @@ impl Cluster {
         Ok(view.cluster)
     }
 
-    /// What is told, once there is something: the stage when the marker was looked for and the seeds were
-    /// asked, the group when it runs.
+    /// Waits until the channel has a value. The stage is set once the marker has been read and the
+    /// seeds queried, and the group once it is running.
     async fn once<T: Clone>(&self, told: &watch::Sender<Option<T>>) -> Result<T, InitError> {
         let mut told = told.subscribe();
         tokio::select! {
@@ -72,8 +76,10 @@ impl Cluster {
         }
     }
 
-    /// The plan of an init that did not come to its end here, and whether the group had begun: between that
-    /// and the bootstrap the node may have ended, too. Else it has not applied yet what it has.
+    /// Returns the plan of an unfinished `init`, and whether the group was already initialised.
+    ///
+    /// If it was, the node either crashed before the bootstrap was committed, or has not replayed
+    /// its log yet.
     async fn resume(&self, cluster: ClusterId) -> Result<(View, bool), InitError> {
         let begun = !self.once(&self.shared.group).await?.is_empty();
         let applied = self.shared.views.borrow().is_bootstrapped();
@@ -83,7 +89,7 @@ impl Cluster {
         }
     }
 
-    /// Draws up the cluster of all seeds and this node.
+    /// Plans the first view, which contains this node and all seeds.
     async fn found(&self, shards: u32) -> Result<View, InitError> {
         let shared = &self.shared;
         let (info, seed) = (shared.empty_info(), None);
@@ -107,7 +113,7 @@ impl Cluster {
             }
             let name = info.name.clone();
             match founders.get(&name) {
-                // One node may stand among the seeds by two addresses.
+                // One node may be listed under two seed addresses.
                 Some(same) if same.seed.is_some() && same.info == info => {}
                 Some(_) => return Err(InitError::NameTwice { name }),
                 None => {
@@ -116,7 +122,7 @@ impl Cluster {
                 }
             }
         }
-        // This node comes first, so that it votes and can begin the group.
+        // This node comes first, so that it is a voter and can initialise the group.
         let (own, others): (Vec<Founder>, Vec<Founder>) = founders
             .into_values()
             .partition(|founder| founder.seed.is_none());
@@ -151,8 +157,8 @@ impl Cluster {
         }
     }
 
-    /// The seeds' answers; a silent one is asked again for a while, since nodes are often switched
-    /// on together.
+    /// Returns the seeds' responses. It retries for a while if one is silent, because nodes often
+    /// start together.
     async fn awake_seeds(&self) -> Vec<Answer> {
         let shared = &self.shared;
         let clock = shared.deps.clock();
@@ -167,7 +173,8 @@ impl Cluster {
         }
     }
 
-    /// Makes every node of the plan a member, this one first: from then on the plan is kept.
+    /// Makes every node in the plan a member. This node goes first, which saves the plan to its
+    /// disk.
     async fn adopt_all(&self, view: &View) -> Result<(), InitError> {
         let shared = &self.shared;
         let mine = |node: &&Node| node.name == shared.config.name;
@@ -192,7 +199,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// True if the cluster had been made before.
+    /// Proposes the bootstrap. Returns true if it had already been committed.
     async fn propose_bootstrap(&self, view: &View) -> Result<bool, InitError> {
         let shared = &self.shared;
         let command = Command::Bootstrap(bootstrap_of(view));
@@ -211,7 +218,7 @@ impl Cluster {
                     return Ok(true);
                 }
                 Ok(Outcome::Refused(refusal)) => return Err(InitError::Refused(refusal)),
-                // The bootstrap can be said twice.
+                // The bootstrap is idempotent, so retry.
                 Err(ProposeFailed::Unknown) => {}
                 Err(ProposeFailed::NoLeader) => return Err(InitError::NoLeader),
                 Err(ProposeFailed::Stopped) => return Err(InitError::Stopped),
@@ -220,7 +227,7 @@ impl Cluster {
     }
 }
 
-/// The bootstrap that gave a view of version 1.
+/// Reconstructs the bootstrap command from a view of version 1.
 fn bootstrap_of(view: &View) -> Bootstrap {
     let node = |node: &Node| NewNode {
         id: node.id,

@@ -1,5 +1,7 @@
-//! A node without a marker: has it lost its data, or is it new? Its seeds know. New, it asks to be let
-//! into their cluster, or waits until there is one; it initialises nothing by itself.
+//! Startup of a node without a marker.
+//!
+//! Its seeds know whether it is new or has lost its data. A new node asks to join their cluster, or
+//! waits until there is one. It never creates a cluster by itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,16 +13,16 @@ use fanfare_rpc::members::{Envelope, JoinError, Known, ProposeError, Stage};
 use crate::StartError;
 use crate::shared::{Shared, tell};
 
-/// Rounds in which nobody knows of a cluster before it is said that there is none.
+/// The number of rounds in which no seed has a cluster before the node reports that there is none.
 const ROUNDS: u32 = 2;
 
-/// What a round of questions found.
+/// The result of querying the seeds once.
 enum Round {
-    /// Nobody knows this node, or nobody can say. With the seeds that could let it in.
+    /// No seed that responded knows this node. This lists the seeds that could admit it.
     New(Vec<String>),
-    /// A node of this name is heard.
+    /// A node with this name is alive.
     Alive(NodeId),
-    /// It is known, and its loss is not recorded yet.
+    /// The cluster knows this node, but its data loss could not be recorded yet.
     NotRecorded,
 }
 
@@ -30,20 +32,21 @@ pub(crate) async fn wait(shared: &Arc<Shared>) -> Result<(), StartError> {
     tokio::select! {
         biased;
         () = shared.deps.stop.cancelled() => Err(StartError::Stopped),
-        // The answer to who asked may be lost, or come later than what it tells of.
+        // Watch the stage, because the response to the join request may be lost or arrive after the
+        // adoption.
         _ = stage.wait_for(|s| matches!(s, Some(Stage::Member { .. }))) => Ok(()),
         refused = shared.ask_to_be_adopted() => refused,
     }
 }
 
 impl Shared {
-    /// Asks in rounds until it is refused for good.
+    /// Queries the seeds and asks to join, repeatedly. Only returns on a permanent refusal.
     async fn ask_to_be_adopted(&self) -> Result<(), StartError> {
         let mut alive_since: Option<Duration> = None;
         let mut alone = 0;
         loop {
             let found = self.ask_who_i_am().await;
-            // Only now it may be taken for a new one.
+            // The node may only present itself as empty after it has queried the seeds once.
             self.stage.send_if_modified(|stage| {
                 let first = stage.is_none();
                 stage.get_or_insert(Stage::Empty);
@@ -52,11 +55,11 @@ impl Shared {
             let found = found?;
             let now = self.deps.clock().now();
             let none = matches!(&found, Round::New(seeds) if seeds.is_empty());
-            // A cluster may be made of it right now.
+            // Wait a few rounds, because an `init` that includes this node may be in progress.
             alone = if none { alone + 1 } else { 0 };
             self.note_no_cluster(alone > ROUNDS);
             match found {
-                // A node that was killed a moment ago is heard for a while.
+                // A node that was just killed still counts as alive for a while.
                 Round::Alive(node) => {
                     let since = *alive_since.get_or_insert(now);
                     if now.saturating_sub(since) > 2 * self.config.times.suspect {
@@ -74,7 +77,7 @@ impl Shared {
         }
     }
 
-    /// Notes whether anybody who was asked knows of a cluster.
+    /// Records whether no seed belongs to a cluster, and logs when that becomes true.
     fn note_no_cluster(&self, none: bool) {
         if tell(&self.no_cluster, none) && none {
             tracing::info!(
@@ -102,17 +105,17 @@ impl Shared {
             else {
                 continue;
             };
-            // Before its first view a cluster is being made, which adopts its seeds by itself.
+            // A cluster without a view is still being created, and adopts its seeds by itself.
             if view > 0 {
                 running.push(answer.seed.clone());
             }
             members.push((answer.seed, node));
-            // A node that never started has nothing to lose: it is being adopted right now.
+            // A node that has never started has no data to lose. It is being adopted right now.
             let Some(you) = info.you.filter(|you| you.generation > Generation(0)) else {
                 continue;
             };
             alive |= you.alive;
-            // The most that any of them knows.
+            // Keep the most advanced state that any seed reports.
             let worse = found.is_none_or(|(_, known)| {
                 (known.store, known.generation) < (you.store, you.generation)
             });
@@ -146,8 +149,8 @@ impl Shared {
         Ok(Round::NotRecorded)
     }
 
-    /// Asks the seeds in turn to let this node in. The adoption tells of itself; an error is a
-    /// refusal for good.
+    /// Asks each seed in turn to admit this node. Success shows up as an adoption, and an error is
+    /// a permanent refusal.
     async fn ask_to_join(&self, seeds: &[String]) -> Result<(), StartError> {
         for seed in seeds {
             match self.dial(seed).join(self.empty_info()).await {
@@ -170,8 +173,10 @@ impl Shared {
         Ok(())
     }
 
-    /// Has it recorded by whoever leads the metadata group that this node's disk is missed. True once there
-    /// is nothing more to say: the cluster may be unable to do without it, or have a level below that.
+    /// Asks the metadata leader to record that this node's disk is missing.
+    ///
+    /// Returns true if there is no need to retry. That includes a cluster that refuses because it
+    /// cannot do without the node, and one whose feature level lacks the command.
     async fn record_loss(
         &self,
         cluster: ClusterId,

@@ -1,10 +1,10 @@
-//! Keeps the copy of the view in the data directory.
+//! Keeps the copy of the view in the data directory up to date.
 
 use std::sync::Arc;
 
 use crate::shared::Shared;
 
-/// Written when the members, their addresses or the level change.
+/// Rewrites the hint whenever the members, their addresses or the feature level change.
 pub(crate) async fn follow(shared: Arc<Shared>) {
     let mut views = shared.views.subscribe();
     loop {

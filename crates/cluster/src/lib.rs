@@ -1,7 +1,9 @@
-//! The metadata group of a cluster and a node's place in it: bootstrap, start, membership, failure
-//! detector, controller. Knows nodes, shards and the rule table; no topics, sessions or messages.
+//! The cluster's metadata group and each node's membership: bootstrap, startup, failure detection
+//! and the controller. This crate deals with nodes, shards and the rule table, but not with topics,
+//! sessions or messages.
 //!
-//! The controller proposes where replicas should be, at a pace; the shards' leaders move them.
+//! The controller proposes replica placements at a limited rate, and the shard leaders carry out
+//! the moves.
 
 mod access;
 mod admit;

@@ -1,5 +1,5 @@
-//! Replicas of shards whose data on this node is lost: the metadata is told, until each has a
-//! successor under a fresh id. And data that no view knows, which is put aside.
+//! Reports this node's lost shard replicas to the metadata group until each is replaced under a new
+//! id. Also sets aside stored replicas that the view does not know.
 
 use std::sync::Arc;
 
@@ -10,14 +10,15 @@ use fanfare_core::view::{Command, Outcome, View};
 use crate::registration::Registration;
 use crate::shared::Shared;
 
-/// Tells of losses, in rounds, until it is cancelled.
+/// Reports lost replicas in each round until it is cancelled.
 pub(crate) async fn report(shared: Arc<Shared>, me: Identity) {
     let mut registration = shared.registration.subscribe();
     let known = registration.wait_for(|known| *known == Registration::Done);
     if known.await.is_err() {
         return;
     }
-    // From here on the view holds this start: what it does not know was not given to this node.
+    // The view now includes this start, so a replica that it does not know was never assigned to
+    // this node.
     shared.put_aside_strangers(me).await;
     let mut told: Option<String> = None;
     loop {
@@ -52,7 +53,7 @@ pub(crate) async fn report(shared: Arc<Shared>, me: Identity) {
     }
 }
 
-/// True if the view has the replica, or had it once: its id was given.
+/// Returns true if the view has the replica, or has assigned its id in the past.
 fn is_known(view: &View, group: GroupId, replica: ReplicaId) -> bool {
     match group {
         GroupId::Meta => view.meta.iter().any(|row| row.id == replica),

@@ -11,10 +11,10 @@ use tokio::sync::watch;
 
 use crate::Routes;
 
-/// Largest block of a snapshot, in bytes.
+/// The maximum size of a snapshot block in bytes.
 const BLOCK: usize = 1 << 20;
 
-/// Applies commands to the view and publishes it after each that changed it.
+/// Applies commands to the view, and publishes the view after each change.
 pub struct MetaMachine {
     view: Arc<View>,
     codec: Arc<dyn Codec<View>>,
@@ -23,7 +23,7 @@ pub struct MetaMachine {
 }
 
 impl MetaMachine {
-    /// The machine before its first entry, and where its views appear.
+    /// Creates a machine with an empty view, which publishes its views to `published` and `routes`.
     #[must_use]
     pub fn new(
         codec: Arc<dyn Codec<View>>,
@@ -38,7 +38,7 @@ impl MetaMachine {
         }
     }
 
-    /// Begins the metadata anew on `node`; its replica of the new group.
+    /// Restarts the metadata group on `node`, and returns that node's replica in the new group.
     pub(crate) fn repair(
         &mut self,
         node: NodeId,
@@ -50,7 +50,7 @@ impl MetaMachine {
     }
 
     fn publish(&self) {
-        // Routes first: whoever sees the view can reach what is in it.
+        // Update the routes first, so that a reader of the view can reach every node in it.
         self.routes.update(&self.view);
         self.published.send_replace(Arc::clone(&self.view));
     }
@@ -92,7 +92,7 @@ impl StateMachine for MetaMachine {
 struct Frozen {
     view: Option<Arc<View>>,
     codec: Arc<dyn Codec<View>>,
-    /// What of its bytes is not in a block yet.
+    /// The encoded bytes that have not been returned yet.
     rest: Bytes,
 }
 

@@ -1,5 +1,5 @@
-//! Which part of a new placement may be carried out now. Shard leaders carry it out; here is only
-//! the pace: one change at a time for a shard, at most two moves at a time for a node.
+//! Limits the rate of replica moves to one at a time for each shard and two for each node. The
+//! shard leaders carry out the moves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,20 +10,20 @@ use fanfare_rpc::members::ReplicaStatus;
 
 use crate::balance::leaders;
 
-/// Moves at a time for a node.
+/// The maximum number of concurrent moves that involve one node.
 const MOVES: usize = 2;
 
-/// How far a shard's group is from its row, by its leader's report.
+/// How closely a shard's group matches its row in the view, according to its leader's report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
-    /// The group has the replicas of the row that can be had, and they have caught up.
+    /// The group has all available replicas of the row, and they have caught up.
     Settled,
     Moving,
-    /// Nobody leads it: nothing can be changed.
+    /// The shard has no known leader, so nothing can be changed.
     Unknown,
 }
 
-/// The rows of `plan` that may be placed now.
+/// Returns the rows of `plan` that may be placed now.
 pub(crate) fn due(
     view: &View,
     plan: Vec<Placement>,
@@ -35,7 +35,7 @@ pub(crate) fn due(
     let mut busy: BTreeMap<NodeId, usize> = BTreeMap::new();
     for row in &view.shards {
         let leader = leaders.get(&row.id).copied();
-        // Who departs gets nothing: what it lacks, it will never have.
+        // A replica on a departing node will never catch up, so it does not count as a move.
         let stays = row.replicas.iter();
         let stays = stays.filter(|r| !view.departing.contains_key(&r.node));
         let coming = stays.filter(|r| leader.is_some_and(|leader| !is_near(leader, r.id)));
@@ -52,7 +52,8 @@ pub(crate) fn due(
         if now == then {
             return true;
         }
-        // Who has nothing to give is not spared, and a replica that is taken back is there already.
+        // A node that is down or lost uses no capacity, and a replica that is taken back needs no
+        // copy.
         let is_back = |id: &NodeId| row.leaving.iter().any(|r| r.node == *id);
         let moved = now.symmetric_difference(&then).copied();
         let moved = moved.filter(|id| counts(view, away, *id) && !is_back(id));
@@ -60,8 +61,8 @@ pub(crate) fn due(
         let free = moved
             .iter()
             .all(|node| busy.get(node).is_none_or(|moves| *moves < MOVES));
-        // A replica that died before it votes never will: without another place for it the others
-        // would wait for it for ever.
+        // A replica that dies before becoming a voter never finishes its move. Allow a new
+        // placement, or the shard would wait for it forever.
         let in_vain = row.replicas.iter().any(|r| !counts(view, away, r.node));
         let ready = match progress(row) {
             Progress::Settled => true,
@@ -79,8 +80,8 @@ pub(crate) fn due(
     plan.into_iter().filter(|next| allowed(next)).collect()
 }
 
-/// A shard whose group has other replicas than its row, or whose leader is not known; of those that
-/// have begun.
+/// Returns a begun shard that has no known leader, or whose group has replicas that its row does
+/// not list.
 pub(crate) fn unsettled(view: &View, reports: &[ReplicaStatus]) -> Option<ShardId> {
     let leaders = leaders(reports);
     let is_settled = |row: &&ShardRow| {
@@ -91,7 +92,7 @@ pub(crate) fn unsettled(view: &View, reports: &[ReplicaStatus]) -> Option<ShardI
     begun.find(|row| !is_settled(row)).map(|row| row.id)
 }
 
-/// True if the leader replicates to nobody who is not planned.
+/// Returns true if the leader and all its followers are planned replicas.
 fn has_planned_alone(row: &ShardRow, leader: &ReplicaStatus) -> bool {
     let planned = |id: ReplicaId| row.replicas.iter().any(|r| r.id == id);
     planned(leader.replica) && leader.behind.iter().all(|(id, _)| planned(*id))
@@ -106,7 +107,7 @@ fn progress(
     let Some(leader) = leader else {
         return Progress::Unknown;
     };
-    // One that is to leave need not have caught up first: it may be dead.
+    // A replica that is going to leave need not catch up first, since it may be dead.
     let needed = |id: NodeId| counts(view, away, id) && !view.departing.contains_key(&id);
     let mut replicas = row.replicas.iter();
     let here = replicas.all(|r| !needed(r.node) || is_near(leader, r.id));
@@ -117,7 +118,7 @@ fn progress(
     }
 }
 
-/// True if the node is there, its disk counts, and it is not away.
+/// Returns true if the node is a member, has its data, and has not been down for long.
 fn counts(view: &View, away: &BTreeSet<NodeId>, id: NodeId) -> bool {
     let node = view.nodes.get(&id);
     node.is_some_and(|n| n.state != NodeState::Gone && n.store == StoreState::ReadWrite)
@@ -186,7 +187,7 @@ mod tests {
         assert!(matches!(added, Outcome::Added { .. }), "{added:?}");
     }
 
-    /// What the leader of a row says if its group has exactly `members`, all caught up.
+    /// Returns the leader's report for a group that has exactly `members`, all caught up.
     fn report(row: &ShardRow, members: &[Replica]) -> ReplicaStatus {
         ReplicaStatus {
             shard: row.id,
@@ -200,7 +201,7 @@ mod tests {
         }
     }
 
-    /// The group of a row has let go what the row has left behind.
+    /// Returns the command that reports that a row's leaving replicas have left its group.
     fn left(row: &ShardRow) -> Command {
         Command::Left {
             shard: row.id,
@@ -255,7 +256,7 @@ mod tests {
         assert_eq!(placement::plan(&view, &NONE), vec![]);
     }
 
-    /// Places what is due now; gives the shards that move.
+    /// Applies the placements that are due, and returns the shards that move.
     fn place(view: &mut View, reports: &[ReplicaStatus], away: &BTreeSet<NodeId>) -> Vec<ShardId> {
         let rows = due(view, placement::plan(view, away), reports, away);
         let moves = |next: &&Placement| {
@@ -277,7 +278,8 @@ mod tests {
         let reports = settled(&view);
         let moved = place(&mut view, &reports, &NONE);
         assert_eq!(moved.len(), MOVES);
-        // Who was there votes on; the new one has learned little, and then its node died.
+        // The old replicas still vote. The new one had barely started to catch up when its node
+        // died.
         let report = |(row, old): (&ShardRow, &ShardRow)| {
             let mut report = report(row, &old.replicas);
             let new = row.on(NodeId(4)).map(|id| (id, 50_000));
@@ -307,7 +309,7 @@ mod tests {
         let successor = view.shard(old.id).unwrap().on(node).unwrap();
         assert_ne!(successor, lost);
         let mut reports = settled(&view);
-        // The lost one votes until its successor does.
+        // The lost replica remains a voter until its replacement becomes one.
         let members = &old.replicas;
         let leads = members.iter().find(|r| r.node != node).unwrap();
         let others = members.iter().filter(|r| *r != leads);

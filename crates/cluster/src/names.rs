@@ -1,5 +1,7 @@
-//! The cluster's name, as operators gave it. Ids tell members from others; the name keeps a node out of a
-//! cluster that a wrong address leads to, and data from being served under another name.
+//! Checks the cluster name that operators configure.
+//!
+//! Members are identified by ids. The name stops a node from joining the wrong cluster through a
+//! wrong address, and stops data from being served under another name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,9 +17,9 @@ use crate::StartError;
 use crate::ask::Answer;
 use crate::shared::Shared;
 
-/// Name of the file that says the cluster's name, in the data directory.
+/// The file in the data directory that holds the cluster name.
 const FILE: &str = "cluster";
-/// Longest name that is read, in bytes.
+/// The maximum number of bytes that are read from the file.
 const MAX: u64 = 256;
 
 fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<String>> {
@@ -29,7 +31,7 @@ fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<String>> {
     Ok(Some(name).filter(|name| !name.is_empty()))
 }
 
-/// Refuses data of a cluster of another name, as far as they can be read.
+/// Fails if the data belongs to a cluster with another name. An unreadable file is ignored.
 pub(crate) fn check(disk: &dyn Disk, dir: &Path, name: &str) -> Result<(), StartError> {
     match read(disk, &dir.join(FILE)) {
         Ok(Some(found)) if found != name => Err(StartError::OtherName {
@@ -42,7 +44,8 @@ pub(crate) fn check(disk: &dyn Disk, dir: &Path, name: &str) -> Result<(), Start
 }
 
 impl Shared {
-    /// Refuses data of a cluster of another name. Data that has none takes that of the configuration.
+    /// Fails if the data belongs to a cluster with another name. If it has no name yet, stores the
+    /// configured one.
     pub(crate) async fn keep_name(&self) -> Result<(), StartError> {
         let (name, dir) = (self.config.cluster.clone(), self.deps.dir.clone());
         if name.is_empty() {
@@ -68,14 +71,14 @@ impl Shared {
         Ok(())
     }
 
-    /// True if the node says that it is of a cluster of another name.
+    /// Returns true if the node reports a different cluster name.
     pub(crate) fn is_foreign(&self, info: &NodeInfo) -> bool {
         let (own, theirs) = (&self.config.cluster, &info.cluster_name);
         !own.is_empty() && !theirs.is_empty() && own != theirs
     }
 
-    /// Refuses seeds of a cluster of another name. Of a cluster's members one that has this name is enough:
-    /// they may have been configured with several.
+    /// Fails if a seed belongs to a cluster with another name. One member with a matching name is
+    /// enough, because members may have been configured with different names.
     pub(crate) async fn check_seeds(&self, answers: &[Answer]) -> Result<(), StartError> {
         let other = |seed: &str, found: &str| StartError::OtherCluster {
             seed: seed.to_owned(),
@@ -115,7 +118,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Binaries of earlier releases do not tell their cluster's name: others of their cluster may.
+    /// Collects the cluster names of a seed's fellow members, because older releases do not report
+    /// their own.
     async fn names_known_to(
         &self,
         seed: &str,
@@ -138,7 +142,8 @@ impl Shared {
         names.filter(|name| !name.is_empty()).collect()
     }
 
-    /// Says once that the address of a node leads to another cluster, until the node is reached again.
+    /// Logs that a node's address leads to another cluster. It does not repeat until the node has
+    /// been reached again.
     pub(crate) async fn note_astray(&self, node: NodeId, address: &str) {
         if !self.astray.lock().insert(node) {
             return;

@@ -1,37 +1,39 @@
-//! Other processes that ask under this node's name: a copy of its data directory that somebody started, or a
-//! node whose file names this one. They are refused, and end where perhaps nobody looks; so who was there
-//! first counts them.
+//! Counts other processes that use this node's name, such as one started on a copy of its data
+//! directory or one that is misconfigured.
+//!
+//! They are refused and exit, possibly unnoticed, so the original node counts them.
 
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// By then an answer to a question of this node's own has come back.
+/// The time within which this node would recognise a request as its own.
 const ANSWERED: Duration = Duration::from_secs(2);
 
-/// See the module.
+/// Counts requests that carry this node's name but come from another process.
 #[derive(Debug, Default)]
 pub(crate) struct Namesakes(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// When somebody asked of whom nothing more is known.
+    /// The time of a request whose origin is not known yet.
     asked: Option<Duration>,
     count: u64,
 }
 
 impl Namesakes {
-    /// Somebody asks under this node's name.
+    /// Records a request that carries this node's name.
     pub(crate) fn asked(&self, now: Duration) {
         self.settled(now).asked.get_or_insert(now);
     }
 
-    /// It was this node, by an address that it did not know for its own.
+    /// Discards the pending request, because this node sent it to an address that turned out to be
+    /// its own.
     pub(crate) fn was_own(&self) {
         self.0.lock().asked = None;
     }
 
-    /// How often it was another process.
+    /// Returns how often another process has used the name.
     pub(crate) fn count(&self, now: Duration) -> u64 {
         self.settled(now).count
     }
@@ -58,7 +60,7 @@ mod tests {
         namesakes.asked(at(1));
         namesakes.was_own();
         assert_eq!(namesakes.count(at(9)), 0);
-        // A copy is started again every 15 s, and asks more than once.
+        // A copy restarts every 15 s, and sends several requests each time.
         for second in [20, 21, 35, 36] {
             namesakes.asked(at(second));
         }

@@ -1,5 +1,5 @@
-//! Whether a node meets itself at the address where the others are to find it. A hint, no verdict: a network may
-//! lead the others there and not the node itself.
+//! Checks whether a node can reach itself at its advertised address. A failure is only a hint,
+//! because a network may route other nodes there but not the node itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,15 +9,16 @@ use fanfare_rpc::members::NodeInfo;
 use crate::registration::Registration;
 use crate::shared::{Shared, tell};
 
-/// Questions without an answer before that is said: one may be lost on a busy machine.
+/// The number of failed checks before a warning, since one request may time out on a busy machine.
 const MISSES: u32 = 2;
-/// The longest pause between two requests once the node was let in: then the others probably do find it.
+/// The longest interval between checks once the node is registered, when the others can probably
+/// reach it.
 const SELDOM: Duration = Duration::from_secs(60);
 
-/// Asks until the node has met itself, and says in the log if it does not.
+/// Retries until the node reaches itself, and logs a warning while it cannot.
 pub(crate) async fn look(shared: Arc<Shared>) {
     let mut stage = shared.stage.subscribe();
-    // Until then it answers nobody.
+    // The node serves no requests until its stage is known.
     if stage.wait_for(Option::is_some).await.is_err() {
         return;
     }
@@ -31,7 +32,7 @@ pub(crate) async fn look(shared: Arc<Shared>) {
         }
         let let_in = *shared.registration.borrow() == Registration::Done;
         pause = match let_in && misses >= MISSES {
-            // It grows gradually, so that the hint goes away soon after DNS has caught up.
+            // Back off gradually, so that the warning clears soon after DNS has caught up.
             true => SELDOM.min(pause * 2),
             false => shortest,
         };
@@ -43,7 +44,8 @@ pub(crate) async fn look(shared: Arc<Shared>) {
 }
 
 impl Shared {
-    /// An error says who is at its address instead, and what to do.
+    /// Connects to the advertised address. The error describes what responded instead, and how to
+    /// fix it.
     async fn meet_itself(&self) -> Result<(), String> {
         let address = &self.config.addresses.peer;
         let who = match self.who_is(address).await {

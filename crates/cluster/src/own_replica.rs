@@ -1,4 +1,5 @@
-//! Which replica of the metadata group a node has, and whether its data directory is its own and whole.
+//! Finds a node's metadata replica, and verifies that the data directory is complete and belongs to
+//! the node.
 
 use std::path::Path;
 
@@ -11,8 +12,8 @@ use crate::hint::{self, Hint};
 use crate::shared::Shared;
 use crate::{HintError, StartError, names, repair};
 
-/// What is wrong with the data in `dir` for the node `name` of `cluster`, as far as that can be seen without
-/// starting it.
+/// Checks that the data in `dir` belongs to the node `name` of `cluster`, as far as that is
+/// possible without starting the node.
 pub fn check_data(
     disk: &dyn Disk,
     dir: &Path,
@@ -21,7 +22,7 @@ pub fn check_data(
     name: &str,
 ) -> Result<(), StartError> {
     names::check(disk, dir, cluster)?;
-    // Whoever may not read them, or has none yet, is told so by the start.
+    // Missing or unreadable files are left for startup to handle.
     let (Ok(marker), Ok(Some(hint))) = (Identity::read(disk, dir), Hint::read(disk, dir, views))
     else {
         return Ok(());
@@ -32,7 +33,7 @@ pub fn check_data(
     }
 }
 
-/// Refuses the data of another node, and those without which the cluster went on.
+/// Fails if the data belongs to another node, or if the cluster has continued without this node.
 fn is_own(view: &View, node: NodeId, dir: &Path, name: &str) -> Result<(), StartError> {
     let row = view.nodes.get(&node);
     if let Some(row) = row.filter(|row| row.name != name) {
@@ -49,9 +50,11 @@ fn is_own(view: &View, node: NodeId, dir: &Path, name: &str) -> Result<(), Start
 }
 
 impl Shared {
-    /// This node's replica of the metadata group, and the marker with the newest start that anything in
-    /// the directory tells of; refuses a data directory that is not this node's, that has lost a part,
-    /// or without which the cluster has gone on.
+    /// Returns the marker, updated to the newest generation found in the directory, and the id of
+    /// this node's metadata replica.
+    ///
+    /// Fails if the directory belongs to another node or is incomplete, or if the cluster has
+    /// continued without this node.
     pub(crate) async fn own_replica(
         &self,
         mut marker: Identity,
@@ -64,13 +67,13 @@ impl Shared {
         let store = self.deps.groups.store.clone();
         let known = match self.disk(move |_| store.check(&marker)).await {
             Err(Misplaced::Marker(error)) => return Err(error.into()),
-            // Its volume may be mounted late: nothing is written off.
+            // The volume may just be mounted late, so do not report the data as lost.
             Err(why) => return Err(StartError::LogLost { dir, why }),
             Ok(known) => known,
         };
         let given = hint.and_then(|hint| hint.view.meta_on(marker.node));
         let replica = match (self.stored_meta(given).await?, hint) {
-            // A group that began anew gave this node another replica, which may have nothing yet.
+            // After a repair, the view assigns this node a newer replica, which may still be empty.
             (Some(replica), _) => given.map_or(replica, |given| given.max(replica)),
             (None, Some(hint)) if hint.begun && known.is_none() => {
                 let dir = dir.join("log");
@@ -80,12 +83,12 @@ impl Shared {
                 path: hint::path(&dir),
             })?,
         };
-        // An older marker that was put back has not seen the last starts.
+        // A marker restored from a backup lacks the latest starts.
         marker.generation = marker.generation.max(known.unwrap_or_default());
         Ok((marker, replica))
     }
 
-    /// The node must not run on what is left here; the cluster is told.
+    /// Reports the missing disk to the cluster, and returns the error that stops the node.
     pub(crate) async fn lost(&self, marker: Identity, why: Misplaced) -> StartError {
         self.enter(marker);
         let lost = Command::MissDisk { node: marker.node };

@@ -1,4 +1,4 @@
-//! Tells the metadata that this run of the node has begun, until it knows.
+//! Registers this start of the node with the metadata group, retrying until it succeeds.
 
 use std::sync::Arc;
 
@@ -9,13 +9,16 @@ use crate::ProposeFailed;
 use crate::registration::{Registration, Word};
 use crate::shared::Shared;
 
-/// Proposes `NodeStarted` until it is applied here, or refused for good. `received`: others have said that
-/// they know no later start than the one before this, and this one is written down.
+/// Proposes `NodeStarted` until it is applied locally or permanently refused.
+///
+/// `heard` is true if other nodes have confirmed that they know no later start than the previous
+/// one, and the new generation is already on disk.
 pub(crate) async fn register(shared: Arc<Shared>, me: Identity, mut heard: bool) {
     let started = shared.started(me);
     let mut counted = heard;
     loop {
-        // Before it is proposed nobody can know of this start: whoever does has heard a copy of this node.
+        // No node can know this generation before it is proposed. If one does, it learned it from
+        // another copy of this node.
         if !heard {
             match shared.is_the_last(me.before()).await {
                 Ok(Word::Fine) => heard = true,
@@ -23,12 +26,13 @@ pub(crate) async fn register(shared: Arc<Shared>, me: Identity, mut heard: bool)
                 Ok(copied) => {
                     return shared.refuse(me, Registration::Copied(copied)).await;
                 }
-                // The node stops.
+                // The node is stopping.
                 Err(_) => return,
             }
         }
-        // A copy that nobody hears would else count itself up to its original, start by start, or pass for
-        // it at the first leader that it meets.
+        // Only store the new generation after verification, or as the leader. Otherwise an isolated
+        // copy could catch up with the original's generation by restarting, or be accepted by the
+        // first leader that it reaches.
         if !counted && (heard || shared.leads()) {
             let written = shared.count(me.before()).await;
             let written =
@@ -48,7 +52,7 @@ pub(crate) async fn register(shared: Arc<Shared>, me: Identity, mut heard: bool)
             Ok(Outcome::Done { .. } | Outcome::Added { .. }) => break,
             Err(error @ (ProposeFailed::NoLeader | ProposeFailed::Unknown)) => {
                 heard |= error == ProposeFailed::Unknown;
-                // Nodes may have moved while this one was away.
+                // Other nodes may have changed their addresses while this one was down.
                 shared.find_members().await;
             }
             Err(ProposeFailed::Stopped) => return,
@@ -72,7 +76,7 @@ pub(crate) async fn register(shared: Arc<Shared>, me: Identity, mut heard: bool)
 }
 
 impl Shared {
-    /// What this run says of itself.
+    /// Returns the command that registers this start.
     pub(crate) fn started(&self, me: Identity) -> Command {
         Command::NodeStarted {
             node: me.node,
@@ -83,7 +87,8 @@ impl Shared {
         }
     }
 
-    /// Ends this run. What was no start of the node does not count as one, so that the next is refused, too.
+    /// Fails the registration. For a copied directory, also restores the previous generation, so
+    /// that its next start is refused too.
     async fn refuse(&self, me: Identity, refused: Registration) {
         let copied = matches!(refused, Registration::Copied(_));
         if copied && let Err(error) = self.uncount(me.before()).await {
@@ -92,12 +97,12 @@ impl Shared {
         self.registration.send_replace(refused);
     }
 
-    /// What it means that the metadata refuses the start of a node that it knows.
+    /// Interprets a refusal of this start, which may reveal that the directory is a copy.
     fn judged(&self, me: Identity, refusal: Refusal) -> Registration {
         if let Refusal::OldGeneration { recorded, .. } = refusal {
             return Registration::Copied(Word::Later(recorded));
         }
-        // The same start is recorded, at another address.
+        // The same generation is already registered at another address.
         if refusal == (Refusal::NameTaken { node: me.node }) {
             let runs = self.deps.routes.node(me.node);
             let runs = runs.map(|target| target.address);

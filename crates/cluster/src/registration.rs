@@ -1,31 +1,31 @@
-//! How far a start of a node is in the metadata.
+//! The state of a node's registration with the metadata group.
 
 use fanfare_core::id::Generation;
 use fanfare_core::view::Refusal;
 
-/// How far this run of the node is in the metadata.
+/// The registration state of this start of the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Registration {
     Pending,
-    /// A view that holds this start was applied here.
+    /// This node has applied a view that records this start.
     Done,
     Refused(Refusal),
-    /// The directory is not the one that the node used last, as others say.
+    /// Other nodes report that the directory is not the one that this node last used.
     Copied(Word),
-    /// It was let in, and the cluster has gone on without it since.
+    /// The node was registered, but the cluster has since continued without it.
     Left(Refusal),
 }
 
-/// What the others say of this node; the last of these says most.
+/// What other nodes' responses reveal about this node's directory. Later variants take precedence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Word {
-    /// They do not answer, or are no members of this cluster.
+    /// No member of this cluster responded.
     Nothing,
     Fine,
-    /// It has run on after its directory was copied.
+    /// The node kept running after this directory was copied.
     RanOn,
-    /// It has started later than its directory knows.
+    /// The node has started with a later generation than the directory has.
     Later(Generation),
-    /// The node runs there.
+    /// The node is already running at this address.
     Runs(String),
 }

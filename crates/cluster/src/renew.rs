@@ -1,6 +1,9 @@
-//! Renews the data directory while its node runs: counts, durably, and tells the others how far. A copy that
-//! was made before cannot count after it, so the others know it from the real one whenever it is started: also
-//! while that is down, and under its address. Whoever crashes has told no more than its directory has.
+//! Renews the data directory while the node runs, by durably incrementing a counter and then
+//! reporting it to the other nodes.
+//!
+//! An earlier copy has a lower count, so the others can detect it whenever it starts, even at the
+//! original's address while that is down. The count is synced before it is reported, so a node that
+//! crashed is never mistaken for a copy.
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +18,7 @@ use crate::registration::Registration;
 use crate::renewals::Renewed;
 use crate::shared::Shared;
 
-/// Renews the directory of a node that was let in: at once, now and then, and when it is wanted.
+/// Once the node is registered, renews its directory immediately, then periodically and on request.
 pub(crate) async fn renew(shared: Arc<Shared>, me: Identity) {
     let mut registration = shared.registration.subscribe();
     let let_in = registration.wait_for(|run| *run == Registration::Done);
@@ -24,7 +27,7 @@ pub(crate) async fn renew(shared: Arc<Shared>, me: Identity) {
     }
     let renewals = &shared.renewals;
     loop {
-        // What is at its path now may be another node's.
+        // If the directory is gone, its path may now hold another node's data.
         if shared.deps.groups.store.log().store() != Store::Gone {
             let next = Renewed {
                 generation: me.generation,
@@ -46,8 +49,8 @@ pub(crate) async fn renew(shared: Arc<Shared>, me: Identity) {
     }
 }
 
-/// Learns from the others how far the nodes were that are not heard: who starts while one is down has missed
-/// what it told.
+/// Fetches the renewal counts of silent nodes from live ones. A node that starts while another is
+/// down has missed that node's heartbeats.
 pub(crate) async fn learn(shared: Arc<Shared>) {
     for round in 0.. {
         shared.deps.clock().sleep(shared.config.times.round).await;
@@ -56,7 +59,8 @@ pub(crate) async fn learn(shared: Arc<Shared>) {
 }
 
 impl Shared {
-    /// Asks one of the nodes that are heard, each time another one, of those that are not.
+    /// Asks one live node, a different one in each round, for the renewal counts of the silent
+    /// nodes.
     async fn ask_how_far(&self, round: usize) {
         let (Some(me), now) = (self.member(), self.deps.clock().now()) else {
             return;
@@ -83,7 +87,7 @@ impl Shared {
         join_all(asked).await;
     }
 
-    /// What the directory says, before this start renews it.
+    /// Reads the renewal count from the directory, before this start changes it.
     pub(crate) async fn renewed(&self) -> Option<Renewed> {
         let dir = self.deps.dir.clone();
         let read = move |disk: &dyn Disk| Ok::<_, io::Error>(Renewed::read(disk, &dir));

@@ -1,4 +1,5 @@
-//! How often a start of a node has renewed its data directory: counted there, and told to the others.
+//! Renewal counts, which record how often a node has renewed its data directory since it started.
+//! Each is stored in that directory and sent to the other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,48 +15,48 @@ use tokio::sync::Notify;
 use crate::hint::Turns;
 
 const MAGIC: &[u8; 8] = b"ffrenew1";
-/// Magic, generation, count, crc32c of both.
+/// The size of the file: magic, generation, count, and a CRC-32C of those.
 const SIZE: usize = 8 + 8 + 8 + 4;
 
-/// What the file says.
+/// The contents of the renewal file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Renewed {
-    /// The start that has counted.
+    /// The generation that the count belongs to.
     pub(crate) generation: Generation,
     pub(crate) count: u64,
 }
 
-/// How often this start has renewed its directory, who wants it done now, and how far the others are.
+/// The renewal counts of this node and the others, and the signals that drive renewal.
 #[derive(Debug, Default)]
 pub(crate) struct Renewals {
-    /// Durable already.
+    /// This node's count, which is already durable.
     pub(crate) count: AtomicU64,
-    /// The last start of each other node that has renewed its directory, and how often.
+    /// The latest generation in which each other node renewed its directory, and its count.
     others: Mutex<BTreeMap<NodeId, (Generation, u64)>>,
     pub(crate) wanted: Notify,
-    /// Says that the others should hear of it.
+    /// Signals that a new count should be sent to the other nodes.
     pub(crate) news: Notify,
     pub(crate) file: Turns,
 }
 
 impl Renewals {
-    /// What the others may be told.
+    /// Returns the durable count, which is safe to report.
     pub(crate) fn count(&self) -> u64 {
         self.count.load(Acquire)
     }
 
-    /// A copy of this node may be about: what it has is to be outdated at once.
+    /// Requests an immediate renewal, which makes any existing copy of the directory stale.
     pub(crate) fn want(&self) {
         self.wanted.notify_one();
     }
 
-    /// Waits until there is something to tell.
+    /// Waits until there is a new count to report.
     pub(crate) async fn news(&self) {
         self.news.notified().await;
     }
 
-    /// Notes how often a start of another node has renewed its directory. One that nobody has let in yet has
-    /// not: it may stand on a copy, and must not hide how far the real one was.
+    /// Records another node's count. A count of 0 is ignored: that process is not registered yet
+    /// and may run on a copy, so it must not replace the original's count.
     pub(crate) fn note(&self, node: NodeId, generation: Generation, count: u64) {
         if count > 0 {
             let mut others = self.others.lock();
@@ -64,29 +65,29 @@ impl Renewals {
         }
     }
 
-    /// How often a start of another node has renewed its directory, as far as it was heard.
+    /// Returns the last known count of another node in `generation`.
     pub(crate) fn of(&self, node: NodeId, generation: Generation) -> u64 {
         let known = self.others.lock().get(&node).copied();
         let known = known.filter(|(start, _)| *start == generation);
         known.map_or(0, |(_, count)| count)
     }
 
-    /// Forgets all nodes but these.
+    /// Forgets all nodes that are not in `nodes`.
     pub(crate) fn retain(&self, nodes: &BTreeSet<NodeId>) {
         self.others.lock().retain(|node, _| nodes.contains(node));
     }
 }
 
 impl Renewed {
-    /// Reads the file of `dir`; `None` if there is none that can be read. Then nothing is known, and nobody
-    /// is judged by it.
+    /// Reads the file in `dir`. Returns `None` if it is missing or unreadable, in which case the
+    /// count is not checked.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Option<Self> {
-        // One byte more shows a file that is too long.
+        // Read one extra byte to detect a file that is too long.
         let bytes = read_file(disk, &path(dir), SIZE as u64 + 1).ok()?;
         Self::decode(bytes.as_slice().try_into().ok()?)
     }
 
-    /// Of a start that has renewed nothing yet.
+    /// Returns the initial count for a new start.
     pub(crate) fn begin(start: Identity) -> Self {
         Self {
             generation: start.generation,
@@ -94,13 +95,13 @@ impl Renewed {
         }
     }
 
-    /// Durable when it returns.
+    /// Durably writes the file in `dir`.
     pub(crate) fn write(self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         replace_file(disk, dir, &path(dir), &self.encode())
     }
 
-    /// How often the start `generation` has renewed the directory; `None` if the file is of another one: then
-    /// it, or the marker beside it, was put back, and says nothing of the log.
+    /// Returns the count if it belongs to `generation`. Otherwise either this file or the marker
+    /// was restored from a backup, and the count proves nothing about the log.
     pub(crate) fn in_start(self, generation: Generation) -> Option<u64> {
         (self.generation == generation).then_some(self.count)
     }

@@ -1,6 +1,7 @@
-//! After the loss of a majority of the metadata group, when an operator accepts it: this node begins
-//! the group anew from its copy, and nodes that find themselves in a group that began anew follow.
-//! Those without which the cluster went on end.
+//! Repairs the metadata group after an operator accepts the loss of its majority.
+//!
+//! One node recreates the group from its own copy, and the other nodes detect this and join the new
+//! group. Nodes that the cluster has continued without exit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,33 +22,35 @@ use crate::registration::Registration;
 use crate::shared::{Member, Shared};
 use crate::{ClusterHandle, HintError, MetaMachine, Routes, StartError};
 
-/// Rounds without a leader after which others are asked whether the group began anew without us.
+/// After this many rounds without a leader, the node asks the others whether the group was
+/// recreated without it.
 const QUIET: u32 = 3;
 
-/// Why the metadata group did not begin anew. The copy is as it was.
+/// The reason why a repair of the metadata group failed. The old copy is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
     #[error("the metadata group is not running here")]
     NoGroup,
     #[error("the copy of this node cannot be used")]
     Copy(#[source] RebootstrapError),
-    /// Begun, and not started: start the node again.
+    /// The new group was created but did not start. Restart the node.
     #[error("the new group failed to start")]
     Start(#[source] fanfare_consensus::StartError),
-    /// Begun and started; the copy of the view is of before.
+    /// The new group is running, but the saved copy of the view is out of date.
     #[error("the copy of the cluster state could not be saved")]
     Hint(#[source] HintError),
 }
 
 impl ClusterHandle {
-    /// The newest view this node knows, applied or not: while there is no metadata leader a node may
-    /// know no more than a copy.
+    /// Returns the newest view that this node knows, applied or not. Without a metadata leader,
+    /// that may only be the saved copy.
     #[must_use]
     pub fn newest_view(&self) -> Arc<View> {
         self.shared().newest_view()
     }
 
-    /// Asks every node of the newest view what copies it has; those that answer, this one too.
+    /// Asks every node in the newest view which replicas it stores. The result has the nodes that
+    /// responded, including this one.
     pub async fn survey(&self) -> BTreeMap<NodeId, Vec<Copy>> {
         let shared = self.shared();
         let me = self.identity().node;
@@ -63,9 +66,10 @@ impl ClusterHandle {
         all
     }
 
-    /// Begins the metadata group anew on this node, from its copy; `lost` nodes are marked as having
-    /// lost their data. Call it only on an operator's word and after a survey. Returns the new view;
-    /// the group has a leader soon after.
+    /// Recreates the metadata group from this node's copy, and marks the `lost` nodes as having
+    /// lost their data. Returns the new view, and the group elects a leader soon after.
+    ///
+    /// Call this only at an operator's request, and after a survey.
     pub async fn repair_meta(&self, lost: BTreeSet<NodeId>) -> Result<Arc<View>, RepairError> {
         let shared = self.shared();
         let _one = shared.adoption.lock().await;
@@ -91,7 +95,7 @@ impl ClusterHandle {
 }
 
 impl Shared {
-    /// This node's copies of all groups, running or not.
+    /// Lists this node's stored replicas of all groups, whether or not they are running.
     pub(crate) async fn copies(&self) -> Result<Vec<Copy>, CallError> {
         let failed = |what: &dyn std::fmt::Display| CallError::Unreachable(what.to_string());
         let listed = self.stored_replicas().await;
@@ -128,8 +132,8 @@ impl Shared {
         Ok(listed.into_iter().map(copy).collect())
     }
 
-    /// The last of this node's replicas of the metadata group that has anything. `given`: the one that
-    /// it has by the last view that is known, whose directory may be gone.
+    /// Returns this node's newest metadata replica that has data. `given` is the replica that the
+    /// last known view assigns to this node, whose directory may be missing.
     pub(crate) async fn stored_meta(
         &self,
         given: Option<ReplicaId>,
@@ -158,12 +162,13 @@ impl Shared {
     async fn ask_copies(&self, node: NodeId) -> Result<Vec<Copy>, CallError> {
         let target = self.deps.routes.node(node).ok_or(CallError::NoAnswer)?;
         let envelope = self.envelope(node).ok_or(CallError::NoAnswer)?;
-        // Also for one whose heartbeats do not come: whoever answers is not lost, and may have the best copy.
+        // Ask even if its heartbeats are missing. A node that responds is not lost, and may have
+        // the best copy.
         let asked = self.dial(&target.address).copies(envelope);
         self.answer(asked).await
     }
 
-    /// Makes the first replica of the new group, and its view.
+    /// Creates the first replica of the new group, and returns it with its view.
     async fn begin_anew(
         &self,
         from: ReplicaId,
@@ -202,8 +207,8 @@ impl Shared {
         Box::pin(Group::start(config, &self.deps.groups, machine, commands)).await
     }
 
-    /// Removes this node's replicas of metadata groups that are over, once `replica` has what its
-    /// group has.
+    /// Removes this node's replicas of earlier metadata groups, once `replica` has a leader and has
+    /// applied the new group's state.
     pub(crate) async fn drop_older(self: Arc<Self>, replica: ReplicaId) {
         loop {
             let Some(group) = self.group().filter(|group| group.replica() == replica) else {
@@ -229,7 +234,7 @@ impl Shared {
         }
     }
 
-    /// The newest view of those that the other nodes have, if it is newer than what is known here.
+    /// Returns the newest view of any other node, if it is newer than this node's.
     async fn newer_view(&self, me: Member) -> Option<Arc<View>> {
         let known = self.newest_view().version;
         let targets = self.deps.routes.nodes().into_iter();
@@ -244,7 +249,8 @@ impl Shared {
         (newest.version > known && newest.cluster == me.cluster).then_some(newest)
     }
 
-    /// Says again that this run of the node is there, once the cluster has let it in.
+    /// Registers this start again, to clear a record of a missing disk. It does nothing until the
+    /// node is registered.
     async fn is_here(&self, identity: Identity) {
         if *self.registration.borrow() != Registration::Done {
             return;
@@ -259,10 +265,11 @@ impl Shared {
         }
     }
 
-    /// Ends this run of the node: the cluster has gone on without it.
+    /// Makes the node exit, because the cluster has continued without it.
     async fn give_way(&self, view: Arc<View>, refusal: Refusal) {
         tracing::error!(%refusal, version = view.version, "the cluster continued without this node");
-        // By it the next start is refused at once: others that were given up as well could let it in.
+        // Save the view so that the next start is refused immediately. Otherwise other abandoned
+        // nodes could accept it.
         if let Err(error) = self.write_hint(true, &view).await {
             tracing::warn!(%error, "the copy of the cluster state could not be saved");
         }
@@ -276,12 +283,12 @@ impl Shared {
         });
     }
 
-    /// Leaves the group that is over for the one that began anew.
+    /// Switches from the old metadata group to the recreated one.
     async fn move_on(&self, replica: ReplicaId, view: Arc<View>) {
         let _one = self.adoption.lock().await;
         tracing::warn!(%replica, version = view.version, "the metadata group restarted from a copy: following \
                                                           it");
-        // The hint first: a start after a crash finds the new replica by it.
+        // Write the hint first, so that a start after a crash finds the new replica.
         if let Err(error) = self.write_hint(false, &view).await {
             tracing::warn!(%error, "the copy of the cluster state could not be saved");
             return;
@@ -298,19 +305,19 @@ impl Shared {
     }
 }
 
-/// Why the cluster goes on without the node, if it does by this view. That is never taken back.
+/// Returns the reason why the view excludes `node`, if it does. Exclusion is permanent.
 pub(crate) fn left_out(view: &View, node: NodeId) -> Option<Refusal> {
     match view.nodes.get(&node) {
         Some(_) if view.missed.contains(&node) => None,
         Some(row) if row.state == NodeState::Gone => Some(Refusal::NodeGone { node }),
         Some(row) if row.store != StoreState::ReadWrite => Some(Refusal::DataLoss { node }),
-        // Its id was given, and what became of it is forgotten.
+        // The id was assigned once, and its row has since been dropped.
         None if node.0 < view.next_node => Some(Refusal::UnknownNode { node }),
         Some(_) | None => None,
     }
 }
 
-/// Looks out for a metadata group that began anew or went on without this node, until it is
+/// Watches for a metadata group that was recreated or has continued without this node, until it is
 /// cancelled.
 pub(crate) async fn follow(shared: Arc<Shared>, identity: Identity) {
     let (mut quiet, mut last) = (0, 0);
@@ -321,17 +328,18 @@ pub(crate) async fn follow(shared: Arc<Shared>, identity: Identity) {
         };
         let known = shared.newest_view();
         if left_out(&known, me.node).is_some() {
-            // It was told, and ends.
+            // The node already knows, and is exiting.
             continue;
         }
-        // Somebody started under this node's name, on an empty disk: this is the real one.
+        // Another process started with this node's name on an empty disk, but this is the real
+        // node.
         if known.missed.contains(&me.node) {
             shared.is_here(identity).await;
         }
         let own = known.version;
         let told = shared.heartbeats.lock().values().map(|one| one.view).max();
         let newest = told.unwrap_or(0);
-        // A replica that nobody replicates to any more may take itself for one that is led.
+        // A replica that no longer receives the log may still believe that it has a leader.
         let stands = newest > own && own == last;
         last = own;
         let led = group.role().borrow().leader.is_some();

@@ -1,5 +1,7 @@
-//! Where replicas and nodes are reached: from the view, and before there is one from a hint and
-//! from what seeds say. Finding the wrong node is harmless, since it refuses what is not for it.
+//! Maps replicas and nodes to addresses.
+//!
+//! The addresses come from the view or, before there is one, from the hint and the seeds. A stale
+//! address is harmless, because a node rejects requests meant for another.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,19 +10,19 @@ use fanfare_core::id::{ClusterId, Generation, NodeId, ReplicaId};
 use fanfare_core::view::{Node, ShardRow, View};
 use parking_lot::RwLock;
 
-/// A node as one calls it.
+/// The identity and address of a node to call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     pub cluster: ClusterId,
     pub node: NodeId,
-    /// Of the last start that is known here; a newer one may answer.
+    /// The last generation known here. A newer one may respond.
     pub generation: Generation,
-    /// `HOST:PORT` of its peer listener.
+    /// The `HOST:PORT` of its peer listener.
     pub address: String,
 }
 
 impl Target {
-    /// A node as a view has it.
+    /// Creates the target for a node in `view`.
     pub(crate) fn of(view: &View, node: &Node) -> Self {
         Self {
             cluster: view.cluster,
@@ -31,7 +33,7 @@ impl Target {
     }
 }
 
-/// The address book of a node. A clone is the same book.
+/// A node's address book. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct Routes {
     book: Arc<RwLock<Book>>,
@@ -41,40 +43,40 @@ pub struct Routes {
 struct Book {
     version: u64,
     targets: BTreeMap<NodeId, Target>,
-    /// Heard from seeds: a start later than the view's wins over it.
+    /// The addresses that seeds reported. One overrides the view's if its generation is later.
     heard: BTreeMap<NodeId, Target>,
     replicas: BTreeMap<ReplicaId, NodeId>,
 }
 
 impl Routes {
-    /// An empty book.
+    /// Creates an empty address book.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The node that holds a replica of any group. `None` if it is not known or gone.
+    /// Returns the node that hosts a replica of any group, or `None` if it is unknown or removed.
     #[must_use]
     pub fn replica(&self, replica: ReplicaId) -> Option<Target> {
         let book = self.book.read();
         book.target(*book.replicas.get(&replica)?)
     }
 
-    /// The node. `None` if it is not known or gone.
+    /// Returns a node's target, or `None` if it is unknown or removed.
     #[must_use]
     pub fn node(&self, node: NodeId) -> Option<Target> {
         self.book.read().target(node)
     }
 
-    /// All nodes that can be called, by id.
+    /// Returns all known nodes, ordered by id.
     pub(crate) fn nodes(&self) -> Vec<Target> {
         let book = self.book.read();
         let nodes = book.targets.keys();
         nodes.filter_map(|node| book.target(*node)).collect()
     }
 
-    /// Takes over what a view says, unless a newer one was seen: a node that replays its log
-    /// passes through old ones.
+    /// Updates the addresses from `view`, unless a newer view was already seen. A node passes
+    /// through old views while it replays its log.
     pub(crate) fn update(&self, view: &View) {
         let mut book = self.book.write();
         if view.version < book.version || !view.is_bootstrapped() {
@@ -90,7 +92,7 @@ impl Routes {
         heard.retain(|node, _| targets.contains_key(node));
     }
 
-    /// Takes over where a known node says it is.
+    /// Records the address of a known node, if it is from a later generation.
     pub(crate) fn heard(&self, target: Target) {
         let mut book = self.book.write();
         let known = book.target(target.node);

@@ -1,4 +1,4 @@
-//! The answers to other nodes' calls.
+//! The server side of the membership RPCs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::error::chain;
 use crate::shared::Shared;
 use crate::{Cluster, moves};
 
-/// It does not know yet who it is.
+/// Returns the error for a request that arrives before the node knows its identity.
 fn starts() -> CallError {
     CallError::Unreachable("the node is starting".to_owned())
 }
@@ -28,10 +28,11 @@ impl Members for Cluster {
     fn identify(&self, name: String) -> BoxFuture<'static, Result<NodeInfo, CallError>> {
         let shared = &self.shared;
         let info = shared.info(&name);
-        // Another process has this node's name: it may stand on a copy of its directory.
+        // Another process uses this node's name, and may be running on a copy of its directory.
         if name == shared.config.name {
             shared.renewals.want();
-            // A node that starts may be asking itself, and would not know itself by no answer.
+            // A starting node may be querying itself, and could not recognise itself from an error
+            // response.
             if info.is_some() {
                 shared.namesakes.asked(shared.deps.clock().now());
             }
@@ -62,7 +63,8 @@ impl Members for Cluster {
             let own_loss = given_up || command == Command::MissDisk { node };
             let known = shared.check(&envelope, own_loss);
             known.map_err(|_| ProposeError::NotForMe)?;
-            // Older binaries give their disk up for good when they find it empty. That is an operator's word.
+            // Older releases declare their data permanently lost when they find an empty disk. Only
+            // an operator may decide that, so ignore the command.
             if given_up && envelope.generation == Generation(0) {
                 let version = shared.views.borrow().version;
                 return Ok(Outcome::Done { version });
@@ -104,7 +106,8 @@ impl Members for Cluster {
 }
 
 impl Shared {
-    /// `lost`: whether a node that has lost its data may call.
+    /// Verifies that a request is addressed to this node and is not from an old generation. If
+    /// `lost` is true, a node that has lost its data may call too.
     fn check(&self, envelope: &Envelope, lost: bool) -> Result<(), CallError> {
         let me = self.member();
         let mine = me.is_some_and(|me| me.cluster == envelope.cluster && me.node == envelope.to);
@@ -146,7 +149,7 @@ impl Shared {
         })
     }
 
-    /// What this node says of itself while it is no member.
+    /// Returns the info that this node reports while it is not a member.
     pub(crate) fn empty_info(&self) -> NodeInfo {
         NodeInfo {
             name: self.config.name.clone(),
@@ -158,7 +161,8 @@ impl Shared {
         }
     }
 
-    /// Becomes a member: the hint first, since the marker is what makes it true.
+    /// Makes this node a member. It writes the hint first, because writing the marker commits the
+    /// adoption.
     pub(crate) async fn adopt(&self, adopt: Adopt) -> Result<(), AdoptError> {
         let _one = self.adoption.lock().await;
         let stage = *self.stage.borrow();
@@ -203,7 +207,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Proposes if this node leads the metadata group.
+    /// Proposes `command` if this node leads the metadata group.
     pub(crate) async fn propose_here(
         &self,
         command: Command,
@@ -218,12 +222,14 @@ impl Shared {
                 leader: self.leader_node(role.leader),
             });
         }
-        // In the log it would stop those that cannot read it. The level only rises.
+        // A command above the cluster's level would stop the nodes that cannot decode it. Checking
+        // here is safe, because the level only rises.
         let (needs, level) = (command.level(), self.views.borrow().level);
         if needs > level.max(1) {
             return Ok(Outcome::Refused(Refusal::LevelBelow { needs, level }));
         }
-        // The log's own guard takes the successor of a lost replica for one that votes already.
+        // The state machine's own check counts the replacement of a lost replica as a voter too
+        // early.
         if let Command::RemoveNode { node } = command {
             let view = Arc::clone(&self.views.borrow());
             if view.may_come_back(node)
@@ -254,9 +260,12 @@ impl Shared {
         }
     }
 
-    /// Waits until no shard moves, and none can: rows of the first level do not keep the replicas that
-    /// leave, and from the next one on whoever is in no row is deleted, though it may vote. An error: a
-    /// shard that still moves.
+    /// Waits until no shard is moving, and returns a guard that prevents new moves. On timeout,
+    /// returns a shard that is still moving.
+    ///
+    /// At the first feature level, rows do not list leaving replicas. From the next level on, an
+    /// unlisted replica is deleted even if it is still a voter, so the level must not rise during a
+    /// move.
     async fn settled(&self, within: Duration) -> Result<MutexGuard<'_, ()>, ShardId> {
         let clock = self.deps.clock();
         let deadline = clock.now().saturating_add(within / 2);
@@ -274,7 +283,7 @@ impl Shared {
         }
     }
 
-    /// The node of the replica that leads.
+    /// Returns the node that hosts the `leader` replica.
     pub(crate) fn leader_node(&self, leader: Option<ReplicaId>) -> Option<NodeId> {
         self.deps.routes.replica(leader?).map(|target| target.node)
     }

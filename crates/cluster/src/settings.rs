@@ -1,4 +1,4 @@
-//! What a node's membership is told at its start, and what it takes from the node around it.
+//! The configuration and dependencies of a node's membership.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,42 +17,43 @@ use tokio_util::sync::CancellationToken;
 
 use crate::Routes;
 
-/// Who may come into the cluster by this node.
+/// Whether new nodes may join the cluster through this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// Whoever reaches its peer listener and is reached at its own.
+    /// Any node may join that can reach this node's peer listener and is reachable at its own.
     Open,
-    /// Nobody by himself.
+    /// No node may join by itself.
     Closed,
 }
 
-/// Who the node is by its configuration.
+/// A node's membership configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Name of the cluster; empty: any.
+    /// The name of the cluster. An empty name matches any cluster.
     pub cluster: String,
-    /// Unique in the cluster.
+    /// The name of the node, which is unique in the cluster.
     pub name: String,
     pub addresses: Addresses,
-    /// Peer addresses of the nodes of the bootstrap, this one among them or not. None: a cluster
-    /// of this node alone.
+    /// The peer addresses of the founding nodes, which may include this one. If this is empty, the
+    /// node forms a cluster by itself.
     pub seeds: Vec<String>,
-    /// Highest feature level this binary understands.
+    /// The highest feature level that this binary supports.
     pub level: u32,
-    /// Of its binary, for people.
+    /// The version of the binary, as shown to operators.
     pub version: String,
-    /// Largest payload, in bytes; of a new cluster.
+    /// The maximum payload size in bytes for a new cluster.
     pub payload_limit: u64,
-    /// Bytes of history this node may hold over all its replicas; 0: it does not say.
+    /// The bytes of history that this node may hold across all its replicas. If this is 0, it
+    /// reports no budget.
     pub history_budget: u64,
     pub admission: Admission,
-    /// Times of the metadata group; its replica id is filled in once it is known.
+    /// The timeouts of the metadata group. The replica id is filled in once it is known.
     pub group: GroupConfig,
     pub times: Times,
 }
 
 impl Config {
-    /// A production node's configuration.
+    /// Returns the production defaults.
     #[must_use]
     pub fn new(name: String, addresses: Addresses, seeds: Vec<String>, level: u32) -> Self {
         Self {
@@ -71,30 +72,31 @@ impl Config {
     }
 }
 
-/// Times of membership, all on the monotonic clock.
+/// The intervals and timeouts of membership, all on the monotonic clock.
 #[derive(Clone, Copy, Debug)]
 pub struct Times {
-    /// Between two heartbeats to a node.
+    /// The interval between heartbeats to each node.
     pub heartbeat: Duration,
-    /// Silence after which a node is suspected. Suspicion is told, and decides nothing.
+    /// A node that is silent for this long is suspected. That is reported, but moves no replicas.
     pub suspect: Duration,
-    /// Silence after which a node is away: its replicas should be made anew elsewhere.
+    /// A node that is silent for this long is considered down, and its replicas should be rebuilt
+    /// elsewhere.
     pub away: Duration,
-    /// How long a node must have led the metadata group before it has the replicas of silent nodes
-    /// made anew. What operators ask for does not wait.
+    /// How long a node must have led the metadata group before it rebuilds the replicas of silent
+    /// nodes. Operator requests do not wait for this.
     pub calm: Duration,
-    /// Between two rounds of questions to seeds, and two rounds of the controller.
+    /// The interval between queries to the seeds, and between controller rounds.
     pub round: Duration,
-    /// How long one call to another node may take.
+    /// The timeout for one request to another node.
     pub call: Duration,
-    /// Before a proposal is sent again to whoever may lead now.
+    /// The delay before a proposal is retried at the current leader.
     pub retry: Duration,
-    /// How long a proposal may take, unless it is said.
+    /// The default timeout for a proposal.
     pub propose: Duration,
-    /// Between two times that a running node renews its data directory: a copy that is older is known from
-    /// it.
+    /// The interval at which a running node renews its data directory. A copy that predates the
+    /// last renewal is detected as stale.
     pub renew: Duration,
-    /// How long `init` waits for the nodes it has adopted to elect a leader.
+    /// How long `init` waits for the adopted nodes to elect a leader.
     pub init: Duration,
 }
 
@@ -115,7 +117,7 @@ impl Default for Times {
     }
 }
 
-/// What membership takes from the node around it.
+/// The dependencies that the node provides to its membership.
 #[derive(Clone)]
 pub struct Deps {
     /// The node's store, server, wire, clock and task tracker.
@@ -124,26 +126,28 @@ pub struct Deps {
     /// The data directory, which holds the marker.
     pub dir: PathBuf,
     pub dial: Arc<dyn Dial>,
-    /// Stored form of commands.
+    /// The codec for commands.
     pub commands: Arc<dyn Codec<Command>>,
-    /// Stored form of views.
+    /// The codec for views.
     pub views: Arc<dyn Codec<View>>,
     pub rng: Arc<dyn Rng>,
-    /// The same that the wire looks replicas up in.
+    /// The address book, which the Raft transport also uses.
     pub routes: Routes,
-    /// How the shard replicas of this node are.
+    /// The status of this node's shard replicas.
     pub replicas: watch::Receiver<Vec<ReplicaStatus>>,
-    /// What this node serves; `None` while clients should not be sent to it.
+    /// The shards that this node can serve, or `None` while clients should not be sent to it.
     pub reach: watch::Receiver<Option<Reach>>,
-    /// How long what comes to this node waits for its process to run, on average; `None`: it has never stood still.
+    /// The average delay that process pauses add to a request, or `None` if there has been no
+    /// pause.
     pub standstill: watch::Receiver<Option<Duration>>,
-    /// A number that nodes have in common which let in the same clients; 0: it is not told.
+    /// Returns a hash of the client authentication settings, or 0 if it is not reported.
     pub access: Arc<dyn Fn() -> u32 + Send + Sync>,
-    /// The shard replicas that run on this node, for a judgement over a group that lost its majority.
+    /// The shard replicas that run on this node, which are used to assess a group that has lost its
+    /// majority.
     pub copies: watch::Receiver<Vec<Copy>>,
-    /// Told where a change of members is; for tests, which stop it there.
+    /// The hooks with which tests pause a membership change.
     pub barriers: Barriers,
-    /// Ends all tasks of membership.
+    /// Stops all membership tasks.
     pub stop: CancellationToken,
 }
 

@@ -1,4 +1,5 @@
-//! What the tasks and calls of membership share, and what they do to the data directory.
+//! The state that the membership tasks and request handlers share, and their operations on the data
+//! directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
@@ -18,10 +19,10 @@ use crate::registration::Registration;
 use crate::renewals::{Renewals, Renewed};
 use crate::{Config, Deps, Detector, HintError, MetaMachine, StartError};
 
-/// What the last call to each address came to, if it was not answered.
+/// The error of the last request to each address that did not respond.
 pub(crate) type Missed = BTreeMap<String, String>;
 
-/// Tells `now`, if it is not what was told last: true then.
+/// Publishes `now`, but only notifies receivers if the value changed. Returns true if it did.
 pub(crate) fn tell<T: PartialEq>(sender: &watch::Sender<T>, now: T) -> bool {
     sender.send_if_modified(|known| {
         let is_news = *known != now;
@@ -30,53 +31,53 @@ pub(crate) fn tell<T: PartialEq>(sender: &watch::Sender<T>, now: T) -> bool {
     })
 }
 
-/// What the tasks and calls of membership share.
+/// The state that the membership tasks and request handlers share.
 pub(crate) struct Shared {
     pub(crate) config: Config,
     pub(crate) deps: Deps,
-    /// `None` until the marker was looked for.
+    /// The membership stage, which is `None` until the marker has been looked for.
     pub(crate) stage: watch::Sender<Option<Stage>>,
     pub(crate) views: watch::Sender<Arc<View>>,
-    /// What this node, as the metadata leader, wants of a shard's leader.
+    /// The transfer that this node requests as the metadata leader.
     pub(crate) hand_over: watch::Sender<Option<HandOver>>,
-    /// The same, of whichever node wanted something last.
+    /// The latest transfer that any node has requested.
     pub(crate) asked: watch::Sender<Option<HandOver>>,
-    /// Nodes whose disks are much slower than most.
+    /// The nodes whose disks are much slower than most.
     pub(crate) slow: watch::Sender<BTreeSet<NodeId>>,
     pub(crate) group: watch::Sender<Option<Group<MetaMachine>>>,
     pub(crate) registration: watch::Sender<Registration>,
-    /// One init, or one adoption, at a time.
+    /// Allows one `init` at a time. The next field does the same for adoptions.
     pub(crate) init: tokio::sync::Mutex<()>,
     pub(crate) adoption: tokio::sync::Mutex<()>,
-    /// Held while shards are placed, or the level rises.
+    /// Held while shards are placed or the feature level is raised.
     pub(crate) placing: tokio::sync::Mutex<()>,
     pub(crate) started: AtomicBool,
     hint: Mutex<Option<Hint>>,
-    /// Held while the copy of a view is written: two would write the same temporary file.
+    /// Held while the hint is written, because concurrent writes would use the same temporary file.
     hint_file: Turns,
     pub(crate) detector: Mutex<Detector>,
     /// The last heartbeat of each node.
     pub(crate) heartbeats: Mutex<BTreeMap<NodeId, Heartbeat>>,
     pub(crate) view_hash: Mutex<CachedHash>,
-    /// Nodes whose addresses lead to another cluster.
+    /// The nodes whose addresses lead to another cluster.
     pub(crate) astray: Mutex<BTreeSet<NodeId>>,
-    /// Addresses that have not answered the last call.
+    /// The addresses that did not respond to the last request.
     pub(crate) missed: Mutex<Missed>,
-    /// Who is at this node's address instead of it, while that is so as far as it knows.
+    /// A warning for as long as this node cannot reach itself at its advertised address.
     pub(crate) not_met: watch::Sender<Option<String>>,
-    /// What is to be said of seeds that belong to another cluster.
+    /// A warning about seeds that belong to another cluster.
     pub(crate) strangers: watch::Sender<Option<String>>,
-    /// Why members have not let this node in that they were asked to.
+    /// The reason why the cluster has not admitted this node yet.
     pub(crate) put_off: watch::Sender<Option<String>>,
-    /// How far the wall clocks of others are ahead of this one's, in ms.
+    /// How many milliseconds each other node's wall clock is ahead of this one's.
     pub(crate) ahead: Mutex<BTreeMap<NodeId, i64>>,
-    /// True while nobody who was asked knows of a cluster.
+    /// True while no seed that responds belongs to a cluster.
     pub(crate) no_cluster: watch::Sender<bool>,
-    /// Bytes of history that this node may hold at present.
+    /// The bytes of history that this node may currently hold.
     pub(crate) history_budget: watch::Sender<u64>,
     pub(crate) renewals: Renewals,
     pub(crate) namesakes: Namesakes,
-    /// What the data directory told of its renewals when this run began.
+    /// The renewal count that the data directory had at startup.
     pub(crate) renewed: OnceLock<Option<Renewed>>,
 }
 
@@ -124,13 +125,13 @@ impl Shared {
         }
     }
 
-    /// Runs a task of membership until it ends or the node stops.
+    /// Spawns a membership task, which is cancelled when the node stops.
     pub(crate) fn run(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
         let task = self.deps.stop.clone().run_until_cancelled_owned(task);
         self.deps.groups.tasks.spawn(task);
     }
 
-    /// Who this node is, once it is a member.
+    /// Returns this node's identity, once it is a member.
     pub(crate) fn member(&self) -> Option<Member> {
         match *self.stage.borrow() {
             Some(Stage::Member {
@@ -156,12 +157,12 @@ impl Shared {
         }));
     }
 
-    /// The running replica of the metadata group.
+    /// Returns the running replica of the metadata group.
     pub(crate) fn group(&self) -> Option<Group<MetaMachine>> {
         self.group.borrow().clone()
     }
 
-    /// The newest view: the applied one, or the hint while that is newer.
+    /// Returns the applied view, or the hint if that is newer.
     pub(crate) fn newest_view(&self) -> Arc<View> {
         let applied = Arc::clone(&self.views.borrow());
         match &*self.hint.lock() {
@@ -198,7 +199,7 @@ impl Shared {
         Ok(hint)
     }
 
-    /// `begun`: this node's replica of the metadata group has a log.
+    /// Saves `view` as the hint. `begun` is true if this node's metadata replica has a log.
     pub(crate) async fn write_hint(&self, begun: bool, view: &View) -> Result<(), HintError> {
         let view = view.clone();
         let hint = Hint { begun, view };
@@ -212,7 +213,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Refuses to start a binary below the level of the cluster, before it touches a group.
+    /// Fails if the cluster's feature level is too high for this binary. Call this before starting
+    /// any group.
     pub(crate) fn knows(&self, hint: Option<&Hint>) -> Result<(), StartError> {
         let (level, known) = (hint.map_or(0, |hint| hint.view.level), self.config.level);
         if level > known {
@@ -228,7 +230,7 @@ impl Shared {
         Ok(listed.await?)
     }
 
-    /// Refuses to take a directory for a new one that has lost its marker alone.
+    /// Fails if a directory without a marker has data, so that it is not mistaken for a new one.
     pub(crate) async fn is_unused(&self) -> Result<(), StartError> {
         let (store, path) = (self.deps.groups.store.clone(), self.deps.dir.clone());
         let found = self.disk(move |_| {
@@ -256,13 +258,13 @@ impl Shared {
         Err(StartError::MarkerLost { dir, put_back })
     }
 
-    /// Adds one to the generation, in the store first. Durable when it returns.
+    /// Durably increments the generation, first in the store's markers and then in the node's.
     pub(crate) async fn count(&self, marker: Identity) -> Result<Identity, IdentityError> {
         let (store, dir) = (self.deps.groups.store.clone(), self.deps.dir.clone());
         self.disk(move |disk| {
             store.sign(&marker.next())?;
             let started = marker.next_generation(disk, &dir)?;
-            // From now on a copy can be told. Without it the node runs as well.
+            // This makes copies detectable from now on, but the node can run without it.
             if let Err(error) = Renewed::begin(started).write(disk, &dir) {
                 tracing::debug!(%error, "the data directory was not renewed");
             }
@@ -271,7 +273,8 @@ impl Shared {
         .await
     }
 
-    /// Takes a start back that was no start of the node: a copy must not count itself up to its original.
+    /// Restores the previous generation after a refused start, so that a copy cannot catch up with
+    /// the original by restarting.
     pub(crate) async fn uncount(&self, marker: Identity) -> Result<(), IdentityError> {
         let (store, dir) = (self.deps.groups.store.clone(), self.deps.dir.clone());
         self.disk(move |disk| {
@@ -282,7 +285,7 @@ impl Shared {
     }
 }
 
-/// Who this node is in its cluster.
+/// This node's identity in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) cluster: ClusterId,

@@ -1,5 +1,5 @@
-//! Whether the seeds of a member belong to another cluster: somebody has made one of this node, perhaps by mistake,
-//! and waits for it to turn up in theirs.
+//! Warns if a member's seeds belong to another cluster. This happens when an operator mistakenly
+//! creates a new cluster on a node that should have joined theirs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use fanfare_rpc::members::{NodeInfo, Stage};
 
 use crate::shared::{Shared, tell};
 
-/// Between two looks.
+/// The interval between checks.
 const SELDOM: Duration = Duration::from_secs(60);
 
-/// Looks as long as the node runs, and says so in the log.
+/// Checks the seeds for as long as the node runs, and logs a warning when the result changes.
 pub(crate) async fn look(shared: Arc<Shared>) {
     let mut stage = shared.stage.subscribe();
     let is_member = |stage: &Option<Stage>| matches!(stage, Some(Stage::Member { .. }));
@@ -31,7 +31,7 @@ pub(crate) async fn look(shared: Arc<Shared>) {
 }
 
 impl Shared {
-    /// What is to be said of the seeds that are members of another cluster, if there are any.
+    /// Returns a warning about the seeds that are members of another cluster, if there are any.
     async fn seeds_apart_from(&self, own: ClusterId) -> Option<String> {
         let mut apart = Vec::new();
         for seed in &self.config.seeds {

@@ -1,4 +1,4 @@
-//! Stories of a cluster's nodes, with real groups in one process.
+//! Tests of cluster membership, with real Raft groups in one process.
 
 mod begin;
 mod change;

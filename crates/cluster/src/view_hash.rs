@@ -12,7 +12,7 @@ use crate::shared::{CachedHash, Shared};
 const STABLE: Duration = Duration::from_secs(2);
 
 impl Shared {
-    /// The hash of the applied view; `None` if that has just changed.
+    /// Returns the hash of the applied view, or `None` if the view has just changed.
     pub(crate) fn view_hash(&self) -> Option<ViewHash> {
         let (now, view) = (self.deps.clock().now(), self.views.borrow().clone());
         let version = view.version;
@@ -30,7 +30,8 @@ impl Shared {
         Some(ViewHash { version, crc })
     }
 
-    /// A remark about the nodes whose view differs from this one's. Another release may encode it differently.
+    /// Returns a warning about the nodes whose view differs from this one's. Nodes of other
+    /// releases are skipped, because they may encode it differently.
     pub(crate) fn differing_views(&self) -> Option<String> {
         let own = self.view_hash()?;
         let differs = |other: ViewHash| other.version == own.version && other.crc != own.crc;

@@ -1,6 +1,8 @@
-//! How far other replicas have acknowledged this one's log while it leads, and who of them has less
-//! than that by now: a disk that forgot what it had promised. Nothing of it reaches
-//! openraft, for which a log that goes back is a broken invariant of the leader's own.
+//! Tracks how much of a leader's log each follower has acknowledged, to detect a follower whose
+//! disk has lost acknowledged entries.
+//!
+//! Such a follower's responses are hidden from openraft, which treats a log that goes backwards as
+//! a broken invariant of the leader itself.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,21 +10,21 @@ use std::sync::Arc;
 use fanfare_core::id::ReplicaId;
 use parking_lot::Mutex;
 
-/// What is known of the others. A clone is the same. Of earlier terms only who went back is kept, so
-/// that it stays small.
+/// The acknowledged index of each follower. Clones share the same state. To bound its size, entries
+/// from earlier terms are only kept for followers that lost data.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Acked(Arc<Mutex<BTreeMap<ReplicaId, Known>>>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Known {
     term: u64,
-    /// Highest index it acknowledged in `term`.
+    /// The highest index that the follower acknowledged in `term`.
     index: u64,
     went_back: bool,
 }
 
 impl Acked {
-    /// In the leadership of `term` the replica says that it has the log up to `index`.
+    /// Records that `replica` acknowledged the log up to `index` to the leader of `term`.
     pub(crate) fn stored(&self, replica: ReplicaId, term: u64, index: u64) {
         let mut all = self.0.lock();
         if all.values().any(|known| known.term < term) {
@@ -32,13 +34,13 @@ impl Acked {
         match known.term.cmp(&term) {
             std::cmp::Ordering::Less => (known.term, known.index) = (term, index),
             std::cmp::Ordering::Equal => known.index = known.index.max(index),
-            // From a stream of an earlier leadership.
+            // This is a late response from an earlier term.
             std::cmp::Ordering::Greater => {}
         }
     }
 
-    /// In the leadership of `term` the replica says that its log has not the leader's entry at `index`.
-    /// True if it had acknowledged it in this leadership: it is noted as one that went back.
+    /// Records that `replica` told the leader of `term` that it lacks the entry at `index`. If it
+    /// had acknowledged that entry in the same term, marks it as having lost data and returns true.
     pub(crate) fn lacks(&self, replica: ReplicaId, term: u64, index: u64) -> bool {
         let mut all = self.0.lock();
         let Some(known) = all.get_mut(&replica) else {
@@ -56,7 +58,7 @@ impl Acked {
         went_back
     }
 
-    /// Who went back since this replica started.
+    /// Returns the followers that have lost acknowledged entries since this replica started.
     pub(crate) fn went_back(&self) -> Vec<ReplicaId> {
         let all = self.0.lock();
         let gone = all.iter().filter(|(_, known)| known.went_back);

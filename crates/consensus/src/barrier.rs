@@ -1,5 +1,5 @@
-//! Named points of a change of members, where a test may stop a node or look at it, and a way for tests to
-//! spoil the state of a replica. Nothing decides anything by them.
+//! Test hooks: named points in a membership change at which a test can stop or inspect a node, and
+//! a way to corrupt a replica's state. No product logic depends on them.
 
 use std::fmt;
 use std::future::Future;
@@ -9,36 +9,37 @@ use std::sync::Arc;
 use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::shard::Shard;
 
-/// Where a change is: the step that its name says is done, the next one is not begun. In the order of a move.
+/// A point between two steps of a membership change, listed in the order of a replica move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Barrier {
-    /// The metadata leader has planned a placement and not proposed it.
+    /// The metadata leader has planned a placement but has not proposed it yet.
     Planned,
     /// The placement is in the view.
     Placed,
-    /// The new replica runs on its node, empty.
+    /// The new replica is running on its node, and is still empty.
     ReplicaStarted,
     /// The shard's leader is about to add the new replica to the group.
     LearnerChosen,
-    /// The new replica learns.
+    /// The new replica has been added as a learner.
     LearnerAdded,
-    /// The new replica is near enough to vote.
+    /// The new replica has caught up enough to become a voter.
     CaughtUp,
-    /// The joint change is committed, the old replica out of the group.
+    /// The joint change is committed, and the old replica has left the group.
     VotersChanged,
-    /// The shard's leader is about to give the leadership away, since its replica leaves.
+    /// The shard's leader is about to transfer leadership, because its own replica is leaving.
     HandingOver,
-    /// The leader has seen a committed group without the old replica and not told the metadata.
+    /// The leader has seen the old replica's removal commit, but has not reported it to the
+    /// metadata group yet.
     OldRemoved,
-    /// The view has let the old replica go.
+    /// The old replica has been removed from the view.
     ViewRecorded,
-    /// The old replica has stopped; its files are there.
+    /// The old replica has stopped, but its files still exist.
     Stopped,
-    /// The files of the old replica are gone.
+    /// The old replica's files have been deleted.
     FilesDeleted,
     /// The metadata group is about to change its voters.
     MetaVoters,
-    /// A departing node holds nothing any more and is about to be removed.
+    /// A departing node has no replicas left and is about to be removed.
     Emptied,
 }
 
@@ -47,7 +48,7 @@ type Hook =
 
 type Spoiler = dyn Fn(ShardId, ReplicaId, &mut Shard) + Send + Sync;
 
-/// What is called at each barrier and waited for; nothing by default. A clone calls the same.
+/// The hooks that a test has installed. There are none by default, and clones share them.
 #[derive(Clone, Default)]
 pub struct Barriers {
     hook: Option<Arc<Hook>>,
@@ -55,7 +56,8 @@ pub struct Barriers {
 }
 
 impl Barriers {
-    /// Has `hook` called at each barrier, with the shard it is about (`None`: the metadata group).
+    /// Calls and awaits `hook` at each barrier. Its second argument is the shard, or `None` for the
+    /// metadata group.
     pub fn new<F>(hook: impl Fn(Barrier, Option<ShardId>) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
@@ -68,8 +70,8 @@ impl Barriers {
         }
     }
 
-    /// Has `spoiler` called after each entry that a replica has applied, with its state, which it may
-    /// change as a bad memory or a bug would.
+    /// Calls `spoiler` after each entry that a replica applies. It may change the replica's state,
+    /// to simulate faulty memory or a bug.
     #[must_use]
     pub fn spoiling(
         self,
@@ -81,14 +83,14 @@ impl Barriers {
         }
     }
 
-    /// A replica has applied an entry.
+    /// Runs the corruption hook, if any, after a replica has applied an entry.
     pub fn applied(&self, shard: ShardId, replica: ReplicaId, state: &mut Shard) {
         if let Some(spoiler) = &self.spoiler {
             spoiler(shard, replica, state);
         }
     }
 
-    /// Says that a change is here, and waits as long as the hook does.
+    /// Runs the hook for `barrier`, if any, and waits for it to finish.
     pub async fn pass(&self, barrier: Barrier, shard: Option<ShardId>) {
         if let Some(hook) = &self.hook {
             hook(barrier, shard).await;

@@ -1,4 +1,4 @@
-//! Names of replicas' directories.
+//! Formats and parses the names of replica directories.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use fanfare_core::id::{ReplicaId, ShardId};
 
 use crate::GroupId;
 
-/// Name of a replica's directory.
+/// Returns the name of a replica's directory.
 pub(crate) fn name(group: GroupId, replica: ReplicaId) -> String {
     match group {
         GroupId::Meta => format!("meta-{replica}"),

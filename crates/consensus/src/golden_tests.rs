@@ -1,5 +1,5 @@
-//! What releases wrote, read by this one: calls of raft, the log, the marker of a data directory,
-//! the file of a snapshot. `tests/golden/vN` are the bytes of format version N.
+//! Tests that this release reads what earlier ones wrote: Raft messages, the log, the identity
+//! marker and snapshot files. `tests/golden/vN` holds the bytes of format version N.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -82,7 +82,7 @@ fn vote_request() -> VoteRequest<Types<Counter>> {
     request
 }
 
-/// Every kind of raft's calls and answers, and the structs that are stored.
+/// Encodes every kind of Raft request and response, and the stored structs.
 fn frames() -> Values {
     let transfer = TransferLeaderRequest::<Types<Counter>>::new(vote(true), 4, Some(id(6, 40)));
     let granted = VoteResponse::<Types<Counter>>::new(vote(false), Some(id(6, 40)), true);
@@ -133,11 +133,11 @@ fn calls_of_raft_and_stored_structs() {
     let head = format::read_snapshot_head(of("snapshot_head")).unwrap();
     assert_eq!(head.last_log_id, Some(id(6, 40)));
     assert_eq!(head.last_membership.membership(), &members());
-    // Nodes of two releases talk to each other: what is sent is the same, byte by byte.
+    // Nodes of different releases communicate, so the encoding must stay identical.
     assert_eq!(old, frames());
 }
 
-/// What is said while a snapshot is sent: offers and chunks, and the answers.
+/// Encodes the messages of a snapshot transfer: offers, chunks and replies.
 fn transfers() -> Values {
     use format::Reply;
     let group = crate::GroupId::Shard(fanfare_core::id::ShardId(5));
@@ -204,7 +204,7 @@ fn bytes_of(disk: &dyn Disk, path: &Path) -> Vec<u8> {
     bytes
 }
 
-/// The files of a directory by name, without the zeros at their ends.
+/// Returns a directory's files by name, without their trailing zeros.
 fn files(disk: &dyn Disk) -> Values {
     let whole = |path: PathBuf| {
         let mut bytes = bytes_of(disk, &path);
@@ -218,7 +218,7 @@ fn files(disk: &dyn Disk) -> Values {
     all.into_iter().map(whole).collect()
 }
 
-/// A disk with these files, each at least `length` bytes long.
+/// Creates a disk with these files, each padded to at least `length` bytes.
 fn disk_of(files: &Values, length: u64) -> MemDisk {
     let disk = MemDisk::new();
     disk.create_dir_all(Path::new(DIR)).unwrap();
@@ -245,7 +245,7 @@ fn record(kind: RecordKind, term: u64, index: u64) -> Record {
     Record::new(kind, term, index)
 }
 
-/// Every kind of record, over two segments.
+/// Writes every kind of record, across two segments.
 fn write_log(disk: &MemDisk) {
     let mut wal = open(disk.clone());
     let mut commit = |replica: u64, records: Vec<Record>| {

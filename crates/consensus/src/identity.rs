@@ -1,4 +1,4 @@
-//! The marker of a data directory: whose it is, and how often it was started.
+//! The identity marker of a data directory, which records its owner and the number of starts.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,32 +9,33 @@ use fanfare_host::{Disk, read_file, replace_file};
 
 use crate::wal::create_dir;
 
-/// Name of the marker in the data directory.
+/// The marker's file name.
 const NAME: &str = "identity";
 const MAGIC: &[u8; 8] = b"FANFIDN\0";
 const FORMAT: u32 = 1;
-/// Magic, format, cluster, node, disk, generation, checksum.
+/// The size of the file: magic, format, cluster, node, disk, generation and checksum.
 const SIZE: usize = 8 + 4 + 16 + 8 + 16 + 8 + 4;
 
-/// What the marker of a data directory says.
+/// The contents of a data directory's marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub cluster: ClusterId,
     pub node: NodeId,
     pub disk: DiskId,
-    /// Starts of the node so far; 0 before the first.
+    /// The number of times that the node has started, which is 0 before the first start.
     pub generation: Generation,
 }
 
-/// Why a data directory is not one to serve from.
+/// The reason why a node cannot use a data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// No marker: an empty disk, or one that lost its data. Metadata knows which.
+    /// There is no marker. The disk is new or has lost its data, and only the cluster metadata can
+    /// tell which.
     #[error("{path} does not exist")]
     Missing { path: PathBuf },
     #[error("{path} is corrupt: {what}")]
     Corrupt { path: PathBuf, what: &'static str },
-    /// The marker of another cluster or node.
+    /// The marker belongs to another cluster or node.
     #[error("{path} belongs to node {node} of cluster {cluster}")]
     Foreign {
         path: PathBuf,
@@ -47,7 +48,7 @@ pub enum IdentityError {
         found: u32,
         known: u32,
     },
-    /// `create` found a marker.
+    /// `create` found an existing marker.
     #[error("{path} already exists")]
     Exists { path: PathBuf },
     #[error("the disk failed at {path}")]
@@ -55,7 +56,7 @@ pub enum IdentityError {
 }
 
 impl IdentityError {
-    /// Says where the disk failed.
+    /// Returns a function that adds `path` to an I/O error.
     pub fn at(path: &Path) -> impl FnOnce(io::Error) -> Self + Copy {
         move |source| Self::Disk {
             path: path.to_path_buf(),
@@ -65,10 +66,10 @@ impl IdentityError {
 }
 
 impl Identity {
-    /// Reads the marker of `dir`. Blocks.
+    /// Reads the marker in `dir`. This blocks.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Self, IdentityError> {
         let path = path(dir);
-        // One byte more shows a file that is too long.
+        // Read one extra byte to detect a file that is too long.
         match read_file(disk, &path, SIZE as u64 + 1) {
             Ok(bytes) => Self::decode(path, &bytes),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -78,7 +79,7 @@ impl Identity {
         }
     }
 
-    /// Writes the first marker of `dir`, with generation 0. Durable when it returns. Blocks.
+    /// Durably writes the first marker in `dir`, with generation 0. This blocks.
     pub fn create(
         disk: &dyn Disk,
         dir: &Path,
@@ -102,7 +103,7 @@ impl Identity {
         Ok(first)
     }
 
-    /// Refuses a marker of another cluster or node.
+    /// Fails if the marker belongs to another cluster or node.
     pub fn expect(
         self,
         dir: &Path,
@@ -119,7 +120,7 @@ impl Identity {
         })
     }
 
-    /// The marker of the next start.
+    /// Returns the marker for the next start.
     #[must_use]
     pub fn next(self) -> Self {
         Self {
@@ -128,7 +129,7 @@ impl Identity {
         }
     }
 
-    /// The marker as it was before this start.
+    /// Returns the marker of the previous start.
     #[must_use]
     pub fn before(self) -> Self {
         Self {
@@ -137,15 +138,14 @@ impl Identity {
         }
     }
 
-    /// Adds one to the generation. Durable when it returns: call it before the node serves.
-    /// Blocks.
+    /// Durably increments the generation. Call this before the node serves. This blocks.
     pub fn next_generation(self, disk: &dyn Disk, dir: &Path) -> Result<Self, IdentityError> {
         let next = self.next();
         next.put(disk, dir)?;
         Ok(next)
     }
 
-    /// Writes the marker into `dir`, in the place of another. Durable when it returns. Blocks.
+    /// Durably writes the marker to `dir`, replacing any existing one. This blocks.
     pub fn put(&self, disk: &dyn Disk, dir: &Path) -> Result<(), IdentityError> {
         let path = path(dir);
         replace_file(disk, dir, &path, &self.encode()).map_err(IdentityError::at(&path))
@@ -189,7 +189,7 @@ impl Identity {
     }
 }
 
-/// Where the marker of a directory is.
+/// Returns the path of the marker in `dir`.
 pub(crate) fn path(dir: &Path) -> PathBuf {
     dir.join(NAME)
 }

@@ -1,4 +1,4 @@
-//! What is in the data directory of a stopped node, and whether it is sound. Reads only.
+//! Inspects and verifies the data directory of a stopped node, without changing it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,41 +14,42 @@ use crate::snapshot::SnapshotFile;
 use crate::wal::{SegmentFacts, survey};
 use crate::{GroupId, Identity, IdentityError, LogPosition, OpenError, format};
 
-/// What a directory holds.
+/// The contents of a data directory, and the problems found in it.
 #[derive(Debug)]
 pub struct Report {
-    /// `None`: it cannot be used, and a fault says why; or no node has used the directory yet.
+    /// This is `None` if no node has used the directory yet, or if the marker is unusable, in which
+    /// case a fault explains why.
     pub marker: Option<Identity>,
     pub replicas: Vec<ReplicaFacts>,
     pub segments: Vec<SegmentFacts>,
-    /// What earlier starts set aside, with sizes in bytes.
+    /// The files that earlier starts quarantined, with their sizes in bytes.
     pub quarantine: Vec<(PathBuf, u64)>,
-    /// Replicas that no view knew, with the bytes of their files.
+    /// The replicas that were set aside because no view listed them, with their sizes in bytes.
     pub unknown: Vec<(PathBuf, u64)>,
-    /// None: it is sound.
+    /// The problems found. This is empty if the directory is healthy.
     pub faults: Vec<Fault>,
 }
 
-/// One replica.
+/// The stored state of one replica.
 #[derive(Clone, Debug)]
 pub struct ReplicaFacts {
     pub group: GroupId,
     pub replica: ReplicaId,
-    /// The term it has voted in, for whom, and whether that candidate has won.
+    /// The term of its vote, the candidate, and whether that candidate won.
     pub vote: Option<(Term, ReplicaId, bool)>,
     pub first: Option<u64>,
     pub last: Option<LogPosition>,
-    /// Known as committed when it was written; more may be.
+    /// The last entry recorded as committed. Later entries may be committed too.
     pub committed: Option<LogPosition>,
-    /// The last entry in the snapshot, and the bytes of its file.
+    /// The last entry in the snapshot, and the size of the snapshot file.
     pub snapshot: Option<(Option<LogPosition>, u64)>,
-    /// Bytes of the log that it needs.
+    /// The number of log bytes that the replica still needs.
     pub bytes: u64,
-    /// Its data is bad: it never runs again, and the cluster makes another.
+    /// Whether its data is corrupt. A lost replica never runs again, and the cluster replaces it.
     pub lost: bool,
 }
 
-/// Something that is wrong, and what to do about it.
+/// A problem in the data directory, with advice on how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     pub path: PathBuf,
@@ -75,8 +76,8 @@ const START: &str = "start the node: it sets the file aside, and the cluster cop
                      from the other nodes. If there are none, as in a cluster of one node, copy the directory \
                      first: data that only this node has will be lost";
 
-/// Looks at the data directory `dir`. Nobody else must use it meanwhile. An error: the disk cannot
-/// be read, or a newer version wrote it. Blocks.
+/// Inspects the data directory `dir`, which must not be in use. Fails if the disk cannot be read or
+/// a newer version wrote the data. This blocks.
 pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<Report, OpenError> {
     let mut faults = Vec::new();
     let (homes, of_log) = (dir.join("replicas"), dir.join("log"));
@@ -85,7 +86,7 @@ pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<Report, OpenError> {
         Err(IdentityError::Newer { path, found, known }) => {
             return Err(OpenError::Newer { path, found, known });
         }
-        // Who may not read it, or cannot, is told so.
+        // A permission or read error is not corruption, so return it instead of reporting a fault.
         Err(IdentityError::Disk { path, source }) => return Err(OpenError::Disk { path, source }),
         Err(error) => (None, Some(error)),
     };
@@ -109,7 +110,7 @@ pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<Report, OpenError> {
         }
     }
     let found = survey(disk, &of_log, &lost)?;
-    // A node that was started and never let in leaves a log without records.
+    // A node that started but never joined a cluster leaves a log with no records.
     let unused = here.is_empty() && found.replicas.is_empty() && found.bad.is_empty();
     match &no_marker {
         Some(IdentityError::Missing { .. }) if unused => {}
@@ -203,7 +204,7 @@ pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<Report, OpenError> {
     })
 }
 
-/// How a marker that is gone or bad comes back.
+/// Returns advice on restoring a missing or corrupt marker.
 fn marker_back(disk: &dyn Disk, dir: &Path, log: &Path) -> String {
     match Identity::read(disk, log) {
         Ok(_) => format!(
@@ -218,7 +219,7 @@ fn marker_back(disk: &dyn Disk, dir: &Path, log: &Path) -> String {
     }
 }
 
-/// The entries of a directory, none if there is none.
+/// Lists a directory, treating a missing one as empty.
 fn list(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<PathBuf>> {
     match disk.list(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),

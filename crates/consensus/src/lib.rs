@@ -1,6 +1,8 @@
-//! Raft groups over one disk: the only crate that knows openraft, and it does not know what an
-//! entry means. A group replicates commands of a `StateMachine`; they are stored and sent in the
-//! form of a `Codec`; peers are reached over a `Wire`. Only `barrier`, which is for tests, names shards.
+//! Raft groups that share one disk. This is the only crate that uses openraft, and it does not
+//! interpret log entries.
+//!
+//! A group replicates the commands of a `StateMachine`, encodes them with a `Codec`, and reaches
+//! its peers over a `Wire`. Only the test hooks in `barrier` refer to shard state.
 
 mod acked;
 pub mod barrier;

@@ -1,5 +1,7 @@
-//! Replicas of this node whose data cannot be trusted any more: a file in the directory of each
-//! says so, and what was bad is set aside, never deleted. Who gives them successors is not in here.
+//! Tracks this node's lost replicas, whose data can no longer be trusted.
+//!
+//! A file in the replica's directory marks it as lost. Corrupt files are quarantined, never
+//! deleted. Replacing the replica is the caller's job.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,25 +19,25 @@ use crate::wal::mend::mend;
 use crate::wal::{Job, Record, RecordKind, Wal, WalOptions, create_dir, survey};
 use crate::{GroupId, Metrics, OpenError, snapshot};
 
-/// Name of the file that says that a replica is lost.
+/// The name of the file that marks a replica as lost.
 pub(crate) const MARK: &str = "lost";
-/// Where bad files go, in the data directory.
+/// The subdirectory of the data directory that holds corrupt files.
 pub(crate) const QUARANTINE: &str = "quarantine";
 
-/// Where data goes that no view knows.
+/// The subdirectory that holds replicas which no view lists.
 pub(crate) const UNKNOWN: &str = "unknown";
 
-/// True if a read gave bytes that are not what was written, or none since the medium is bad there:
-/// others have them.
+/// Returns true if a read failed because of corrupt data or a bad sector. Other replicas still have
+/// that data.
 pub(crate) fn is_bad_data(error: &io::Error) -> bool {
-    /// `EIO`, the same on every Unix.
+    /// The value of `EIO`, which is the same on every Unix.
     const IO: i32 = 5;
     error.kind() == io::ErrorKind::InvalidData || error.raw_os_error() == Some(IO)
 }
 
 type Known = BTreeMap<(GroupId, ReplicaId), String>;
 
-/// The lost replicas of one store. A clone is the same.
+/// The lost replicas of one store. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct Losses {
     disk: Arc<dyn Disk>,
@@ -47,7 +49,7 @@ pub(crate) struct Losses {
 }
 
 impl Losses {
-    /// Those that earlier starts found, of the store in `dir`. Blocks.
+    /// Loads the replicas in `dir` that were previously marked as lost. This blocks.
     pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path, metrics: Arc<Metrics>) -> io::Result<Self> {
         let replicas = dir.join("replicas");
         let mut known = Known::new();
@@ -70,7 +72,7 @@ impl Losses {
         })
     }
 
-    /// Bytes of a file, or of all files in a directory. Blocks.
+    /// Returns the size of a file, or the total size of a directory's files. This blocks.
     pub(crate) fn bytes(disk: &dyn Disk, path: &Path) -> io::Result<u64> {
         let Ok(inside) = disk.list(path) else {
             return disk.open(path, Open::Read)?.len();
@@ -82,12 +84,12 @@ impl Losses {
         self.known.lock().keys().copied().collect()
     }
 
-    /// Why the replica is lost, if it is.
+    /// Returns the reason why the replica is lost, or `None` if it is not.
     pub(crate) fn why(&self, group: GroupId, replica: ReplicaId) -> Option<String> {
         self.known.lock().get(&(group, replica)).cloned()
     }
 
-    /// All of the replica is removed.
+    /// Forgets a replica whose files have all been removed.
     pub(crate) fn forget(&self, group: GroupId, replica: ReplicaId) {
         let mut known = self.known.lock();
         known.remove(&(group, replica));
@@ -98,7 +100,7 @@ impl Losses {
         self.replicas.join(crate::dirs::name(group, replica))
     }
 
-    /// Notes, durably, that a replica is lost: it never runs again. Blocks.
+    /// Durably marks a replica as lost, so that it never runs again. This blocks.
     pub(crate) fn mark(&self, group: GroupId, replica: ReplicaId, why: &str) -> io::Result<()> {
         let dir = self.dir(group, replica);
         match self.disk.open(&dir.join(MARK), Open::Create) {
@@ -118,13 +120,14 @@ impl Losses {
         Ok(())
     }
 
-    /// Gives a shard's replica up whose snapshot cannot be used; its snapshots are set aside. Blocks.
+    /// Marks a shard replica with an unusable snapshot as lost, and quarantines its snapshots. This
+    /// blocks.
     pub(crate) fn condemn(&self, group: GroupId, replica: ReplicaId, why: &str) -> io::Result<()> {
         self.mark(group, replica, why)?;
         self.set_snapshots_aside(group, replica)
     }
 
-    /// Moves all snapshots of a replica into the quarantine. Blocks.
+    /// Moves all snapshots of a replica to the quarantine directory. This blocks.
     pub(crate) fn set_snapshots_aside(&self, group: GroupId, replica: ReplicaId) -> io::Result<()> {
         let dir = self.dir(group, replica);
         let name = crate::dirs::name(group, replica);
@@ -142,7 +145,7 @@ impl Losses {
         Ok(())
     }
 
-    /// Moves the files of a replica into a directory of its name in `unknown`. Blocks.
+    /// Moves a replica's files to a directory of the same name under `unknown`. This blocks.
     pub(crate) fn put_aside(&self, group: GroupId, replica: ReplicaId) -> io::Result<PathBuf> {
         let (disk, from) = (self.disk.as_ref(), self.dir(group, replica));
         create_dir(disk, &self.unknown)?;
@@ -150,7 +153,7 @@ impl Losses {
         create_dir(disk, &to)?;
         for path in disk.list(&from)? {
             let name = path.file_name().unwrap_or_default();
-            // Injected: what no view knows is deleted on sight.
+            // Injected bug: an unknown replica is deleted instead of being set aside.
             if bug("B15") {
                 disk.remove(&path)?;
                 continue;
@@ -165,10 +168,14 @@ impl Losses {
         Ok(to)
     }
 
-    /// Opens the log in `dir`. In one that is corrupt, flipped bits are put right. If that is not all,
-    /// shards' replicas that may have had records where bytes are bad are lost, the segment is set aside,
-    /// the others go on. An error if that cannot be told, or if the metadata group's replica may be among
-    /// them: then nothing else was changed. Blocks.
+    /// Opens the log in `dir`, recovering from corruption where possible. This blocks.
+    ///
+    /// Single flipped bits are corrected first. If corruption remains, the shard replicas that may
+    /// have had records in the corrupt ranges are marked as lost, the segments are quarantined, and
+    /// the other replicas continue.
+    ///
+    /// Fails, with no further change, if the affected replicas cannot be identified or may include
+    /// the metadata replica.
     pub(crate) fn open_log(&self, dir: &Path, mut options: WalOptions) -> Result<Wal, OpenError> {
         options.lost = self.all().iter().map(|(_, replica)| replica.0).collect();
         let disk = Arc::clone(&self.disk);
@@ -224,7 +231,8 @@ impl Losses {
         }
         options.lost.extend(&suspects);
         let mut wal = Wal::open(disk, dir, options)?;
-        // Of those that are not here any more the log forgets the rest, too.
+        // An affected replica without a directory was already removed, so drop its remaining
+        // records from the log too.
         let gone: BTreeSet<u64> = here.iter().map(|(_, replica)| replica.0).collect();
         for replica in suspects.difference(&gone) {
             let mut job = Job::new(*replica, vec![Record::new(RecordKind::Removal, 0, 0)]);

@@ -1,5 +1,7 @@
-//! openraft's state machine, thin, over the caller's: it counts what is applied and keeps the
-//! members. The state is in memory; a restart restores the last snapshot and applies the rest.
+//! Adapts the caller's state machine to openraft, and tracks the last applied entry and the
+//! membership.
+//!
+//! The state lives in memory. A restart restores the latest snapshot and replays the log after it.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -26,9 +28,9 @@ pub(crate) type Snapshot =
 
 pub(crate) type Raft<M> = openraft::Raft<Types<M>, Machine<M>>;
 
-/// The caller's machine and how far it is.
+/// The caller's state machine, with its last applied entry.
 pub(crate) struct Machine<M: StateMachine> {
-    /// In a mutex so that a thread that may block can restore it; nobody else takes it meanwhile.
+    /// The mutex lets a blocking thread restore the state. Nothing else locks it during a restore.
     machine: Arc<Mutex<M>>,
     codec: Arc<dyn Codec<M::Command>>,
     snapshots: Snapshots,
@@ -36,20 +38,20 @@ pub(crate) struct Machine<M: StateMachine> {
     replica: u64,
     applied: Option<LogId>,
     members: StoredMembership,
-    /// Told how far the state is.
+    /// Receives the last applied index.
     damage: Damage,
 }
 
-/// A state as it was after an entry.
+/// A copy of the state as of one log entry.
 pub(crate) struct Frozen {
     pub(crate) meta: SnapshotMeta,
     pub(crate) state: Box<dyn FrozenState>,
-    /// Bytes of log that a snapshot of it takes the place of.
+    /// The number of log bytes that a snapshot of this state replaces.
     pub(crate) logged: u64,
 }
 
 impl<M: StateMachine> Machine<M> {
-    /// `machine` as the replica of this id, with its snapshots and the node's log.
+    /// Wraps `machine` for one replica, given its snapshots and the node's log.
     pub(crate) fn new(
         machine: M,
         codec: Arc<dyn Codec<M::Command>>,
@@ -68,7 +70,8 @@ impl<M: StateMachine> Machine<M> {
         }
     }
 
-    /// The state as it is now, to be written out beside apply. `None`: the last snapshot has it.
+    /// Returns a copy of the current state that can be written while entries are applied, or `None`
+    /// if the latest snapshot is up to date.
     pub(crate) fn freeze(&self) -> io::Result<Option<Frozen>> {
         let growth = self.snapshots.growth();
         let current = self.snapshots.current();
@@ -91,14 +94,14 @@ impl<M: StateMachine> Machine<M> {
     }
 }
 
-/// What the caller's machine gives, or that it panicked: the replica ends at once. openraft's worker
-/// would end alone, and nobody miss it before the next command.
+/// Turns a panic in the caller's state machine into an error, which stops the replica immediately.
+/// Otherwise only openraft's worker would die, and that would go unnoticed until the next command.
 fn caught<T>(work: impl FnOnce() -> T) -> io::Result<T> {
     let done = catch_unwind(AssertUnwindSafe(work));
     done.map_err(|_| io::Error::other("the state machine panicked"))
 }
 
-/// Does what blocks on a disk beside everything else.
+/// Runs blocking disk work off the async runtime.
 pub(crate) async fn blocking<T: Send + 'static>(
     disk: &dyn Disk,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -108,7 +111,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
         .unwrap_or_else(|error| Err(io::Error::other(error)))
 }
 
-/// The same for what reads a file.
+/// Like [`blocking`], for work that reads the file at `path`.
 pub(crate) async fn reading<T: Send + 'static>(
     disk: &dyn Disk,
     path: &Path,
@@ -132,7 +135,7 @@ impl<M: StateMachine> RaftStateMachine<Types<M>> for Machine<M> {
         S: Stream<Item = io::Result<EntryResponder<Types<M>>>> + Unpin + Send,
     {
         while let Some(next) = entries.next().await {
-            // Entries in memory come without a pause, and others want the processor, too.
+            // Cached entries are always ready, so yield regularly to let other tasks run.
             consume_budget().await;
             let (entry, responder) = next?;
             let at = position(&entry.log_id);
@@ -190,8 +193,8 @@ impl<M: StateMachine> RaftStateMachine<Types<M>> for Machine<M> {
         let disk = Arc::clone(&self.snapshots.share().disk);
         blocking(&*disk, move || {
             let kept = snapshots.adopt(&snapshot).inspect_err(|error| {
-                // openraft takes no refusal here and ends the replica: a start of the node brings it
-                // back. Interrupted: the store closes.
+                // openraft stops the replica on any error here, and only a node restart brings it
+                // back. `Interrupted` just means that the store is closing.
                 if error.kind() != io::ErrorKind::Interrupted {
                     (snapshots.share().on_poison)(error);
                 }
@@ -220,9 +223,9 @@ impl<M: StateMachine> RaftStateMachine<Types<M>> for Machine<M> {
     }
 }
 
-/// Gives openraft the snapshot that was written for it, or writes a frozen state beside apply.
+/// Gives openraft the snapshot that was prepared for it, or writes one from a frozen state.
 pub(crate) struct Builder {
-    /// In a mutex since openraft asks for `Sync`. Taken by the first build.
+    /// The first build takes this. It is in a mutex because openraft requires `Sync`.
     work: Mutex<Option<Work>>,
     meta: SnapshotMeta,
     snapshots: Snapshots,

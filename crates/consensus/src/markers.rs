@@ -1,6 +1,8 @@
-//! Markers inside the store: its log and its replicas each have one of their own, which says whose
-//! they are and which start of the node used them last. By them a part is missed that is gone, that
-//! is older than the others, or that belongs to another node. Data that has none gets them.
+//! Identity markers inside the store.
+//!
+//! The log directory and the replicas directory each have a marker that records their owner and the
+//! last start that used them. These reveal a directory that is missing, is older than the others,
+//! or belongs to another node. Existing data without markers receives them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,12 +12,12 @@ use fanfare_host::Disk;
 
 use crate::{Identity, IdentityError, Store};
 
-/// What is left to do if a part is lost for good.
+/// The advice for a directory that is permanently lost.
 const ELSE: &str = "If it is lost for good, replace the node, because it no longer knows what it \
                     acknowledged: start an empty one under another name, and once it has joined run `fanfare \
                     cluster replace`";
 
-/// Why a store is not the one that its node used last. Nothing was changed.
+/// The reason why a store is not the one that its node last used. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum Misplaced {
     #[error(
@@ -50,11 +52,11 @@ pub enum Misplaced {
     Marker(#[from] IdentityError),
 }
 
-/// What a part says of itself.
+/// The result of reading a directory's marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
     Nothing,
-    /// Bytes that are no marker: the part has one, and only the part itself can be judged.
+    /// The marker exists but is corrupt, so only the directory's contents can be checked.
     Unreadable,
     Marker(Identity),
 }
@@ -84,7 +86,8 @@ pub(crate) struct Dirs<'a> {
 }
 
 impl Dirs<'_> {
-    /// Whether the parts are those that the node of `own` used last; the newest start that they know.
+    /// Verifies that these are the directories that the node `own` last used, and returns the
+    /// newest generation in their markers.
     pub(crate) fn look(
         &self,
         disk: &dyn Disk,
@@ -100,8 +103,8 @@ impl Dirs<'_> {
         Ok(log.generation().max(replicas.generation()))
     }
 
-    /// Judges what the parts say against the marker of their node. A start writes the log's marker
-    /// first, then that of the replicas: a log that is behind them is not the one they were used with.
+    /// Compares the directories' markers with the node's. A start writes the log's marker before
+    /// that of the replicas, so a log with an older marker is a stale copy.
     fn judge(&self, own: &Identity, log: Found, replicas: Found) -> Result<(), Misplaced> {
         for (dir, found) in [(self.log, log), (self.replicas, replicas)] {
             let Found::Marker(other) = found else {
@@ -130,11 +133,11 @@ impl Dirs<'_> {
     }
 }
 
-/// True if a directory holds a log, or what a crash left of one.
+/// Returns true if `dir` contains a log, or the remains of one after a crash.
 pub(crate) fn has_log(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     let is_segment = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        // One that was being made has never held a record.
+        // A segment that was still being created has never held a record.
         name.contains(".wal") && !name.ends_with(".new")
     };
     match disk.list(dir) {
@@ -144,8 +147,8 @@ pub(crate) fn has_log(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
 }
 
 impl Store {
-    /// Checks that this is the store that the node of `marker` used last. The newest start that any of
-    /// its parts knows; `None` if they have no markers yet. Blocks.
+    /// Verifies that this is the store that the node of `marker` last used. Returns the newest
+    /// generation in the store's markers, or `None` if it has none yet. This blocks.
     pub fn check(&self, marker: &Identity) -> Result<Option<Generation>, Misplaced> {
         let dirs = self.dirs();
         let known = dirs.look(self.disk(), marker)?;
@@ -159,21 +162,21 @@ impl Store {
         Ok(known)
     }
 
-    /// Notes in each part that the start that `marker` tells of uses it: before the marker itself says
-    /// so. Durable when it returns. Blocks.
+    /// Durably copies `marker` to the log and replicas directories. Call this before updating the
+    /// data directory's own marker. This blocks.
     pub fn sign(&self, marker: &Identity) -> Result<(), IdentityError> {
         let dirs = self.dirs();
         marker.put(self.disk(), dirs.log)?;
         marker.put(self.disk(), dirs.replicas)
     }
 
-    /// True if no node has ever used this store. Blocks.
+    /// Returns true if no node has ever used this store. This blocks.
     pub fn is_unused(&self) -> io::Result<bool> {
         Ok(self.replicas()?.is_empty() && self.log().extents().is_empty())
     }
 
-    /// Where the log has a copy of the marker, if it has one: for a data directory that lost its own.
-    /// Blocks.
+    /// Returns the path of the log's copy of the marker, if there is one, so that a lost marker can
+    /// be restored. This blocks.
     pub fn copied_marker(&self) -> Result<Option<PathBuf>, IdentityError> {
         let dir = self.dirs().log;
         let found = Found::read(self.disk(), dir)?;

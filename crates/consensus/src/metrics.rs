@@ -1,41 +1,42 @@
-//! What the store of a node counts. Names and exposition are the server's.
+//! The metrics of a node's store. The server names and exports them.
 
 use fanfare_host::{Counter, Gauge, Histogram};
 
-/// Counts of one store.
+/// The metrics of one store.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    /// Snapshots written of this node's replicas.
+    /// Snapshots written for this node's replicas.
     pub snapshots_written: Counter,
-    /// Snapshots that arrived at another node.
+    /// Snapshots successfully sent to another node.
     pub snapshots_sent: Counter,
-    /// Snapshots of other nodes that took the place of a replica's state here.
+    /// Snapshots received from other nodes and installed here.
     pub snapshots_installed: Counter,
-    /// Snapshots that were not written, did not arrive or were not taken.
+    /// Snapshots that could not be written, sent or received.
     pub snapshots_failed: Counter,
-    /// Bytes of the log's segments, and of the records in them that a replica still needs.
+    /// The total size of the log's segments, and below it the size of the records that are still
+    /// needed.
     pub log_bytes: Gauge,
     pub log_live_bytes: Gauge,
-    /// Bytes above which a snapshot takes the place of the log's oldest part.
+    /// The log size above which snapshots are written to free the oldest segment.
     pub log_budget: Gauge,
-    /// Bytes of memory that the log's index takes, and the recent entries, and the bounds to them.
+    /// The memory used by the log's index and by its entry cache, each followed by its budget.
     pub log_index_bytes: Gauge,
     pub log_index_budget: Gauge,
     pub log_cache_bytes: Gauge,
     pub log_cache_budget: Gauge,
-    /// How long it takes to make a buffer of the log durable.
+    /// The time taken to write and sync one log buffer.
     pub syncs: Histogram,
     /// 1 while the free space is below the reserve.
     pub log_full: Gauge,
-    /// 1 while the disk is much slower than those of most nodes.
+    /// 1 while the disk is much slower than those of most other nodes.
     pub log_slow: Gauge,
-    /// Free bytes of the data directory's volume when it was last looked at, and the reserve.
+    /// The last sampled free space on the data volume, and below it the reserve, in bytes.
     pub free_bytes: Gauge,
     pub reserve_bytes: Gauge,
-    /// Replicas here whose data is lost, until each is removed.
+    /// The number of lost replicas on this node that have not been removed yet.
     pub replicas_lost: Gauge,
-    /// Flipped bits of the log that the last start has put right.
+    /// Flipped bits in the log that were corrected at the last start.
     pub flipped_bits: Counter,
-    /// Segments, snapshots and unknown replicas that were set aside since the start.
+    /// Segments, snapshots and unknown replicas that were set aside since startup.
     pub set_aside: Counter,
 }

@@ -1,4 +1,4 @@
-//! openraft's network, thin, over a `Wire`: bodies out, answers in, each within its time.
+//! Implements openraft's network traits over a `Wire`, with a timeout on each request.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -25,34 +25,38 @@ use crate::raft_types::{LogId, Types, Vote};
 use crate::snapshot::{Sender, SnapshotFile};
 use crate::{Call, GroupId, Kind, Malformed, Route, StateMachine, Wire, WireError, format};
 
-/// Appends on their way to one replica at a time. With 4 MiB each this bounds the bytes.
+/// The maximum number of appends in flight to one replica. Each is at most about 4 MiB, so this
+/// also bounds the bytes.
 const WINDOW: usize = 8;
 
-/// How long the news that more is committed waits for an append that carries it. Without it each entry that comes alone costs
-/// every follower two calls. Until a follower has applied it, who reads history there is sent to the leader.
+/// How long a commit notification waits for an append to piggyback on. Without the delay, each
+/// isolated entry would cost two requests for each follower. Until a follower has applied an entry,
+/// history reads of it go to the leader.
 const NEWS: Duration = Duration::from_millis(50);
 
 type Rpc<M, T> = Result<T, RPCError<Types<M>>>;
 type Answers<'s, M> = BoxStream<'s, Rpc<M, StreamAppendResult<Types<M>>>>;
 
-/// The first entry that the log keeps whoever wants more: raft keeps all that a stream is on its way
-/// through, so a stream that needs more ends, and its follower gets a snapshot. A clone is the same.
+/// The lowest index that replication streams may still read. Clones share the same value.
+///
+/// openraft does not purge entries that a stream is still sending. To force a purge, streams that
+/// need earlier entries are ended, and their followers receive a snapshot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Kept(Arc<AtomicU64>);
 
 impl Kept {
-    /// Ends streams that need an entry up to `index`.
+    /// Ends the streams that need any entry up to `index`.
     pub(crate) fn behind(&self, index: u64) {
         self.0.fetch_max(index.saturating_add(1), Ordering::Relaxed);
     }
 
-    /// True if it has all that comes behind `previous`.
+    /// Returns true if all entries after `previous` may still be sent.
     fn serves(&self, previous: Option<LogId>) -> bool {
         previous.map_or(0, |id| id.index + 1) >= self.0.load(Ordering::Relaxed)
     }
 }
 
-/// Makes the ways from one replica to others.
+/// Creates one replica's clients for its peers.
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) wire: Arc<dyn Wire>,
@@ -91,11 +95,12 @@ impl Network {
     }
 }
 
-/// The way to one other replica.
+/// The client for one peer replica.
 pub(crate) struct Peer {
     network: Network,
     route: Route,
-    /// Appends are calls of their own: a pipeline for a single heartbeat would cost more.
+    /// Whether each append is a separate call. Opening a pipeline for a single heartbeat would cost
+    /// more.
     one_by_one: bool,
 }
 
@@ -118,8 +123,8 @@ impl Peer {
         read(answer.map_err(unreachable::<M>)?).map_err(unreachable::<M>)
     }
 
-    /// Notes how far the replica's log goes by its answer. An error: it lacks what it had acknowledged,
-    /// and is as good as away.
+    /// Records the index that a response acknowledges. If the peer has lost acknowledged entries,
+    /// reports it as unreachable instead.
     fn note<M: StateMachine>(
         &self,
         flying: &Flying,
@@ -158,11 +163,12 @@ impl<M: StateMachine> RaftNetworkV2<Types<M>> for Peer {
         let body = format::append_request(&request);
         let read = format::read_append_response::<M>;
         let answer = if request.entries.is_empty() {
-            // openraft gives heartbeats up by itself: no timer for each.
+            // openraft times out heartbeats itself, so they need no timer here.
             let answer = self.network.wire.heartbeat(self.route, body).await;
             read(answer.map_err(unreachable::<M>)?).map_err(unreachable::<M>)?
         } else {
-            // openraft's time is that of a heartbeat, too short for entries on a busy disk.
+            // openraft's timeout is the heartbeat interval, which is too short for entries on a
+            // busy disk.
             let within = self.network.append_timeout;
             self.call(Kind::Append, body, within, read).await?
         };
@@ -254,20 +260,20 @@ impl<M: StateMachine> RaftNetworkV2<Types<M>> for Peer {
                 }
                 Ok(SnapshotResponse::new(theirs))
             }
-            // Always this error: others are tried again without a pause.
+            // Always report `Unreachable`, because openraft retries other errors without a backoff.
             Some(Err(error)) => Err(StreamingError::Unreachable(Unreachable::from_string(error))),
         }
     }
 }
 
-/// An append that has no answer yet.
+/// An append that is waiting for its response.
 struct Flying {
     /// The leader's term.
     term: u64,
     previous: Option<LogId>,
     last: Option<LogId>,
     until: Duration,
-    /// Its answer is kept from openraft: see [`Pipeline::outdate`].
+    /// Whether its response is hidden from openraft: see [`Pipeline::outdate`].
     outdated: bool,
 }
 
@@ -284,22 +290,22 @@ impl Flying {
     }
 }
 
-/// Appends to one replica, several on their way at a time, answered in order.
+/// A pipeline of appends to one replica. Several can be in flight, and responses arrive in order.
 struct Pipeline<'p, M: StateMachine, S> {
     peer: &'p Peer,
-    /// `None` once it ended.
+    /// openraft's requests, or `None` once that stream has ended.
     input: Option<S>,
     bodies: Option<mpsc::Sender<Bytes>>,
-    /// `None` until the first append, before which openraft pauses if the last way broke. A way
-    /// opened ahead of it to a replica that is away would break and be opened again without a pause.
+    /// This is `None` until the first append, which openraft delays with a backoff after a failure.
+    /// Opening the stream earlier would reconnect to an unreachable replica in a tight loop.
     answers: Option<mpsc::Receiver<Result<Bytes, WireError>>>,
     flying: VecDeque<Flying>,
-    /// A request without entries, which says only that more is committed, and when it is to leave. What comes after it
-    /// says as much, and its answer is the answer to both.
+    /// A delayed commit notification, which is a request without entries, and its send deadline. A
+    /// later request supersedes it, and the response to that request counts for both.
     news: Option<(AppendEntriesRequest<Types<M>>, Duration)>,
 }
 
-/// What the pipeline waited for.
+/// An event that wakes the pipeline.
 enum Event<R> {
     Answer(Option<Result<Bytes, WireError>>),
     Late,
@@ -308,7 +314,8 @@ enum Event<R> {
 }
 
 impl<M: StateMachine, S> Pipeline<'_, M, S> {
-    /// The next answer, and whether more may follow; `None` once all are answered.
+    /// Returns the next response and whether more may follow, or `None` once every request has a
+    /// response.
     async fn next(&mut self) -> Option<Rpc<M, (StreamAppendResult<Types<M>>, bool)>>
     where
         S: Stream<Item = AppendEntriesRequest<Types<M>>> + Send + Unpin,
@@ -387,10 +394,13 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
         }
     }
 
-    /// openraft takes an answer for that of the last request which ends at the same entry, and so for a sign that the replica
-    /// still followed when that one left. An answer that was long on its way would confirm a leader that is deposed, so only
-    /// that to `request` is handed on. Within `NEWS` no harm is done: who has just heard its leader votes for no other.
-    /// True if `request` has to leave at once for that.
+    /// Hides the responses to older in-flight appends that end at the same entry as `request`.
+    /// Returns true if there are any, in which case `request` must be sent immediately.
+    ///
+    /// openraft matches a response to the latest request that ends at the same entry, and takes it
+    /// as proof that the peer still followed this leader when that request was sent. A long-delayed
+    /// response could therefore confirm a deposed leader. A difference within `NEWS` is harmless,
+    /// because a follower that has just received an append does not vote for another leader.
     fn outdate(&mut self, request: &AppendEntriesRequest<Types<M>>) -> bool {
         if !request.entries.is_empty() {
             return false;
@@ -406,8 +416,9 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
         any
     }
 
-    /// The first request of a stream is never mere news: its answer says where the replica's log stands. What the metadata
-    /// group commits all nodes wait for.
+    /// Returns true if `request` is a commit notification that may be delayed. The first request of
+    /// a stream is never delayed, because its response locates the peer's log. Nor are those of the
+    /// metadata group, whose commits every node waits for.
     fn may_wait(&self, request: &AppendEntriesRequest<Types<M>>) -> bool {
         let of_shard = self.peer.route.group != GroupId::Meta;
         of_shard && request.entries.is_empty() && self.answers.is_some()
@@ -429,7 +440,7 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
         }
         let until = network.clock.now().saturating_add(network.append_timeout);
         self.flying.push_back(Flying::new(request, until));
-        // The channel holds as many as may be on their way, so that only a closed one refuses.
+        // The channel's capacity equals the window, so sending only fails if it is closed.
         let bodies = self.bodies.as_ref();
         let sent = bodies.and_then(|to| to.try_send(format::append_request(request)).ok());
         let closed = || WireError::Unreachable("the stream of appends is closed".to_owned());

@@ -1,7 +1,9 @@
-//! When the replicas of one node look at their timers. openraft asks for five looks a heartbeat;
-//! here it is three in four: the leaders of a node look all at once, so that their heartbeats
-//! travel together, and every other replica at a time of its own, so that two followers of one
-//! group seldom begin an election together. Not how openraft is made to keep to it: `runtime`.
+//! Schedules the timer ticks of a node's replicas. `runtime` makes openraft follow this schedule.
+//!
+//! openraft asks for five ticks in each heartbeat interval, but gets three in every four intervals.
+//! All leaders on a node tick together, so that their heartbeats can be batched. Every other
+//! replica ticks at its own offset, so that two followers in a group rarely start an election at
+//! the same time.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -10,19 +12,19 @@ use std::time::Duration;
 use fanfare_core::id::ReplicaId;
 use openraft_rt_tokio::TokioInstant;
 
-/// Offsets of replicas that do not lead are multiples of a period over this: few wake-ups serve
-/// many replicas.
+/// The number of distinct tick offsets for non-leaders. Keeping it small lets one wakeup serve many
+/// replicas.
 const SLOTS: u32 = 8;
-/// 2^64 over the golden ratio: multiples of it are spread evenly, and those of neighbours lie far
-/// apart. The replicas of a group have neighbouring ids.
+/// 2^64 divided by the golden ratio, for Fibonacci hashing. It maps consecutive ids, which the
+/// replicas of a group have, to offsets that are far apart.
 const SPREAD: u64 = 0x9E37_79B9_7F4A_7C15;
 
-/// The lines in time on which all leaders of one node look at their timers. A clone is the same;
-/// each node has its own.
+/// The origin of the tick schedule that a node's replicas share. Each node has its own, and clones
+/// share it.
 #[derive(Clone, Debug, Default)]
 pub struct Pace(Arc<OnceLock<TokioInstant>>);
 
-/// The timer of one replica.
+/// The tick schedule of one replica.
 #[derive(Debug)]
 pub(crate) struct Timer {
     pace: Pace,
@@ -32,11 +34,11 @@ pub(crate) struct Timer {
 }
 
 impl Timer {
-    /// Every heartbeat is due at a look although looks come early and late: their period is a third
-    /// longer than `heartbeat`.
+    /// Creates a timer whose period is a third longer than `heartbeat`, so that a heartbeat is due
+    /// on every tick despite jitter.
     pub(crate) fn new(pace: Pace, replica: ReplicaId, heartbeat: Duration) -> Self {
         let period = (heartbeat * 4 / 3).max(Duration::from_millis(1));
-        // As many of the upper bits as count the slots.
+        // The top bits of the hash select the slot.
         let slot = replica.0.wrapping_mul(SPREAD) >> (u64::BITS - SLOTS.ilog2());
         let slot = u32::try_from(slot).unwrap_or(0);
         Self {
@@ -47,19 +49,20 @@ impl Timer {
         }
     }
 
-    /// Whether the replica leads from now on.
+    /// Records whether the replica is the leader.
     pub(crate) fn set_leads(&self, leads: bool) {
         self.leads.store(leads, Ordering::Relaxed);
     }
 
-    /// How much longer this replica waits if its process stood still, and missed its look: the leader's heartbeats may
-    /// lie unread, so it hears what came before it holds the leader for dead.
+    /// Returns the extra wait after a process pause made this replica miss a tick, or `None` for a
+    /// leader. The leader's heartbeats may be waiting unread, and must be processed before a
+    /// follower starts an election.
     pub(crate) fn patience(&self) -> Option<Duration> {
         let leads = self.leads.load(Ordering::Relaxed);
         (!leads).then_some(self.period)
     }
 
-    /// The first line at or after `wanted`, which is less than a period away.
+    /// Returns the first tick at or after `wanted`, which is less than one period later.
     pub(crate) fn next(&self, wanted: TokioInstant) -> TokioInstant {
         let origin = *self.pace.0.get_or_init(|| wanted);
         let offset = match self.leads.load(Ordering::Relaxed) {
@@ -97,7 +100,7 @@ mod tests {
             .map(|replica| {
                 let timer = timer(&pace, replica);
                 timer.set_leads(true);
-                // openraft's own schedule has another phase for each.
+                // openraft's own schedule gives each replica a different phase.
                 timer.next(now + Duration::from_micros(100 + 37 * replica))
             })
             .collect();
@@ -115,7 +118,8 @@ mod tests {
                 let wanted = now + Duration::from_micros(12_345 * n as u64 + replica);
                 let at = timer.next(wanted);
                 assert!(at >= wanted && at - wanted < PERIOD, "replica {replica}");
-                // The next after the look that came is one period on, however late it was handled.
+                // The next tick is one period after the previous one, however late that was
+                // handled.
                 let after = timer.next(at + Duration::from_millis(30));
                 assert_eq!(after - at, PERIOD, "replica {replica}");
             }

@@ -1,4 +1,4 @@
-//! openraft's types, for a state machine: what an entry and an answer are here.
+//! openraft's type configuration for a state machine, including its entry and response types.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -87,15 +87,15 @@ impl<M> Ord for Types<M> {
     }
 }
 
-/// A command in its stored form, and parsed until it is applied: encoded once, decoded at most once a
-/// replica.
+/// An encoded command, with its parsed form cached until it is applied. A command is encoded once,
+/// and decoded at most once on each replica.
 pub(crate) struct Encoded<C> {
     pub(crate) bytes: Bytes,
     pub(crate) command: Option<Arc<C>>,
 }
 
 impl<C: 'static> Encoded<C> {
-    /// The command, decoded if it is not at hand.
+    /// Returns the command, decoding it if it is not cached.
     pub(crate) fn parse(&mut self, codec: &dyn Codec<C>) -> Result<&Arc<C>, Malformed> {
         let command = match self.command.take() {
             Some(command) => command,
@@ -126,7 +126,8 @@ impl<C> fmt::Display for Encoded<C> {
     }
 }
 
-/// What applying an entry gave. openraft asks for `Sync`, an outcome is only `Send`.
+/// The outcome of applying an entry. The mutex is needed because openraft requires `Sync`, and an
+/// outcome is only `Send`.
 pub(crate) struct Answer<O>(Mutex<Option<O>>);
 
 impl<O> Answer<O> {

@@ -1,5 +1,7 @@
-//! Begins a group anew, as one replica, from what a stopped replica of it has: for an operator who
-//! accepts that a majority of the disks is lost. Nothing here does it by itself.
+//! Recreates a group as a single replica from the data of one stopped replica.
+//!
+//! This is for an operator who accepts that a majority of the group's disks is lost. It never
+//! happens automatically.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,22 +19,22 @@ use crate::storage::LogStore;
 use crate::wal::{Job, Record};
 use crate::{Codec, GroupDeps, GroupId, LogPosition, StateMachine, format};
 
-/// By how much the term rises: more elections than the lost replicas can have held meanwhile, so
-/// that no answer of the group before seems newer than one of the group to come.
+/// The amount added to the term. It exceeds the number of elections that the lost replicas could
+/// have held, so no response from the old group looks newer than one from the new group.
 const TERM_STEP: u64 = 1 << 20;
-/// Bytes of entries that are read at once.
+/// The number of entry bytes read at a time.
 const PAGE: usize = 4 << 20;
 
-/// Why a group was not begun anew. The old replica is as it was in every case.
+/// The reason why a group was not recreated. The old replica is always left unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RebootstrapError {
-    /// Stop it first: its log must not grow meanwhile.
+    /// Stop the replica first, because its log must not grow while it is read.
     #[error("replica {0} is still running")]
     Running(ReplicaId),
-    /// Neither a log nor a snapshot: there is nothing to begin from.
+    /// The replica has neither a log nor a snapshot.
     #[error("replica {0} has no data here")]
     Nothing(ReplicaId),
-    /// Choose another copy.
+    /// Choose another replica.
     #[error("the data of replica {replica} cannot be used")]
     Stored {
         replica: ReplicaId,
@@ -40,19 +42,23 @@ pub enum RebootstrapError {
     },
 }
 
-/// Where the new group begins.
+/// The first replica and log position of the new group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Founded {
     pub replica: ReplicaId,
-    /// The place of what `found` did: the last one in the new replica's snapshot.
+    /// The position of the change that `found` made, which is the last entry in the new replica's
+    /// snapshot.
     pub at: LogPosition,
 }
 
-/// Makes a new replica whose snapshot holds all that `from` has, its whole log applied, committed
-/// or not: what a lost majority may have acked is in it as far as this copy goes. `found` then
-/// changes the state for the new group, at the place it is told, and gives the replica's id, which
-/// must be fresh. The new replica is its group's only member; start it as any other. Durable when
-/// this returns; until then a replica of the new id has nothing, and this can be done again.
+/// Creates a new replica whose snapshot contains everything that `from` has.
+///
+/// The whole log is applied, committed or not, to keep as much as possible of what the lost
+/// majority acknowledged. `found` then adapts the state for the new group at the given position,
+/// and returns the new replica's id, which must be unused.
+///
+/// The new replica is the only member of its group, and is started like any other. It is durable
+/// when this returns. Until then it has no data, so an interrupted call can be repeated.
 pub async fn rebootstrap<M: StateMachine>(
     deps: &GroupDeps,
     group: GroupId,
@@ -94,7 +100,8 @@ pub async fn rebootstrap<M: StateMachine>(
     };
 
     let Founded { replica, at } = founded;
-    // The vote first: with the snapshot the replica is there, and it must not vote in old terms.
+    // Write the vote first. The replica exists as soon as its snapshot does, and it must never vote
+    // in an old term.
     let vote = Record::vote(format::vote(&Vote::new(at.term.0, replica.0)));
     let job = Job::new(replica.0, vec![vote]);
     let log = deps.store.log();
@@ -114,7 +121,7 @@ pub async fn rebootstrap<M: StateMachine>(
     Ok(founded)
 }
 
-/// Applies the log after `last` to its end; the place of the last entry.
+/// Applies all log entries after `last`, and returns the id of the last one.
 fn replay<M: StateMachine>(
     log: &LogStore<M>,
     end: Option<u64>,
@@ -149,7 +156,8 @@ fn replay<M: StateMachine>(
     }
 }
 
-/// The first place of the new group: after all that is in the old replica, in a term above all.
+/// Returns the first position of the new group, whose index and term exceed all those of the old
+/// replica.
 fn next(last: Option<LogId>, voted: Option<Vote>) -> LogPosition {
     let term = last.as_ref().map_or(0, |id| id.leader_id.term);
     let term = term.max(voted.map_or(0, |vote| vote.leader_id.term));

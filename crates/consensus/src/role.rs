@@ -1,22 +1,23 @@
-//! What a group tells of itself: its role, its status, and why it refused.
+//! The role and status that a replica reports, and the errors of proposals and leadership checks.
 
 use fanfare_core::id::{ReplicaId, Term};
 use fanfare_core::membership::Members;
 
-/// What a replica is in its group now.
+/// A replica's current role in its group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Role {
-    /// Highest term seen.
+    /// The highest term seen.
     pub term: Term,
     /// The leader of that term, if known.
     pub leader: Option<ReplicaId>,
-    /// True if this replica leads in `term`.
+    /// Whether this replica is the leader in `term`.
     pub leads: bool,
-    /// True if this replica leads, has applied an entry of `term`, and may so answer for the group.
+    /// Whether this replica is the leader and has applied an entry of `term`, so that it may serve
+    /// requests for the group.
     pub serves: bool,
 }
 
-/// One group as this replica sees it, for the operator.
+/// The status of a group as this replica sees it, for operators.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     pub role: Role,
@@ -24,16 +25,17 @@ pub struct Status {
     pub committed: u64,
     pub applied: u64,
     pub snapshot: u64,
-    /// Entries up to this one are in no log here: who needs them needs the snapshot.
+    /// The last purged entry. A follower that needs entries up to it must receive the snapshot.
     pub purged: u64,
     pub voters: Vec<ReplicaId>,
-    /// True between the two halves of a change of voters: `voters` are the old and the new ones,
-    /// and both need a majority. A leader's crash can leave it so until the change is said again.
+    /// Whether the group is in joint consensus. `voters` then lists both the old and the new
+    /// voters, and each set needs a majority. After a leader crash, this can last until the change
+    /// is requested again.
     pub joint: bool,
     pub learners: Vec<ReplicaId>,
-    /// True if these members are committed: no other leader can bring the former ones back.
+    /// Whether this membership is committed, so that no other leader can revert it.
     pub members_committed: bool,
-    /// On the leader: entries each replica is behind.
+    /// The number of entries that each replica is behind. Only the leader reports this.
     pub behind: Vec<(ReplicaId, u64)>,
 }
 
@@ -49,8 +51,8 @@ impl From<&Status> for Members {
 }
 
 impl Status {
-    /// Takes a voter that `could` not take over now for one that lacks everything, however little it
-    /// lacked when it was heard last: a leader that must go would wait for the dead.
+    /// Marks each voter for which `could` returns false as infinitely far behind. Otherwise a
+    /// departing leader might wait for a dead voter that was up to date when it last responded.
     pub fn pass_over(&mut self, could: impl Fn(ReplicaId) -> bool) {
         for (id, behind) in &mut self.behind {
             if self.voters.contains(id) && !could(*id) {
@@ -60,8 +62,8 @@ impl Status {
     }
 }
 
-/// Why a proposal gave no outcome. The first three are definite: the command is not in the log and
-/// never will be.
+/// The reason why a proposal has no outcome. The first three variants are definite: the command is
+/// not in the log and never will be.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     #[error("this replica does not lead; the leader is {leader:?}")]
@@ -70,12 +72,13 @@ pub enum ProposeError {
     NoQuorum,
     #[error("the group is not running here")]
     Stopped,
-    /// Leadership lost, deadline, shutdown: it may be placed, now or later.
+    /// Leadership was lost, the deadline passed, or the group stopped. The command may still be
+    /// committed, now or later.
     #[error("sent, but the result is not known")]
     Unknown,
 }
 
-/// Why a leader could not confirm that it still leads.
+/// The reason why a replica could not confirm that it is still the leader.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfirmError {
     #[error("this replica does not lead; the leader is {leader:?}")]

@@ -1,7 +1,10 @@
-//! openraft's way to tokio: as openraft's own, but that the looks of a replica at its timers come
-//! when its `Timer` says, later if the process stood still, and that a replica is broken once one of its tasks has panicked. openraft
-//! waits for nothing else with `sleep_until` in the tasks that `run` begins; every other wait of its
-//! is as asked for.
+//! The async runtime that openraft runs on. It differs from openraft's Tokio runtime in two ways:
+//!
+//! - A replica's ticks follow its `Timer`, and are postponed after a process pause.
+//! - A panic in any of a replica's tasks marks the replica as broken.
+//!
+//! The tasks that `Raft::run` spawns use `sleep_until` only for ticks, so no other wait is
+//! affected.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -25,13 +28,14 @@ tokio::task_local! {
 }
 
 thread_local! {
-    /// Of the tasks that are begun now on this thread.
+    /// The timer and failure token for tasks that are being spawned on this thread.
     static BEGINS: RefCell<Option<(Arc<Timer>, CancellationToken)>> = const { RefCell::new(None) };
 }
 
-/// Calls `begin`, and has the tasks that it begins keep to `timer`. `broken` is cancelled when one of
-/// them panics, or one that these begin: openraft goes on without some of its tasks, and would elect
-/// nobody or replicate nothing for ever.
+/// Calls `begin`, and makes the openraft tasks that it spawns follow `timer`.
+///
+/// `broken` is cancelled if one of those tasks, or a task that they spawn, panics. openraft would
+/// otherwise keep running without it, and might never again elect a leader or replicate.
 pub(crate) fn keeping_to<T>(
     timer: Arc<Timer>,
     broken: CancellationToken,
@@ -48,7 +52,7 @@ pub(crate) fn keeping_to<T>(
     begin()
 }
 
-/// A task without which its replica is broken.
+/// Wraps a task so that a panic in it cancels `broken`.
 fn part_of<T>(
     broken: CancellationToken,
     task: T,
@@ -66,10 +70,10 @@ where
     BROKEN.scope(of_task, task)
 }
 
-/// A wait of openraft.
+/// The sleep future that openraft uses.
 pub(crate) struct Wait {
     sleep: Pin<Box<Sleep>>,
-    /// So long it goes on if it ends as much too late, once.
+    /// If the sleep wakes at least this late, it is extended once by this long.
     patience: Option<Duration>,
 }
 
@@ -97,7 +101,7 @@ impl Future for Wait {
     }
 }
 
-/// tokio, with the looks of replicas at their timers paced.
+/// The Tokio runtime, with replica ticks aligned to their schedule.
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 
@@ -121,7 +125,7 @@ impl AsyncRuntime for Runtime {
         }
         match BROKEN.try_with(Clone::clone) {
             Ok(broken) => TokioRuntime::spawn(part_of(broken, future)),
-            // A caller's, who sees its end.
+            // This task belongs to a caller of openraft, which notices if it fails.
             Err(_) => TokioRuntime::spawn(future),
         }
     }
@@ -188,7 +192,7 @@ mod tests {
         let timer = Timer::new(Pace::default(), ReplicaId(1), Duration::from_millis(150));
         timer.set_leads(true);
         let began = TokioInstant::now();
-        // The first line is where the first look is asked for.
+        // The first request sets the origin of the schedule.
         timer.next(began);
         let wanted = began + Duration::from_millis(30);
         let ask = || async move { Runtime::sleep_until(wanted).sleep.deadline() };
@@ -212,7 +216,7 @@ mod tests {
             let look = keeping_to(Arc::new(timer), CancellationToken::new(), || {
                 Runtime::spawn(look)
             });
-            // It is asked for, and then nothing runs for a while.
+            // Let the task start its sleep, then simulate a process pause.
             tokio::task::yield_now().await;
             tokio::time::advance(period + stood).await;
             let went_on = TokioInstant::now();

@@ -1,4 +1,5 @@
-//! The receiving end of a node: finds the running replica a raft call is for, and lets it answer.
+//! The server side of Raft RPCs, which dispatches each request to the running replica that it
+//! addresses.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -23,7 +24,7 @@ use crate::snapshot::Receiver;
 use crate::wal::Log;
 use crate::{Call, Codec, GroupId, Kind, Malformed, Route, StateMachine, WireError, format};
 
-/// A replica that answers calls.
+/// A replica that handles requests.
 pub(crate) trait Served: Send + Sync {
     fn serve(&self, kind: Kind, body: Bytes) -> BoxFuture<'_, Result<Bytes, WireError>>;
 
@@ -39,10 +40,10 @@ pub(crate) trait Served: Send + Sync {
         answers: mpsc::Sender<Result<Bytes, WireError>>,
     ) -> BoxFuture<'static, ()>;
 
-    /// It has left: pipelines end, also idle ones.
+    /// Ends the replica's pipelines, including idle ones, after it has been unregistered.
     fn leave(&self);
 
-    /// Ends the replica, once it has left.
+    /// Stops the replica. Call this after `leave`.
     fn stop(&self) -> BoxFuture<'_, ()>;
 }
 
@@ -52,12 +53,12 @@ struct Replicas {
     closed: bool,
 }
 
-/// Registry of the replicas that run on this node. A clone is the same server.
+/// The registry of the replicas that run on this node. Clones share the same registry.
 #[derive(Clone, Default)]
 pub struct RaftServer(Arc<Mutex<Replicas>>);
 
 impl RaftServer {
-    /// A server without replicas.
+    /// Creates a server with no replicas.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -67,8 +68,8 @@ impl RaftServer {
         self.0.lock().here.get(&(route.group, route.to)).cloned()
     }
 
-    /// Stops whatever still runs here, also what nobody else knows of: a start that was broken off may
-    /// have got that far. No replica starts here any more.
+    /// Stops all registered replicas and prevents new ones from starting. This includes any that a
+    /// cancelled start left running without an owner.
     pub async fn close(&self) {
         let left = {
             let mut replicas = self.0.lock();
@@ -82,14 +83,15 @@ impl RaftServer {
         join_all(stops).await;
     }
 
-    /// Answers one raft call; [`WireError::NotHere`] if the replica does not run here.
+    /// Handles one Raft request. Fails with [`WireError::NotHere`] if the replica is not running
+    /// here.
     pub async fn serve(&self, call: Call) -> Result<Bytes, WireError> {
         let served = self.find(call.route).ok_or(WireError::NotHere)?;
         served.serve(call.kind, call.body).await
     }
 
-    /// Answers a pipeline of appends, in order, several in work at a time; ends with the bodies,
-    /// or after an answer that is an error.
+    /// Handles a pipeline of appends, processing several at a time and responding in order. Returns
+    /// when the requests end, or after an error response.
     pub async fn serve_appends(
         &self,
         route: Route,
@@ -98,12 +100,12 @@ impl RaftServer {
     ) {
         match self.find(route) {
             Some(served) => served.serve_appends(bodies, answers).await,
-            // A caller that is gone needs no answer.
+            // Sending only fails if the caller has disconnected.
             None => drop(answers.send(Err(WireError::NotHere)).await),
         }
     }
 
-    /// Takes the pieces of a snapshot; ends after the answer that is final.
+    /// Receives the chunks of a snapshot, and returns after the final response.
     pub async fn serve_snapshot(
         &self,
         route: Route,
@@ -112,18 +114,18 @@ impl RaftServer {
     ) {
         match self.find(route) {
             Some(served) => served.serve_snapshot(bodies, answers).await,
-            // A caller that is gone needs no answer.
+            // Sending only fails if the caller has disconnected.
             None => drop(answers.send(Err(WireError::NotHere)).await),
         }
     }
 
-    /// True if the replica runs here.
+    /// Returns true if the replica is running on this node.
     #[must_use]
     pub fn is_here(&self, group: GroupId, replica: ReplicaId) -> bool {
         self.0.lock().here.contains_key(&(group, replica))
     }
 
-    /// False if the replica is served already, or the node stops.
+    /// Registers a replica. Returns false if it is already registered or the node is shutting down.
     pub(crate) fn enter(
         &self,
         group: GroupId,
@@ -146,19 +148,19 @@ impl RaftServer {
     }
 }
 
-/// A running raft as the server sees it.
+/// The request handler of a running replica.
 pub(crate) struct Serving<M: StateMachine> {
     pub(crate) raft: Raft<M>,
     pub(crate) codec: Arc<dyn Codec<M::Command>>,
     pub(crate) log: Log,
-    /// Appends of shards are refused when the log takes no more; metadata uses the reserve.
+    /// Whether appends are rejected when the log is full. This is true for shards. The metadata
+    /// group may use the reserve.
     pub(crate) needs_room: bool,
     pub(crate) receiver: Arc<Receiver<M>>,
-    /// Which replica it is.
     pub(crate) replica: ReplicaId,
-    /// The term of the leader that last asked it to take over.
+    /// The term of the leader that last asked this replica to take over.
     pub(crate) asked: Arc<AtomicU64>,
-    /// Cancelled when it has left the server.
+    /// Cancelled when the replica is unregistered.
     pub(crate) gone: CancellationToken,
 }
 
@@ -221,7 +223,7 @@ impl<M: StateMachine> Serving<M> {
         }
         let refused = refused.lock().take();
         if let Some(error) = refused {
-            // A caller that is gone needs no answer.
+            // Sending only fails if the caller has disconnected.
             drop(answers.send(Err(error)).await);
         }
     }
@@ -261,7 +263,8 @@ impl<M: StateMachine> Serving<M> {
     }
 }
 
-/// The caller knows the last entry it sent, and so whether all of them were taken.
+/// Converts a stream result into a response. Success is always reported as partial, because the
+/// caller knows its last entry and can tell whether all were accepted.
 fn response_of<M: StateMachine>(
     result: &StreamAppendResult<Types<M>>,
 ) -> AppendEntriesResponse<Types<M>> {

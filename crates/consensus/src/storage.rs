@@ -1,4 +1,4 @@
-//! openraft's log storage, thin, over the node's log.
+//! Implements openraft's log storage traits over the node's shared log.
 
 use std::any::Any;
 use std::fmt::Debug;
@@ -18,10 +18,10 @@ use crate::raft_types::{CommittedLeaderId, Entry, LogId, Types, Vote, log_id, po
 use crate::wal::{For, Job, Log, Read, Record, RecordKind};
 use crate::{StateMachine, format};
 
-/// Bytes of entries that are read at once.
+/// The number of entry bytes read at a time.
 const PAGE: usize = 4 << 20;
 
-/// One replica's part of the log.
+/// One replica's view of the shared log.
 pub(crate) struct LogStore<M: StateMachine> {
     log: Log,
     replica: u64,
@@ -29,37 +29,37 @@ pub(crate) struct LogStore<M: StateMachine> {
     _of: PhantomData<fn() -> M>,
 }
 
-/// Pauses before the disk is asked again for what it did not give back: a passing fault is none.
+/// The delays before retrying a read that returned bad data, since the fault may be transient.
 const AGAIN: [Duration; 3] = [
     Duration::from_millis(10),
     Duration::from_millis(50),
     Duration::from_millis(200),
 ];
 
-/// What a running replica found of bad bytes in its part of the log. A clone is the same.
+/// The corruption that a running replica has found in its log entries. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Damage(Arc<Found>);
 
 #[derive(Debug, Default)]
 struct Found {
-    /// The first of those without which it cannot go on.
+    /// The first corruption error that the replica cannot recover from.
     why: OnceLock<String>,
-    /// Entries before this one are in its state.
+    /// The index after the last applied entry.
     applied: AtomicU64,
 }
 
 impl Damage {
-    /// Why the replica cannot go on, if it cannot.
+    /// Returns the reason why the replica cannot continue, if there is one.
     pub(crate) fn why(&self) -> Option<String> {
         self.0.why.get().cloned()
     }
 
-    /// The state has the entry at `index`, and all before.
+    /// Records that all entries up to `index` are applied.
     pub(crate) fn applied(&self, index: u64) {
         self.0.applied.store(index + 1, Ordering::Relaxed);
     }
 
-    /// True if the state has the entry at `index`.
+    /// Returns true if the entry at `index` is applied.
     pub(crate) fn has_applied(&self, index: u64) -> bool {
         index < self.0.applied.load(Ordering::Relaxed)
     }
@@ -87,7 +87,7 @@ impl<M: StateMachine> LogStore<M> {
         Ok(openraft::Entry { log_id, payload })
     }
 
-    /// Entries as they are stored: their commands are not parsed. Blocks.
+    /// Reads entries without parsing their commands. This blocks.
     pub(crate) fn read_here(&self, from: u64, to: u64, limit: usize) -> io::Result<Vec<Entry<M>>> {
         let found = self.log.read_here(self.replica, from, to, limit);
         found?.into_iter().map(Self::entry).collect()
@@ -105,8 +105,8 @@ impl<M: StateMachine> LogStore<M> {
         if let Err(error) = &found
             && is_bad_data(error)
         {
-            // Who reads a page of it sends it to a follower. That one gets a snapshot instead, which the
-            // state makes; until then there is nothing to send.
+            // A paged read of an applied entry is for a follower. That follower will receive a new
+            // snapshot instead, and until then there is nothing to send.
             if limit != usize::MAX && self.damage.has_applied(from) {
                 if self.log.last_bad(self.replica).is_none() {
                     tracing::error!(
@@ -122,9 +122,10 @@ impl<M: StateMachine> LogStore<M> {
         found?.into_iter().map(Self::entry).collect()
     }
 
-    /// Cuts entries that contradict a snapshot of this replica, which ends with `last`. A majority had
-    /// what is in it, so they were never committed. A release that did not wait for the log could leave
-    /// both behind.
+    /// Truncates entries that conflict with this replica's snapshot, which ends at `last`.
+    ///
+    /// The snapshot's entries are committed, so the conflicting ones never were. Older releases did
+    /// not sync the log before a snapshot, and could leave both on disk.
     pub(crate) async fn agree_with(&self, last: LogId) -> io::Result<()> {
         let term = self.log.term(self.replica, last.index);
         if term.is_none_or(|term| term >= last.leader_id.term) {
@@ -140,7 +141,7 @@ impl<M: StateMachine> LogStore<M> {
         self.log.submit_and_wait(job).await
     }
 
-    /// Filled in once a reader of this replica meets bad bytes.
+    /// Returns the handle on which readers of this replica record corruption.
     pub(crate) fn damage(&self) -> Damage {
         self.damage.clone()
     }
@@ -163,7 +164,7 @@ impl<M: StateMachine> Clone for LogStore<M> {
     }
 }
 
-/// The half-open range that `range` is.
+/// Converts `range` to half-open bounds.
 fn ends(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let from = match range.start_bound() {
         Bound::Included(&at) => at,
@@ -191,7 +192,7 @@ impl<M: StateMachine> RaftLogReader<Types<M>> for LogStore<M> {
         self.read(start, end, PAGE, For::Looking).await
     }
 
-    /// openraft reads by it what is to be applied, and nothing else.
+    /// openraft uses this only to read the entries that it is about to apply.
     async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: RB,
@@ -210,7 +211,8 @@ impl<M: StateMachine> RaftLogReader<Types<M>> for LogStore<M> {
         Box::pin(pages.try_flatten())
     }
 
-    /// From memory: a search would read an entry from the disk for each of its steps.
+    /// Answers from the in-memory index. The default search would read an entry from disk at each
+    /// step.
     async fn get_key_log_ids(&mut self, range: RangeInclusive<LogId>) -> io::Result<Vec<LogId>> {
         let (from, to) = (range.start().index, range.end().index);
         let ends = self.log.ends_of_terms(self.replica, from, to);

@@ -1,5 +1,5 @@
-//! Everything a node's groups keep on its disk: the log they share, and a directory for each
-//! replica with its snapshot, which says that the replica is here.
+//! The on-disk storage of a node's groups: one shared log, and a directory for each replica. That
+//! directory holds the replica's snapshot, and its presence means that the replica is on this node.
 
 use std::io;
 use std::path::PathBuf;
@@ -16,34 +16,36 @@ use crate::snapshot::{self, NodeShare, Snapshots};
 use crate::wal::{Job, LogParts, Record, RecordKind, WalOptions, create_dir};
 use crate::{GroupId, Log, Metrics, Misplaced, OnPoison, OpenError, Reserve};
 
-/// Sizes of a store, and what it takes from its machine.
+/// The size limits and host dependencies of a store.
 #[derive(Clone)]
 pub struct StoreOptions {
-    /// Paces the samples of free space.
+    /// The clock that schedules the free space checks.
     pub clock: Arc<dyn Clock>,
-    /// Draws the salts of segments, so that no payload can imitate a record.
+    /// Generates the segment salts, which stop a payload from imitating a record.
     pub rng: Arc<dyn Rng>,
-    /// Bytes of a log segment; an entry must fit into one.
+    /// The size of a log segment. An entry must fit in one segment.
     pub segment_bytes: u64,
-    /// Bytes of recent entries kept in memory.
+    /// The size of the in-memory cache of recent entries.
     pub cache_bytes: usize,
-    /// Bytes of records waiting to be written, over all groups; appends wait beyond.
+    /// The maximum size of the records waiting to be written, across all groups. Appends wait
+    /// beyond it.
     pub queue_bytes: usize,
-    /// Free space below which the log has no room.
+    /// The free space below which the log counts as full.
     pub reserve: Reserve,
-    /// Bytes a group's log grows by before a snapshot takes its place, unless the last snapshot was
-    /// larger.
+    /// A group writes a snapshot once its log has grown by this many bytes, or by the size of its
+    /// last snapshot if that is larger.
     pub snapshot_after: u64,
-    /// Bytes of the log's segments above which the group that holds the oldest writes a snapshot.
+    /// When the log's segments exceed this size, the group that holds the oldest one writes a
+    /// snapshot.
     pub log_budget: u64,
-    /// Bytes of memory of the log's index above which the groups that hold most of it do.
+    /// When the log's index exceeds this much memory, the groups that use most of it write
+    /// snapshots.
     pub index_bytes: usize,
-    /// What is counted.
     pub metrics: Arc<Metrics>,
 }
 
 impl StoreOptions {
-    /// The sizes of a production node.
+    /// Returns the production limits.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>, rng: Arc<dyn Rng>) -> Self {
         Self {
@@ -61,7 +63,7 @@ impl StoreOptions {
     }
 }
 
-/// A node's open store. A clone is the same store.
+/// A node's open store. Clones refer to the same store.
 #[derive(Clone)]
 pub struct Store {
     disk: Arc<dyn Disk>,
@@ -74,9 +76,11 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens or creates the store in `dir`: recovers the log and finds the replicas. Blocks.
-    /// `on_poison` is called once, from the log's thread, when the store can no longer be
-    /// trusted: the node must exit.
+    /// Opens or creates the store in `dir`, recovering the log and finding the replicas. This
+    /// blocks.
+    ///
+    /// `on_poison` is called once, from the log's thread, if the store can no longer be trusted.
+    /// The node must then exit.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: impl Into<PathBuf>,
@@ -86,7 +90,8 @@ impl Store {
         let dir = dir.into();
         let failed = OpenError::at(&dir);
         let (replicas, of_log) = (dir.join("replicas"), dir.join("log"));
-        // A directory has its marker after its log, which would begin anew here, and forget.
+        // A marker is only written after the log exists. So a marker without a log means that the
+        // log is missing, and creating a new one would lose data.
         for marked in [&dir, &of_log] {
             let marker = Found::read(disk.as_ref(), marked).map_err(Misplaced::from)?;
             if marker != Found::Nothing && !has_log(disk.as_ref(), &of_log).map_err(failed)? {
@@ -140,7 +145,7 @@ impl Store {
         })
     }
 
-    /// Does what blocks here beside everything else.
+    /// Runs blocking work on the store off the async runtime.
     pub async fn beside<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
@@ -164,7 +169,8 @@ impl Store {
         &self.options
     }
 
-    /// Replicas that have been started in this store and not removed, in order. Blocks.
+    /// Returns the sorted replicas that were started in this store and have not been removed. This
+    /// blocks.
     pub fn replicas(&self) -> io::Result<Vec<(GroupId, ReplicaId)>> {
         let paths = self.disk.list(&self.replicas)?;
         let mut found: Vec<_> = paths.iter().filter_map(|path| parse(path)).collect();
@@ -172,16 +178,16 @@ impl Store {
         Ok(found)
     }
 
-    /// The last entry of a replica's log, of one that runs or not; `None` if it has none, or none that can
-    /// be trusted, since it is lost.
+    /// Returns the last log position of a replica, whether or not it is running. Returns `None` if
+    /// it has no entries or is lost.
     #[must_use]
     pub fn last_entry(&self, replica: ReplicaId) -> Option<crate::LogPosition> {
         let is_lost = self.losses.all().iter().any(|(_, lost)| *lost == replica);
         self.log.extent(replica.0).last.filter(|_| !is_lost)
     }
 
-    /// True if the replica has anything here: a log or a snapshot. One that was to be made and was
-    /// not has neither. Blocks.
+    /// Returns true if the replica has a log or a snapshot here. A replica whose creation was
+    /// interrupted has neither. This blocks.
     pub fn holds(&self, group: GroupId, replica: ReplicaId) -> io::Result<bool> {
         if self.log.extent(replica.0).last.is_some() {
             return Ok(true);
@@ -193,22 +199,23 @@ impl Store {
         Ok(!snapshot::paths(&*self.disk, &dir)?.is_empty())
     }
 
-    /// True if the log is at its bound and this replica holds most of its oldest segment.
+    /// Returns true if the log is over budget and this replica holds the largest share of its
+    /// oldest segment.
     #[must_use]
     pub fn is_full_of(&self, replica: ReplicaId) -> bool {
         let (_, all) = self.log.bytes();
         all > self.options.log_budget && self.log.oldest_holder() == Some(replica.0)
     }
 
-    /// Replicas here whose data is lost, in order: they never run again, and another must be
-    /// made under a fresh id.
+    /// Returns the sorted replicas whose data is lost. They never run again, and each must be
+    /// replaced by a replica with a new id.
     #[must_use]
     pub fn lost(&self) -> Vec<(GroupId, ReplicaId)> {
         self.losses.all()
     }
 
-    /// Puts the files of a replica that nobody knows aside, into `unknown` beside the log: it is
-    /// here no more, and nothing of it is deleted. Where they are now. Blocks.
+    /// Moves the files of an unknown replica to the `unknown` directory next to the log, and
+    /// returns their new path. The replica leaves the store, but nothing is deleted. This blocks.
     pub fn put_aside(&self, group: GroupId, replica: ReplicaId) -> io::Result<PathBuf> {
         self.losses.put_aside(group, replica)
     }
@@ -217,11 +224,11 @@ impl Store {
         &self.losses
     }
 
-    /// Deletes all a stopped replica has on this disk, files last. Its id never comes back. A
-    /// crash between leaves the replica here and empty: call it again.
+    /// Deletes a stopped replica's log records, and then its files. Its id is never reused. A crash
+    /// in between leaves an empty replica, so call this again.
     pub async fn remove(&self, group: GroupId, replica: ReplicaId) -> io::Result<()> {
-        // Who still writes a snapshot of it must not find its directory gone: that would pass for a
-        // failure of the disk.
+        // Wait for any snapshot write, which would mistake its missing directory for a disk
+        // failure.
         let turn = self.share.building.acquire().await;
         let _turn = turn.map_err(|_| io::Error::other("the store is closed"))?;
         let removal = Record::new(RecordKind::Removal, 0, 0);
@@ -242,19 +249,20 @@ impl Store {
         Ok(())
     }
 
-    /// The log of the node.
+    /// Returns the node's log.
     #[must_use]
     pub fn log(&self) -> &Log {
         &self.log
     }
 
-    /// Writes what waits and ends the log's thread. Stop the groups first.
+    /// Flushes pending writes and stops the log's thread. Stop the groups first.
     pub async fn close(&self) {
         self.share.close().await;
         self.log.close().await;
     }
 
-    /// True if a shard's replica has all in its log that its snapshot has, by the name of that. Blocks.
+    /// Returns true if a shard replica's log still has every entry that its snapshot covers, going
+    /// by the snapshot's file name. This blocks.
     pub(crate) fn can_do_without(&self, group: GroupId, replica: ReplicaId) -> io::Result<bool> {
         let last = snapshot::last_named(&*self.disk, &self.replicas.join(name(group, replica)))?;
         let logged =
@@ -262,7 +270,8 @@ impl Store {
         Ok(group != GroupId::Meta && logged && self.log.extent(replica.0).purged.is_none())
     }
 
-    /// The snapshots of a replica, which from now on is here.
+    /// Opens a replica's snapshots. This creates its directory, which adds the replica to the
+    /// store.
     pub(crate) fn snapshots(&self, group: GroupId, replica: ReplicaId) -> io::Result<Snapshots> {
         Snapshots::open(self.share.clone(), self.replicas.join(name(group, replica)))
     }

@@ -1,4 +1,5 @@
-//! The way between replicas, as consensus asks it of its user: opaque bodies between replica ids.
+//! The transport that the user of this crate provides. It carries opaque message bodies between
+//! replica ids.
 
 use bytes::Bytes;
 use fanfare_core::id::ReplicaId;
@@ -7,20 +8,20 @@ use tokio::sync::mpsc;
 
 use crate::GroupId;
 
-/// Kinds of raft calls between replicas.
+/// The kinds of Raft request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// Appends and heartbeats.
     Append,
     Vote,
     PreVote,
-    /// Leadership handed over.
+    /// A leadership transfer.
     Transfer,
-    /// A snapshot, in pieces.
+    /// A snapshot, which is sent in chunks.
     Snapshot,
 }
 
-/// One raft call from replica `from` to replica `to` of `group`.
+/// One Raft request from one replica to another.
 #[derive(Clone, Debug)]
 pub struct Call {
     pub route: Route,
@@ -28,34 +29,43 @@ pub struct Call {
     pub body: Bytes,
 }
 
-/// Way to the other replicas. The user finds the node that holds `route.to` and brings the body to
-/// its [`RaftServer::serve`](crate::RaftServer::serve). An error means no answer: raft retries by itself.
+/// The transport to other replicas.
+///
+/// An implementation finds the node that hosts `route.to` and delivers the body to its
+/// [`RaftServer::serve`](crate::RaftServer::serve). An error means that there was no response, and
+/// Raft retries by itself.
 pub trait Wire: Send + Sync + 'static {
-    /// One request, one answer.
+    /// Sends one request and returns its response.
     fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, WireError>>;
 
-    /// A heartbeat: small, an append without entries. Those that the leaders of one node send to
-    /// another come at the same time, and a wire may carry them together; none waits for the
-    /// answer of another. Dropped by the caller when it took too long.
+    /// Sends a heartbeat, which is a small append without entries.
+    ///
+    /// The leaders on a node send their heartbeats at the same time, so a transport may batch those
+    /// for the same node, but none may wait for another's response. The caller drops the future on
+    /// timeout.
     fn heartbeat(&self, route: Route, body: Bytes) -> BoxFuture<'static, Result<Bytes, WireError>> {
         let kind = Kind::Append;
         self.call(Call { route, kind, body })
     }
 
-    /// A pipeline of appends on `route`: bodies go in, their answers come out in the same order.
-    /// An error, or the end of the answers, ends it. The other end gives it to
-    /// [`RaftServer::serve_appends`](crate::RaftServer::serve_appends). At most 8 bodies are on their way,
-    /// each of about 4 MiB at most; dropping the answers must end the pipeline at both ends.
+    /// Opens a pipeline of appends on `route`, and returns the responses in request order.
+    ///
+    /// The receiving node passes it to
+    /// [`RaftServer::serve_appends`](crate::RaftServer::serve_appends). At most 8 requests of up to
+    /// about 4 MiB are in flight. An error or the end of the responses ends the pipeline, and
+    /// dropping the response channel must end it on both nodes.
     fn appends(
         &self,
         route: Route,
         bodies: mpsc::Receiver<Bytes>,
     ) -> mpsc::Receiver<Result<Bytes, WireError>>;
 
-    /// The pieces of a snapshot on `route`, like [`appends`](Self::appends) but over the connection
-    /// for large transfers, and with more than one answer to the last piece. The other end gives it
-    /// to [`RaftServer::serve_snapshot`](crate::RaftServer::serve_snapshot). At most 5 bodies are on their
-    /// way, each a little larger than 512 KiB. A wire that does not carry snapshots refuses them.
+    /// Sends the chunks of a snapshot on `route`. This is like [`appends`](Self::appends), but uses
+    /// the connection for bulk transfers, and the last chunk can get several responses.
+    ///
+    /// The receiving node passes it to
+    /// [`RaftServer::serve_snapshot`](crate::RaftServer::serve_snapshot). At most 5 messages of
+    /// slightly over 512 KiB are in flight. The default implementation rejects the snapshot.
     fn snapshot(
         &self,
         route: Route,
@@ -64,13 +74,13 @@ pub trait Wire: Send + Sync + 'static {
         drop((route, bodies));
         let (answers, refused) = mpsc::channel(1);
         let text = "snapshots cannot be sent over this connection";
-        // The channel is new and empty.
+        // The channel is new and empty, so this cannot fail.
         drop(answers.try_send(Err(WireError::Unreachable(text.to_owned()))));
         refused
     }
 }
 
-/// Between which replicas a call goes.
+/// The group, sender and recipient of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Route {
     pub group: GroupId,
@@ -78,7 +88,7 @@ pub struct Route {
     pub to: ReplicaId,
 }
 
-/// A call that got no answer.
+/// The reason why a request got no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     #[error("the node of replica {0} is not known")]

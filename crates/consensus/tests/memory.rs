@@ -1,4 +1,4 @@
-//! What the log takes of memory, counted by the allocator.
+//! Measures the log's memory use with a counting allocator.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use fanfare_host::{MemDisk, SystemRng};
 
 const MANY: u64 = 100_000;
 
-/// A log with one segment that all of a story fits into, so that the disk's memory is not counted.
+/// Opens a log with one segment that is large enough for the whole test, so that the in-memory disk
+/// does not grow during a measurement.
 fn open(cache_bytes: usize) -> Wal {
     let options = WalOptions {
         segment_bytes: 128 << 20,
@@ -21,7 +22,7 @@ fn open(cache_bytes: usize) -> Wal {
     Wal::open(Arc::new(MemDisk::new()), Path::new("/log"), options).expect("a new log")
 }
 
-/// Commits entries of replica 1, many at a time.
+/// Commits entries of replica 1 in one batch.
 fn commit(wal: &mut Wal, indexes: std::ops::Range<u64>, entry: impl Fn(u64) -> Record) {
     let jobs = indexes.map(|index| {
         let mut job = Job::new(1, vec![entry(index)]);
@@ -32,7 +33,7 @@ fn commit(wal: &mut Wal, indexes: std::ops::Range<u64>, entry: impl Fn(u64) -> R
     wal.commit(&jobs).expect("a disk in memory");
 }
 
-/// Bytes taken by a log that many publishes went through, each applied soon after it was written.
+/// Returns the log's memory use after many publishes, each applied soon after it was written.
 fn publish_many(cache_bytes: usize) -> u64 {
     let mut wal = open(cache_bytes);
     let taken = measure(|| {
@@ -40,7 +41,7 @@ fn publish_many(cache_bytes: usize) -> u64 {
             let last = first + 1_000;
             commit(&mut wal, first..last, |index| {
                 let mut record = Record::entry(1, index, 1, Bytes::from(vec![7; 30]));
-                // The command holds on to the buffer that it came in.
+                // A parsed command keeps the buffer that it arrived in alive.
                 record.parsed = Some(Arc::new(Vec::<u8>::with_capacity(8 << 10)));
                 record
             });

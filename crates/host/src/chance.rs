@@ -1,25 +1,26 @@
-//! Chance as an argument: the machine's, or a seed's.
+//! Random number generators that are passed in as arguments, so that tests can use a seeded one.
 
 use parking_lot::Mutex;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
-/// Source of random numbers of a node.
+/// A node's source of random numbers.
 pub trait Rng: Send + Sync + 'static {
-    /// 64 random bits.
+    /// Returns 64 random bits.
     fn next_u64(&self) -> u64;
 
-    /// 128 random bits.
+    /// Returns 128 random bits.
     fn next_u128(&self) -> u128 {
         u128::from(self.next_u64()) << 64 | u128::from(self.next_u64())
     }
 
-    /// A number below `bound`, 0 if that is 0. The bias is below 2^-32 for bounds below 2^32.
+    /// Returns a number below `bound`, or 0 if `bound` is 0. The bias is below 2^-32 for bounds
+    /// below 2^32.
     fn below(&self, bound: u64) -> u64 {
         self.next_u64().checked_rem(bound).unwrap_or(0)
     }
 }
 
-/// Seeded by the operating system.
+/// A generator seeded by the operating system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemRng;
 
@@ -30,12 +31,12 @@ impl Rng for SystemRng {
     }
 }
 
-/// The same numbers for the same seed.
+/// A deterministic generator: the same seed produces the same numbers.
 #[derive(Debug)]
 pub struct SeededRng(Mutex<StdRng>);
 
 impl SeededRng {
-    /// A generator that begins at `seed`.
+    /// Creates a generator from `seed`.
     pub fn new(seed: u64) -> Self {
         Self(Mutex::new(StdRng::seed_from_u64(seed)))
     }

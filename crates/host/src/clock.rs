@@ -1,15 +1,17 @@
-//! Time as an argument: monotonic for everything that decides, wall clock for display and expiry.
+//! Clocks that are passed in as arguments. Decisions use monotonic time. The wall clock is only for
+//! display and expiry dates.
 
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-/// A node's clock. Simulations and skew tests bring their own.
+/// A node's clock. Simulations and clock skew tests supply their own implementation.
 pub trait Clock: Send + Sync + 'static {
-    /// Monotonic time since an origin that is fixed for this clock.
+    /// Returns the monotonic time since this clock's fixed origin.
     fn now(&self) -> Duration;
 
-    /// Wall clock, ms since 1970 UTC. May jump; never decides about order or retention.
+    /// Returns the wall clock time in milliseconds since the Unix epoch. It can jump, so it must
+    /// never decide ordering or retention.
     fn wall_ms(&self) -> u64;
 
     /// Completes once `now()` is at least `at`.
@@ -21,7 +23,7 @@ pub trait Clock: Send + Sync + 'static {
     }
 }
 
-/// What `work` gives; `None` if it takes longer than `time`.
+/// Runs `work` with a timeout. Returns `None` if it takes longer than `time`.
 pub async fn within<T>(
     clock: &dyn Clock,
     time: Duration,
@@ -34,14 +36,15 @@ pub async fn within<T>(
     }
 }
 
-/// The machine's clock, on tokio's timers (so a test that pauses tokio's time pauses it too).
+/// The system clock. It uses Tokio's timers, so a test that pauses Tokio's time also pauses this
+/// clock.
 #[derive(Clone, Copy, Debug)]
 pub struct RealClock {
     origin: tokio::time::Instant,
 }
 
 impl RealClock {
-    /// A clock whose monotonic time begins now.
+    /// Creates a clock whose monotonic time starts now.
     #[expect(clippy::disallowed_methods, reason = "this is the clock")]
     #[expect(clippy::new_without_default, reason = "reads the machine's clock")]
     pub fn new() -> Self {
@@ -68,7 +71,8 @@ impl Clock for RealClock {
     }
 }
 
-/// The machine's clock, so many times as fast: for tests whose waits are real, and short.
+/// The system clock, sped up by a constant factor. It shortens the waits of tests that run in real
+/// time.
 #[derive(Clone, Copy, Debug)]
 pub struct FastClock {
     real: RealClock,
@@ -76,7 +80,7 @@ pub struct FastClock {
 }
 
 impl FastClock {
-    /// A clock on which `speed` seconds pass in one of the machine's.
+    /// Creates a clock that advances `speed` seconds in each real second.
     pub fn new(speed: u32) -> Self {
         let real = RealClock::new();
         Self { real, speed }

@@ -1,94 +1,95 @@
-//! Counts that threads share without waiting for each other.
+//! Lock-free counters, gauges and histograms for metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A number that grows.
+/// A value that only increases.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// Begins at 0.
+    /// Creates a counter that starts at 0.
     #[must_use]
     pub const fn new() -> Self {
         Self(AtomicU64::new(0))
     }
 
-    /// One more.
+    /// Adds 1.
     pub fn inc(&self) {
         self.add(1);
     }
 
-    /// So many more.
+    /// Adds `n`.
     pub fn add(&self, n: u64) {
         self.0.fetch_add(n, Ordering::Relaxed);
     }
 
-    /// The count.
+    /// Returns the current value.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// A number that grows and shrinks.
+/// A value that can increase and decrease.
 #[derive(Debug, Default)]
 pub struct Gauge(AtomicU64);
 
 impl Gauge {
-    /// One more.
+    /// Adds 1.
     pub fn inc(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// One less; stays at 0.
+    /// Subtracts 1, saturating at 0.
     pub fn dec(&self) {
         let less = |n: u64| Some(n.saturating_sub(1));
-        // The closure always gives a number.
+        // The closure always returns `Some`, so the update cannot fail.
         self.0
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less)
             .ok();
     }
 
-    /// So many more.
+    /// Adds `n`.
     pub fn add(&self, n: u64) {
         self.0.fetch_add(n, Ordering::Relaxed);
     }
 
-    /// So many less, of those that were added.
+    /// Subtracts `n`, which must have been added earlier: this does not saturate.
     pub fn sub(&self, n: u64) {
         self.0.fetch_sub(n, Ordering::Relaxed);
     }
 
-    /// The number is this from now on.
+    /// Sets the value to `n`.
     pub fn set(&self, n: u64) {
         self.0.store(n, Ordering::Relaxed);
     }
 
-    /// The number.
+    /// Returns the current value.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// How long something took, each time, in fixed steps: adding to it is a search among a few numbers
-/// and two additions that nobody waits for.
+/// A histogram of durations with fixed buckets. Recording a sample costs a short binary search and
+/// two atomic additions.
 #[derive(Debug, Default)]
 pub struct Histogram {
     counts: [Counter; Self::STEPS.len() + 1],
     micros: Counter,
 }
 
-/// What a histogram has counted.
+/// The values of a [`Histogram`] at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Taken {
-    /// How often it took at most the step of the same place; the last is of all that took longer.
+    /// The number of samples in each bucket, not cumulative. The indexes match
+    /// [`Histogram::STEPS`], and the last element counts the samples above the highest bound.
     pub counts: [u64; Histogram::STEPS.len() + 1],
-    /// All of it together.
+    /// The sum of all samples.
     pub sum: Duration,
 }
 
 impl Histogram {
-    /// The ends of the steps.
+    /// The inclusive upper bounds of the buckets.
     pub const STEPS: [Duration; 17] = [
         Duration::from_micros(100),
         Duration::from_micros(250),
@@ -109,14 +110,14 @@ impl Histogram {
         Duration::from_secs(60),
     ];
 
-    /// It took so long once more.
+    /// Records one sample.
     pub fn add(&self, took: Duration) {
         self.counts[Self::STEPS.partition_point(|end| *end < took)].inc();
         self.micros
             .add(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
     }
 
-    /// What was counted.
+    /// Returns the current values.
     pub fn get(&self) -> Taken {
         Taken {
             counts: std::array::from_fn(|step| self.counts[step].get()),

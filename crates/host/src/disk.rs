@@ -1,4 +1,5 @@
-//! The disk as an argument. Every promise of durability rests on `sync` and `sync_dir` here.
+//! The file system interface, which tests replace. Every durability guarantee depends on
+//! [`File::sync`] and [`Disk::sync_dir`].
 
 #[cfg(unix)]
 mod real;
@@ -19,73 +20,80 @@ pub use real::RealDisk;
 /// How to open a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Open {
-    /// An existing file, to read.
+    /// Opens an existing file for reading.
     Read,
-    /// An existing file, to read and write.
+    /// Opens an existing file for reading and writing.
     Write,
-    /// A new file, to read and write; an error if it exists.
+    /// Creates a file for reading and writing, and fails if it already exists.
     Create,
 }
 
-/// Bytes of the volume that holds a path.
+/// The free and total bytes of a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
     pub free: u64,
     pub total: u64,
 }
 
-/// A node's disk. Its calls block: make them by [`beside`], or on a thread of your own.
+/// A node's disk. Its methods block, so call them through [`beside`] or on a dedicated thread.
 pub trait Disk: Send + Sync + 'static {
-    /// `None`: calls block. `Some`: a disk of a simulation, whose calls return at once; whoever uses
-    /// it waits so long on the runtime's clock instead, and begins no thread for it.
+    /// Returns the simulated latency of a call, or `None` if calls really block.
+    ///
+    /// Calls to a simulated disk return immediately. The caller sleeps for this long on the
+    /// runtime's clock instead, and must not spawn a thread.
     fn lag(&self) -> Option<Duration> {
         None
     }
-    /// The same for calls of one kind on one path, of a simulation that tells them apart.
+    /// Like [`Disk::lag`], for a simulation whose latency depends on the operation and the path.
     fn lag_of(&self, operation: Operation, path: &Path) -> Option<Duration> {
         let (_, _) = (operation, path);
         self.lag()
     }
     /// Opens a file.
     fn open(&self, path: &Path, how: Open) -> io::Result<Box<dyn File>>;
-    /// Reads a file that the configuration names, at most so many bytes of it. It may be a pipe, such as the shell's
-    /// `<(…)`: a pipe can only be read once, so later calls return the same bytes.
+    /// Reads up to `most` bytes of a file that the configuration names. The file may be a pipe,
+    /// such as the shell's `<(…)`. A pipe can only be read once, so later calls return the cached
+    /// bytes.
     fn read_configured(&self, path: &Path, most: u64) -> io::Result<Vec<u8>> {
         read_start(&*self.open(path, Open::Read)?, most)
     }
 
-    /// Renames within the disk, replacing the target. Durable after `sync_dir` of its directory.
+    /// Renames a file, replacing the target. The rename is durable after `sync_dir` on its
+    /// directory.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Removes a file. Durable after `sync_dir` of its directory.
+    /// Removes a file. The removal is durable after `sync_dir` on its directory.
     fn remove(&self, path: &Path) -> io::Result<()>;
-    /// Removes an empty directory. Durable after `sync_dir` of its parent.
+    /// Removes an empty directory. The removal is durable after `sync_dir` on its parent.
     fn remove_dir(&self, path: &Path) -> io::Result<()>;
-    /// Makes a directory and its parents; none is an error if it exists. Durable after `sync_dir`
-    /// of each parent.
+    /// Creates a directory and any missing parents, and succeeds if it already exists. The new
+    /// directories are durable after `sync_dir` on each parent.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
     /// Makes the entries of a directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// Paths of the entries of a directory, sorted.
+    /// Returns the sorted paths of a directory's entries.
     fn list(&self, path: &Path) -> io::Result<Vec<PathBuf>>;
-    /// Free and total bytes of the volume.
+    /// Returns the free and total bytes of the volume that holds `path`.
     fn space(&self, path: &Path) -> io::Result<Space>;
-    /// Keeps other processes from using a directory: `WouldBlock` if one does. `make`: by a file
-    /// that is made if there is none; without one and without `make` nobody can use it. Disks that
-    /// only this process sees keep nobody away.
+    /// Locks a directory against other processes. Fails with `WouldBlock` if another process holds
+    /// the lock.
+    ///
+    /// If the lock file is missing, it is created when `make` is true. Otherwise no lock is taken,
+    /// since no process can be using the directory. Disks that only this process can see need no
+    /// lock.
     fn lock(&self, dir: &Path, make: bool) -> io::Result<DirLock> {
         let (_, _) = (dir, make);
         Ok(DirLock::default())
     }
-    /// Holds on to a directory, to see whether its path still leads to it. `None`: nobody but this process
-    /// could take it away.
+    /// Opens a handle to a directory, to check later whether the path still refers to it. Returns
+    /// `None` if only this process could remove or replace the directory.
     fn hold(&self, dir: &Path) -> io::Result<Option<HeldDir>> {
         let _ = dir;
         Ok(None)
     }
 }
 
-/// Does what blocks on a disk beside the tasks of the runtime, to its end even if the caller goes. An
-/// error: it panicked, or the runtime ended.
+/// Runs blocking disk work off the async runtime and returns its result. The work runs to
+/// completion even if the caller is cancelled. Fails if the work panics or the runtime shuts down.
 pub async fn beside<T: Send + 'static>(
     disk: &dyn Disk,
     work: impl FnOnce() -> T + Send + 'static,
@@ -93,7 +101,8 @@ pub async fn beside<T: Send + 'static>(
     begin(disk, work).await
 }
 
-/// The same for what mostly makes calls of one kind on one path.
+/// Like [`beside`], for work that mostly performs one kind of operation on one path, which
+/// determines its simulated latency.
 pub async fn beside_of<T: Send + 'static>(
     disk: &dyn Disk,
     operation: Operation,
@@ -103,7 +112,7 @@ pub async fn beside_of<T: Send + 'static>(
     begin_after(disk.lag_of(operation, path), work).await
 }
 
-/// Begins it, and waits for nothing.
+/// Starts blocking disk work off the async runtime without waiting for it.
 pub fn begin<T: Send + 'static>(
     disk: &dyn Disk,
     work: impl FnOnce() -> T + Send + 'static,
@@ -129,7 +138,8 @@ thread_local! {
     static AS_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Does what a thread would do, where a simulation has none: [`may_block`] says so meanwhile.
+/// Runs `work` as if it were on a blocking thread, for simulations, which have no threads.
+/// [`may_block`] returns true while it runs.
 pub fn as_thread<T>(work: impl FnOnce() -> T) -> T {
     struct Before(bool);
     impl Drop for Before {
@@ -141,31 +151,33 @@ pub fn as_thread<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// For the disk of a simulation, whose calls return at once: false if this one would hold up the
-/// tasks of the runtime on a machine.
+/// Returns true inside [`as_thread`]. A simulated disk uses this to detect calls that would block
+/// the async runtime on a real machine.
 #[must_use]
 pub fn may_block() -> bool {
     AS_THREAD.get()
 }
 
-/// While it lives, a directory is this process's. A clone is the same lock.
+/// An exclusive lock on a directory. Clones share the lock, which is released when the last one is
+/// dropped.
 #[derive(Clone, Debug, Default)]
 pub struct DirLock(Arc<Mutex<Option<fs::File>>>);
 
 impl DirLock {
-    /// Keeps the directory until the process is gone, or until somebody gives a clone up: what this process
-    /// still has on its way to the disk could land on what another has written there since.
+    /// Keeps the lock until the process exits or a clone is released. Otherwise a write of this
+    /// process that is still in flight could overwrite data of the next lock holder.
     pub fn keep(&self) {
         std::mem::forget(self.clone());
     }
 
-    /// Gives the directory up, for all clones.
+    /// Releases the lock for all clones.
     pub fn release(&self) {
         drop(self.0.lock().take());
     }
 }
 
-/// A directory that is held on to: nothing else can be taken for it, even once it is deleted.
+/// An open handle to a directory. While it is open, no other directory can reuse its inode number,
+/// even after it is deleted.
 #[derive(Debug)]
 #[cfg_attr(not(unix), expect(dead_code, reason = "only the real disk has one"))]
 pub struct HeldDir {
@@ -173,25 +185,25 @@ pub struct HeldDir {
     path: PathBuf,
 }
 
-/// An open file. Positions are bytes from its beginning.
+/// An open file. Positions are byte offsets from its start.
 pub trait File: Send + Sync {
-    /// Fills `buf` from `at`; `UnexpectedEof` if the file ends before.
+    /// Fills `buf` from offset `at`. Fails with `UnexpectedEof` if the file is too short.
     fn read_exact_at(&self, buf: &mut [u8], at: u64) -> io::Result<()>;
     /// Writes all of `buf` at `at`.
     fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()>;
     /// Makes the file's bytes and length durable (fdatasync).
     fn sync(&self) -> io::Result<()>;
-    /// Length in bytes.
+    /// Returns the length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Cuts or extends the file.
+    /// Truncates or extends the file.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// True if it holds no byte.
+    /// Returns true if the length is 0.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 }
 
-/// Reads a file, at most so many bytes of it. Blocks.
+/// Reads up to `most` bytes from the start of a file. This blocks.
 pub fn read_file(disk: &dyn Disk, path: &Path, most: u64) -> io::Result<Vec<u8>> {
     read_start(&*disk.open(path, Open::Read)?, most)
 }
@@ -202,7 +214,7 @@ fn read_start(file: &dyn File, most: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Makes a file, in the place of what a failure before may have left there. Blocks.
+/// Creates a file, first removing any that an earlier failure left at that path. This blocks.
 pub fn create_anew(disk: &dyn Disk, path: &Path) -> io::Result<Box<dyn File>> {
     match disk.remove(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -210,7 +222,7 @@ pub fn create_anew(disk: &dyn Disk, path: &Path) -> io::Result<Box<dyn File>> {
     }
 }
 
-/// Writes a small file of `dir` in the place of the one that is there. Durable when it returns. Blocks.
+/// Atomically and durably replaces a small file in `dir`. This blocks.
 pub fn replace_file(disk: &dyn Disk, dir: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("new");
     let file = create_anew(disk, &temporary)?;

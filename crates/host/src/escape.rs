@@ -1,7 +1,7 @@
 //! Escapes untrusted text before it is written to a log or a terminal.
 
-/// Replaces control characters, line separators and the characters that change the direction of writing with JSON's
-/// `\uXXXX` escapes. JSON without white space keeps its meaning.
+/// Replaces control characters, line separators and bidirectional formatting characters with JSON
+/// `\uXXXX` escapes. JSON without whitespace keeps its meaning.
 pub fn escape_controls(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {

@@ -1,5 +1,5 @@
-//! A disk that counts its calls, and fails, stalls or slows those it is told to, for fault tests: all,
-//! or those of some paths alone.
+//! A disk for fault injection tests. It counts calls, and can fail, stall or delay them, either on
+//! all paths or only on matching ones.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,21 +11,21 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::{DirLock, Disk, File, HeldDir, Open, Space};
 
-/// Kinds of calls that can be counted and failed.
+/// The kinds of disk call that can be counted and failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
-    /// A file is created.
+    /// Creating a file.
     Create,
     Read,
     Write,
-    /// A file's bytes are synced.
+    /// Syncing a file's contents.
     Sync,
     Rename,
     Remove,
     SyncDir,
 }
 
-/// What a [`FaultyDisk`] has done and is to fail. A clone steers the same disk.
+/// The call counts and planned faults of a [`FaultyDisk`]. Clones control the same disk.
 #[derive(Clone, Debug, Default)]
 pub struct Faults(Arc<Shared>);
 
@@ -38,16 +38,16 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Plan {
     counts: BTreeMap<Operation, u64>,
-    /// Calls of a kind wait while somebody holds them.
+    /// The operations that are stalled, with one element for each live guard.
     holders: Vec<Operation>,
-    /// How long calls of a kind take.
+    /// The delay added to each kind of call.
     slow: BTreeMap<Operation, Duration>,
     failures: BTreeMap<(Operation, u64), io::ErrorKind>,
     space: Option<Space>,
 }
 
 impl Faults {
-    /// Calls of this kind so far, failed ones too.
+    /// Returns the number of calls of this kind so far, including failed ones.
     #[must_use]
     pub fn count(&self, operation: Operation) -> u64 {
         self.0
@@ -59,19 +59,20 @@ impl Faults {
             .unwrap_or(0)
     }
 
-    /// Fails the n-th call of this kind from now, 1 being the next. Nothing of it is done.
+    /// Fails the `nth` call of this kind from now, where 1 is the next call. The failed call has no
+    /// effect.
     pub fn fail(&self, operation: Operation, nth: u64, kind: io::ErrorKind) {
         let mut plan = self.0.plan.lock();
         let at = plan.counts.get(&operation).copied().unwrap_or(0) + nth;
         plan.failures.insert((operation, at), kind);
     }
 
-    /// Plans no failure any more.
+    /// Cancels all planned failures.
     pub fn forgive(&self) {
         self.0.plan.lock().failures.clear();
     }
 
-    /// Lets calls of this kind wait, counted but not begun, until the guard is dropped.
+    /// Stalls calls of this kind until the guard is dropped. They are counted before they wait.
     #[must_use]
     pub fn hold(&self, operation: Operation) -> Held {
         self.0.plan.lock().holders.push(operation);
@@ -81,7 +82,7 @@ impl Faults {
         }
     }
 
-    /// Calls of this kind take so long from now on.
+    /// Delays every later call of this kind by `by`.
     pub fn slow(&self, operation: Operation, by: Duration) {
         self.0.plan.lock().slow.insert(operation, by);
     }
@@ -91,12 +92,13 @@ impl Faults {
         plan.slow.get(&operation).copied().unwrap_or_default()
     }
 
-    /// What the volume reports from now on; `None`: the truth.
+    /// Overrides the space that the volume reports. `None` restores the real values.
     pub fn set_space(&self, space: Option<Space>) {
         self.0.plan.lock().space = space;
     }
 
-    /// `blocks`: calls may be held.
+    /// Counts a call and returns its planned failure, if any. The call can only be stalled if
+    /// `blocks` is true.
     fn pass(&self, operation: Operation, blocks: bool) -> io::Result<()> {
         let mut plan = self.0.plan.lock();
         let count = plan.counts.entry(operation).or_default();
@@ -115,7 +117,7 @@ impl Faults {
     }
 }
 
-/// While it lives, calls of its kind wait: a disk that has stalled.
+/// A guard that stalls one kind of disk call until it is dropped.
 #[derive(Debug)]
 pub struct Held {
     faults: Faults,
@@ -133,13 +135,15 @@ impl Drop for Held {
     }
 }
 
-/// A disk whose calls fail as [`Faults`] say. Above one whose calls return at once, that of a
-/// simulation, slow calls take their time where [`Disk::lag_of`] is asked, and none can be held.
+/// A disk that injects the faults planned in [`Faults`].
+///
+/// On top of a simulated disk, whose calls return immediately, delays are reported through
+/// [`Disk::lag_of`] and calls cannot be stalled.
 #[derive(Clone)]
 pub struct FaultyDisk {
     inner: Arc<dyn Disk>,
     faults: Faults,
-    /// Only calls of paths that this is a part of.
+    /// Only calls on paths that contain this string are affected.
     part: &'static str,
 }
 
@@ -150,7 +154,7 @@ impl FaultyDisk {
         Self::of(inner, "", faults)
     }
 
-    /// The same for calls of those paths alone that have `part` in them: `.wal`, `/replicas/`.
+    /// Wraps `inner`, but only affects paths that contain `part`, such as `.wal` or `/replicas/`.
     #[must_use]
     pub fn of(inner: Arc<dyn Disk>, part: &'static str, faults: Faults) -> Self {
         Self {
@@ -245,7 +249,7 @@ impl Disk for FaultyDisk {
 struct FaultyFile {
     inner: Box<dyn File>,
     disk: FaultyDisk,
-    /// As it was when it was opened.
+    /// The path that the file had when it was opened.
     path: PathBuf,
 }
 

@@ -1,5 +1,7 @@
-//! Files of bytes that a release wrote, for tests of formats: a line a value, its name and its bytes
-//! in hex, or as text in quotes. A file that is there is never written again.
+//! Golden files for format tests, which hold the bytes that a release wrote.
+//!
+//! Each line has a name and a value, either in hex or as quoted text. An existing file is never
+//! overwritten.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,11 +11,11 @@ use crate::{Disk as _, Open, RealDisk, read_file};
 /// Values by name.
 pub type Values = BTreeMap<String, Vec<u8>>;
 
-/// What `file` holds. If it is not there: panics, or, built with `FANFARE_GOLDEN` in the
-/// environment, writes `now` there first. For tests alone.
+/// Reads the values in `file`. If the file is missing and `FANFARE_GOLDEN` was set at build time,
+/// writes `now` to it first. Only tests use this.
 ///
 /// # Panics
-/// If the file is missing or is none.
+/// Panics if the file is missing or malformed.
 #[must_use]
 pub fn values(file: &Path, now: &Values) -> Values {
     let shown = file.display();
@@ -49,7 +51,7 @@ fn read(file: &Path) -> std::io::Result<String> {
     String::from_utf8(bytes).map_err(|error| std::io::Error::other(error.to_string()))
 }
 
-/// Text in quotes if all of it can be read, else hex.
+/// Encodes a value as quoted text if all of it is printable, and as hex otherwise.
 fn to_text(value: &[u8]) -> String {
     let readable = |b: &u8| matches!(b, b' '..=b'~' | b'\n' | b'\r');
     match std::str::from_utf8(value) {

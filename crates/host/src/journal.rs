@@ -1,5 +1,5 @@
-//! A disk that writes down every change made to it, so that a test can see each disk that a power
-//! cut at any moment could have left. What such a disk may look like is in `power_cut`.
+//! A disk that records every change, so that a test can enumerate the states that a power cut at
+//! any moment could leave. `power_cut` computes those states.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use crate::power_cut::{Call, FileId, Node, PowerCut};
 use crate::{DirLock, Disk, File, HeldDir, Open, Space, read_file};
 
-/// Writes down what is done to the disk below it. A clone is the same disk.
+/// Records the changes made to the underlying disk. Clones share the same disk and journal.
 #[derive(Clone)]
 pub struct JournalDisk {
     inner: Arc<dyn Disk>,
@@ -20,10 +20,10 @@ pub struct JournalDisk {
 
 #[derive(Default)]
 struct Journal {
-    /// What was there before the first call.
+    /// The state before the first call.
     start: PowerCut,
     calls: Vec<Call>,
-    /// What each path means now.
+    /// The file or directory that each path currently refers to.
     names: BTreeMap<PathBuf, Node>,
     files: u64,
 }
@@ -36,7 +36,8 @@ impl Journal {
 }
 
 impl JournalDisk {
-    /// A disk whose journal begins with what `inner` has under `root`, all of it durable.
+    /// Creates a disk whose initial state is the contents of `inner` under `root`, all treated as
+    /// durable.
     pub fn new(inner: Arc<dyn Disk>, root: &Path) -> io::Result<Self> {
         let mut journal = Journal::default();
         if inner.list(root).is_ok() {
@@ -50,13 +51,13 @@ impl JournalDisk {
         Ok(Self { inner, journal })
     }
 
-    /// Changes and syncs so far, those that failed too.
+    /// Returns the number of changes and syncs so far, including failed ones.
     #[must_use]
     pub fn calls(&self) -> usize {
         self.journal.lock().calls.len()
     }
 
-    /// The power goes when this many calls had been made.
+    /// Simulates a power cut after the first `calls` calls.
     #[must_use]
     pub fn cut(&self, calls: usize) -> PowerCut {
         let journal = self.journal.lock();
@@ -67,7 +68,7 @@ impl JournalDisk {
         cut
     }
 
-    /// The last calls before that moment, for people.
+    /// Formats the final `last` of the first `calls` calls, for a test's failure message.
     #[must_use]
     pub fn tell(&self, calls: usize, last: usize) -> String {
         let journal = self.journal.lock();

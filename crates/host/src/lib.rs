@@ -1,5 +1,7 @@
-//! What a node takes from its machine: clock, chance, disk, listener, connector, tasks. Traits and the
-//! real ones; tests and simulations bring their own. Knows nothing of fanfare.
+//! Interfaces to the host machine: clock, randomness, disk, listeners, connectors and tasks.
+//!
+//! This crate has the traits and their real implementations, which tests and simulations replace.
+//! It contains nothing specific to fanfare.
 
 mod chance;
 mod clock;

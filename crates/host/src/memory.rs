@@ -1,5 +1,5 @@
-//! A disk in memory, for tests: everything written is on it at once. Wrap it in a `VolatileDisk`
-//! for one that forgets what was not synced.
+//! An in-memory disk for tests, on which every write is durable immediately. Wrap it in a
+//! `VolatileDisk` to simulate the loss of unsynced data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,7 +12,7 @@ use crate::{Disk, File, Open, Space};
 
 type Bytes = Arc<Mutex<Vec<u8>>>;
 
-/// A disk in memory. A clone is the same disk.
+/// An in-memory disk. Clones share the same contents.
 #[derive(Clone, Debug, Default)]
 pub struct MemDisk(Arc<Mutex<Tree>>);
 
@@ -23,13 +23,13 @@ struct Tree {
 }
 
 impl MemDisk {
-    /// An empty disk.
+    /// Creates an empty disk.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Puts a file there, whole.
+    /// Creates or replaces a file with the given contents.
     pub(crate) fn put(&self, path: &Path, bytes: Vec<u8>) {
         let bytes = Arc::new(Mutex::new(bytes));
         self.0.lock().files.insert(path.to_path_buf(), bytes);

@@ -1,5 +1,5 @@
-//! Listener, connector and the byte stream they hand out. A stream's socket can be shared: a
-//! second holder may write to it without owning the reading side.
+//! Listeners, connectors and the byte streams that they produce. A stream's socket can be shared,
+//! so one holder can write to it while another owns the read side.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,54 +13,54 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 
 use crate::shown::Shown;
 
-/// A connected socket that never waits by itself: readiness, then a try.
+/// A connected, non-blocking socket. Poll it for readiness, then try the operation.
 pub trait Socket: Send + Sync + 'static {
-    /// Ready once `try_read` may give something. One task may wait at a time.
+    /// Polls until `try_read` may succeed. Only one task may wait at a time.
     fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
-    /// Reads what is there; `WouldBlock` if nothing is.
+    /// Reads the available bytes, or fails with `WouldBlock` if there are none.
     fn try_read(&self, buf: &mut [u8]) -> io::Result<usize>;
-    /// Ready once `try_write` may take something. One task may wait at a time.
+    /// Polls until `try_write` may succeed. Only one task may wait at a time.
     fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
-    /// Writes what fits; `WouldBlock` if nothing does.
+    /// Writes as many bytes as fit, or fails with `WouldBlock` if none do.
     fn try_write(&self, buf: &[u8]) -> io::Result<usize>;
-    /// Writes what fits of several buffers, in order.
+    /// Like `try_write`, but writes several buffers in order.
     fn try_write_vectored(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize>;
-    /// Ends the writing side: the other end reads what was written, then its end. `WouldBlock`: ask again once
-    /// something can be written.
+    /// Shuts down the write side. The peer reads the remaining bytes and then EOF. After
+    /// `WouldBlock`, call this again once the socket is writable.
     fn shutdown_write(&self) -> io::Result<()>;
-    /// The address of this end, if the socket has one.
+    /// Returns the local address, if the socket has one.
     fn local_addr(&self) -> Option<SocketAddr> {
         None
     }
-    /// The certificate by which the other end has proven who it is, if it was asked for one.
+    /// Returns the peer's verified certificate, if one was requested.
     fn shown(&self) -> Option<Shown> {
         None
     }
 }
 
-/// A byte stream. What `accept` and `connect` hand out.
+/// A byte stream, as returned by `accept` and `connect`.
 #[derive(Clone)]
 pub struct Stream {
     socket: Arc<dyn Socket>,
 }
 
 impl Stream {
-    /// A stream over a socket.
+    /// Creates a stream over `socket`.
     pub fn new(socket: Arc<dyn Socket>) -> Self {
         Self { socket }
     }
 
-    /// The socket, to share: whoever holds it may write while another reads.
+    /// Returns the shared socket. One holder can write to it while another reads.
     pub fn socket(&self) -> &Arc<dyn Socket> {
         &self.socket
     }
 
-    /// Writes what fits now; `WouldBlock` if nothing does.
+    /// Writes as many bytes as fit, or fails with `WouldBlock` if none do.
     pub fn try_write(&self, buf: &[u8]) -> io::Result<usize> {
         self.socket.try_write(buf)
     }
 
-    /// Completes once `try_write` may take something.
+    /// Waits until `try_write` may succeed.
     pub async fn writable(&self) -> io::Result<()> {
         poll_fn(|cx| self.socket.poll_write_ready(cx)).await
     }
@@ -134,17 +134,18 @@ impl AsyncWrite for Stream {
     }
 }
 
-/// Where connections come in.
+/// A source of incoming connections.
 pub trait Listener: Send + Sync + 'static {
-    /// The next connection and the address it came from.
+    /// Accepts the next connection and returns it with the peer's address.
     fn accept(&self) -> BoxFuture<'_, io::Result<(Stream, SocketAddr)>>;
-    /// The address listened on.
+    /// Returns the address that this listener is bound to.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }
 
-/// How connections are made.
+/// Opens outgoing connections.
 pub trait Connector: Send + Sync + 'static {
-    /// Connects to `HOST:PORT`. Waits as long as the machine does: bring a deadline.
+    /// Connects to `HOST:PORT`. Only the operating system's timeout applies, so the caller should
+    /// add its own.
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Stream>>;
 }
 
@@ -163,8 +164,8 @@ impl Socket for TcpSocket {
             if count == 0 || count == buf.len() {
                 return Ok(count);
             }
-            // A read that does not fill its buffer has emptied the socket. Told so in the same look at its readiness, tokio
-            // saves the next read, which would only learn that.
+            // A short read has drained the socket. Returning `WouldBlock` from this `try_io` call
+            // clears Tokio's readiness flag, which saves a read that would find nothing.
             part = Some(count);
             Err(io::ErrorKind::WouldBlock.into())
         });
@@ -197,15 +198,16 @@ fn tcp(stream: tokio::net::TcpStream) -> io::Result<Stream> {
     Ok(Stream::new(Arc::new(TcpSocket(stream))))
 }
 
-/// Connections that may wait to be accepted; the machine may allow less (`net.core.somaxconn`). When a node or
-/// a proxy comes back, all clients connect at once, and one for whom there is no room tries again after a second.
+/// The length of the accept queue, which the kernel may cap (`net.core.somaxconn`). When a node or
+/// proxy restarts, all clients connect at once, and a client that finds the queue full only retries
+/// after a second.
 const BACKLOG: u32 = 4_096;
 
-/// Listens on TCP.
+/// A TCP listener.
 pub struct TcpListener(tokio::net::TcpListener);
 
 impl TcpListener {
-    /// Binds `HOST:PORT`; port 0 takes a free one.
+    /// Binds to `HOST:PORT`. Port 0 picks a free port.
     pub async fn bind(address: &str) -> io::Result<Self> {
         let mut refused = None;
         for address in tokio::net::lookup_host(address).await? {
@@ -218,11 +220,13 @@ impl TcpListener {
         Err(refused.unwrap_or_else(nowhere))
     }
 
-    /// Has connections take about `most` bytes beyond those on their way, then no more for now. So
-    /// whoever writes decides late what a slow peer is sent, and a path has as much on its way as it
-    /// needs. Without effect where the system has no such option.
+    /// Limits each connection's unsent data in the kernel to about `most` bytes, not counting data
+    /// in flight (`TCP_NOTSENT_LOWAT`).
+    ///
+    /// This lets the writer decide late what to send to a slow peer, without limiting throughput.
+    /// It has no effect on systems without the option.
     pub fn unsent(self, most: u32) -> io::Result<Self> {
-        // Connections have what their listener had.
+        // Accepted connections inherit the option from the listener.
         #[cfg(target_os = "linux")]
         socket2::SockRef::from(&self.0).set_tcp_notsent_lowat(most)?;
         #[cfg(not(target_os = "linux"))]
@@ -230,10 +234,10 @@ impl TcpListener {
         Ok(self)
     }
 
-    /// Has connections end whose other end has vanished: it confirms nothing of what it was sent for so long.
-    /// Without effect where the system has no such option.
+    /// Closes a connection when sent data stays unacknowledged for `time` (`TCP_USER_TIMEOUT`),
+    /// which detects dead peers. It has no effect on systems without the option.
     pub fn vanished_after(self, time: std::time::Duration) -> io::Result<Self> {
-        // Connections have what their listener had.
+        // Accepted connections inherit the option from the listener.
         #[cfg(target_os = "linux")]
         socket2::SockRef::from(&self.0).set_tcp_user_timeout(Some(time))?;
         #[cfg(not(target_os = "linux"))]
@@ -247,7 +251,7 @@ fn listen(address: SocketAddr) -> io::Result<tokio::net::TcpListener> {
         SocketAddr::V4(_) => tokio::net::TcpSocket::new_v4()?,
         SocketAddr::V6(_) => tokio::net::TcpSocket::new_v6()?,
     };
-    // Else a node that starts again waits until the last connections of the one before are forgotten.
+    // Without this, a restarted node could not bind until its old connections leave `TIME_WAIT`.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
@@ -267,7 +271,7 @@ impl Listener for TcpListener {
     }
 }
 
-/// Connects by TCP.
+/// A TCP connector.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TcpConnector;
 
@@ -306,7 +310,7 @@ mod tests {
         Ok(())
     }
 
-    /// When a node comes back, all its clients are there before it accepts the first.
+    /// When a node restarts, all its clients connect before it accepts the first one.
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn a_crowd_that_comes_at_once_has_room_to_wait() -> io::Result<()> {
@@ -320,7 +324,8 @@ mod tests {
         let address = listener.local_addr()?.to_string();
         let all = (0..crowd).map(|_| TcpConnector.connect(&address));
         let all = futures_util::future::try_join_all(all);
-        // Whoever has no room is not refused, and hears nothing.
+        // A client that finds the queue full is not refused. It gets no response, so it would time
+        // out here.
         let connected = tokio::time::timeout(std::time::Duration::from_secs(30), all).await;
         assert_eq!(connected.expect("room for all of them")?.len(), crowd);
         Ok(())
@@ -346,7 +351,7 @@ mod tests {
     #[tokio::test]
     async fn what_a_slow_peer_does_not_take_waits_with_the_writer() -> io::Result<()> {
         const KIB: usize = 1 << 10;
-        // The kernel would take much; the peer reads nothing.
+        // The send buffer is large, and the peer reads nothing.
         let listener = TcpListener::bind("127.0.0.1:0").await?.unsent(64 << 10)?;
         socket2::SockRef::from(&listener.0).set_send_buffer_size(4 << 20)?;
         let address = listener.local_addr()?;

@@ -1,5 +1,8 @@
-//! What a power cut leaves: all that was synced, and of the rest any part. Bytes come in blocks of
-//! any order; names of a directory that was not synced are there or not, each for itself.
+//! Models the disk state after a power cut: everything that was synced, plus any subset of the
+//! rest.
+//!
+//! Each unsynced block and each unsynced directory entry is kept or lost independently of the
+//! others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,21 +11,21 @@ use std::sync::Arc;
 
 use crate::MemDisk;
 
-/// Smallest unit that a power cut keeps or loses as a whole.
+/// The unit that a power cut keeps or loses atomically.
 const BLOCK: u64 = 512;
 
-/// A file, whatever its name is.
+/// Identifies a file regardless of its name, like an inode number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FileId(pub(crate) u64);
 
-/// What a name stands for.
+/// The target of a directory entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Node {
     Dir,
     File(FileId),
 }
 
-/// A change of the disk, or a sync. `done`: it said that it went well.
+/// A change to the disk, or a sync. `done` is true if the call reported success.
 #[derive(Clone, Debug)]
 pub(crate) enum Call {
     Put(PathBuf, Node),
@@ -75,12 +78,12 @@ impl fmt::Display for Call {
     }
 }
 
-/// What is known of a change's durability.
+/// The durability of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     /// The next sync makes it durable.
     Fresh,
-    /// A write or sync of it failed: no later sync does, whatever it says.
+    /// Its write or sync failed, so no later sync makes it durable, even one that reports success.
     Doubtful,
     Durable,
 }
@@ -92,7 +95,7 @@ enum Change {
 }
 
 impl Change {
-    /// Parts that are kept or lost each for itself: from where, to where.
+    /// Returns the byte ranges that are kept or lost independently.
     fn blocks(&self) -> Vec<(u64, u64)> {
         let Self::Write { at, bytes } = self else {
             return vec![(0, 0)];
@@ -121,7 +124,7 @@ impl Change {
     }
 }
 
-/// A file's durable bytes, and what came after them, in order.
+/// A file's durable bytes, and its later changes in order.
 #[derive(Clone, Debug, Default)]
 struct Content {
     base: Vec<u8>,
@@ -129,7 +132,7 @@ struct Content {
 }
 
 impl Content {
-    /// Brings into the base what is durable and has nothing open before it.
+    /// Applies the leading durable changes to the base.
     fn settle(&mut self) {
         let open = |(_, fate): &(Change, Fate)| *fate != Fate::Durable;
         let durable = self.later.iter().position(open);
@@ -141,11 +144,11 @@ impl Content {
     }
 }
 
-/// A disk at the moment when its power goes: what is durable, and what is still open.
+/// A disk at the moment of a power cut: its durable state and its unsynced changes.
 #[derive(Clone, Debug, Default)]
 pub struct PowerCut {
     names: BTreeMap<PathBuf, Node>,
-    /// Changes of names that no sync has covered, in order.
+    /// The unsynced changes to directory entries, in order.
     open: Vec<Call>,
     files: BTreeMap<FileId, Content>,
 }
@@ -216,8 +219,8 @@ impl PowerCut {
         content.later.push((change, fate));
     }
 
-    /// Makes the names of a directory durable, and with a rename both its ends; and whatever had
-    /// befallen the same names before.
+    /// Makes a directory's entries durable. This includes both paths of a rename, and all earlier
+    /// changes to the same paths.
     fn sync_dir(&mut self, dir: &Path) {
         let mut touched: BTreeSet<PathBuf> = BTreeSet::new();
         let mut durable = vec![false; self.open.len()];
@@ -241,7 +244,8 @@ impl PowerCut {
         });
     }
 
-    /// How many things are open: each is on the disk or not.
+    /// Returns the number of unsynced blocks and directory changes, each of which may or may not
+    /// survive.
     #[must_use]
     pub fn open(&self) -> usize {
         let later = self.files.values().flat_map(|content| &content.later);
@@ -249,7 +253,8 @@ impl PowerCut {
         self.open.len() + open.map(|(change, _)| change.blocks().len()).sum::<usize>()
     }
 
-    /// The disk that is left; `keep` says of each open thing whether it is there.
+    /// Builds the disk that remains. `keep` is called for each unsynced item and decides whether it
+    /// survives.
     #[must_use]
     pub fn disk(&self, mut keep: impl FnMut() -> bool) -> MemDisk {
         let mut names = self.names.clone();
@@ -273,7 +278,7 @@ impl PowerCut {
         let disk = MemDisk::new();
         disk.make_dir(Path::new("/"));
         let there = |path: &Path| {
-            // The root is always there.
+            // The root directory always exists.
             let mut above = path
                 .ancestors()
                 .skip(1)

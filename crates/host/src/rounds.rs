@@ -1,5 +1,7 @@
-//! One answer for all who ask the same at the same time. Who asks while an answer is on its way waits for the next one,
-//! so that no answer is older than its question.
+//! Coalesces concurrent identical requests into one.
+//!
+//! A caller that arrives while a request is in flight waits for the next request, so a result is
+//! never older than the call that receives it.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -10,12 +12,13 @@ use tokio::sync::oneshot;
 
 use crate::Tasks;
 
-/// Questions by what they are about. Each is out once at a time.
+/// Coalesces requests by key. At most one request for each key is in flight.
 #[derive(Debug)]
 pub struct Rounds<K: Ord, T> {
-    /// Who waits for the next answer. Without a row the question is not out.
+    /// The callers that wait for each key's next request. A key is present while its request task
+    /// runs.
     waiting: Mutex<BTreeMap<K, Vec<oneshot::Sender<T>>>>,
-    /// How many may wait for one answer.
+    /// The maximum number of callers that can wait for one request.
     most: usize,
 }
 
@@ -24,7 +27,7 @@ where
     K: Ord + Clone + Send + 'static,
     T: Clone + Send + 'static,
 {
-    /// `most` may wait for one answer.
+    /// Creates a coalescer that lets up to `most` callers wait for one request.
     pub fn new(most: usize) -> Arc<Self> {
         Arc::new(Self {
             waiting: Mutex::default(),
@@ -32,8 +35,9 @@ where
         })
     }
 
-    /// Waits for an answer to a question that is asked after this call, by `ask`, which learns for how many it asks.
-    /// `None`: too many wait already.
+    /// Returns a receiver for the result of a request that starts after this call, or `None` if too
+    /// many callers are already waiting. `ask` makes the request, and is passed the number of
+    /// callers that share it.
     pub fn join<F: Future<Output = T> + Send + 'static>(
         self: &Arc<Self>,
         key: K,
@@ -53,7 +57,7 @@ where
         Some(answered)
     }
 
-    /// Who waits for the next answer. If nobody does, the question is out no more.
+    /// Takes the callers that wait for the next request. If there are none, removes the key.
     fn next(&self, key: &K) -> Option<Vec<oneshot::Sender<T>>> {
         let mut waiting = self.waiting.lock();
         let next = waiting.get_mut(key).map(std::mem::take);
@@ -65,7 +69,7 @@ where
     }
 }
 
-/// A question that is out. Should asking panic, those who wait are let go.
+/// The task that makes one key's requests. If it panics, dropping it releases the waiting callers.
 struct Asking<K: Ord, T> {
     rounds: Arc<Rounds<K, T>>,
     key: K,
@@ -91,7 +95,7 @@ where
         while let Some(waiting) = asking.rounds.next(&asking.key) {
             let answer = ask(waiting.len()).await;
             for one in waiting {
-                // Who does not wait any more needs no answer.
+                // Sending only fails if the caller has stopped waiting.
                 one.send(answer.clone()).ok();
             }
         }
@@ -127,7 +131,7 @@ mod tests {
             })
         };
         let first = join().unwrap();
-        // Its question is out.
+        // Let the first request start.
         tokio::task::yield_now().await;
         let others: Vec<_> = (0..9).map(|_| join().unwrap()).collect();
         assert!(join().is_none(), "too many wait");

@@ -1,4 +1,4 @@
-//! Who the other end of a connection has proven to be.
+//! The certificate that authenticates the peer of a TLS connection.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, RootCertStore};
 
-/// The certificate that the other end of a connection has shown, and proven to be its own.
+/// A certificate that a peer presented, and whose private key it proved to hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shown(pub(crate) CertificateDer<'static>);
 
 impl Shown {
-    /// True if it is for this name.
+    /// Returns true if the certificate is valid for `name`.
     pub fn is_for(&self, name: &str) -> bool {
         let (Ok(parsed), Ok(name)) = (
             ParsedCertificate::try_from(&self.0),
@@ -23,7 +23,7 @@ impl Shown {
         verify_server_name(&parsed, &name).is_ok()
     }
 
-    /// Until when it is good, since 1970; `None`: that cannot be read in it.
+    /// Returns the expiry time since the Unix epoch, or `None` if it cannot be parsed.
     pub fn ends(&self) -> Option<Duration> {
         let CertificateError::ExpiredContext { not_after, .. } = self.error_at(u64::MAX)? else {
             return None;
@@ -31,7 +31,7 @@ impl Shown {
         Some(Duration::from_secs(not_after.as_secs()))
     }
 
-    /// How long it is valid from its first day to its last; `None`: that cannot be read in it.
+    /// Returns the length of the validity period, or `None` if it cannot be parsed.
     pub fn lifetime(&self) -> Option<Duration> {
         let CertificateError::NotValidYetContext { not_before, .. } = self.error_at(0)? else {
             return None;

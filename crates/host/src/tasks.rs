@@ -1,5 +1,5 @@
-//! Where the tasks of a node run. None that panics is just gone: whoever answers for it hears of it.
-//! And where tests have tasks and actors fail on purpose.
+//! Spawns and tracks a node's tasks. A panic is reported to the task's owner. Fail points let tests
+//! make tasks and actors panic.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, Location, resume_unwind};
@@ -10,29 +10,31 @@ use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerWaitFuture;
 
-/// A task has panicked, or an actor has failed for good.
+/// A task panicked, or an actor failed permanently.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the task started at {}:{} failed: {why}", at.file(), at.line())]
 pub struct Panicked {
-    /// Where it was begun.
+    /// The source location that spawned the task.
     pub at: &'static Location<'static>,
     pub why: String,
 }
 
 type Answer = dyn Fn(Panicked) + Send + Sync;
 
-/// Begins tasks and waits for them. Who answers for a task is who made the `Tasks` it was begun with:
-/// a node ends, an actor is begun anew. A clone is the same.
+/// Spawns tasks and waits for them to finish.
+///
+/// A panic is reported to the handler of the `Tasks` that spawned the task, which can, for example,
+/// stop the node or restart an actor. Clones share the tracker and the handler.
 #[derive(Clone)]
 pub struct Tasks {
     tracker: TaskTracker,
-    /// `None`: nobody need answer.
+    /// The panic handler, if any.
     answer: Option<Arc<Answer>>,
     trials: Trials,
 }
 
 impl Tasks {
-    /// Of each task that panics `answer` hears.
+    /// Creates a set of tasks that calls `answer` for each task that panics.
     pub fn new(trials: Trials, answer: impl Fn(Panicked) + Send + Sync + 'static) -> Self {
         Self {
             tracker: TaskTracker::new(),
@@ -41,7 +43,7 @@ impl Tasks {
         }
     }
 
-    /// More of the same tasks, for which somebody else answers.
+    /// Returns a handle to the same set of tasks with a different panic handler.
     #[must_use]
     pub fn under(&self, answer: impl Fn(Panicked) + Send + Sync + 'static) -> Self {
         Self {
@@ -50,8 +52,8 @@ impl Tasks {
         }
     }
 
-    /// More of the same tasks, each of which stands for itself: whoever waits for one, over a connection
-    /// or a channel, sees that it has ended, and nobody else is touched.
+    /// Returns a handle to the same set of tasks with no panic handler. Use it for independent
+    /// tasks, whose failure only closes their own connection or channel.
     #[must_use]
     pub fn apart(&self) -> Self {
         Self {
@@ -60,13 +62,13 @@ impl Tasks {
         }
     }
 
-    /// The same as [`Tasks::apart`], for whom all tasks are alike.
+    /// Like [`Tasks::apart`], but returns the plain tracker, which also has no fail points.
     #[must_use]
     pub fn unwatched(&self) -> TaskTracker {
         self.tracker.clone()
     }
 
-    /// Begins a task.
+    /// Spawns a task.
     #[track_caller]
     pub fn spawn<F>(&self, task: F) -> JoinHandle<F::Output>
     where
@@ -75,7 +77,7 @@ impl Tasks {
         self.tracker.spawn(self.watch(task))
     }
 
-    /// Begins a task whose end somebody waits for: `end` hears what came of it, also if it panicked.
+    /// Spawns a task and calls `end` with its output, or with its panic.
     #[track_caller]
     pub fn spawn_for<F>(
         &self,
@@ -90,7 +92,7 @@ impl Tasks {
         self.tracker.spawn(self.watched(at, task));
     }
 
-    /// The same task, to be begun elsewhere.
+    /// Adds panic reporting and fail points to a future that is spawned elsewhere.
     #[track_caller]
     pub fn watch<F>(&self, task: F) -> impl Future<Output = F::Output> + Send + use<F>
     where
@@ -100,7 +102,8 @@ impl Tasks {
         self.watched(at, self.trials.over(at, task))
     }
 
-    /// Answers for an actor that nobody supervises: it must last until `over` says that it need not.
+    /// Monitors an actor that has no supervisor. Reports a failure if the actor stops while `over`
+    /// returns false.
     #[track_caller]
     pub fn must_last(&self, running: JoinHandle<()>, over: impl Fn() -> bool + Send + 'static) {
         let (at, tasks) = (Location::caller(), self.clone());
@@ -116,7 +119,7 @@ impl Tasks {
         });
     }
 
-    /// What was begun here and failed is not begun anew any more.
+    /// Reports a permanent failure: a task or actor has failed and will not be restarted again.
     #[track_caller]
     pub fn give_up(&self, why: String) {
         let at = Location::caller();
@@ -129,7 +132,7 @@ impl Tasks {
         }
     }
 
-    /// Where a test may have an actor fail. Nothing else happens here.
+    /// Marks a fail point at which a test can make an actor panic. It does nothing otherwise.
     #[track_caller]
     pub fn trial(&self) {
         self.trials.here(Location::caller());
@@ -149,34 +152,34 @@ impl Tasks {
                 if let Some(answer) = answer {
                     answer(panicked(at, &*why));
                 }
-                // Whoever holds its handle learns the same.
+                // Propagate the panic, so that the `JoinHandle` reports it too.
                 resume_unwind(why)
             })
         })
     }
 
-    /// No more tasks are to come: `wait` ends with the last one.
+    /// Closes the tracker, so that `wait` returns when the last task finishes.
     pub fn close(&self) {
         self.tracker.close();
     }
 
-    /// Waits until it is closed and all tasks have ended.
+    /// Waits until the tracker is closed and all tasks have finished.
     pub fn wait(&self) -> TaskTrackerWaitFuture<'_> {
         self.tracker.wait()
     }
 
-    /// Tasks that run.
+    /// Returns the number of running tasks.
     pub fn len(&self) -> usize {
         self.tracker.len()
     }
 
-    /// True if none runs.
+    /// Returns true if no task is running.
     pub fn is_empty(&self) -> bool {
         self.tracker.is_empty()
     }
 }
 
-/// For whom nobody answers, as in tests of a part.
+/// Creates a set of tasks with no panic handler, as unit tests need.
 impl Default for Tasks {
     fn default() -> Self {
         Self::from(TaskTracker::new())
@@ -210,13 +213,15 @@ fn panicked(at: &'static Location<'static>, why: &(dyn std::any::Any + Send)) ->
 
 type Trial = dyn Fn(&'static Location<'static>) -> bool + Send + Sync;
 
-/// What is to fail, for tests; nothing by default. It is asked whenever a task was polled, by where that
-/// was begun, and whenever an actor passes a [`Tasks::trial`].
+/// Injects panics for tests, and does nothing by default.
+///
+/// The predicate is called after each poll of a task, with the location that spawned it, and
+/// whenever an actor reaches [`Tasks::trial`].
 #[derive(Clone, Default)]
 pub struct Trials(Option<Arc<Trial>>);
 
 impl Trials {
-    /// What `fails` says true of panics.
+    /// Creates fail points that panic at each location for which `fails` returns true.
     pub fn new(fails: impl Fn(&'static Location<'static>) -> bool + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(fails)))
     }

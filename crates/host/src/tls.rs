@@ -1,4 +1,5 @@
-//! TLS as a socket: whoever reads and writes above it does so as in cleartext. rustls is imported here and in `shown` alone.
+//! TLS behind the [`Socket`] trait, so that callers read and write as they do on a cleartext
+//! socket. Only this module and `peer_certificate` import rustls.
 
 mod believing;
 mod certificate;
@@ -24,11 +25,12 @@ pub use client::TlsConnector;
 pub use mutual::{Credentials, MutualConnector};
 pub use server::{Cleartext, Secured};
 
-/// Bytes that are encrypted at a time, a whole record. Of a client that does not read, so much waits here beside
-/// what waits with the caller; and one that reads slowly is seen to read.
+/// The number of bytes encrypted at a time, which is one full TLS record. It bounds what is
+/// buffered here for a client that does not read, and keeps the progress of a slow reader visible
+/// to the caller.
 const PIECE: usize = 16 << 10;
 
-/// A socket whose bytes are encrypted below.
+/// A socket that encrypts its traffic over an underlying socket.
 struct TlsSocket {
     under: Arc<dyn Socket>,
     state: Mutex<State>,
@@ -36,16 +38,16 @@ struct TlsSocket {
 
 struct State {
     tls: Connection,
-    /// Bytes that were decrypted and are not read yet.
+    /// The number of decrypted bytes that have not been read yet.
     plain: usize,
-    /// Nothing more will come.
+    /// Whether the read side has ended.
     over: bool,
-    /// Bytes of the caller whose encrypted form has not left yet. They are told as written once it has, so
-    /// that what waits, waits with the caller.
+    /// The number of the caller's bytes that are encrypted but not yet reported as written. They
+    /// are reported once they have been sent, so that the caller sees the backpressure.
     owed: usize,
 }
 
-/// The socket below, for rustls.
+/// Adapts the underlying socket to the `Read` and `Write` traits that rustls needs.
 struct Under<'a>(&'a dyn Socket);
 
 impl io::Read for Under<'_> {
@@ -73,7 +75,7 @@ fn waits(error: &io::Error) -> bool {
 }
 
 impl State {
-    /// Sends what is encrypted; `WouldBlock` if not all fits.
+    /// Sends the pending encrypted bytes. Fails with `WouldBlock` if they do not all fit.
     fn flush(&mut self, under: &dyn Socket) -> io::Result<()> {
         while self.tls.wants_write() {
             if self.tls.write_tls(&mut Under(under))? == 0 {
@@ -83,7 +85,8 @@ impl State {
         Ok(())
     }
 
-    /// Takes what has come, and answers what TLS itself asks.
+    /// Reads from the underlying socket, processes the records, and sends any replies that TLS
+    /// requires.
     fn take(&mut self, under: &dyn Socket) -> io::Result<()> {
         if self.tls.read_tls(&mut Under(under))? == 0 {
             self.over = true;
@@ -93,7 +96,8 @@ impl State {
 
     fn digest(&mut self, under: &dyn Socket) -> io::Result<()> {
         let found = self.tls.process_new_packets();
-        // What does not fit now leaves with the next bytes; of an error the other end may hear the reason.
+        // Bytes that do not fit now go out with the next write. Flush after an error too, so that
+        // the peer can receive the alert.
         match self.flush(under) {
             Err(error) if !waits(&error) && found.is_ok() => return Err(error),
             Err(_) | Ok(()) => {}
@@ -119,8 +123,9 @@ impl State {
             self.take(under)?;
         }
         if self.plain == 0 {
-            // Many clients leave without saying so. If something came and is no text, whoever reads asks again:
-            // others write to this socket meanwhile.
+            // Many clients close without `close_notify`, so that counts as a normal EOF. If the
+            // records held no application data, return `WouldBlock` instead of looping, so that
+            // writers can take the lock.
             return match self.over {
                 true => Ok(0),
                 false => Err(io::ErrorKind::WouldBlock.into()),
@@ -131,8 +136,10 @@ impl State {
         Ok(read)
     }
 
-    /// Encrypts, once, and answers when it has left: a caller who is told to wait comes back with the same
-    /// bytes, and maybe more behind them. So nothing waits here that nobody asks for.
+    /// Encrypts the bytes once, and reports them as written only after they have been sent.
+    ///
+    /// After `WouldBlock`, the caller must retry with the same bytes, optionally followed by more.
+    /// Its retry flushes the buffer, so no data is left here unsent.
     fn write(&mut self, under: &dyn Socket, bufs: &[IoSlice<'_>]) -> io::Result<usize> {
         if self.owed == 0 {
             self.flush(under)?;
@@ -169,7 +176,8 @@ impl Socket for TlsSocket {
             if state.plain > 0 || state.over {
                 return Poll::Ready(Ok(()));
             }
-            // Until there is a key nobody writes: what is left of our part of the handshake goes from here.
+            // The application does not write during the handshake, so the reader has to flush our
+            // remaining handshake messages.
             match state
                 .tls
                 .is_handshaking()
@@ -202,7 +210,8 @@ impl Socket for TlsSocket {
 
     fn shutdown_write(&self) -> io::Result<()> {
         let mut state = self.state.lock();
-        // Said once, however often it is asked for. Without it the other end takes what it got for a part.
+        // rustls sends `close_notify` only once, however often this is called. Without it, the peer
+        // would treat the stream as truncated.
         state.tls.send_close_notify();
         state.flush(&*self.under)?;
         self.under.shutdown_write()
@@ -219,7 +228,7 @@ impl Socket for TlsSocket {
     }
 }
 
-/// Waits until both ends have a key, for a client that wants to know whom it talks to before it says anything.
+/// Completes the handshake, so that a client verifies the server before it sends any data.
 async fn shake_hands(socket: &TlsSocket) -> io::Result<()> {
     std::future::poll_fn(|cx| {
         loop {

@@ -1,12 +1,12 @@
-//! How much of its machine this process uses, and how much it may: as Linux tells it, and nothing elsewhere.
+//! The resource usage and limits of this process. They are only available on Linux.
 
 use std::path::{Path, PathBuf};
 
-/// Memory of the process, in bytes.
+/// The memory usage and limit of the process, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryUse {
     pub resident: u64,
-    /// The least of what its groups and the machine have.
+    /// The lowest of the cgroup limits and the machine's total memory.
     pub most: u64,
 }
 
@@ -15,17 +15,17 @@ fn read(path: &Path) -> Option<String> {
     std::fs::read_to_string(path).ok()
 }
 
-/// What it takes and may take.
+/// Returns the memory usage and limit of this process.
 pub fn memory_use() -> Option<MemoryUse> {
     memory_of(&read)
 }
 
-/// Most files and sockets that it may have open.
+/// Returns the maximum number of file descriptors that this process may open.
 pub fn descriptor_limit() -> Option<u64> {
     number(&read(Path::new("/proc/self/limits"))?, "Max open files")
 }
 
-/// The first number of a row, by the row's name.
+/// Returns the first number in the line that starts with `name`.
 fn number(text: &str, name: &str) -> Option<u64> {
     let row = text.lines().find_map(|row| row.strip_prefix(name))?;
     row.split_whitespace().next()?.parse().ok()
@@ -33,19 +33,21 @@ fn number(text: &str, name: &str) -> Option<u64> {
 
 fn memory_of(read: &dyn Fn(&Path) -> Option<String>) -> Option<MemoryUse> {
     let kib = |path: &str, name| number(&read(Path::new(path))?, name)?.checked_mul(1 << 10);
-    // Not the pages of its files: the system takes them back when it needs room.
+    // File-backed pages are not counted, because the kernel reclaims them under memory pressure.
     let resident = kib("/proc/self/status", "RssAnon:")?;
     let machine = kib("/proc/meminfo", "MemTotal:")?;
     let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     let most = groups.lines().flat_map(limits_of).filter_map(|path| {
-        // Without a limit it is a word, or more than any machine has.
+        // An unlimited cgroup reports `max`, which does not parse, or a number above any machine's
+        // memory.
         read(&path)?.trim().parse().ok()
     });
     let most = most.fold(machine, u64::min);
     Some(MemoryUse { resident, most })
 }
 
-/// Where the limits of a group may stand, and of those it is in: a line is `NUMBER:CONTROLLERS:PATH`.
+/// Returns the files that may hold the memory limit of a cgroup and of its ancestors. `line` has
+/// the form `NUMBER:CONTROLLERS:PATH`.
 fn limits_of(line: &str) -> Vec<PathBuf> {
     let mut parts = line.splitn(3, ':').skip(1);
     let (root, file) = match parts.next() {
@@ -91,7 +93,7 @@ mod tests {
         let older = ("/proc/self/cgroup", "5:cpu:/x\n4:memory:/x\n0::/\n");
         let limit = "/sys/fs/cgroup/memory/x/memory.limit_in_bytes";
         assert_eq!(most(&[older, (limit, "268435456\n")]), 256);
-        // In a container its own group stands at the root.
+        // A container sees its own cgroup as the root.
         let inside = "/sys/fs/cgroup/memory/memory.limit_in_bytes";
         assert_eq!(most(&[older, (inside, "134217728\n")]), 128);
     }

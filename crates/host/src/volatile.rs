@@ -1,5 +1,7 @@
-//! A disk that can lose power: bytes reach the disk below at `sync`, names at `sync_dir`, and
-//! `kill` forgets the rest. Directories themselves are made and removed at once.
+//! A disk that simulates power loss.
+//!
+//! File contents reach the underlying disk on `sync`, and directory entries on `sync_dir`. `kill`
+//! discards everything else. Directories themselves are created and removed immediately.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,27 +14,29 @@ use parking_lot::Mutex;
 use crate::memory::missing;
 use crate::{DirLock, Disk, File, HeldDir, Open, Operation, Space};
 
-/// Smallest unit that a power cut keeps or loses as a whole.
+/// The unit that a power cut keeps or loses atomically.
 const BLOCK: usize = 512;
 
-/// A disk that forgets on [`kill`](Self::kill) what was not synced. A clone is the same disk; after
-/// a kill every call on it fails, and a new one over the same disk below is the restart.
+/// A disk that loses its unsynced changes on [`kill`](Self::kill). Clones share the same state.
+///
+/// Every call fails after a kill. To simulate a restart, create a new one over the same underlying
+/// disk.
 #[derive(Clone)]
 pub struct VolatileDisk(Arc<Shared>);
 
 struct Shared {
     inner: Arc<dyn Disk>,
     names: Mutex<BTreeMap<PathBuf, Name>>,
-    /// Locks end with the power, as they do with a process.
+    /// The directory locks, which a power loss releases just as a process exit does.
     locks: Mutex<Vec<DirLock>>,
     dead: AtomicBool,
 }
 
-/// What a path means here, where that differs from below or is open.
+/// A directory entry that has been opened, or that differs from the underlying disk.
 struct Name {
-    /// `None`: removed.
+    /// The file, or `None` if it was removed.
     node: Option<Arc<Node>>,
-    /// The disk below says the same.
+    /// Whether the underlying disk has the same entry.
     durable: bool,
 }
 
@@ -41,11 +45,12 @@ struct Node(Mutex<Content>);
 
 #[derive(Default)]
 struct Content {
-    /// Where the synced bytes are below; none while the name was never synced.
+    /// The path and file on the underlying disk, or `None` until the directory entry is first
+    /// synced.
     home: Option<(PathBuf, Box<dyn File>)>,
-    /// Synced changes of a file without a home.
+    /// The synced changes of a file that is not on the underlying disk yet.
     held: Vec<Change>,
-    /// Changes not synced.
+    /// The unsynced changes.
     fresh: Vec<Change>,
     len: u64,
 }
@@ -56,13 +61,13 @@ enum Change {
 }
 
 impl Name {
-    /// As it is until its directory is synced.
+    /// Creates an entry whose directory has not been synced yet.
     fn fresh(node: Option<Arc<Node>>) -> Self {
         let durable = false;
         Self { node, durable }
     }
 
-    /// True if the disk below has its bytes under this path.
+    /// Returns true if the underlying disk stores this file under `path`.
     fn lives_at(&self, path: &Path) -> bool {
         let content = self.node.as_ref().map(|node| node.0.lock());
         let home = content.as_ref().and_then(|content| content.home.as_ref());
@@ -71,7 +76,7 @@ impl Name {
 }
 
 impl VolatileDisk {
-    /// A disk whose synced part is `inner`.
+    /// Creates a disk that writes its synced data to `inner`.
     #[must_use]
     pub fn new(inner: Arc<dyn Disk>) -> Self {
         Self(Arc::new(Shared {
@@ -82,20 +87,21 @@ impl VolatileDisk {
         }))
     }
 
-    /// Power off: all that was not synced is forgotten, every further call fails.
+    /// Cuts the power. All unsynced changes are lost, and every later call fails.
     pub fn kill(&self) {
-        // Nothing is written, so nothing fails.
+        // No block is written, so this cannot fail.
         self.kill_keeping(|| false).ok();
     }
 
-    /// Power off while blocks of unsynced writes were on their way: `keep` says of each, in the
-    /// order of writing, whether it reached the disk.
+    /// Cuts the power while unsynced writes are in flight. `keep` is called for each block, in the
+    /// order in which the file was written, and decides whether it reaches the disk.
     pub fn kill_keeping(&self, mut keep: impl FnMut() -> bool) -> io::Result<()> {
         let mut names = self.0.names.lock();
         self.0.dead.store(true, Ordering::SeqCst);
         for name in names.values() {
             let Some(node) = &name.node else { continue };
-            // What is on its way to the disk below arrives before anybody else may write there.
+            // Taking the lock waits for a running sync, which must finish before the directory is
+            // unlocked for another writer.
             let content = node.0.lock();
             let Some((_, file)) = &content.home else {
                 continue;
@@ -123,13 +129,13 @@ impl VolatileDisk {
     }
 }
 
-/// Why a disk that was killed does nothing any more: nothing is wrong with it, it was meant to end.
+/// The error that every call returns after a kill. It marks a deliberate stop, not a disk failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the disk lost power")]
 pub struct PowerLost;
 
 impl PowerLost {
-    /// True if that is why something failed.
+    /// Returns true if `error` was caused by a simulated power loss.
     #[must_use]
     pub fn is_why(error: &io::Error) -> bool {
         error.get_ref().is_some_and(|inner| inner.is::<Self>())
@@ -148,7 +154,7 @@ impl Shared {
         Ok(())
     }
 
-    /// The node of an existing file.
+    /// Looks up an existing file, opening it on the underlying disk if necessary.
     fn load(&self, names: &mut BTreeMap<PathBuf, Name>, path: &Path) -> io::Result<Arc<Node>> {
         if let Some(name) = names.get(path) {
             return name.node.clone().ok_or_else(|| missing(path));
@@ -168,7 +174,8 @@ impl Shared {
         Ok(node)
     }
 
-    /// Brings one changed name to the disk below. True if it had to wait for another.
+    /// Writes one changed entry to the underlying disk. Returns true, without writing it, if
+    /// another file must first be renamed away from that path.
     fn settle(
         &self,
         names: &BTreeMap<PathBuf, Name>,
@@ -333,7 +340,7 @@ impl Change {
         }
     }
 
-    /// Shows the change in `buf`, the file's bytes from `at`.
+    /// Applies the change to `buf`, which holds the file's bytes from offset `at`.
     fn overlay(&self, buf: &mut [u8], at: u64) {
         let within = |to: u64| usize::try_from(to.saturating_sub(at)).unwrap_or(usize::MAX);
         match self {

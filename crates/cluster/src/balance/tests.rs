@@ -1,4 +1,4 @@
-//! Stories of leaderships that are not where they should be.
+//! Tests the rebalancing of shard leaderships.
 
 use fanfare_core::id::{ClusterId, DiskId};
 use fanfare_core::likeness::Likeness;
@@ -13,11 +13,11 @@ fn secs(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
-/// Three nodes with so many shards, and who leads each: at first whom the view prefers.
+/// Three nodes and the leader of each shard, which is initially the preferred one.
 struct Story {
     view: View,
     led: BTreeMap<ShardId, (ReplicaId, Term)>,
-    /// Shards that nobody leads for now.
+    /// The shards that currently have no leader.
     between: BTreeSet<ShardId>,
     behind: u64,
     silent: BTreeSet<NodeId>,
@@ -68,7 +68,7 @@ impl Story {
         }
     }
 
-    /// Another replica than the preferred one is elected.
+    /// Elects a replica other than the preferred one.
     fn stray(&mut self, shard: u32) {
         let row = self.view.shard(ShardId(shard)).unwrap();
         let other = row.replicas.iter().find(|r| Some(r.node) != row.preferred);
@@ -101,7 +101,8 @@ impl Story {
         self.balance.round(now, &world)
     }
 
-    /// Rounds of a second; what is asked for is done. The times and shards of it.
+    /// Runs one round a second and performs each requested transfer. Returns the time and shard of
+    /// each.
     fn rounds(&mut self, from: u64, to: u64) -> Vec<(u64, u32)> {
         let mut asked = Vec::new();
         for now in from..to {
@@ -188,7 +189,7 @@ fn a_leadership_that_does_not_stay_is_not_tossed_to_and_fro() {
         }
     }
     assert_eq!(moves, 0, "elections every ten seconds are no calm");
-    // Who is asked and does nothing is asked again after a rest.
+    // A leader that ignores the request is asked again after the cooldown.
     let mut story = Story::of(1);
     story.stray(0);
     let asked = (0..100).filter(|now| story.round(secs(*now)).is_some());
@@ -211,7 +212,7 @@ fn a_node_with_a_slow_disk_hands_its_shards_to_those_that_lead_least_and_gets_th
     assert_eq!(story.rounds(0, 10).len(), 4, "at once, and each once");
     assert_eq!(story.rounds(10, 100), []);
     assert_eq!(lead(&story), [0, 6, 6]);
-    // An election brings one back to it.
+    // An election makes the slow node a leader again.
     let shard = story.led.iter().find(|(id, _)| {
         let row = story.view.shard(**id).unwrap();
         row.preferred != Some(NodeId(1))

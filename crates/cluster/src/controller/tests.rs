@@ -1,4 +1,4 @@
-//! Stories of the metadata group's own members.
+//! Tests changes to the metadata group's own membership.
 
 use fanfare_core::id::DiskId;
 use fanfare_core::view::{Addresses, Bootstrap, NewNode, Replica};
@@ -56,7 +56,7 @@ fn next_step(view: &View, status: &Status, me: ReplicaId) -> Option<Step> {
     step_without(view, status, me, [&[], &[]])
 }
 
-/// The step while some nodes are silent, and some of them away.
+/// Returns the next step, given the nodes that are silent and those that are down.
 fn step_without(view: &View, status: &Status, me: ReplicaId, unheard: [&[u64]; 2]) -> Option<Step> {
     let [silent, away] = unheard.map(|ids| ids.iter().copied().map(NodeId).collect());
     let unheard = Unheard {
@@ -202,7 +202,8 @@ fn a_dead_node_gets_no_vote_of_a_departing_one_and_holds_nothing_up() {
         let wanted = Some(Step::Vote(ids(&[2, 3, 5])));
         assert_eq!(step, wanted, "{behind} entries behind");
     }
-    // Without anybody else the departing one keeps it, and gets none that it has not.
+    // With no replacement available, a departing voter keeps its vote, and no departing node gains
+    // one.
     let status = status(&[1, 2, 3], &[4, 5], &[(4, 0), (5, 0)]);
     let step = step_without(&view, &status, ReplicaId(2), [&[4, 5], &[]]);
     assert_eq!(step, None);

@@ -1,4 +1,4 @@
-//! Stories of how a cluster begins.
+//! Tests cluster creation.
 
 use super::world::{World, ready, until};
 use super::{THREE, policy};

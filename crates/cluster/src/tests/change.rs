@@ -1,4 +1,4 @@
-//! Stories of a cluster that goes on: proposals, silence, replacements, new nodes.
+//! Tests a running cluster: proposals, silent nodes, replacements and new nodes.
 
 use std::time::Duration;
 
@@ -229,7 +229,7 @@ async fn a_replacement_under_the_same_name_is_another_node() {
         status.voters.len() == 3 && status.voters.contains(&replica) && !status.joint
     })
     .await;
-    // It counts: with it and one of the first, the cluster goes on.
+    // The new node is a voter, so it forms a majority with one of the original nodes.
     let (node, gone) = nodes.remove(1);
     node.kill(Some(gone)).await;
     let done = handle.propose_within(&policy(3), SOON).await;
@@ -247,7 +247,7 @@ async fn an_admission_that_was_cut_short_is_taken_up_again() {
         reached(|| new.cluster.stage().is_some()).await;
         let cut = first.admit("n2:7070").await;
         assert!(matches!(cut, Err(AdmitError::Adopt(_))), "{cut:?}");
-        // Known now and silent, it must not take itself for one that has lost its data.
+        // The node is now recorded and silent, but must not conclude that it has lost its data.
         reached(|| first.seen().get(&NodeId(2)).is_some_and(|seen| !seen.alive)).await;
         world.net.asks_again("n2").await;
         world.net.lose_adoptions("n2", false);
@@ -340,7 +340,7 @@ async fn a_call_for_another_or_from_the_past_is_refused() {
         members.heartbeat(past, Heartbeat::default()).await,
         Err(old.clone())
     );
-    // Without a generation a node may say that its own data are lost, and nothing else.
+    // A node without a generation may only report its own data loss.
     let lost = Envelope {
         generation: Generation(0),
         ..good
@@ -372,7 +372,7 @@ async fn a_node_that_is_admitted_gets_shards_once_they_are_led() {
         view.shards.iter().all(|row| row.on(admitted).is_none()),
         "nobody leads them"
     );
-    // Each shard is led where its first replica is, and has the others.
+    // Report each shard as led by its first replica, with the others as followers.
     for (node, handle) in &nodes {
         let mine = view
             .shards

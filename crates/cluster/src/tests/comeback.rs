@@ -1,4 +1,4 @@
-//! Stories of nodes that come back: who is let in and who is refused.
+//! Tests which restarted nodes are accepted and which are refused.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -64,7 +64,7 @@ async fn nodes_that_have_moved_find_each_other_by_one_seed_that_is_right() {
     let first = world.boot_moved("n1", "m1:7070");
     let second = world.boot("n2");
     let (one, two) = tokio::join!(first.join(), second.join());
-    // Neither a seed nor any view that it has says where the leader is.
+    // Neither its seeds nor its saved view have the leader's new address.
     let third = world.boot_moved("n3", "m3:7070");
     let three = third.join().await;
     for handle in [&one, &two, &three] {
@@ -98,7 +98,7 @@ async fn a_node_that_tells_the_others_a_wrong_address_says_so() {
     let mut nodes = world.found(1).await;
     let (third, handle) = nodes.remove(2);
     third.kill(Some(handle)).await;
-    // It asks the others, and they look for it where nobody is.
+    // It can reach the others, but nothing listens at its advertised address.
     let again = world.boot_told("n3", "n9:7070");
     let handle = again.start().await.unwrap();
     let said = || again.cluster.not_met().unwrap_or_default();
@@ -106,7 +106,7 @@ async fn a_node_that_tells_the_others_a_wrong_address_says_so() {
     assert!(said().contains("`peer.advertise`"), "{}", said());
     assert_eq!(again.cluster.waits_for(), "", "it reaches all of them");
     again.kill(Some(handle)).await;
-    // Somebody else is there.
+    // Another node listens at its advertised address.
     let again = world.boot_told("n3", "n2:7070");
     let handle = again.start().await.unwrap();
     let said = || again.cluster.not_met().unwrap_or_default();
@@ -157,7 +157,7 @@ async fn a_node_that_has_lost_its_data_does_not_ask_for_a_new_cluster() {
     second.kill(Some(handle)).await;
     world.wipe("n2");
     world.net.cut("n2", Cut::All);
-    // So that its loss cannot be recorded.
+    // Block Raft traffic, so that its data loss cannot be recorded.
     for name in ["n1", "n3"] {
         world.net.cut(name, Cut::Groups);
     }
@@ -244,7 +244,7 @@ async fn a_node_with_the_disk_of_another_does_not_start() {
         let (node, handle) = nodes.pop().unwrap();
         node.kill(Some(handle)).await;
     }
-    // An operator can ask before the start.
+    // An operator can run this check before starting the node.
     let asked = |name| check_data(&RealDisk, &world.dir("n3"), &Stored, "", name);
     assert!(
         matches!(asked("n2"), Err(StartError::AnotherNode { found, .. }) if found == "n3"),
@@ -260,7 +260,7 @@ async fn a_node_with_the_disk_of_another_does_not_start() {
         Ok(_) => panic!("n2 started on the disk of n3"),
     }
     swapped.kill(None).await;
-    // The right disks still work: nothing was recorded or changed.
+    // The correct disks still work, because nothing was recorded or changed.
     let (n2, n3) = (world.boot("n2"), world.boot("n3"));
     let (second, _third) = tokio::join!(n2.join(), n3.join());
     assert_eq!(second.identity().generation, Generation(2));
@@ -270,7 +270,7 @@ async fn a_node_with_the_disk_of_another_does_not_start() {
 async fn a_second_node_of_a_living_name_is_refused_and_harms_nobody() {
     let world = World::of(&["n1", "n2"], 12);
     let nodes = world.found(1).await;
-    // Under the name of n2, but elsewhere: the seeds still answer for the real one.
+    // This node uses the name n2 at another address, while the real n2 is alive.
     let twin = world.twin_of("n2");
     let refused = twin.start().await;
     let Err(StartError::NameInUse { node, .. }) = refused else {
@@ -307,7 +307,8 @@ async fn a_drain_is_seen_by_all_and_ends_with_the_next_start() {
 #[tokio::test]
 async fn metadata_that_rots_while_a_node_runs_is_replaced_by_what_the_node_knows() {
     let mut world = World::of(&THREE, 12);
-    // Whoever leads when its log rots leads when that is met.
+    // Use a long election timeout, so that the leader does not change before it finds the
+    // corruption.
     world.election = Duration::from_secs(1);
     let mut nodes = world.found(2).await;
     let (away, handle) = nodes.remove(2);
@@ -319,7 +320,7 @@ async fn metadata_that_rots_while_a_node_runs_is_replaced_by_what_the_node_knows
     };
     let put = nodes[0].1.propose(&rule).await;
     assert!(matches!(put, Ok(Outcome::Done { .. })), "{put:?}");
-    // Started again, the two have it on their disks alone.
+    // After a restart, the two nodes have the entry only on disk.
     for (node, handle) in nodes {
         node.kill(Some(handle)).await;
     }
@@ -332,7 +333,7 @@ async fn metadata_that_rots_while_a_node_runs_is_replaced_by_what_the_node_knows
         false => (&handles.1, &handles.0, &one.name),
     };
     flip(&world.dir(name).join("store/log"), pattern);
-    // Who leads from now on reads it for the one that comes back.
+    // The next leader reads the entry for the node that returns.
     while leads(leader) {
         leader.hand_over().await;
     }
@@ -343,7 +344,7 @@ async fn metadata_that_rots_while_a_node_runs_is_replaced_by_what_the_node_knows
     assert!(matches!(goes_on, Ok(Outcome::Done { .. })), "{goes_on:?}");
 }
 
-/// Flips a bit where the log in `dir` has `text`.
+/// Flips a bit of `text` in the log in `dir`.
 fn flip(dir: &Path, text: &str) {
     for path in RealDisk.list(dir).unwrap() {
         let file = RealDisk.open(&path, Open::Write).unwrap();

@@ -1,4 +1,4 @@
-//! A replica of the metadata group whose view is not that of the others.
+//! Tests a metadata replica whose view differs from the others'.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! Stories of data directories that are not what the node left: a part of them is gone, or all of it is an
-//! old copy.
+//! Tests data directories that are incomplete or are stale copies.
 
 #![expect(
     clippy::disallowed_methods,
@@ -20,7 +19,7 @@ use fanfare_core::view::{Outcome, StoreState, View};
 use fanfare_host::RealDisk;
 use fanfare_rpc::members::{Envelope, Heartbeat};
 
-/// Copies a directory with all that is in it, in the place of another.
+/// Recursively copies a directory, replacing `to`.
 fn copy(from: &Path, to: &Path) {
     if to.exists() {
         std::fs::remove_dir_all(to).unwrap();
@@ -32,7 +31,7 @@ fn copy(from: &Path, to: &Path) {
         match path.is_dir() {
             true => copy(&path, &to),
             false => match std::fs::copy(&path, &to) {
-                // A running node has put it in the place of another.
+                // A running node has renamed this temporary file in the meantime.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 copied => drop(copied.unwrap()),
             },
@@ -47,14 +46,15 @@ async fn stop(nodes: &mut Vec<(Node, ClusterHandle)>, name: &str) {
     node.kill(Some(handle)).await;
 }
 
-/// Starts a node, and stops it when it is in.
+/// Starts a node, and stops it once it is registered.
 async fn run(world: &World, name: &str) {
     let node = world.boot(name);
     let handle = node.join().await;
     node.kill(Some(handle)).await;
 }
 
-/// Starts a node that must not run. Whom nobody could judge in time is refused when it meets the others.
+/// Starts a node that must be refused, and returns the error. If no peer responds during startup,
+/// the refusal comes at registration.
 pub(super) async fn refused(node: Node) -> StartError {
     let started = node.start().await;
     let (handle, refused) = match started {
@@ -108,7 +108,7 @@ async fn a_node_goes_on_without_the_copy_of_the_view() {
     stop(&mut nodes, "n2").await;
     std::fs::remove_file(crate::hint::path(&world.dir("n2"))).unwrap();
     run(&world, "n2").await;
-    // Nor does it mind that of another cluster.
+    // A hint from another cluster is ignored too.
     let other = World::of(&THREE, 63);
     drop(other.found(1).await);
     let foreign = crate::hint::path(&other.dir("n3"));
@@ -145,7 +145,7 @@ async fn a_directory_restored_from_a_backup_never_runs() {
     stop(&mut nodes, "n2").await;
     let (dir, backup) = (world.dir("n2"), world.dir("backup"));
     copy(&dir, &backup);
-    // One start since: its next would have the same number.
+    // After one more start, the backup's next generation equals the current one.
     run(&world, "n2").await;
     copy(&backup, &dir);
     for _ in 0..4 {
@@ -178,7 +178,7 @@ async fn a_copy_is_kept_out_while_its_original_runs() {
     assert_eq!(nodes[0].1.namesakes(), 0, "nobody has its name");
 }
 
-/// How far all these nodes know that a start of another one has renewed its directory.
+/// Returns the lowest renewal count that the other nodes know for `start`.
 fn known_of(nodes: &[(Node, ClusterHandle)], start: Identity) -> u64 {
     let others = nodes.iter().map(|(_, handle)| handle);
     let others = others.filter(|handle| handle.identity().node != start.node);
@@ -186,19 +186,19 @@ fn known_of(nodes: &[(Node, ClusterHandle)], start: Identity) -> u64 {
     known.min().unwrap()
 }
 
-/// Copies the directory of n2 as its twin's while it runs, and stops it once the others know that it has run on.
-/// Its last start, and how far the copy is.
+/// Copies the directory of n2 for its twin while n2 runs, and stops n2 once the others know a
+/// higher renewal count. Returns n2's identity and the copy's count.
 async fn outdated_twin(world: &World, nodes: &mut Vec<(Node, ClusterHandle)>) -> (Identity, u64) {
     let last = nodes[1].1.identity();
     reached(|| known_of(nodes, last) > 0).await;
     copy(&world.dir("n2"), &world.dir("twin"));
-    // The others may not have heard yet how far it was.
+    // Read the count from the copy, because the others may not have received it yet.
     let copied = Renewed::read(&RealDisk, &world.dir("twin")).unwrap().count;
-    // It meets the original once, as a service does that is started again and again.
+    // The copy runs into the original once, as a service that keeps restarting would.
     let why = refused(world.twin_of("n2")).await;
     assert!(matches!(why, StartError::Copied { .. }), "{why:?}");
     reached(|| known_of(nodes, last) > copied).await;
-    // As after a crash.
+    // Stop n2 as if it had crashed.
     stop(nodes, "n2").await;
     (last, copied)
 }
@@ -238,7 +238,7 @@ async fn a_copy_that_is_heard_before_anybody_has_judged_it_stays_out_too() {
     let world = World::of(&THREE, 78);
     let mut nodes = world.found(1).await;
     let (last, _) = outdated_twin(&world, &mut nodes).await;
-    // The copy was started while it reached nobody: it goes on, and says that it runs.
+    // Simulate a copy that started while isolated, kept running, and now sends heartbeats.
     let next = last.next();
     for (node, handle) in &nodes {
         let envelope = Envelope {
@@ -289,7 +289,7 @@ async fn a_node_that_renews_its_directory_all_the_time_comes_back_after_every_cr
     for _ in 0..5 {
         run(&world, "n2").await;
     }
-    // Without the file nothing is known of it.
+    // Without the renewal file, the count is not checked.
     std::fs::remove_file(world.dir("n2").join("renewed")).unwrap();
     run(&world, "n2").await;
 }
@@ -303,7 +303,7 @@ async fn a_copy_that_nobody_could_judge_is_refused_when_it_meets_the_others() {
     copy(&dir, &backup);
     run(&world, "n2").await;
     copy(&backup, &dir);
-    // Alone for longer than it waits for an answer.
+    // The node is isolated for longer than it waits for a response.
     world.call = Duration::from_millis(100);
     world.net.cut("n2", super::net::Cut::All);
     let node = world.boot("n2");
@@ -323,10 +323,10 @@ async fn a_copy_that_nobody_could_judge_is_refused_when_it_meets_the_others() {
     .await;
 }
 
-/// Starts a node again and again while nobody hears it.
+/// Starts a node several times while it is isolated.
 async fn start_alone(world: &mut World, name: &str) {
     world.net.cut(name, super::net::Cut::All);
-    // It waits no longer for an answer.
+    // Shorten its wait for a response.
     let call = std::mem::replace(&mut world.call, Duration::from_millis(100));
     for _ in 0..3 {
         let node = world.boot(name);
@@ -351,7 +351,7 @@ async fn a_copy_does_not_pass_for_its_original_after_starts_that_nobody_heard() 
     start_alone(&mut world, "n2").await;
     let why = refused(world.boot("n2")).await;
     assert!(matches!(why, StartError::OldCopy { .. }), "{why:?}");
-    // The real one may be alone as often.
+    // The real directory still works after as many isolated starts.
     copy(&newest, &dir);
     start_alone(&mut world, "n2").await;
     run(&world, "n2").await;
@@ -364,7 +364,7 @@ async fn an_empty_directory_does_not_cost_a_node_the_real_one() {
     stop(&mut nodes, "n2").await;
     let (dir, aside) = (world.dir("n2"), world.dir("aside"));
     copy(&dir, &aside);
-    // Its volume is not mounted.
+    // Simulate a volume that is not mounted.
     world.wipe("n2");
     for _ in 0..2 {
         let why = refused(world.boot("n2")).await;
@@ -383,7 +383,8 @@ async fn a_node_that_is_missed_while_it_is_cut_off_says_that_it_is_there() {
     let nodes = world.found(1).await;
     world.net.cut("n2", super::net::Cut::All);
     let store = |view: &View| view.node_named("n2").unwrap().store;
-    // Another machine of that name: refused while the real one is still heard, then its disk is missed.
+    // Another machine with this name is refused while the real node counts as alive. After that,
+    // the disk is recorded as missing.
     loop {
         if let StartError::DataLoss { .. } = refused(world.twin_of("n2")).await {
             break;

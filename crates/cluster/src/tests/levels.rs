@@ -1,4 +1,4 @@
-//! Stories of upgrades: what a node tells of itself, when the level rises, which binary starts.
+//! Tests upgrades: what a node reports, when the feature level rises, and which binaries may start.
 
 use super::world::{World, reached, ready, until};
 use super::{THREE, policy};
@@ -53,7 +53,8 @@ async fn the_level_rises_with_the_last_node_and_an_older_binary_says_so_and_does
     let old = world.boot("n1");
     too_old(&old.start().await.map(drop));
     old.kill(None).await;
-    // A node killed before that file was written is told by the group, and must exit all the same.
+    // A node that was killed before it saved the hint learns the level from the group, and must
+    // still exit.
     std::fs::write(&hint, stale).unwrap();
     let old = world.boot("n1");
     match old.start().await {
@@ -66,7 +67,7 @@ async fn the_level_rises_with_the_last_node_and_an_older_binary_says_so_and_does
             old.kill(None).await;
         }
     }
-    // Without it the others go on.
+    // The other nodes continue without it.
     let done = nodes[1].1.propose(&policy(5)).await;
     assert!(matches!(done, Ok(Outcome::Done { .. })), "{done:?}");
 }
@@ -105,7 +106,7 @@ async fn a_cluster_of_the_first_level_is_told_nothing_that_its_binaries_cannot_r
     let raise = Command::SetLevel { level: 2 };
     let said = nodes[0].1.propose(&raise).await.unwrap();
     assert!(matches!(said, Outcome::Done { .. }), "{said:?}");
-    // Now the nodes tell what waited for it.
+    // The nodes now report the budgets that required this level.
     for (_, handle) in &nodes {
         until(handle, |view| {
             view.nodes.values().all(|node| node.history_budget == 7_000)
@@ -151,7 +152,7 @@ async fn the_first_level_ends_only_when_no_replica_is_on_its_way() {
         likeness: Likeness::default(),
         voters: None,
     };
-    // Its group still has one that no row knows any more.
+    // The shard's group still has a replica that no row lists.
     node.replicas
         .send_replace(vec![leads(vec![(ReplicaId(9), 0)])]);
     let raise = Command::SetLevel { level: 2 };

@@ -1,4 +1,4 @@
-//! Stories of nodes that come by themselves and of nodes that leave for ever.
+//! Tests nodes that join by themselves and nodes that leave permanently.
 
 use super::THREE;
 use super::world::{SOON, World, reached, until};
@@ -54,7 +54,8 @@ async fn a_node_that_was_refused_says_why() {
     let world = World::of(&THREE, 42).admitting(Admission::Open);
     let nodes = world.found(2).await;
     let first = &nodes[0].1;
-    // Somebody of this name is on the way, with another disk than the cluster would give.
+    // An admission for this name is already in progress, with a disk id that the cluster would not
+    // choose.
     let level = Command::AddNode {
         name: "n4".to_owned(),
         disk: fanfare_core::id::DiskId(99),
@@ -82,8 +83,8 @@ async fn a_node_that_was_refused_says_why() {
     );
 }
 
-/// What the leaders of shards say whose replicas are where the view wants them; none of a shard
-/// whose group has not let go a replica.
+/// Returns leader reports in which the replicas match the view. Shards that still have leaving
+/// replicas are omitted.
 fn reports(view: &View) -> Vec<ReplicaStatus> {
     let rows = view.shards.iter().filter(|row| row.leaving.is_empty());
     rows.map(|row| {
@@ -104,7 +105,7 @@ fn reports(view: &View) -> Vec<ReplicaStatus> {
     .collect()
 }
 
-/// Moves replicas as shards' leaders would, until the node is gone.
+/// Moves replicas as the shard leaders would, until the node is removed.
 async fn move_until_gone(nodes: &[(super::world::Node, ClusterHandle)], node: NodeId) {
     let (mover, handle) = nodes.last().unwrap();
     loop {

@@ -1,4 +1,4 @@
-//! Stories of clusters of two names, and of addresses that lead from one to the other.
+//! Tests two clusters with different names, and addresses that lead from one to the other.
 
 use fanfare_host::RealDisk;
 
@@ -8,7 +8,7 @@ use super::stored::Stored;
 use super::world::{World, until};
 use crate::{Admission, InitError, StartError, check_data};
 
-/// Both names are told.
+/// Asserts that the error names both clusters.
 fn is_of_another(why: &StartError) {
     let other = matches!(why, StartError::OtherCluster { found, name, .. }
         if (found.as_str(), name.as_str()) == ("prod", "staging"));
@@ -22,7 +22,7 @@ async fn a_node_that_is_led_to_another_cluster_does_not_join_it() {
     let nodes = world.found(1).await;
     world.cluster = "staging";
     is_of_another(&refused(world.boot("n4")).await);
-    // Nor does one of a name that is known there pass for it.
+    // A node is also refused if its name exists in the other cluster.
     is_of_another(&refused(world.twin_of("n2")).await);
     assert_eq!(nodes[0].1.view().borrow().nodes.len(), 3);
     world.cluster = "prod";
@@ -36,7 +36,7 @@ async fn a_member_that_does_not_tell_its_clusters_name_leads_to_those_that_do() 
     let mut nodes = world.found(1).await;
     let (node, handle) = nodes.remove(0);
     node.kill(Some(handle)).await;
-    // As binaries of the release before.
+    // Older releases report no cluster name.
     world.cluster = "";
     let _old = world.boot("n1").join().await;
     world.seeds = Some(vec!["n1"]);
@@ -64,7 +64,7 @@ async fn data_is_not_served_under_another_clusters_name() {
     made.unwrap();
     node.kill(Some(handle.unwrap())).await;
     world.cluster = "staging";
-    // An operator can ask before the node is stopped.
+    // An operator can run this check before stopping the node.
     let dir = world.dir("solo");
     let check = |dir, cluster| check_data(&RealDisk, dir, &Stored, cluster, "solo");
     assert!(matches!(

@@ -1,4 +1,4 @@
-//! The cables between nodes in one process: calls passed from hand to hand, lost and cut.
+//! An in-process network between test nodes, which can drop requests and partition nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,15 +22,15 @@ use tokio::sync::mpsc;
 use super::world::{address, reached};
 use crate::Routes;
 
-/// Who can be reached at which address.
+/// The registry of reachable nodes by address.
 #[derive(Clone, Default)]
 pub(super) struct Net(Arc<Mutex<NetState>>);
 
-/// What passes between a node and all others.
+/// Which traffic is blocked between a node and all others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cut {
     Nothing,
-    /// The calls of groups alone.
+    /// Only Raft traffic.
     Groups,
     All,
 }
@@ -38,19 +38,19 @@ pub(super) enum Cut {
 #[derive(Default)]
 struct NetState {
     up: BTreeMap<String, (Arc<dyn Members>, RaftServer)>,
-    /// Addresses that refuse to be adopted, as if the call were lost.
+    /// The addresses whose adoption requests are dropped.
     no_adoption: BTreeSet<String>,
-    /// Addresses whose answers to proposals are lost.
+    /// The addresses whose responses to proposals are dropped.
     no_answers: BTreeSet<String>,
-    /// How long answers to proposals, and about copies, are on their way.
+    /// The delay of responses to `propose` and `copies`.
     lag: Duration,
-    /// Addresses whose heartbeats are lost, and those that are sent there.
+    /// The addresses whose incoming and outgoing heartbeats are dropped.
     no_heartbeats: BTreeSet<String>,
-    /// Addresses that never answer who asks to join there.
+    /// The addresses that never respond to join requests.
     no_joins: BTreeSet<String>,
-    /// What does not pass, by address.
+    /// The blocked traffic, by address.
     cut: BTreeMap<String, Cut>,
-    /// How often a node has asked somebody who it is, by its name.
+    /// The number of `identify` requests that each node has sent, by name.
     asked: BTreeMap<String, usize>,
 }
 
@@ -92,11 +92,11 @@ impl Net {
         self.0.lock().up.remove(address);
     }
 
-    /// Waits until a node has asked again, at least once after now, who it is.
+    /// Waits until a node has completed a new round of `identify` requests.
     pub(super) async fn asks_again(&self, name: &str) {
         let asked = || self.0.lock().asked.get(name).copied().unwrap_or(0);
         let before = asked();
-        // The first may be answered already; the second comes after what it said.
+        // The first request may already have its response, so wait for later ones.
         reached(|| asked() > before + 2).await;
     }
 
@@ -116,14 +116,14 @@ impl Net {
 }
 
 impl NetState {
-    /// `by`: the least cut that stops it.
+    /// Returns true if traffic can pass. `by` is the weakest cut that blocks it.
     fn passes(&self, from: &str, to: &str, by: Cut) -> bool {
         let cut = |at: &str| self.cut.get(at).is_some_and(|cut| *cut >= by);
         from == to || !(cut(from) || cut(to))
     }
 }
 
-/// The calls of the node at `from`.
+/// Makes membership requests on behalf of the node at `from`.
 pub(super) struct Caller {
     pub(super) net: Net,
     pub(super) from: String,
@@ -236,7 +236,7 @@ impl Members for Remote {
     }
 }
 
-/// The wire of one node, over its address book.
+/// One node's Raft transport, which uses its address book.
 pub(super) struct Link {
     pub(super) net: Net,
     pub(super) from: String,

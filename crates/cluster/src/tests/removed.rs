@@ -1,4 +1,4 @@
-//! Stories of nodes without which their cluster goes on, and of one that stays after all.
+//! Tests nodes that the cluster continues without, and a departure that is cancelled.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::view::{Command, NodeState, Outcome, Refusal};
 use tokio::sync::{Semaphore, mpsc};
 
-/// Waits until the node must end, and starts it again: both times it says why.
+/// Asserts that the node exits with `why`, and is refused for the same reason after a restart.
 async fn is_sent_away(world: &World, (node, handle): (Node, ClusterHandle), why: &Refusal) {
     let ended = tokio::time::timeout(SOON, handle.failed()).await;
     let ended = ended.unwrap_or_else(|_| panic!("{} goes on", node.name));
@@ -75,7 +75,7 @@ async fn nodes_that_were_given_up_behind_a_partition_are_no_second_cluster() {
     world.net.cut("n1", Cut::All);
     let lost: BTreeSet<NodeId> = nodes.iter().map(|(_, h)| h.identity().node).collect();
     handle.repair_meta(lost).await.unwrap();
-    // They are a majority, and know of nothing.
+    // The other two nodes still form a majority, and are unaware of the repair.
     let done = nodes[0].1.propose_within(&policy(5), SOON).await;
     assert!(matches!(done, Ok(Outcome::Done { .. })), "{done:?}");
     world.net.cut("n1", Cut::Nothing);
@@ -121,7 +121,7 @@ async fn a_node_of_which_an_operator_was_told_that_it_stays_is_not_removed() {
         if matches!(command, Command::Stay { .. }) {
             go.add_permits(1);
         } else {
-            // It would be removed now.
+            // The controller is about to remove the node.
             let stopped = tokio::time::timeout(SOON, stops.recv());
             stopped.await.unwrap().unwrap();
         }
@@ -129,7 +129,7 @@ async fn a_node_of_which_an_operator_was_told_that_it_stays_is_not_removed() {
     assert_eq!(handle.view().borrow().nodes[&node].state, NodeState::Active);
 }
 
-/// It is among its own seeds, and meets itself there while it is nobody yet.
+/// The node is one of its own seeds, so it reaches itself before it has an identity.
 #[tokio::test]
 async fn a_node_that_joins_anew_under_its_old_name_is_nobodys_copy() {
     let world = World::of(&THREE, 59).admitting(Admission::Open);
@@ -144,7 +144,7 @@ async fn a_node_that_joins_anew_under_its_old_name_is_nobodys_copy() {
     let anew = world.boot("n3");
     let handle = anew.join().await;
     assert_ne!(handle.identity().node, node);
-    // By then every question has its answer.
+    // By this time, every pending request has been classified.
     let later = handle.shared().deps.clock().now() + SOON;
     assert_eq!(handle.shared().namesakes.count(later), 0);
 }

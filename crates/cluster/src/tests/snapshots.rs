@@ -1,4 +1,4 @@
-//! The metadata group's log gives way to snapshots, and who comes later learns from one.
+//! Tests that the metadata log is compacted, and that a late node catches up from a snapshot.
 
 use super::world::{World, reached, until};
 use super::{THREE, policy};
@@ -22,13 +22,13 @@ async fn a_node_that_joins_late_learns_the_view_by_a_snapshot() {
         first.admit("n4:7070").await.unwrap()
     };
     let (handle, _) = tokio::join!(new.join(), admitting);
-    // Else it read the whole log.
+    // Check that it did not simply read the whole log.
     reached(|| begun(handle.status())).await;
     let wanted = first.view().borrow().version;
     let view = until(&handle, |view| view.version >= wanted).await;
     assert_eq!(view.rules.max_topics, 200);
 
-    // It comes back from what it was sent.
+    // It restarts from the snapshot that it received.
     new.kill(Some(handle)).await;
     let handle = world.boot("n4").join().await;
     let view = until(&handle, |view| view.version >= wanted).await;

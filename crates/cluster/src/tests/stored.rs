@@ -1,11 +1,11 @@
-//! The codecs that nodes of stories store and send with: those of real nodes.
+//! The production codecs, for use by test nodes.
 
 use bytes::Bytes;
 use fanfare_consensus::{Codec, Malformed};
 use fanfare_core::view::{Command, View};
 use fanfare_rpc::convert::stored;
 
-/// The stored form of commands and views, as nodes have it.
+/// Encodes commands and views as real nodes do.
 pub(super) struct Stored;
 
 impl Codec<Command> for Stored {

@@ -1,4 +1,4 @@
-//! Nodes in one process: real groups on real disks.
+//! An in-process test cluster, with real Raft groups on real disks.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -23,37 +23,37 @@ use crate::{
     Admission, Cluster, ClusterHandle, Config, Deps, InitError, Routes, StartError, Times,
 };
 
-/// Nothing in a test takes longer, unless it hangs.
+/// A timeout that only a hung test exceeds.
 pub(super) const SOON: Duration = Duration::from_secs(30);
 
-/// Machines, cables and disks.
+/// The test environment: nodes, network and disks.
 pub(super) struct World {
     pub(super) net: Net,
     names: Vec<&'static str>,
     disks: tempfile::TempDir,
     rng: Arc<dyn Rng>,
-    /// Bytes of the metadata's log after which a snapshot takes its place.
+    /// The size of the metadata log that triggers a snapshot.
     pub(super) snapshot_after: u64,
-    /// Of nodes that are switched on from now on.
+    /// The feature level of nodes that start from now on.
     pub(super) level: u32,
     pub(super) history_budget: u64,
-    /// The cluster's name, and the seeds if not all.
+    /// The cluster's name, and below it the seeds, which default to all nodes.
     pub(super) cluster: &'static str,
     pub(super) seeds: Option<Vec<&'static str>>,
-    /// Shortest silence of a leader before another is elected.
+    /// The minimum election timeout.
     pub(super) election: Duration,
-    /// How long one call to another node may take.
+    /// The timeout for one request to another node.
     pub(super) call: Duration,
-    /// How often a node renews its data directory.
+    /// The interval at which a node renews its data directory.
     pub(super) renew: Duration,
-    /// How far the wall clocks of nodes are ahead, in ms.
+    /// How many milliseconds each node's wall clock is ahead.
     pub(super) ahead: BTreeMap<&'static str, u64>,
-    /// Of nodes that are switched on from now on.
+    /// The barriers of nodes that start from now on.
     pub(super) barriers: Barriers,
     admission: Admission,
 }
 
-/// A clock that somebody has set wrong.
+/// A clock whose wall time is ahead by a fixed offset.
 struct Ahead(RealClock, u64);
 
 impl Clock for Ahead {
@@ -70,7 +70,7 @@ impl Clock for Ahead {
     }
 }
 
-/// One run of a node.
+/// One running instance of a node.
 pub(super) struct Node {
     pub(super) name: String,
     address: String,
@@ -107,37 +107,37 @@ impl World {
         }
     }
 
-    /// The same, whose nodes let others in or not.
+    /// Sets whether the nodes admit others.
     pub(super) fn admitting(self, admission: Admission) -> Self {
         Self { admission, ..self }
     }
 
-    /// The data directory of a node.
+    /// Returns the data directory of a node.
     pub(super) fn dir(&self, name: &str) -> PathBuf {
         self.disks.path().join(name)
     }
 
-    /// Switches a node on, with its own disk.
+    /// Boots a node on its own disk.
     pub(super) fn boot(&self, name: &str) -> Node {
         self.boot_on(name, name)
     }
 
-    /// Switches a node on, with the disk of `disk`.
+    /// Boots a node on the disk of the node `disk`.
     pub(super) fn boot_on(&self, name: &str, disk: &str) -> Node {
         self.boot_at(name, disk, &address(name), &address(name))
     }
 
-    /// Switches on another machine under the name of a node.
+    /// Boots another machine with the name of an existing node.
     pub(super) fn twin_of(&self, name: &str) -> Node {
         self.boot_at(name, "twin", "elsewhere:7070", "elsewhere:7070")
     }
 
-    /// Switches on a node that has moved to another address.
+    /// Boots a node at a new address.
     pub(super) fn boot_moved(&self, name: &str, address: &str) -> Node {
         self.boot_at(name, name, address, address)
     }
 
-    /// Switches on a node that tells the others another address than its own.
+    /// Boots a node that advertises `told` instead of its real address.
     pub(super) fn boot_told(&self, name: &str, told: &str) -> Node {
         self.boot_at(name, name, &address(name), told)
     }
@@ -211,7 +211,7 @@ impl World {
                 call: self.call,
                 retry: millis(20),
                 propose: millis(5_000),
-                // Only when it is wanted, unless a story says so.
+                // By default this is so long that a node only renews on request.
                 renew: self.renew,
                 init: millis(20_000),
             },
@@ -241,7 +241,7 @@ impl World {
         }
     }
 
-    /// Switches all seeds on and makes a cluster of them, on the first.
+    /// Boots all seeds, and creates a cluster by calling `init` on the first.
     pub(super) async fn found(&self, shards: u32) -> Vec<(Node, ClusterHandle)> {
         let nodes: Vec<Node> = self.names.iter().map(|name| self.boot(name)).collect();
         let starting = futures_util::future::join_all(nodes.iter().map(Node::start));
@@ -271,19 +271,19 @@ impl Node {
         made.unwrap_or_else(|_| panic!("{} does not init", self.name))
     }
 
-    /// Starts and waits until the cluster has let the node in.
+    /// Starts the node and waits until it is registered.
     pub(super) async fn join(&self) -> ClusterHandle {
         let handle = self.start().await.unwrap();
         ready(&handle).await.unwrap();
         handle
     }
 
-    /// Ends what waits.
+    /// Cancels the node's tasks.
     pub(super) fn stop(&self) {
         self.stop.cancel();
     }
 
-    /// Nobody reaches the node any more, and its replica stops.
+    /// Disconnects the node and stops its replica.
     pub(super) async fn kill(self, handle: Option<ClusterHandle>) {
         self.net.unplug(&self.address);
         self.stop.cancel();
@@ -297,13 +297,13 @@ impl Node {
     }
 }
 
-/// Waits until the cluster has let the node in.
+/// Waits until the node is registered.
 pub(super) async fn ready(handle: &ClusterHandle) -> Result<Arc<View>, StartError> {
     let ready = tokio::time::timeout(SOON, handle.ready()).await;
     ready.unwrap_or_else(|_| panic!("node {} is not let in", handle.identity().node))
 }
 
-/// Waits until the node has applied a view like that.
+/// Waits until the node has applied a view that satisfies `like`.
 pub(super) async fn until(
     handle: &ClusterHandle,
     like: impl FnMut(&Arc<View>) -> bool,
@@ -318,7 +318,7 @@ pub(super) async fn until(
     )
 }
 
-/// Waits until something holds that nothing tells of.
+/// Polls until `holds` returns true, for conditions that have no notification.
 pub(super) async fn reached(mut holds: impl FnMut() -> bool) {
     let waiting = async {
         while !holds() {

@@ -1,5 +1,7 @@
-//! The stored and sent form of openraft's structs: ours, little-endian, each versioned by its first
-//! byte, so that openraft may change its own as it likes.
+//! The disk and wire encoding of openraft's structs.
+//!
+//! We define the encoding ourselves, so that openraft is free to change its types. It is
+//! little-endian, and each value starts with a version byte.
 
 mod primitive;
 mod rpc;
@@ -20,22 +22,22 @@ pub(crate) use rpc::{
 };
 pub(crate) use transfer::{Part, Reply, chunk, group_number, offer, read_part, read_reply, reply};
 
-/// Version of everything in this room.
+/// The version of every encoding in this module.
 const VERSION: u8 = 1;
 
-/// How to read an entry's payload.
+/// The tags that identify the kind of an entry's payload.
 const BLANK: u8 = 0;
 const COMMAND: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
-/// A vote, alone.
+/// Encodes a standalone vote.
 pub(crate) fn vote(vote: &Vote) -> Bytes {
     let mut out = Writer::versioned();
     out.vote(vote);
     out.finish()
 }
 
-/// Reads what [`vote`] wrote.
+/// Decodes the output of [`vote`].
 pub(crate) fn read_vote(bytes: &Bytes) -> Result<Vote, Malformed> {
     let mut input = Reader::versioned(bytes.clone(), "vote")?;
     let vote = input.vote()?;
@@ -43,14 +45,14 @@ pub(crate) fn read_vote(bytes: &Bytes) -> Result<Vote, Malformed> {
     Ok(vote)
 }
 
-/// The head of a snapshot: the last entry in it, and the members then.
+/// Encodes a snapshot header: the last included entry, and the membership at that entry.
 pub(crate) fn snapshot_head(last: Option<&LogId>, members: &StoredMembership) -> Bytes {
     let mut out = Writer::versioned();
     out.snapshot_head(last, members);
     out.finish()
 }
 
-/// Reads what [`snapshot_head`] wrote.
+/// Decodes the output of [`snapshot_head`].
 pub(crate) fn read_snapshot_head(bytes: Bytes) -> Result<SnapshotMeta, Malformed> {
     let mut input = Reader::versioned(bytes, "snapshot head")?;
     let head = input.snapshot_head()?;
@@ -58,7 +60,7 @@ pub(crate) fn read_snapshot_head(bytes: Bytes) -> Result<SnapshotMeta, Malformed
     Ok(head)
 }
 
-/// Form and bytes of an entry's payload.
+/// Encodes an entry's payload as a tag and its bytes.
 pub(crate) fn payload<M: StateMachine>(entry: &Entry<M>) -> (u8, Bytes) {
     match &entry.payload {
         EntryPayload::Blank => (BLANK, Bytes::new()),
@@ -71,7 +73,7 @@ pub(crate) fn payload<M: StateMachine>(entry: &Entry<M>) -> (u8, Bytes) {
     }
 }
 
-/// Reads what [`payload`] gave. `command` is the parsed one, if it is at hand.
+/// Decodes the output of [`payload`]. `command` is the parsed command, if it is already available.
 pub(crate) fn read_payload<C: Send + Sync + 'static>(
     form: u8,
     bytes: Bytes,

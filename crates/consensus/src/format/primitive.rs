@@ -1,4 +1,4 @@
-//! Numbers, log ids, votes and memberships, in and out of bytes.
+//! Encodes and decodes numbers, log ids, votes and memberships.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ pub(crate) fn malformed(what: impl Into<String>) -> Malformed {
     Malformed { what: what.into() }
 }
 
-/// Writes a struct.
+/// Encodes the fields of one struct.
 pub(crate) struct Writer(BytesMut);
 
 impl Writer {
@@ -41,7 +41,7 @@ impl Writer {
         self.0.put_u64_le(long);
     }
 
-    /// A length. Nothing here is longer than 4 GiB: callers bound it.
+    /// Writes a length as 32 bits. Callers ensure that nothing exceeds 4 GiB.
     pub(crate) fn length(&mut self, length: usize) {
         self.0.put_u32_le(u32::try_from(length).unwrap_or(u32::MAX));
     }
@@ -92,7 +92,7 @@ impl Writer {
     }
 }
 
-/// Reads a struct; `what` names it in errors.
+/// Decodes the fields of one struct. `what` names the struct in errors.
 pub(crate) struct Reader {
     bytes: Bytes,
     what: &'static str,
@@ -138,7 +138,8 @@ impl Reader {
         Ok(self.bytes.get_u64_le())
     }
 
-    /// A number of things of at least `each` bytes, which so many bytes can hold.
+    /// Reads an item count, and checks that the remaining input can hold that many items of at
+    /// least `each` bytes.
     pub(crate) fn length(&mut self, each: usize) -> Result<usize, Malformed> {
         self.need(4)?;
         let length = usize::try_from(self.bytes.get_u32_le()).unwrap_or(usize::MAX);

@@ -1,4 +1,4 @@
-//! Bodies of raft calls and their answers.
+//! Encodes and decodes Raft requests and responses.
 
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -11,7 +11,7 @@ use super::{Reader, Writer, malformed};
 use crate::raft_types::{Entry, Types, Vote};
 use crate::{Codec, Malformed, StateMachine};
 
-/// Bytes of an entry beside its payload.
+/// The encoded size of an entry, excluding its payload.
 const ENTRY_HEAD: usize = 8 + 8 + 1 + 4;
 
 pub(crate) fn append_request<M: StateMachine>(request: &AppendEntriesRequest<Types<M>>) -> Bytes {
@@ -44,7 +44,8 @@ pub(crate) fn read_append_request<M: StateMachine>(
     for _ in 0..count {
         let log_id = input.place()?;
         let form = input.byte()?;
-        // A copy: a slice would keep the whole body for as long as the entry is cached.
+        // Copy the payload, because a slice would keep the whole request body alive while the entry
+        // is cached.
         let bytes = Bytes::copy_from_slice(&input.bytes()?);
         let mut payload = super::read_payload(form, bytes, None)?;
         if let EntryPayload::Normal(encoded) = &mut payload {

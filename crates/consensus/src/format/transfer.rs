@@ -1,4 +1,5 @@
-//! Bodies of a snapshot on its way: an offer, then chunks of the file, and what is said to them.
+//! Encodes and decodes the messages of a snapshot transfer: an offer, the chunks of the file, and
+//! the replies to them.
 
 use bytes::Bytes;
 
@@ -6,35 +7,36 @@ use super::{Reader, Writer, malformed};
 use crate::raft_types::{SnapshotMeta, Vote};
 use crate::{GroupId, Malformed};
 
-/// How the metadata group is named where shards have their number.
+/// The group number of the metadata group. A shard's group number is its shard id.
 const META: u64 = u64::MAX;
 
-/// From who sends a snapshot.
+/// A message from the sender of a snapshot.
 #[derive(Debug)]
 pub(crate) enum Part {
-    /// What will come.
+    /// Announces the snapshot that follows.
     Offer {
         vote: Vote,
         meta: SnapshotMeta,
-        /// Bytes of the file.
+        /// The size of the file in bytes.
         length: u64,
     },
-    /// The file's bytes from `at`.
+    /// The file's bytes from offset `at`.
     Chunk { group: u64, at: u64, bytes: Bytes },
 }
 
-/// From who takes it.
+/// A message from the receiver of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
-    /// The bytes before this are taken.
+    /// All bytes before this offset have been received.
     Taken(u64),
-    /// All is taken, and being verified and installed.
+    /// The whole file has been received, and is being verified and installed.
     Working,
-    /// Installed, or not needed, or the vote is higher and it is refused.
+    /// The transfer is over: the snapshot was installed, was not needed, or was rejected because
+    /// the receiver has a higher vote.
     Done(Vote),
-    /// What came as a whole is no good snapshot.
+    /// The received file is not a valid snapshot.
     Corrupt(String),
-    /// Nothing is taken: the node takes in as many as it can.
+    /// The node is already receiving its maximum number of snapshots.
     Busy,
 }
 
@@ -136,7 +138,8 @@ mod tests {
             panic!("no chunk");
         };
         assert_eq!((group, at, bytes.as_ref()), (7, 4096, &b"state"[..]));
-        // The head of a body is told by the transport's own checksums; the bytes by ours.
+        // Our checksum only covers the chunk's data. The fields before it rely on the transport's
+        // checksums.
         for bit in (body.len() - 5) * 8..body.len() * 8 {
             let mut flipped = body.to_vec();
             flipped[bit / 8] ^= 1 << (bit % 8);

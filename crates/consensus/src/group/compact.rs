@@ -1,4 +1,5 @@
-//! When a snapshot takes the place of a replica's log, and what of the log stays behind it.
+//! Log compaction: decides when a replica writes a snapshot, and how much of its log is kept
+//! afterwards.
 
 use std::io;
 use std::sync::Arc;
@@ -15,67 +16,69 @@ use crate::machine::blocking;
 use crate::raft_types::{LogId, Types};
 use crate::snapshot::{Haste, Unsound, is_full};
 
-/// A last stretch of the log stays for slow followers: this part of what makes a snapshot due.
+/// The tail of the log that is kept for slow followers is `snapshot_after` divided by this.
 const STRETCH: u64 = 4;
-/// For followers that answer and are further behind, so many times what makes a snapshot due.
+/// For live followers that are further behind, up to this multiple of `snapshot_after` is kept.
 const LONGEST: u64 = 4;
-/// At so many halves of its bound the node's log waits for no follower.
+/// Once the node's log exceeds this many halves of its budget, nothing is kept for followers.
 const HALVES_BEYOND: u64 = 3;
-/// A follower that answered this leader so lately is alive.
+/// A follower counts as alive if it responded to this leader within this time.
 const ALIVE: Duration = Duration::from_secs(3);
-/// How long raft may take to hear of a snapshot that is written.
+/// The time allowed for openraft to register a snapshot that has been written.
 const TOLD_WITHIN: Duration = Duration::from_secs(10);
 
-/// Why a snapshot is due.
+/// The reason why a snapshot is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Due {
-    /// The log has grown by so many bytes since the last one.
+    /// The log has grown by this many bytes since the last snapshot.
     Grown(u64),
-    /// The node's log is at its bound, or its disk is full, and this replica holds most of its oldest segment; or its index
-    /// is, and this replica takes much of it.
+    /// The node's log is over budget or its disk is full, and this replica holds the largest share
+    /// of the oldest segment. Or the log index is over budget, and this replica uses a large share
+    /// of it.
     Full,
-    /// The disk does not give back the last one, or an entry of the log, as it was written.
+    /// The last snapshot or a log entry is corrupt on disk.
     Damaged,
 }
 
-/// Why no snapshot was written. The log is as it was.
+/// The reason why no snapshot was written. The log is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     #[error("the group is not running here")]
     Stopped,
-    /// Try again when there is room.
+    /// Retry when there is free space.
     #[error("the disk has no room for a snapshot")]
     NoRoom,
-    /// Memory has changed it: its replica should be started again from its disk.
+    /// The state was corrupted in memory. The replica should be restarted from disk.
     #[error("the state in memory is damaged")]
     Unsound,
-    /// The disk cannot be trusted: the node was told to exit.
+    /// The disk failed, and the node has been told to exit.
     #[error("the disk failed")]
     Disk(#[source] io::Error),
 }
 
 impl<M: StateMachine> Group<M> {
-    /// Bytes by which the log has grown since the last snapshot.
+    /// Returns the number of bytes that the log has grown by since the last snapshot.
     #[must_use]
     pub fn logged(&self) -> u64 {
         self.0.snapshots.growth().logged()
     }
 
-    /// Why a snapshot of this replica is due, if one is.
+    /// Returns the reason why this replica should write a snapshot now, if there is one.
     #[must_use]
     pub fn due(&self) -> Option<Due> {
         let limits = self.0.store.options();
         let replica = self.0.config.replica.0;
         let asked = self.0.purging.load(Ordering::Relaxed);
-        // Raft lets go by itself of what it was asked to, once nobody is on the way through it; and no
-        // snapshot has what is not applied.
+        // A snapshot only helps with a corrupt entry that has been applied. It is also unnecessary
+        // if a pending purge covers the entry, since openraft completes that purge once no
+        // replication stream needs the range.
         let helps = |bad: u64| self.0.damage.has_applied(bad) && (asked == 0 || bad > asked);
         let bad = self.0.log.last_bad(replica).is_some_and(helps);
         if self.0.snapshots.growth().is_damaged() || bad {
             return Some(Due::Damaged);
         }
         let (_, all) = self.0.log.bytes();
-        // On a full disk no log grows until it is at its bound, however little of it is needed.
+        // On a full disk the log can never grow to its budget, so treat it as over budget already.
         let bound = all > limits.log_budget || self.0.log.store() == Store::Full;
         let on_disk = bound && self.0.log.oldest_holder() == Some(replica);
         if on_disk || self.0.log.index_bytes() > limits.index_bytes && self.0.log.crowds(replica) {
@@ -86,13 +89,15 @@ impl<M: StateMachine> Group<M> {
         (grown >= limits.snapshot_after.max(size)).then_some(Due::Grown(grown))
     }
 
-    /// Writes a snapshot beside apply, and purges the log it takes the place of but for a last
-    /// stretch; nothing of the log goes before the snapshot is durable. One at a time a node:
-    /// waits for its turn. The last entry in the snapshot.
+    /// Writes a snapshot while entries continue to be applied, then purges the log that it covers,
+    /// except for a short tail. Returns the index of the last entry in the snapshot.
+    ///
+    /// Nothing is purged before the snapshot is durable. A node writes one snapshot at a time, so
+    /// this may wait for another group.
     pub async fn snapshot(&self, why: Due) -> Result<u64, SnapshotError> {
         let index = self.write_snapshot(Haste::Paced).await?;
         let stretch = match why {
-            // Whoever holds the oldest segment must let go of it.
+            // Keep no tail, because the goal is to free the oldest segment.
             Due::Full => 0,
             Due::Damaged if self.0.log.last_bad(self.0.config.replica.0).is_some() => 0,
             Due::Grown(_) | Due::Damaged => self.0.store.options().snapshot_after / STRETCH,
@@ -101,7 +106,8 @@ impl<M: StateMachine> Group<M> {
         Ok(index)
     }
 
-    /// Writes a snapshot as fast as the disk takes it, so that the next start reads little log.
+    /// Writes a snapshot at full speed before a shutdown, so that the next start replays little of
+    /// the log.
     pub async fn snapshot_to_stop(&self) -> Result<u64, SnapshotError> {
         self.write_snapshot(Haste::Hurried).await
     }
@@ -132,7 +138,7 @@ impl<M: StateMachine> Group<M> {
         let frozen = match frozen {
             Ok(frozen) => frozen,
             Err(error) => {
-                // A state that cannot be read is as bad as one that cannot be changed.
+                // Failing to read the state is as fatal as failing to apply an entry.
                 tracing::error!(%error, replica = %self.0.config.replica, "a replica stopped");
                 drop(self.0.raft.shutdown().await);
                 return Err(SnapshotError::Stopped);
@@ -146,7 +152,8 @@ impl<M: StateMachine> Group<M> {
         let snapshots = self.0.snapshots.clone();
         let written = blocking(&*share.disk, move || {
             let written = snapshots.write(&frozen.meta, frozen.state.as_mut(), haste);
-            // The writing itself holds it: who waited for it may have given up.
+            // The blocking work owns the permit, because the future that awaits it may be
+            // cancelled.
             Ok((written, turn))
         });
         let (written, _turn) = written.await.map_err(|error| {
@@ -176,7 +183,7 @@ impl<M: StateMachine> Group<M> {
         Ok(index)
     }
 
-    /// Lets raft know of a snapshot that is on the disk.
+    /// Registers a written snapshot with openraft, and waits until its metrics show it.
     async fn tell(&self, index: u64) -> Result<(), SnapshotError> {
         let mut metrics = self.0.raft.metrics();
         let trigger = self.0.raft.trigger().snapshot().await;
@@ -200,16 +207,18 @@ impl<M: StateMachine> Group<M> {
         metrics.borrow_watched().snapshot.map_or(0, |id| id.index)
     }
 
-    /// Lets go of the log that the snapshot has, but for the newest `stretch` bytes and what
-    /// followers that are alive need, as far as that is not much more. If the node's log is far beyond
-    /// its bound, or an entry is bad, of all that the snapshot has: who needs it gets the snapshot.
+    /// Purges the log that the snapshot covers, except for the newest `stretch` bytes and, up to a
+    /// limit, the entries that live followers still need.
+    ///
+    /// If the node's log is far over budget or has a corrupt entry, purges everything that the
+    /// snapshot covers. A follower that needs those entries then receives the snapshot.
     async fn purge(&self, stretch: u64) -> Result<(), SnapshotError> {
         let replica = self.0.config.replica.0;
         let purged = self.0.log.extent(replica).purged.map_or(0, |at| at.index);
         let beyond = self.is_log_above(HALVES_BEYOND) || self.0.log.last_bad(replica).is_some();
         if !beyond && purged < self.0.purging.load(Ordering::Relaxed) {
-            // raft waits until a follower is past the last one. To ask for more would only make that
-            // longer.
+            // The previous purge is still waiting for a follower to catch up. Raising the target
+            // would only delay it further.
             return Ok(());
         }
         let upto = {
@@ -244,8 +253,8 @@ impl<M: StateMachine> Group<M> {
         Ok(())
     }
 
-    /// True if the node's log takes more than so many halves of what it may, on the disk or for its
-    /// index.
+    /// Returns true if the node's log exceeds `halves` halves of its disk budget or of its index
+    /// memory budget.
     fn is_log_above(&self, halves: u64) -> bool {
         let limits = self.0.store.options();
         let index = self.0.log.index_bytes() as u64;
@@ -253,8 +262,10 @@ impl<M: StateMachine> Group<M> {
         above(self.0.log.bytes().1, limits.log_budget) || above(index, limits.index_bytes as u64)
     }
 
-    /// The first entry that a follower needs which is alive. Who needs what is purged already needs
-    /// a snapshot; the log behind one that is on its way is needed, too.
+    /// Returns the first entry that a live follower still needs.
+    ///
+    /// Followers that need already purged entries are ignored, since they need a snapshot anyway. A
+    /// follower that is receiving a snapshot needs the entries after it.
     fn needed(&self, metrics: &RaftMetrics<Types<M>>, patient: bool) -> u64 {
         let next = |id: Option<LogId>| id.map_or(0, |id| id.index + 1);
         let there = next(metrics.purged);

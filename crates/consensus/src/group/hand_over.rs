@@ -1,5 +1,5 @@
-//! Leadership handed over on purpose: who could take it, and the handing over itself. What becomes
-//! of drafts meanwhile is the caller's.
+//! Deliberate leadership transfer: checks whether a follower can take over, and hands leadership to
+//! it. The caller decides what happens to drafts in the meantime.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,34 +13,36 @@ use super::Group;
 use crate::StateMachine;
 use crate::raft_types::Types;
 
-/// Why a leadership was not handed over. Nothing was sent: who led leads on.
+/// The reason why leadership was not transferred. No request was sent, so the leader is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HandOverError {
     #[error("this replica does not lead; the leader is {leader:?}")]
     NotLeader { leader: Option<ReplicaId> },
-    /// The successor is silent, does not vote, or did not get or apply all of the log in time.
+    /// The successor is unresponsive or not a voter, or the log was not fully replicated and
+    /// applied in time.
     #[error("the new leader cannot take over now")]
     NotReady,
     #[error("the group is not running here")]
     Stopped,
 }
 
-/// A leader as its successor must find it.
+/// How ready a successor is to take over from this leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Readiness {
-    /// Everything is applied here and stored at the successor.
+    /// Every entry is applied here and stored on the successor.
     Ready,
-    /// It is near, and more may come.
+    /// The successor is a responsive voter, but some entries are not yet replicated or applied.
     Near,
-    /// It does not vote, or has not answered lately.
+    /// The successor is not a voter, or has not responded recently.
     Unfit,
-    /// This replica leads no more.
+    /// This replica is no longer the leader.
     Deposed,
 }
 
 impl<M: StateMachine> Group<M> {
-    /// True if this replica leads and `successor` votes, answered within the last election timeout and
-    /// lacks less than `entries`: it could take over at once, or nearly.
+    /// Returns true if `successor` could take over almost immediately: this replica is the leader,
+    /// and `successor` is a voter that responded within the election timeout and is fewer than
+    /// `entries` entries behind.
     #[must_use]
     pub fn could_take_over(&self, successor: ReplicaId, entries: u64) -> bool {
         let metrics = self.0.raft.metrics();
@@ -50,10 +52,12 @@ impl<M: StateMachine> Group<M> {
             && lag::<M>(&metrics, successor) < entries
     }
 
-    /// Hands the leadership to `successor` as soon as everything is applied here and stored there, for
-    /// which it waits at most `within`; propose nothing meanwhile. An error: nothing was sent. Once
-    /// it was, this replica proposes nothing more in its term, whatever becomes of it: if the successor
-    /// dies, another is elected after a timeout. Watch `role`.
+    /// Transfers leadership to `successor` once every entry is applied here and stored there,
+    /// waiting at most `within`. The caller must not propose anything meanwhile.
+    ///
+    /// An error means that no request was sent. After success, this replica accepts no more
+    /// proposals in its term, whatever the outcome. If the successor dies, the group elects another
+    /// leader after a timeout. Watch `role` for the result.
     pub async fn hand_over(
         &self,
         successor: ReplicaId,
@@ -65,7 +69,8 @@ impl<M: StateMachine> Group<M> {
         asked.map_err(|_| HandOverError::Stopped)
     }
 
-    /// True if the leader of the term before `term` asked this replica to take over: nobody was missed.
+    /// Returns true if the leader of the previous term asked this replica to take over, so `term`
+    /// began with a transfer and not with a leader failure.
     #[must_use]
     pub fn was_asked_to_lead(&self, term: Term) -> bool {
         let asked = self.0.asked.load(Ordering::Relaxed);
@@ -116,7 +121,7 @@ fn readiness<M: StateMachine>(
     }
 }
 
-/// Entries of the leader's log that are not known to be stored at `successor`.
+/// Returns the number of the leader's entries that are not known to be stored on `successor`.
 fn lag<M: StateMachine>(metrics: &RaftMetrics<Types<M>>, successor: ReplicaId) -> u64 {
     let matched = metrics.replication.as_ref();
     let matched = matched.and_then(|of| *of.get(&successor.0)?);
@@ -191,8 +196,9 @@ mod tests {
         let leader = &cluster.members[&id];
         leader.propose(1).await;
         let successor = ReplicaId(id.0 % 3 + 1);
-        // It answers still when it is chosen, and is cut off before the call reaches it. On a slow
-        // machine it may have been silent for too long by then: it is heard, and chosen again.
+        // The successor must be responsive when it is chosen, and cut off before the request
+        // reaches it. On a slow machine it may already count as unresponsive by then, so reconnect
+        // it and retry.
         loop {
             cluster.heal();
             let heard = async {

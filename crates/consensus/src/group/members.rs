@@ -1,4 +1,4 @@
-//! Who is in the group, and who leads it.
+//! Initialises a group and changes its membership.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -11,7 +11,7 @@ use super::Group;
 use crate::StateMachine;
 use crate::raft_types::Types;
 
-/// Why a group was not initialised.
+/// The reason why a group was not initialised.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InitializeError {
     #[error("the replica already has a log")]
@@ -22,25 +22,26 @@ pub enum InitializeError {
     Stopped,
 }
 
-/// Why the members or the leader of a group did not change.
+/// The reason why a membership change failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     #[error("this replica does not lead; the leader is {leader:?}")]
     NotLeader { leader: Option<ReplicaId> },
-    /// Try again once the one before has ended.
+    /// Retry once the previous change has finished.
     #[error("another change is in progress")]
     InProgress,
     #[error("the change was refused: {0}")]
     Refused(String),
     #[error("the group is not running here")]
     Stopped,
-    /// Leadership lost or no answer in time: read the members again.
+    /// Leadership was lost or the request timed out. Read the membership again to find the outcome.
     #[error("sent, but the result is not known")]
     Unknown,
 }
 
 impl<M: StateMachine> Group<M> {
-    /// Makes the first members of the group, this one among them. Once in the life of a group.
+    /// Sets the group's initial members, which must include this replica. Call this only once for
+    /// each group.
     pub async fn initialize(&self, members: BTreeSet<ReplicaId>) -> Result<(), InitializeError> {
         let members: BTreeSet<u64> = members.into_iter().map(|replica| replica.0).collect();
         let begun = self.0.raft.initialize(members).await;
@@ -55,16 +56,16 @@ impl<M: StateMachine> Group<M> {
         })
     }
 
-    /// Adds a replica that learns and does not vote. Returns once the change is committed, not
-    /// once the replica has caught up: see [`Status::behind`](crate::Status::behind).
+    /// Adds a non-voting replica. Returns when the change is committed, which can be before the
+    /// replica has caught up: see [`Status::behind`](crate::Status::behind).
     pub async fn add_learner(&self, replica: ReplicaId) -> Result<(), ChangeError> {
         let node = EmptyNode {};
         let added = self.0.raft.add_learner(replica.0, node, false).await;
         added.map(drop).map_err(refused)
     }
 
-    /// Makes `voters` the voters, by a joint change; each must be a learner or voter already. Who
-    /// is no voter any more leaves the group.
+    /// Replaces the set of voters through joint consensus. Each new voter must already be a learner
+    /// or a voter. Former voters are removed from the group.
     pub async fn change_voters(&self, voters: BTreeSet<ReplicaId>) -> Result<(), ChangeError> {
         let voters: BTreeSet<u64> = voters.into_iter().map(|replica| replica.0).collect();
         if voters.len() > 1 {

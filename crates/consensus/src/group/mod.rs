@@ -1,5 +1,7 @@
-//! One replica of one raft group: its settings, start and stop. What it is asked for is in
-//! `propose`, `members`, `compact` and `hand_over`, what it tells of itself in `watch`.
+//! One replica of one Raft group: its configuration, startup and shutdown.
+//!
+//! Its operations are in `propose`, `members`, `compact` and `hand_over`, and its status queries
+//! are in `watch`.
 
 mod compact;
 mod hand_over;
@@ -32,28 +34,28 @@ pub use hand_over::HandOverError;
 pub use members::{ChangeError, InitializeError};
 pub use propose::Proposal;
 
-/// Which replica of which group, and its times (replication.md 11 says why these).
+/// A replica's identity and timeouts. Section 11 of replication.md explains the values.
 #[derive(Clone, Debug)]
 pub struct GroupConfig {
     pub group: GroupId,
     pub replica: ReplicaId,
-    /// Shortest time between heartbeats of a leader, and how long one may take. They are sent when
-    /// the leaders of the node look at their timers, together, which is a third less often.
+    /// The minimum interval between a leader's heartbeats, and also their timeout. The actual
+    /// interval is a third longer, because all leaders on a node send theirs on a shared tick.
     pub heartbeat: Duration,
-    /// An election begins between `election_min` and `election_max` after the last heartbeat.
+    /// An election starts between `election_min` and `election_max` after the last heartbeat.
     pub election_min: Duration,
-    /// Also the leader's lease.
+    /// The upper bound of the election timeout, which is also the length of the leader's lease.
     pub election_max: Duration,
-    /// A leader without a majority falls silent after this.
+    /// A leader that has lost its quorum stops sending heartbeats after this long.
     pub quorum_loss_probe: Duration,
-    /// How long an append with entries may take; heartbeats have `heartbeat`.
+    /// The timeout for an append that carries entries. Heartbeats use `heartbeat` instead.
     pub append_timeout: Duration,
-    /// How long each piece of a snapshot may take; the whole has no limit.
+    /// The timeout for each chunk of a snapshot. The transfer as a whole has no timeout.
     pub piece_timeout: Duration,
 }
 
 impl GroupConfig {
-    /// The times of a production node.
+    /// Returns the production timeouts.
     #[must_use]
     pub fn new(group: GroupId, replica: ReplicaId) -> Self {
         Self {
@@ -68,8 +70,9 @@ impl GroupConfig {
         }
     }
 
-    /// The same, with elections after `silence` of a leader, or up to twice as long. Heartbeats have as
-    /// much longer: whoever allows more silence has machines or networks that need more for an answer.
+    /// Sets the election timeout to between `silence` and twice that. The heartbeat timeout scales
+    /// with it, because a deployment that needs a longer election timeout also responds more
+    /// slowly.
     #[must_use]
     pub fn electing_after(self, silence: Duration) -> Self {
         Self {
@@ -81,7 +84,8 @@ impl GroupConfig {
         }
     }
 
-    /// openraft's settings. What is not named here does not matter or must stay as it is.
+    /// Builds openraft's configuration. The fields that are not set here are irrelevant or must
+    /// keep their defaults.
     fn of_raft(&self) -> Result<openraft::Config, StartError> {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let config = openraft::Config {
@@ -91,11 +95,13 @@ impl GroupConfig {
             election_timeout_max: millis(self.election_max),
             quorum_loss_probe_interval: Some(millis(self.quorum_loss_probe)),
             enable_pre_vote: Some(true),
-            // A restarted leader would serve its old term from a state that forgot its tail.
+            // A restarted leader would otherwise resume its old term with a state that lacks its
+            // latest entries.
             enable_leader_restore: Some(false),
-            // Entries are batches: what is due is counted in bytes, by the caller.
+            // Entries are batches of varying size, so the caller triggers snapshots by bytes
+            // instead.
             snapshot_policy: SnapshotPolicy::Never,
-            // What stays of the log is counted in bytes too, and purged by `compact`.
+            // `compact` purges the log, also by bytes.
             max_in_snapshot_log_to_keep: u64::MAX,
             allow_log_reversion: None,
             ..openraft::Config::default()
@@ -105,7 +111,7 @@ impl GroupConfig {
     }
 }
 
-/// What all groups of a node share.
+/// The resources that all groups on a node share.
 #[derive(Clone)]
 pub struct GroupDeps {
     pub store: Store,
@@ -113,27 +119,27 @@ pub struct GroupDeps {
     pub wire: Arc<dyn Wire>,
     pub clock: Arc<dyn Clock>,
     pub tasks: Tasks,
-    /// When the node's leaders look at their timers.
+    /// The shared tick of the node's leaders.
     pub pace: Pace,
 }
 
-/// Why a group did not start.
+/// The reason why a group did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error("replica {0} is already running")]
     Running(ReplicaId),
-    /// The stored state cannot be used; the node must not guess.
+    /// The stored state cannot be used, and the node must not guess at it.
     #[error("the replica's stored state cannot be used: {0}")]
     Stored(String),
-    /// The replica's data is bad: it never runs again, and another must be made under a fresh
-    /// id. [`Store::lost`] names it.
+    /// The replica's data is corrupt. It can never run again, and must be replaced by a replica
+    /// with a new id. [`Store::lost`] lists it.
     #[error("the replica's data is lost: {0}")]
     Lost(String),
     #[error("the group's settings were refused: {0}")]
     Config(String),
 }
 
-/// A running replica. A clone is the same replica.
+/// A handle to a running replica. Clones refer to the same replica.
 pub struct Group<M: StateMachine>(Arc<Running<M>>);
 
 struct Running<M: StateMachine> {
@@ -148,14 +154,14 @@ struct Running<M: StateMachine> {
     transfers: Transfers,
     acked: Acked,
     kept: Kept,
-    /// The last entry that raft was asked to let go of.
+    /// The last index that openraft was asked to purge.
     purging: AtomicU64,
     receiver: Arc<Receiver<M>>,
     /// The term of the leader that last asked this replica to take over.
     asked: Arc<AtomicU64>,
     server: RaftServer,
     clock: Arc<dyn Clock>,
-    /// It was asked to let others vote.
+    /// Whether this replica has ever requested a membership with more than one voter.
     grows: AtomicBool,
 }
 
@@ -166,8 +172,10 @@ impl<M: StateMachine> Clone for Group<M> {
 }
 
 impl<M: StateMachine> Group<M> {
-    /// Starts the replica on its stored state; a replica new to this store has an empty log and
-    /// waits to be initialised or to be added. It is served before it can vote.
+    /// Starts the replica from its stored state.
+    ///
+    /// A replica that is new to this store has an empty log, and waits to be initialised or added
+    /// to a group. It is registered with the server before it can vote.
     pub async fn start(
         config: GroupConfig,
         deps: &GroupDeps,
@@ -201,7 +209,7 @@ impl<M: StateMachine> Group<M> {
         let (purged, known) = (log.extent(replica.0).purged, snapshots.current());
         let reached = known.and_then(|file| file.meta.last_log_id);
         if purged.is_some_and(|purged| reached.is_none_or(|last| last.index < purged.index)) {
-            // A start from nothing would forget what was acked.
+            // Starting from an empty state would lose acknowledged entries.
             let text =
                 "the log was shortened, and the snapshot that should replace that part is missing"
                     .to_owned();
@@ -276,7 +284,7 @@ impl<M: StateMachine> Group<M> {
         })))
     }
 
-    /// Leaves the server and stops. Pending proposals end as unknown.
+    /// Unregisters the replica from the server and stops it. Pending proposals fail with `Unknown`.
     pub async fn stop(&self) {
         self.0.server.leave(self.group(), self.replica());
         self.0.receiver.stop().await;
@@ -285,16 +293,17 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// Gives a replica up that has ended though nobody stopped it, and says why it ended. If its log
-    /// had bad bytes it never runs again, as if a start had found them.
+    /// Cleans up a replica that stopped by itself, and returns the cause. If its log was corrupt,
+    /// the replica is marked as lost, just as at startup.
     pub async fn give_up(&self) -> StartError {
         self.stop().await;
         let (group, replica) = (self.0.config.group, self.0.config.replica);
         match self.0.damage.why() {
             Some(why) => given_up(&self.0.store, group, replica, why, Losses::mark).await,
             None => {
-                // Whoever starts it again must not take for durable what is still on its way, nor clear
-                // away what a snapshot is being written to. An error: the store closes.
+                // Wait for pending writes. Otherwise a restart could treat unsynced records as
+                // durable, or delete a snapshot that is still being written. An error only means
+                // that the store is closing.
                 drop(self.0.snapshots.share().building.acquire().await);
                 match self.0.log.settled(replica.0).await {
                     Ok(()) => StartError::Stored("it stopped by itself".to_owned()),
@@ -304,21 +313,21 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// Which group this is a replica of.
+    /// Returns the id of the group.
     #[must_use]
     pub fn group(&self) -> GroupId {
         self.0.config.group
     }
 
-    /// Which replica this is.
+    /// Returns the id of this replica.
     #[must_use]
     pub fn replica(&self) -> ReplicaId {
         self.0.config.replica
     }
 }
 
-/// What a replica with bad data starts or ends as: a shard's is lost, as `note` writes down; of the
-/// metadata group's nothing is touched.
+/// Returns the error for a replica with corrupt data. A shard replica is recorded as lost by
+/// calling `note`. The files of a metadata replica are left untouched.
 async fn given_up(
     store: &Store,
     group: GroupId,

@@ -1,4 +1,4 @@
-//! Proposals, and the confirmation of a leader.
+//! Proposes commands, and confirms leadership for linearizable reads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use super::Group;
 use crate::raft_types::{CommittedLeaderId, Encoded, Types, position};
 use crate::{ConfirmError, LogPosition, ProposeError, StateMachine};
 
-/// A command on its way. Dropping it does not take it back.
+/// A submitted command whose outcome is pending. Dropping this does not cancel the command.
 #[must_use = "only the outcome says whether the command was placed"]
 pub struct Proposal<M: StateMachine> {
     answer: tokio::sync::oneshot::Receiver<ClientWriteResult<Types<M>>>,
@@ -26,8 +26,8 @@ pub struct Proposal<M: StateMachine> {
 }
 
 impl<M: StateMachine> Proposal<M> {
-    /// Waits, at most `within`, until the command is applied here. An error other than `Unknown`
-    /// says that it is not in the log and never will be.
+    /// Waits up to `within` for the command to be applied on this replica. Any error other than
+    /// `Unknown` guarantees that the command is not in the log and never will be.
     pub async fn outcome(
         self,
         within: Duration,
@@ -58,9 +58,11 @@ impl<M: StateMachine> Proposal<M> {
 }
 
 impl<M: StateMachine> Group<M> {
-    /// Proposes `command` if this replica leads in `term`, and waits, at most `within`, until it is
-    /// applied here. Calls that run at the same time have no order: see [`submit`](Self::submit).
-    /// An error other than `Unknown` says that the command is not in the log and never will be.
+    /// Proposes `command` if this replica is the leader in `term`, and waits up to `within` for it
+    /// to be applied here.
+    ///
+    /// Concurrent calls are not ordered: use [`submit`](Self::submit) for that. Any error other
+    /// than `Unknown` guarantees that the command is not in the log and never will be.
     pub async fn propose(
         &self,
         term: Term,
@@ -72,9 +74,10 @@ impl<M: StateMachine> Group<M> {
         outcome.unwrap_or(Err(ProposeError::Unknown))
     }
 
-    /// Hands `command` to the group, to be placed if this replica leads in `term`. Commands of
-    /// which each is submitted once the submission of the one before has returned are placed in
-    /// that order. Waits only while very much is queued; the one error is `Stopped`.
+    /// Submits `command`, which is appended if this replica is the leader in `term`.
+    ///
+    /// Commands are appended in order if each call starts after the previous one has returned. This
+    /// only waits if openraft's queue is full, and only fails with `Stopped`.
     pub async fn submit(
         &self,
         term: Term,
@@ -91,7 +94,7 @@ impl<M: StateMachine> Group<M> {
             .raft
             .write(encoded)
             .with_leader(CommittedLeaderId::new(term.0));
-        // An error here is that of a core that is gone: it never saw the command.
+        // An error here means that openraft's core has stopped, so it never saw the command.
         let sent = request.responder(responder).await;
         sent.map_err(|_| ProposeError::Stopped)?;
         Ok(Proposal {
@@ -100,10 +103,10 @@ impl<M: StateMachine> Group<M> {
         })
     }
 
-    /// Asks a majority whether this replica still leads (ReadIndex) and waits until all that was
-    /// committed before is applied here. At most `within`.
+    /// Confirms with a majority that this replica is still the leader (ReadIndex), and waits until
+    /// all previously committed entries are applied here. Times out after `within`.
     pub async fn confirm(&self, within: Duration) -> Result<LogPosition, ConfirmError> {
-        // Injected: a leader that serves takes its own word for it.
+        // Injected bug: a serving leader skips the quorum check.
         if bug("B3") && self.0.role.borrow().serves {
             let applied = self.0.raft.metrics().borrow_watched().last_applied;
             return applied.map_or(Err(ConfirmError::NoQuorum), |id| Ok(position(&id)));
@@ -120,7 +123,8 @@ impl<M: StateMachine> Group<M> {
     }
 }
 
-/// openraft forwards before it appends: this is definite.
+/// Converts a redirect into an error. openraft redirects before it appends, so the command is
+/// definitely not in the log.
 fn not_proposed<M: StateMachine>(to: &ForwardToLeader<Types<M>>) -> ProposeError {
     match to.reason {
         ForwardReason::LeaseExpired => ProposeError::NoQuorum,

@@ -1,4 +1,4 @@
-//! A log whose disk gives other bytes than it got, now and then or for ever, while its replica runs.
+//! Tests transient and permanent corruption of the log while its replica is running.
 
 use std::io;
 use std::time::Duration;
@@ -9,7 +9,8 @@ use fanfare_host::Operation;
 use crate::testing::{Cluster, SOON};
 use crate::{Due, Group, ProposeError, StateMachine};
 
-/// A leader that has to read its log from the disk for a follower that was away, and what it placed.
+/// Sets up a leader that must read its log from disk for a follower that was down. Returns the
+/// cluster, both replicas and the committed numbers.
 async fn one_left_behind() -> (Cluster, ReplicaId, ReplicaId, Vec<u64>) {
     let cluster = Cluster::sized(3, |options| {
         options.cache_bytes = 0;
@@ -41,7 +42,8 @@ async fn a_snapshot_takes_the_place_of_a_bad_record_that_is_applied() {
     let group = cluster.members[&leader].group.clone();
     let last = group.last_entry().unwrap();
     cluster.rot_entry(leader, last.index - 9);
-    // What the one that was away is to get may have been read before.
+    // Use a new replica, because the entries for the old follower may have been read before the
+    // corruption.
     let new = ReplicaId(4);
     cluster.start(new).await;
     group.add_learner(new).await.unwrap();

@@ -1,4 +1,5 @@
-//! Three replicas elect, replicate, lose their leader, restart; and what a leader alone says.
+//! Tests elections, replication, leader failure and restarts in a group of three, and the behaviour
+//! of an isolated leader.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -76,7 +77,7 @@ async fn a_follower_that_refuses_connections_is_asked_again_with_pauses() {
     cluster.cut(*others.next().unwrap());
     leader.propose(2).await;
     let before = cluster.ways();
-    // With nothing to send, for so long.
+    // Count the connection attempts during one idle second.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let tries = cluster.ways() - before;
     assert!(tries <= 12, "{tries} tries in a second");
@@ -93,7 +94,8 @@ async fn an_entry_that_comes_alone_costs_each_follower_one_call() {
         leader.propose(number).await;
     }
     let calls = cluster.appends() - before;
-    // On a machine that stands still now and then, some news leaves by itself.
+    // Allow some slack, because a stall of the machine makes commit notifications go out
+    // separately.
     assert!(
         calls < 300,
         "{calls} calls to two followers for 100 entries"
@@ -171,7 +173,7 @@ async fn a_leader_alone_does_not_know_and_then_refuses() {
         leader.group.confirm(brief).await,
         Err(ConfirmError::NoQuorum)
     );
-    // The others go on, and what the lone leader could not place gives way to theirs.
+    // The others continue, and their entries replace the isolated leader's uncommitted ones.
     let others = cluster.members.iter().filter(|(other, _)| **other != id);
     let serving = others.map(|(_, other)| Box::pin(other.until(|role| role.serves)));
     let (_, nth, _) = futures_util::future::select_all(serving).await;
@@ -222,7 +224,7 @@ async fn a_new_leader_answers_nothing_before_it_knows_what_was_placed() {
     let mut cluster = Cluster::of(3).await;
     let (old, term) = cluster.leader(FIRST).await;
     cluster.members[&old].propose(1).await;
-    // Whoever is elected now has that entry, and cannot know that it is placed.
+    // The next leader has that entry, but cannot know that it is committed.
     cluster.mute(true);
     cluster.stop(old).await;
     let elected = cluster
@@ -326,7 +328,7 @@ async fn a_disk_that_forgot_what_it_acknowledged_is_named_and_its_leader_goes_on
         cluster.start(away).await;
         cluster.members[&leader].propose(2).await;
         cluster.members[&away].holds(&[1, 2]).await;
-        // It may have it all before its leader has heard that.
+        // The follower may have every entry before the leader has received its acknowledgement.
         let group = &cluster.members[&leader].group;
         let heard = async {
             while !group.could_take_over(away, 1) {

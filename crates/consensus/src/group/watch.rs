@@ -1,4 +1,4 @@
-//! What a replica tells of itself: role, status, whether it hears a majority.
+//! Reports a replica's role and status, and whether it is in contact with a majority.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,8 @@ use crate::pace::Timer;
 use crate::raft_types::{Types, replicas};
 use crate::{Role, StateMachine, Status};
 
-/// The role, kept up to date by a task until the raft ends, or is broken; `timer` is told who leads.
+/// Spawns a task that publishes the replica's role until Raft stops or `broken` is cancelled. The
+/// task also tells `timer` whether this replica is the leader.
 pub(super) fn follow<M: StateMachine>(
     raft: &Raft<M>,
     timer: Arc<Timer>,
@@ -31,7 +32,7 @@ pub(super) fn follow<M: StateMachine>(
     let (mut metrics, mut of_server) = (raft.metrics(), raft.server_metrics());
     let (tell, role) = watch::channel(role_of::<M>(&metrics.borrow_watched()));
     tasks.spawn(async move {
-        // True while the role may change without a change of the server's state.
+        // This is true while the role may change without a change in the server metrics.
         let mut unsettled = true;
         loop {
             let now = role_of::<M>(&metrics.borrow_and_update());
@@ -42,8 +43,9 @@ pub(super) fn follow<M: StateMachine>(
                 *known = now;
                 changed
             });
-            // openraft tells all metrics at each look and each heartbeat. It tells those of the
-            // server first: what is read when they change may be older, and the next is not.
+            // The full metrics change on every tick and heartbeat, so normally wait for the server
+            // metrics. openraft publishes those first, so the full metrics may still be stale then.
+            // Wait for their next update too.
             let changed = async {
                 match unsettled || becomes_serving {
                     true => metrics.changed().await.is_ok(),
@@ -65,14 +67,14 @@ pub(super) fn follow<M: StateMachine>(
     role
 }
 
-/// True if no other replica has a vote.
+/// Returns true if this replica is the only voter.
 fn votes_alone<M: StateMachine>(metrics: &RaftMetrics<Types<M>>) -> bool {
     let joint = metrics.membership_config.membership().get_joint_config();
     let mut voters = joint.iter().flatten().peekable();
     voters.peek().is_some() && voters.all(|voter| *voter == metrics.id)
 }
 
-/// Injected: how long ago a leader was heard, measured by the wall clock.
+/// Injected bug: measures the time since `at` with the wall clock.
 fn by_the_wall(clock: &dyn fanfare_host::Clock, replica: u64, at: TokioInstant) -> Duration {
     static HEARD: Mutex<BTreeMap<u64, (TokioInstant, u64)>> = Mutex::new(BTreeMap::new());
     let now = clock.wall_ms();
@@ -93,26 +95,27 @@ fn role_of<M: StateMachine>(metrics: &RaftMetrics<Types<M>>) -> Role {
         term: Term(term),
         leader: metrics.current_leader.filter(|_| runs).map(ReplicaId),
         leads,
-        // Injected: a leader serves before it knows what its predecessor had placed.
+        // Injected bug: a leader serves before it has applied its predecessor's entries.
         serves: leads && (applied == Some(term) || bug("B3")),
     }
 }
 
 impl<M: StateMachine> Group<M> {
-    /// The replica's role, now and on each change.
+    /// Returns a channel with the replica's current role.
     #[must_use]
     pub fn role(&self) -> watch::Receiver<Role> {
         self.0.role.clone()
     }
 
-    /// Completes when the replica has ended, stopped or by itself: a store that cannot be read ends it.
+    /// Waits until the replica has stopped, either on request or by itself, for example after a
+    /// storage read error.
     pub async fn ended(&self) {
         let mut role = self.role();
         while role.changed().await.is_ok() {}
     }
 
-    /// True if a majority answered this leader within the last election timeout. False on
-    /// a replica that does not lead.
+    /// Returns true if this replica is the leader and a majority responded within the last election
+    /// timeout.
     #[must_use]
     pub fn hears_majority(&self) -> bool {
         let metrics = self.0.raft.metrics();
@@ -128,52 +131,52 @@ impl<M: StateMachine> Group<M> {
         heard.is_some_and(|ago| ago < self.0.config.election_max) || votes_alone(&metrics)
     }
 
-    /// True if nobody else can lead the group: this replica leads it and alone votes. What it has applied is then all that
-    /// anybody was told.
+    /// Returns true if this replica is the leader and the only voter. No other replica can lead
+    /// then, so its applied state includes everything that was ever acknowledged.
     #[must_use]
     pub fn is_alone(&self) -> bool {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
         let alone = votes_alone(&metrics);
-        // What raft tells of itself comes a moment late; only this leader can let others in.
+        // The metrics lag slightly, so also check that this leader, which alone can add voters, has
+        // not asked to.
         alone && metrics.state == ServerState::Leader && !self.0.grows.load(Ordering::Acquire)
     }
 
-    /// Other replicas that lack what they had acknowledged to this one while it led: their disks
-    /// have forgotten it. They are not replicated to any more; each must be made anew under a fresh
-    /// id.
+    /// Returns the followers whose disks lost entries that they had acknowledged to this leader.
+    /// Replication to them has stopped, and each must be replaced by a replica with a new id.
     #[must_use]
     pub fn went_back(&self) -> Vec<ReplicaId> {
         self.0.acked.went_back()
     }
 
-    /// Bytes of the largest entry that fits into a segment of the node's log.
+    /// Returns the size in bytes of the largest entry that fits in a log segment.
     #[must_use]
     pub fn largest_entry(&self) -> usize {
         self.0.log.largest_payload()
     }
 
-    /// False if the node's log has no room for drafts.
+    /// Returns false if the node's log has no space for drafts.
     #[must_use]
     pub fn has_room(&self) -> bool {
         self.0.log.has_room()
     }
 
-    /// True if the replica has no log, not even one that a snapshot took the place of: it was never
-    /// part of its group.
+    /// Returns true if the replica has never had a log entry, even a purged one, which means that
+    /// it was never part of its group.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.log.extent(self.0.config.replica.0).last.is_none()
     }
 
-    /// The last entry of this replica's log, committed or not: of copies of one group the one with
-    /// the highest is the best.
+    /// Returns the position of the last log entry, committed or not. Among the replicas of a group,
+    /// the one with the highest position has the most complete copy.
     #[must_use]
     pub fn last_entry(&self) -> Option<crate::LogPosition> {
         self.0.log.extent(self.0.config.replica.0).last
     }
 
-    /// The group as this replica sees it.
+    /// Returns the status of the group as this replica sees it.
     #[must_use]
     pub fn status(&self) -> Status {
         let metrics = self.0.raft.metrics();

@@ -1,4 +1,4 @@
-//! The marker survives power cuts, tells whose the directory is, and never lies after a flip.
+//! Tests that the marker survives power cuts, identifies its owner, and detects every flipped bit.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! A store with bad bytes: shards' replicas are lost one by one, the metadata group's is not touched,
-//! and what is lost stays lost until it is removed.
+//! Tests a corrupt store: shard replicas are lost individually, the metadata replica is never
+//! touched, and a lost replica stays lost until it is removed.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::{
 
 const DATA: &str = "/data";
 
-/// A way to nobody.
+/// A transport on which every request fails.
 struct Nowhere;
 
 impl Wire for Nowhere {
@@ -53,8 +53,8 @@ fn shard(replica: u64) -> (GroupId, ReplicaId) {
 
 const META: (GroupId, ReplicaId) = (GroupId::Meta, ReplicaId(1));
 
-/// A stopped store of the metadata group's replica 1 and of shards' replicas 2 to 4, each with
-/// entries whose payload names it.
+/// Creates a closed store with metadata replica 1 and shard replicas 2 to 4. Each entry's payload
+/// names its replica.
 async fn stopped() -> MemDisk {
     let disk = MemDisk::new();
     let store = open(&disk).unwrap();
@@ -68,12 +68,12 @@ async fn stopped() -> MemDisk {
         }
     }
     store.close().await;
-    // The start after marks all of it as durable.
+    // Opening it again appends a durability mark after all records.
     open(&disk).unwrap().close().await;
     disk
 }
 
-/// Flips two bits in the first payload of `replica`; done again it is as it was.
+/// Flips two bits in the first payload of `replica`. A second call undoes the change.
 fn flip(disk: &MemDisk, replica: u64) {
     change(disk, replica, 3);
 }
@@ -89,7 +89,7 @@ fn change(disk: &MemDisk, replica: u64, bits: u8) {
     file.write_all_at(&[bytes[at] ^ bits], at as u64).unwrap();
 }
 
-/// All files and their bytes.
+/// Returns all files under `dir` with their contents.
 fn all(disk: &MemDisk, dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut found = Vec::new();
     for path in disk.list(dir).unwrap() {
@@ -174,7 +174,7 @@ async fn nothing_is_begun_anew_from_a_replica_whose_log_was_found_bad_while_it_r
 async fn a_flipped_bit_costs_nobody_anything() {
     let disk = stopped().await;
     let before = all(&disk, Path::new("/data/log"));
-    // The metadata's as well.
+    // This includes the metadata replica.
     for replica in 1..=3 {
         change(&disk, replica, 2);
     }
@@ -194,7 +194,7 @@ async fn what_else_a_lost_replica_has_stays_until_it_is_removed() {
     let disk = stopped().await;
     flip(&disk, 3);
     let store = open(&disk).unwrap();
-    // Others write on, and let go of all they had.
+    // The other replicas keep writing, and purge all their old entries.
     for index in 4..200 {
         for replica in [1, 2, 4] {
             let entry = Record::entry(1, index, 1, Bytes::from(vec![7; 1_000]));
@@ -221,7 +221,7 @@ async fn what_else_a_lost_replica_has_stays_until_it_is_removed() {
 #[tokio::test]
 async fn records_of_one_that_was_removed_cost_nobody_anything() {
     let disk = stopped().await;
-    // A crash took the directory of the removed replica, and bad bytes its records.
+    // A crash removed the replica's directory, and its records are corrupt too.
     for file in disk.list(Path::new("/data/replicas/shard-3-3")).unwrap() {
         disk.remove(&file).unwrap();
     }
@@ -259,7 +259,7 @@ async fn bad_bytes_of_the_metadata_group_refuse_the_start_and_change_nothing() {
 #[tokio::test]
 async fn a_bad_snapshot_costs_a_shards_replica_and_is_set_aside() {
     let disk = stopped().await;
-    // The log has no entry 9 to begin with instead.
+    // The log has no entry 9, so it cannot replace this snapshot.
     let name = "00000000000000000009-00000000000000000001.snapshot";
     let dir = Path::new("/data/replicas/shard-2-2");
     let file = disk.open(&dir.join(name), Open::Create).unwrap();
@@ -313,7 +313,7 @@ async fn what_nobody_knows_is_put_aside_whole() {
 async fn a_doctor_names_what_is_wrong_and_changes_nothing() {
     let disk = stopped().await;
     let sound = inspect(&disk, Path::new(DATA)).unwrap();
-    // This store never had a marker; nothing else is wrong with it.
+    // The only fault is that this store never had a marker.
     assert_eq!(sound.faults.len(), 1, "{:?}", sound.faults);
     assert_eq!(sound.replicas.len(), 4);
     let last = sound.replicas[0].last.map(|at| at.index);
@@ -337,7 +337,7 @@ async fn a_doctor_names_what_is_wrong_and_changes_nothing() {
     );
     flip(&disk, 1);
     assert_eq!(all(&disk, Path::new(DATA)), before);
-    // After a start the segment is aside, the replica lost, and the rest sound.
+    // After a start, the segment is quarantined, the replica is lost, and the rest is healthy.
     open(&disk).unwrap().close().await;
     let mended = inspect(&disk, Path::new(DATA)).unwrap();
     assert_eq!((mended.faults.len(), mended.quarantine.len()), (1, 1));

@@ -1,5 +1,5 @@
-//! Stories of data directories of which a part is gone, old or another's, and of data that has no markers
-//! inside yet.
+//! Tests data directories with a missing, stale or foreign part, and stores that have no markers
+//! yet.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ fn open(disk: &dyn Disk, on: impl Disk) -> Result<(Store, Option<Identity>), Ope
     Ok((store, Identity::read(disk, Path::new(DIR)).ok()))
 }
 
-/// A start of the node on what is on the disk; what the log has of its replica.
+/// Simulates a node start on `disk`, and returns the last log position of its replica.
 async fn start(disk: &MemDisk) -> Result<Option<LogPosition>, Misplaced> {
     let (store, marker) = match open(disk, disk.clone()) {
         Err(OpenError::Misplaced(why)) => return Err(why),
@@ -55,7 +55,7 @@ fn at(index: u64) -> Option<LogPosition> {
     Some(LogPosition { term, index })
 }
 
-/// Files below a directory, by their names there.
+/// Returns all files under a directory with their contents.
 fn files(disk: &dyn Disk, below: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut found = Vec::new();
     for path in disk.list(below).unwrap_or_default() {
@@ -81,7 +81,7 @@ fn remove(disk: &dyn Disk, part: &str) {
     disk.remove_dir(&dir(part)).unwrap();
 }
 
-/// Puts files back as they were, and nothing else of that part.
+/// Replaces the contents of `part` with the saved files.
 fn restore(disk: &dyn Disk, part: &str, kept: &[(PathBuf, Vec<u8>)]) {
     remove(disk, part);
     for (path, bytes) in kept {
@@ -103,7 +103,7 @@ async fn a_log_that_is_gone_is_missed_and_found_again() {
         assert!(matches!(gone, Misplaced::LogGone { .. }), "{gone}");
         assert!(disk.list(&dir("log")).is_err(), "something was made there");
     }
-    // As a volume is whose own is not mounted.
+    // This is what a mount point looks like without the right volume.
     disk.create_dir_all(&dir("log")).unwrap();
     disk.create_dir_all(&dir("log/lost+found")).unwrap();
     let gone = start(&disk).await.unwrap_err();
@@ -206,7 +206,7 @@ async fn a_marker_that_rots_costs_nothing() {
     assert_eq!(start(&disk).await.unwrap(), at(0));
 }
 
-/// The marker of the directory alone, as earlier releases left it.
+/// Earlier releases wrote only the top-level marker.
 #[tokio::test]
 async fn data_without_markers_inside_gets_them_whenever_the_power_goes() {
     let disk = MemDisk::new();

@@ -1,4 +1,4 @@
-//! What the pipeline of appends hands on to openraft.
+//! Tests which responses the append pipeline passes on to openraft.
 
 use fanfare_core::id::ShardId;
 use futures_util::FutureExt as _;
@@ -12,7 +12,7 @@ use crate::testing::{Cluster, Counter, GROUP, Hand};
 
 type Answer = Result<Bytes, WireError>;
 
-/// The test is the replica at the other end, and no timer runs out.
+/// A transport on which the test plays the peer replica, with a clock whose timers never fire.
 #[derive(Default)]
 struct World {
     time: Hand,
@@ -98,7 +98,7 @@ async fn an_old_answer_does_not_stand_for_a_new_request() {
     let mut answers = peer.stream_append(input, option).await.unwrap();
     let mut handed_on = || answers.next().now_or_never().flatten().map(Result::unwrap);
 
-    // News that follows soon costs the append no time.
+    // A commit notification that follows closely does not delay the append's response.
     requests.try_send(request(40, Some(41))).unwrap();
     requests.try_send(request(41, None)).unwrap();
     assert_eq!(handed_on(), None);

@@ -1,4 +1,4 @@
-//! A group that lost its majority begins anew from the copy that is left.
+//! Tests recreating a group from its surviving replica after it has lost its majority.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::testing::{Cluster, Counter, GROUP, Numbers};
 const FIRST: Term = Term(0);
 const FRESH: ReplicaId = ReplicaId(70);
 
-/// Two of three are gone, for ever; what the third has, and the term it knew.
+/// Permanently stops two of three replicas, and returns the survivor and its term.
 async fn survivor(cluster: &mut Cluster) -> (ReplicaId, Term) {
     let (leader, term) = cluster.leader(FIRST).await;
     for number in 1..=5 {
@@ -54,7 +54,7 @@ async fn a_new_group_has_all_that_the_copy_had_and_grows_again() {
     assert_eq!(first.group.status().voters, [FRESH]);
     assert_eq!(first.propose(6).await, 7);
 
-    // After a restart it is the same group.
+    // The new group survives a restart.
     cluster.member(FRESH.0).group.stop().await;
     cluster.run(left, FRESH).await;
     cluster.member(FRESH.0).until(|role| role.serves).await;
@@ -71,7 +71,7 @@ async fn what_was_not_committed_is_carried_over_too() {
         cluster.stop(other).await;
     }
     let group = cluster.members[&leader].group.clone();
-    // In the log here and nowhere else: it may have been acked, for all this copy knows.
+    // Only this replica has the entry, but it cannot rule out that the entry was acknowledged.
     let before = group.last_entry().unwrap().index;
     let proposal = group.submit(term, 2).await.unwrap();
     cluster.logged(leader, before + 1).await;

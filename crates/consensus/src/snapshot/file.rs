@@ -1,5 +1,5 @@
-//! The file of a snapshot: head and blocks with checksums, and a trailer that says that it is
-//! whole. Where files lie and which one counts is not in here.
+//! The snapshot file format: a header and blocks with checksums, then a trailer that proves the
+//! file is complete. The parent module names the files and selects the current one.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,30 +15,30 @@ use crate::{StateMachine, format};
 
 const MAGIC: &[u8; 8] = b"FANFSNP\0";
 const FORMAT: u32 = 1;
-/// Written bytes after which a sync paces the writing.
+/// The number of bytes written between syncs, which pace the writing.
 const SYNC_EVERY: u64 = 4 << 20;
 /// The longest pause after a sync.
 const LONGEST_PAUSE: Duration = Duration::from_millis(50);
-/// No block is larger, so that a bad length cannot ask for all memory.
+/// The maximum block size, which stops a corrupt length from exhausting memory.
 const LARGEST_BLOCK: u32 = 64 << 20;
 
-/// A whole snapshot on disk. It stays readable through this value when a newer one has taken its
-/// place.
+/// A complete snapshot on disk. It stays readable through this handle after a newer one replaces
+/// it.
 #[derive(Clone)]
 pub(crate) struct SnapshotFile {
     pub(super) path: PathBuf,
     pub(crate) meta: SnapshotMeta,
-    /// Bytes of the file.
+    /// The size of the file in bytes.
     pub(crate) length: u64,
     file: Arc<dyn File>,
 }
 
-/// How a file is written.
+/// How fast a snapshot is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Haste {
-    /// With pauses, so that the log's syncs find the disk free half of the time.
+    /// Pauses after each sync, so that the disk is free for the log half of the time.
     Paced,
-    /// As fast as the disk takes it.
+    /// Writes as fast as the disk allows.
     Hurried,
 }
 
@@ -47,7 +47,7 @@ pub(super) fn corrupt(path: &Path, what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-/// Writes a snapshot to a new file at `path`, durable but for its name.
+/// Writes a snapshot to a new file at `path` and syncs it. The directory entry is not synced.
 pub(super) fn fill(
     share: &NodeShare,
     path: &Path,
@@ -82,7 +82,7 @@ pub(super) fn fill(
     })
 }
 
-/// A file that is written from its beginning, with a sync for each few MiB.
+/// A sequential file writer that syncs every few MiB.
 pub(super) struct Output {
     share: NodeShare,
     file: Box<dyn File>,
@@ -94,7 +94,7 @@ pub(super) struct Output {
 }
 
 impl Output {
-    /// A new file at `path`; what was left there by a failure before goes.
+    /// Creates a file at `path`, replacing any that an earlier failure left there.
     pub(super) fn create(share: &NodeShare, path: &Path, haste: Haste) -> io::Result<Self> {
         let dir = path.parent().unwrap_or(path).to_path_buf();
         share.room(&dir)?;
@@ -135,7 +135,7 @@ impl Output {
         self.file.sync()
     }
 
-    /// Length, checksum, bytes; the checksum.
+    /// Writes a block as length, checksum and data, and returns the checksum.
     fn block(&mut self, bytes: &[u8]) -> io::Result<u32> {
         let sum = crc32c::crc32c(bytes);
         self.write(&u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_le_bytes())?;
@@ -163,12 +163,13 @@ impl SnapshotFile {
         })
     }
 
-    /// Reads all of it again. An error if the disk does not give back what was written.
+    /// Reads the whole file again, and fails if it is corrupt.
     pub(crate) fn verify(&self) -> io::Result<()> {
         self.blocks()?.try_for_each(|block| block.map(drop))
     }
 
-    /// The blocks of the state, checked one by one, the trailer after the last.
+    /// Returns an iterator over the state's blocks. It verifies each block, and the trailer after
+    /// the last one.
     pub(crate) fn blocks(&self) -> io::Result<impl Iterator<Item = io::Result<Bytes>> + use<>> {
         let mut input = Input::open(Arc::clone(&self.file), &self.path)?;
         let mut failed = false;
@@ -182,7 +183,7 @@ impl SnapshotFile {
         }))
     }
 
-    /// Has a machine take the state over.
+    /// Restores `machine` from this snapshot.
     pub(crate) fn restore(&self, machine: &mut impl StateMachine) -> io::Result<()> {
         let mut failed = None;
         let mut blocks = self.blocks()?;
@@ -193,7 +194,7 @@ impl SnapshotFile {
         restored.map_err(io::Error::other)
     }
 
-    /// The file's bytes from `at`, at most `most` of them; none at its end.
+    /// Reads up to `most` raw bytes from offset `at`. The result is empty at the end of the file.
     pub(crate) fn read(&self, at: u64, most: u64) -> io::Result<Bytes> {
         let size = self.length.saturating_sub(at).min(most);
         let mut bytes = vec![0; usize::try_from(size).unwrap_or(0)];
@@ -202,7 +203,7 @@ impl SnapshotFile {
     }
 }
 
-/// A snapshot that is being read.
+/// A sequential reader of a snapshot file.
 struct Input {
     file: Arc<dyn File>,
     path: PathBuf,
@@ -256,7 +257,7 @@ impl Input {
         Ok(())
     }
 
-    /// A block and its checksum; `None` at the trailer.
+    /// Reads a block and its checksum, or returns `None` at the trailer.
     fn block(&mut self) -> io::Result<Option<(Bytes, u32)>> {
         let length = u32::from_le_bytes(self.take()?);
         if length == 0 {

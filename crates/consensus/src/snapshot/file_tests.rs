@@ -1,5 +1,5 @@
-//! What a snapshot's file promises: a flipped or missing byte is told, a later one is not replaced
-//! by an earlier one, and a volume that fills up ends a snapshot and nothing else.
+//! Tests snapshot files: a flipped or missing byte is detected, an earlier snapshot never replaces
+//! a later one, and a full volume fails only the snapshot.
 
 use fanfare_core::id::Term;
 use fanfare_host::{Faults, FaultyDisk, MemDisk, Open, Operation, RealClock, Space};
@@ -86,7 +86,7 @@ fn only_the_latest_snapshot_stays_and_no_earlier_one_takes_its_place() {
     let old = write(&snapshots, 3).unwrap();
     let new = write(&snapshots, 9).unwrap();
     assert_eq!(names(disk.as_ref()).len(), 1);
-    // Who still sends the old one can read it to its end.
+    // A transfer of the old snapshot can still read all of it.
     assert_eq!(old.blocks().unwrap().count(), 2);
     let kept = write(&snapshots, 5).unwrap();
     assert_eq!(kept.meta, new.meta);

@@ -1,5 +1,7 @@
-//! Snapshots of a replica: one file, written or received beside, synced, then named, and the
-//! log may go only after that. What the snapshots of a node share is here too.
+//! A replica's snapshots, and the resources that all snapshots on a node share.
+//!
+//! A snapshot is one file. It is written or received under a temporary name, synced, and then
+//! renamed. Only after that may the log be purged.
 
 mod file;
 mod receive;
@@ -24,10 +26,10 @@ pub(crate) use file::{Haste, SnapshotFile};
 pub(crate) use receive::Receiver;
 pub(crate) use send::{Sender, Transfers};
 
-/// Snapshots a node takes in at a time; more are told to come again.
+/// The maximum number of snapshots that a node receives at once. Further senders are told to retry.
 const RECEIVING: usize = 4;
 
-/// What the snapshots of one node share.
+/// The resources that all snapshots on a node share.
 #[derive(Clone)]
 pub(crate) struct NodeShare {
     pub(crate) disk: Arc<dyn Disk>,
@@ -35,10 +37,10 @@ pub(crate) struct NodeShare {
     pub(crate) reserve: Reserve,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) on_poison: OnPoison,
-    /// One is written at a time.
+    /// Allows one snapshot to be written at a time.
     pub(crate) building: Arc<Semaphore>,
     pub(crate) receiving: Arc<Semaphore>,
-    /// Set when the store closes: nothing is written any more.
+    /// Set when the store closes, after which nothing is written.
     closed: Arc<AtomicBool>,
 }
 
@@ -62,10 +64,11 @@ impl NodeShare {
         }
     }
 
-    /// Ends what is being written, and waits until it has: another process may open the store next.
+    /// Aborts the current write and waits for it to stop, since another process may open the store
+    /// next.
     pub(crate) async fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
-        // An error means that nothing is written any more, which is what is waited for.
+        // An error means that the semaphore is already closed, so nothing is being written.
         drop(self.building.acquire().await);
         self.building.close();
     }
@@ -78,21 +81,21 @@ impl NodeShare {
         Ok(())
     }
 
-    /// An error if there is no room for a snapshot. It may use half of the log's reserve, since it
-    /// is what lets the log shrink; the other half is for votes and the next segment.
+    /// Fails if there is no space for a snapshot. A snapshot may use half of the log's reserve,
+    /// because it lets the log shrink. The other half is for votes and the next segment.
     fn room(&self, dir: &Path) -> io::Result<()> {
         match self.disk.space(dir) {
             Ok(space) if space.free < self.reserve.of(space.total) / 2 => {
                 let text = "a snapshot would use the space that the log reserves";
                 Err(io::Error::new(io::ErrorKind::StorageFull, text))
             }
-            // A volume that does not tell has room until a write fails.
+            // If the free space is unknown, continue until a write fails.
             Ok(_) | Err(_) => Ok(()),
         }
     }
 
-    /// Blocks for `time`. Without a runtime there is nobody to make room for, and on a disk whose
-    /// calls take no time nothing to make room on.
+    /// Blocks for `time` to leave the disk to the log. This is skipped on a simulated disk, and
+    /// outside a runtime, where nothing competes for the disk.
     fn pause(&self, time: Duration) {
         if self.disk.lag().is_some() {
             return;
@@ -103,12 +106,12 @@ impl NodeShare {
     }
 }
 
-/// Why a snapshot is not written whose state is not the one that was applied.
+/// The error for a snapshot that was abandoned because the in-memory state is corrupt.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("the state in memory is damaged")]
 pub(crate) struct Unsound;
 
-/// True for errors that say that the volume is full, which is no failure of the disk.
+/// Returns true if the error means that the volume is full, which is not a disk failure.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -116,7 +119,7 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
     )
 }
 
-/// The snapshots of one replica. A clone is the same.
+/// The snapshots of one replica. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct Snapshots(Arc<Inner>);
 
@@ -124,19 +127,19 @@ struct Inner {
     share: NodeShare,
     dir: PathBuf,
     current: Mutex<Option<SnapshotFile>>,
-    /// Written, and not told to openraft yet.
+    /// A snapshot that is written but not yet handed to openraft.
     prepared: Mutex<Option<SnapshotFile>>,
-    /// Held while a file gets its name.
+    /// Held while a file is renamed into place.
     placing: Mutex<()>,
     growth: Growth,
 }
 
-/// What decides when the next snapshot is due.
+/// The inputs that decide when the next snapshot is due.
 #[derive(Debug, Default)]
 pub(crate) struct Growth {
-    /// Bytes of the entries applied since the last snapshot.
+    /// The size of the entries applied since the last snapshot.
     logged: AtomicU64,
-    /// The disk does not give back what was written.
+    /// Whether the current snapshot is corrupt on disk.
     damaged: AtomicBool,
 }
 
@@ -149,10 +152,10 @@ impl Growth {
         self.logged.load(Ordering::Relaxed)
     }
 
-    /// A snapshot has so many of the bytes.
+    /// Records that a new snapshot covers `bytes` of the applied entries.
     pub(crate) fn taken(&self, bytes: u64) {
         let less = |logged: u64| Some(logged.saturating_sub(bytes));
-        // The closure always gives a number.
+        // The closure always returns `Some`, so the update cannot fail.
         self.logged
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less)
             .ok();
@@ -169,8 +172,8 @@ impl Growth {
 }
 
 impl Snapshots {
-    /// The snapshots in `dir`. What was being written or received is removed, the latest one is
-    /// read whole: an error if it is not good.
+    /// Opens the snapshots in `dir`, and removes unfinished and superseded files. Fails if the
+    /// latest snapshot does not pass a full verification.
     pub(crate) fn open(share: NodeShare, dir: PathBuf) -> io::Result<Self> {
         let disk = Arc::clone(&share.disk);
         create_dir(disk.as_ref(), &dir)?;
@@ -213,22 +216,22 @@ impl Snapshots {
         self.0.dir.join(name).with_extension("new")
     }
 
-    /// The latest snapshot.
+    /// Returns the latest snapshot.
     pub(crate) fn current(&self) -> Option<SnapshotFile> {
         self.0.current.lock().clone()
     }
 
-    /// What [`prepare`](Self::prepare) left, once.
+    /// Takes the snapshot that [`prepare`](Self::prepare) stored.
     pub(crate) fn prepared(&self) -> Option<SnapshotFile> {
         self.0.prepared.lock().take()
     }
 
-    /// Leaves a snapshot for openraft, which asks for one when it is told to.
+    /// Stores a snapshot for openraft, which fetches it when a snapshot is triggered.
     pub(crate) fn prepare(&self, file: SnapshotFile) {
         *self.0.prepared.lock() = Some(file);
     }
 
-    /// Writes a state as the latest snapshot. Durable when it returns. Blocks.
+    /// Durably writes `state` as the latest snapshot. This blocks.
     pub(crate) fn write(
         &self,
         meta: &SnapshotMeta,
@@ -244,12 +247,12 @@ impl Snapshots {
         Ok(written)
     }
 
-    /// True if the file has its name here already.
+    /// Returns true if the file is already at its final path in this directory.
     pub(crate) fn has(&self, file: &SnapshotFile) -> bool {
         file.path == self.path(file.meta.last_log_id.as_ref())
     }
 
-    /// Takes a whole snapshot from anywhere as the latest one. Durable when it returns. Blocks.
+    /// Durably makes a complete snapshot from any location the latest one. This blocks.
     pub(crate) fn adopt(&self, from: &SnapshotFile) -> io::Result<SnapshotFile> {
         if self.has(from) {
             return Ok(from.clone());
@@ -276,7 +279,7 @@ impl Snapshots {
         }
     }
 
-    /// Gives a synced file the name that makes it the latest snapshot, unless there is a later one.
+    /// Renames a synced file to make it the latest snapshot, unless a later one already exists.
     fn place(&self, mut file: SnapshotFile) -> io::Result<SnapshotFile> {
         let (disk, dir) = (&self.0.share.disk, &self.0.dir);
         let _turn = self.0.placing.lock();
@@ -289,13 +292,13 @@ impl Snapshots {
         }
         let path = self.path(file.meta.last_log_id.as_ref());
         disk.rename(&file.path, &path)?;
-        // Injected: the file is durable, its name is not.
+        // Injected bug: the file is durable, but its directory entry is not.
         if !bug("B16") {
             disk.sync_dir(dir)?;
         }
         file.path.clone_from(&path);
         *self.0.current.lock() = Some(file.clone());
-        // From here on the new one counts, whatever becomes of the old ones.
+        // The new snapshot is now in effect, even if removing the old ones fails.
         for old in paths(disk.as_ref(), dir).unwrap_or_default() {
             if old < path {
                 self.discard(&old);
@@ -304,7 +307,7 @@ impl Snapshots {
         Ok(file)
     }
 
-    /// Removes a file that is of no use; if that fails the next start or snapshot does it.
+    /// Removes an unneeded file. If that fails, the next start or snapshot removes it.
     fn discard(&self, path: &Path) {
         match self.0.share.disk.remove(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -316,7 +319,8 @@ impl Snapshots {
     }
 }
 
-/// Index and term of the last entry in the latest snapshot, by the name of its file. Blocks.
+/// Returns the index and term of the latest snapshot's last entry, parsed from its file name. This
+/// blocks.
 pub(crate) fn last_named(disk: &dyn Disk, dir: &Path) -> io::Result<Option<(u64, u64)>> {
     let latest = paths(disk, dir)?.pop();
     let name = latest.as_deref().and_then(Path::file_stem);
@@ -324,7 +328,7 @@ pub(crate) fn last_named(disk: &dyn Disk, dir: &Path) -> io::Result<Option<(u64,
     Ok(numbers.and_then(|(index, term)| Some((index.parse().ok()?, term.parse().ok()?))))
 }
 
-/// The snapshots in a directory, the latest last.
+/// Lists the snapshots in a directory, oldest first.
 pub(crate) fn paths(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut paths = disk.list(dir)?;
     paths.retain(|path| path.extension().is_some_and(|end| end == "snapshot"));

@@ -1,5 +1,5 @@
-//! Taking in a snapshot: into a file beside, verified as a whole before openraft hears of it. What
-//! is broken off leaves nothing behind, and the replica as it was.
+//! Receives a snapshot into a temporary file, and verifies all of it before passing it to openraft.
+//! An interrupted transfer leaves no file behind and does not change the replica.
 
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -21,19 +21,19 @@ use crate::machine::{Raft, Snapshot, blocking};
 use crate::raft_types::{SnapshotMeta, Vote};
 use crate::{GroupId, Log, StateMachine, WireError};
 
-/// Between two signs of life while a snapshot is verified and installed.
+/// The interval between keepalives while a snapshot is verified and installed.
 const SIGN: Duration = Duration::from_secs(1);
-/// A sender that says nothing for so long is gone.
+/// The transfer fails if the sender is silent for this long.
 const SILENCE: Duration = Duration::from_secs(20);
 
-/// Takes snapshots for one replica, one at a time: the latest sender is the one that counts.
+/// Receives snapshots for one replica, one at a time. A new transfer cancels the previous one.
 pub(crate) struct Receiver<M: StateMachine> {
     pub(crate) raft: Raft<M>,
     pub(crate) snapshots: Snapshots,
     pub(crate) group: GroupId,
     log: Log,
     replica: ReplicaId,
-    /// Set when the replica stops.
+    /// Cancelled when the replica stops.
     pub(crate) stop: CancellationToken,
     turn: tokio::sync::Mutex<()>,
     running: Mutex<CancellationToken>,
@@ -46,7 +46,7 @@ fn failed(why: &(impl ToString + ?Sized)) -> WireError {
     WireError::Unreachable(why.to_string())
 }
 
-/// Where a snapshot is received. Goes, with what is there, unless the file has got its name.
+/// The temporary file of a transfer. It is deleted on drop, unless it has been renamed into place.
 struct Temporary {
     snapshots: Snapshots,
     path: Option<PathBuf>,
@@ -61,7 +61,7 @@ impl Temporary {
                 snapshots.discard(&path);
                 Ok(())
             });
-            // A runtime that ends leaves it to the next start.
+            // If the runtime is shutting down, the next start removes the file.
             drop(removed.await);
         }
     }
@@ -81,7 +81,7 @@ impl Drop for Temporary {
     }
 }
 
-/// What is on its way.
+/// A transfer in progress.
 struct Incoming {
     out: Output,
     path: PathBuf,
@@ -91,7 +91,7 @@ struct Incoming {
 }
 
 impl<M: StateMachine> Receiver<M> {
-    /// For the replica that `raft` and `snapshots` are of.
+    /// Creates a receiver for the replica that owns `raft` and `snapshots`.
     pub(crate) fn new(
         raft: Raft<M>,
         snapshots: Snapshots,
@@ -112,13 +112,13 @@ impl<M: StateMachine> Receiver<M> {
         }
     }
 
-    /// Ends what is being received, and waits until it has.
+    /// Cancels the current transfer and waits for it to stop.
     pub(crate) async fn stop(&self) {
         self.stop.cancel();
         drop(self.turn.lock().await);
     }
 
-    /// Takes a snapshot. Ends with an answer that is final.
+    /// Receives and installs a snapshot, then sends the final response.
     pub(crate) async fn serve(&self, mut bodies: mpsc::Receiver<Bytes>, answers: Answers) {
         let mine = self.stop.child_token();
         std::mem::replace(&mut *self.running.lock(), mine.clone()).cancel();
@@ -154,7 +154,7 @@ impl<M: StateMachine> Receiver<M> {
             Ok(Reply::Corrupt(why)) => self.not_taken(why),
             Err(error) => self.not_taken(&error.to_string()),
         }
-        // A sender that is gone needs no answer.
+        // Sending only fails if the sender has disconnected.
         drop(answers.send(last.map(|last| reply(&last))).await);
     }
 
@@ -163,7 +163,8 @@ impl<M: StateMachine> Receiver<M> {
         tracing::warn!(group = ?self.group, why, "a snapshot could not be received");
     }
 
-    /// Hears the offer and makes the file; not broken off between, so that no file comes late.
+    /// Reads the offer and creates the file. The creation is never cancelled, so the file cannot
+    /// appear after the cleanup.
     async fn begin(
         &self,
         bodies: &mut mpsc::Receiver<Bytes>,
@@ -201,7 +202,7 @@ impl<M: StateMachine> Receiver<M> {
             .map_err(|error| failed(&error))
     }
 
-    /// Takes all pieces and verifies the whole.
+    /// Receives all chunks and verifies the complete file.
     async fn take(
         &self,
         incoming: Incoming,
@@ -257,7 +258,8 @@ impl<M: StateMachine> Receiver<M> {
         }
     }
 
-    /// Gives raft the snapshot. Not broken off, whoever leaves: raft would go on, and not find the file.
+    /// Hands the snapshot to openraft. That call is never cancelled, even if the sender
+    /// disconnects, because openraft would continue and find the file deleted.
     async fn install(
         &self,
         vote: Vote,
@@ -268,8 +270,9 @@ impl<M: StateMachine> Receiver<M> {
         let installing = async {
             let installed = self.raft.install_full_snapshot(vote, snapshot).await;
             let vote = installed.map_err(|error| failed(&error))?.vote;
-            // raft has no use for a snapshot of what it has accepted, and says so at once. The sender
-            // takes the answer for what is on this disk, and may let its own log go.
+            // openraft returns immediately if it has already accepted the snapshot's entries, which
+            // may not be durable yet. The sender treats our response as proof of durability and may
+            // purge its log, so wait for the sync.
             tokio::select! {
                 biased;
                 () = mine.cancelled() => Err(failed("another one replaced it")),
@@ -282,7 +285,8 @@ impl<M: StateMachine> Receiver<M> {
         with_signs(installing, &self.snapshots, answers).await
     }
 
-    /// This replica's vote, if it is higher than the sender's: who sends leads no more.
+    /// Returns this replica's vote if its term is higher than the sender's, which means that the
+    /// sender is no longer the leader.
     fn higher_than(&self, vote: &Vote) -> Option<Vote> {
         use openraft::type_config::async_runtime::watch::WatchReceiver as _;
         let metrics = self.raft.metrics();
@@ -290,8 +294,8 @@ impl<M: StateMachine> Receiver<M> {
         (own.leader_id.term > vote.leader_id.term).then_some(own)
     }
 
-    /// A full volume ends the transfer and nothing else; any other failure of the disk is the
-    /// node's.
+    /// Converts a disk error. A full volume only fails the transfer, but any other error poisons
+    /// the node's store.
     fn checked<T>(&self, result: std::io::Result<T>) -> Result<T, WireError> {
         result.map_err(|error| {
             if !is_full(&error) {
@@ -302,7 +306,7 @@ impl<M: StateMachine> Receiver<M> {
     }
 }
 
-/// Does what takes its time, and says each second that it goes on.
+/// Runs `work`, sending a keepalive every second until it finishes.
 async fn with_signs<T>(
     work: impl Future<Output = T>,
     snapshots: &Snapshots,
@@ -313,7 +317,7 @@ async fn with_signs<T>(
         tokio::select! {
             biased;
             done = &mut work => return done,
-            // Whoever is gone, or has not read the last ones, needs no sign.
+            // Skip the keepalive if the sender has disconnected or has not read the previous ones.
             () = snapshots.share().clock.sleep(SIGN) => {
                 drop(answers.try_send(Ok(reply(&Reply::Working))));
             }

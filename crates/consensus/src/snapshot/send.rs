@@ -1,5 +1,7 @@
-//! Sending a snapshot: an offer, then the file in chunks, a few on their way at a time. Each answer
-//! has seconds to come, the whole has none: a large snapshot takes as long as it moves.
+//! Sends a snapshot as an offer followed by the file's chunks, several of which can be in flight.
+//!
+//! Each response has a timeout, but the whole transfer has none, so a large snapshot continues as
+//! long as it makes progress.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -19,17 +21,17 @@ use crate::machine::reading;
 use crate::raft_types::Vote;
 use crate::{Route, Wire, WireError};
 
-/// Bytes of a chunk.
+/// The size of a chunk in bytes.
 pub(crate) const CHUNK: u64 = 512 << 10;
-/// Chunks on their way at a time.
+/// The maximum number of chunks in flight.
 const WINDOW: u64 = 4;
 
-/// The snapshots that a replica is sending: the last entry in each. The log behind them is kept.
+/// The last index of the snapshot being sent to each follower. The log after it must be kept.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Transfers(Arc<Mutex<BTreeMap<u64, u64>>>);
 
 impl Transfers {
-    /// The last entry of the snapshot that is on its way to `replica`.
+    /// Returns the last index of the snapshot that is being sent to `replica`.
     pub(crate) fn to(&self, replica: u64) -> Option<u64> {
         self.0.lock().get(&replica).copied()
     }
@@ -54,18 +56,18 @@ impl Drop for UnderWay {
     }
 }
 
-/// What a replica sends its snapshots with.
+/// Sends one replica's snapshots.
 #[derive(Clone)]
 pub(crate) struct Sender {
     pub(crate) snapshots: Snapshots,
     pub(crate) transfers: Transfers,
-    /// How long an answer may take.
+    /// The timeout for each response.
     pub(crate) patience: Duration,
 }
 
 impl Sender {
-    /// Sends a snapshot on `route`; the vote of who took it. `None`: cancelled. Any error leaves
-    /// the other replica as it was.
+    /// Sends a snapshot on `route`. Returns the receiver's vote, or `None` if cancelled. An error
+    /// leaves the receiving replica unchanged.
     pub(crate) async fn send(
         &self,
         wire: &dyn Wire,
@@ -101,7 +103,8 @@ impl Sender {
                 tracing::info!(group = ?route.group, to = %route.to, index, "a snapshot has arrived");
             }
             Err(error) if *error == busy() => {}
-            // A node that is away is nobody's snapshot gone wrong, and is tried again and again.
+            // An unreachable node is retried continually, so it does not count as a failed
+            // snapshot.
             Err(error) if !met.load(Ordering::Relaxed) => {
                 tracing::debug!(group = ?route.group, to = %route.to, %error, "no node accepts a snapshot");
             }
@@ -114,7 +117,8 @@ impl Sender {
     }
 }
 
-/// It is tried again like any error, and is none to be counted.
+/// Returns the error for a busy receiver. It is retried like any other, but not counted as a
+/// failure.
 fn busy() -> WireError {
     WireError::Unreachable(
         "the other node is already receiving as many snapshots as it can".to_owned(),
@@ -126,7 +130,7 @@ fn ended() -> WireError {
 }
 
 struct Sending<'a> {
-    /// The other end has answered.
+    /// Whether the receiver has responded at all.
     met: &'a AtomicBool,
     sender: &'a Sender,
     clock: Arc<dyn Clock>,
@@ -186,7 +190,8 @@ impl Sending<'_> {
         read.map_err(|error| WireError::Unreachable(format!("cannot be read: {error}")))
     }
 
-    /// The other end found it corrupt: if it is so on this disk, another takes its place.
+    /// Verifies the local file after the receiver reported corruption. If it is corrupt here too, a
+    /// new snapshot becomes due.
     async fn look_at_own(&self) {
         let (file, path) = (self.file.clone(), &self.file.path);
         let disk = &*self.sender.snapshots.share().disk;

@@ -1,5 +1,6 @@
-//! Snapshots between replicas: who was away too long comes back by one, what is broken on the way
-//! is refused, and a crash at any step of writing or installing leaves a replica that is right.
+//! Tests snapshots between replicas: a follower that is too far behind catches up from one, a
+//! damaged transfer is rejected, and a crash at any step of writing or installing leaves a correct
+//! replica.
 
 mod bound;
 mod order;
@@ -31,7 +32,7 @@ async fn soon(what: &str, mut is: impl FnMut() -> bool) {
     assert!(in_time.is_ok(), "{what} did not happen");
 }
 
-/// Proposes numbers through a replica, many at a time.
+/// Proposes `numbers` through a replica, without waiting between them.
 async fn propose(cluster: &Cluster, id: ReplicaId, numbers: std::ops::Range<u64>) {
     let group = &cluster.members[&id].group;
     let term = group.role().borrow().term;
@@ -44,14 +45,14 @@ async fn propose(cluster: &Cluster, id: ReplicaId, numbers: std::ops::Range<u64>
     }
 }
 
-/// The last entry that a replica's log has no more.
+/// Returns the index of a replica's last purged entry.
 fn purged(cluster: &Cluster, id: ReplicaId) -> Option<u64> {
     let extent = cluster.members[&id].store.log().extent(id.0);
     extent.purged.map(|at| at.index)
 }
 
-/// Three replicas of which one was away while the others went on and purged what it needs: the
-/// leader, the one away, and how many numbers there are.
+/// Sets up three replicas, one of which was down while the leader purged entries that it needs.
+/// Returns the cluster, the leader, that follower and the count of numbers.
 async fn one_left_behind() -> (Cluster, ReplicaId, ReplicaId, u64) {
     let mut cluster = Cluster::of(3).await;
     let (leader, _) = cluster.leader(FIRST).await;
@@ -65,7 +66,7 @@ async fn one_left_behind() -> (Cluster, ReplicaId, ReplicaId, u64) {
     (cluster, leader, away, 600)
 }
 
-/// Writes a snapshot, and waits until the log up to `least` is gone.
+/// Writes a snapshot, and waits until the log is purged past `least`.
 async fn compact(cluster: &Cluster, id: ReplicaId, least: u64) {
     let index = cluster.members[&id].group.snapshot(Due::Full).await;
     assert!(index.unwrap() > least);
@@ -93,7 +94,7 @@ async fn who_was_away_too_long_comes_back_by_a_snapshot_and_can_lead() {
     leading.hand_over(away, SOON).await.unwrap();
     member.until(|role| role.serves).await;
     propose(&cluster, away, count + 5..count + 6).await;
-    // And from its own disk: the snapshot that came, and the log behind it.
+    // It also recovers from its own disk, with the received snapshot and the log after it.
     cluster.kill(away).await;
     cluster.start(away).await;
     cluster.members[&away].holds(&numbers(count + 6)).await;
@@ -139,7 +140,7 @@ async fn a_snapshot_that_is_broken_on_the_way_is_sent_again() {
     cluster.pieces(move |piece| {
         pieces += 1;
         match pieces {
-            // The first way breaks off behind the offer, on the second a bit flips.
+            // The first transfer is cut off after the offer, and a bit flips in the second.
             2 => None,
             4 => {
                 let mut bad = piece.to_vec();
@@ -157,7 +158,7 @@ async fn a_snapshot_that_is_broken_on_the_way_is_sent_again() {
     .await;
 }
 
-/// Offers the bytes of a file to a replica as if a leader did, and tells how that ended.
+/// Sends snapshot messages to a replica as a leader would, and returns the final reply.
 async fn give(cluster: &Cluster, to: ReplicaId, pieces: Vec<Bytes>) -> Result<Reply, WireError> {
     let route = Route {
         group: GROUP,
@@ -190,7 +191,7 @@ async fn s65_what_is_not_a_whole_snapshot_is_refused_and_changes_nothing() {
         .current()
         .unwrap();
     let bytes = file.read(0, file.length).unwrap();
-    // No leader: nobody but this test sends.
+    // Stop all replicas, so that only this test sends messages.
     for id in cluster.members.keys().copied().collect::<Vec<_>>() {
         cluster.stop(id).await;
     }
@@ -236,7 +237,7 @@ async fn s65_what_is_not_a_whole_snapshot_is_refused_and_changes_nothing() {
         assert_eq!(cluster.members[&away].counter.numbers(), numbers(10));
         assert_eq!(cluster.files(away), Vec::<String>::new(), "{what}");
     }
-    // A piece too many comes after the end.
+    // An extra chunk arrives after the end.
     let whole = vec![open(term), chunk(GROUP, 0, &bytes), chunk(GROUP, 0, half)];
     let ended = give(&cluster, away, whole).await;
     assert!(matches!(ended, Ok(Reply::Done(_))), "{ended:?}");
@@ -342,7 +343,7 @@ async fn a_crash_at_any_step_of_writing_leaves_everything() {
             count += 50;
             let power = cluster.power(id);
             power.faults.fail(step, nth, io::ErrorKind::Other);
-            // Whatever it says: the power goes there.
+            // Ignore the result, because the power is cut at this point.
             drop(cluster.members[&id].group.snapshot(Due::Full).await);
             cluster.kill(id).await;
             cluster.start(id).await;
@@ -403,7 +404,7 @@ async fn a_sender_that_leaves_while_its_snapshot_is_installed_harms_nobody() {
     let snapshots = cluster.members[&leader].group.snapshots().clone();
     let file = snapshots.current().unwrap();
     let bytes = file.read(0, file.length).unwrap();
-    // Nobody but this test sends.
+    // Stop all replicas, so that only this test sends messages.
     for id in cluster.members.keys().copied().collect::<Vec<_>>() {
         cluster.stop(id).await;
     }
@@ -473,7 +474,7 @@ async fn a_replica_that_is_removed_while_its_snapshot_is_written_ends_no_node() 
     assert!(early.is_err(), "its directory went from under the snapshot");
     drop(held);
     removing.await.unwrap();
-    // It was written, and raft was no more there to hear of it.
+    // The snapshot was written, but Raft had stopped before it could be registered.
     assert!(matches!(
         writing.await.unwrap(),
         Err(SnapshotError::Stopped)

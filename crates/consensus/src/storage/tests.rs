@@ -1,4 +1,5 @@
-//! openraft's own suite over the real log, and what the log's thread promises.
+//! Runs openraft's storage test suite on the real log, and tests the guarantees of the log's
+//! writer.
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -104,8 +105,8 @@ async fn jobs_that_wait_together_share_a_sync() {
         durable += 1;
     }
     assert_eq!(durable, 200);
-    // One for the job that found the log idle, one for all that queued behind it, and those of
-    // the segments that were made meanwhile.
+    // Expect one sync for the job that found the log idle, one for all that queued behind it, and a
+    // few for new segments.
     let syncs = faults.count(Operation::Sync) - before;
     assert!(syncs < 10, "{syncs} syncs for 200 jobs");
     store.close().await;
@@ -120,7 +121,7 @@ async fn after_a_failed_sync_nothing_is_acked_and_the_node_is_told_once() {
         let disk = FaultyDisk::new(Arc::new(volatile.clone()), faults.clone());
         let (on_poison, told) = counted();
         let store = Store::open(Arc::new(disk), "/data", options(), on_poison).unwrap();
-        // The next segment is being made: its sync must not be the one that fails.
+        // The next segment is still being created, and its sync must not be the one that fails.
         store
             .log()
             .submit_and_wait(Job::new(1, vec![entry(0)]))
@@ -203,13 +204,13 @@ async fn below_the_reserve_there_is_no_room() {
     }));
     let store = Store::open(Arc::new(disk), "/data", options(), never()).unwrap();
     assert!(!store.log().has_room());
-    // A follower takes the tail of what was under way, and no more.
+    // A follower may still append a limited amount from the reserve.
     let spare = usize::try_from(reserve / 4).unwrap();
     assert!(store.log().takes(spare - 10));
     assert!(!store.log().takes(11));
     assert!(store.log().takes(10));
     assert!(!store.log().takes(1));
-    // Sampled at most once a second.
+    // The free space is sampled at most once a second.
     faults.set_space(Some(Space {
         free: reserve + 1,
         total,
@@ -218,8 +219,8 @@ async fn below_the_reserve_there_is_no_room() {
     store.close().await;
 }
 
-/// What is held is let go when the answer comes, or after a time in which it should have come. True: it
-/// came.
+/// Releases `held` when the returned sender signals, or after a timeout. The thread returns true if
+/// the signal came in time.
 fn held_until(held: Held) -> (mpsc::Sender<()>, thread::JoinHandle<bool>) {
     let (answer, answered) = mpsc::channel();
     let waiting = thread::spawn(move || {
@@ -249,7 +250,7 @@ async fn a_leader_whose_disk_answers_no_read_goes_on_while_a_follower_lags() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     cluster.members[&leader].propose(1_000).await;
-    // An error: it has given up.
+    // Sending only fails if the thread has timed out.
     answer.send(()).ok();
     assert!(
         waiting.join().unwrap(),
@@ -292,7 +293,7 @@ async fn a_log_whose_thread_panics_fails_all_that_wait_and_tells_the_node() {
     let mut last = Job::new(1, vec![entry(0)]);
     last.done = Some(Box::new(|_| panic!("as it was told")));
     store.log().submit(last).await.unwrap();
-    // It may be taken before the end, and then it fails; or refused after it.
+    // The job fails whether it is queued before the writer stops or rejected afterwards.
     let next = store.log().submit_and_wait(Job::new(2, vec![entry(0)]));
     let next = tokio::time::timeout(Duration::from_secs(20), next).await;
     assert!(next.expect("an answer").is_err());

@@ -1,8 +1,9 @@
-//! How many cases a test tries: by default few enough for every run, more by the environment.
+//! Chooses the cases that randomized tests try. The defaults suit every run, and environment
+//! variables can raise them.
 
 use fanfare_host::{Rng as _, SeededRng};
 
-/// A number that the environment may set.
+/// Reads a number from the environment variable `name`, or returns `default`.
 #[expect(
     clippy::disallowed_methods,
     reason = "how many cases are tried is not a matter of the product"
@@ -12,11 +13,11 @@ pub(crate) fn setting(name: &str, default: u64) -> u64 {
     set.map_or(default, |text| text.parse().expect("a number"))
 }
 
-/// Says of one open thing after the other whether a power cut keeps it.
+/// Decides, for each unsynced item in turn, whether it survives a power cut.
 pub(crate) type Ending = Box<dyn FnMut() -> bool>;
 
-/// How a power cut with so many open things may end: every way if there are at most `most`, else
-/// with nothing, with all, and with some by chance.
+/// Returns outcomes of a power cut with `open` unsynced items. If there are at most `most`
+/// combinations, returns them all. Otherwise returns none kept, all kept, and random subsets.
 pub(crate) fn endings(open: usize, most: usize, rng: &SeededRng) -> Vec<Ending> {
     let ways = u32::try_from(open)
         .ok()

@@ -1,4 +1,4 @@
-//! Clocks: the machine's, whose wall clock a test moves, and one that a test moves altogether.
+//! Test clocks: one whose wall time can be set back, and one that is fully manual.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,8 +7,8 @@ use std::time::Duration;
 use fanfare_host::{Clock, RealClock};
 use futures_util::future::BoxFuture;
 
-/// Monotonic time is true, the wall clock lags by what [`turn_back`](Self::turn_back) says. A clone is
-/// the same clock.
+/// A real clock whose wall time can be set back with [`turn_back`](Self::turn_back). Clones share
+/// the same offset.
 #[derive(Clone)]
 pub(crate) struct TestClock {
     real: RealClock,
@@ -23,7 +23,7 @@ impl TestClock {
         }
     }
 
-    /// Somebody sets the wall clock back.
+    /// Sets the wall clock back.
     pub(crate) fn turn_back(&self, by: Duration) {
         let by = u64::try_from(by.as_millis()).unwrap();
         self.lags_ms.fetch_add(by, Ordering::SeqCst);
@@ -44,7 +44,7 @@ impl Clock for TestClock {
     }
 }
 
-/// A clock that stands still but for what passes by [`pass`](Self::pass).
+/// A clock that only advances when [`pass`](Self::pass) is called.
 #[derive(Default)]
 pub(crate) struct Hand(AtomicU64);
 

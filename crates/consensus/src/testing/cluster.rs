@@ -1,4 +1,4 @@
-//! Replicas of one group, each on a node of its own, in one process.
+//! An in-process test cluster that runs each replica of one group on its own node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -23,15 +23,15 @@ use crate::{
     StoreOptions, Wire, WireError,
 };
 
-/// Longer than anything in a test takes.
+/// A timeout that is longer than any step of a test.
 pub(crate) const SOON: Duration = Duration::from_secs(60);
 
 pub(crate) const GROUP: GroupId = GroupId::Shard(ShardId(5));
 
-/// Where a node of a test keeps its store.
+/// The directory of a test node's store.
 pub(crate) const DIR: &str = "/data";
 
-/// Small segments, and snapshots soon.
+/// Returns store options with small segments and frequent snapshots.
 pub(crate) fn options(clock: TestClock) -> StoreOptions {
     StoreOptions {
         segment_bytes: 64 << 10,
@@ -40,23 +40,23 @@ pub(crate) fn options(clock: TestClock) -> StoreOptions {
     }
 }
 
-/// All nodes' servers, and which replicas are cut off.
+/// An in-memory network that connects the nodes' servers and can isolate replicas.
 #[derive(Clone, Default)]
 struct Switchboard {
     servers: Arc<Mutex<BTreeMap<ReplicaId, RaftServer>>>,
     cut: Arc<Mutex<BTreeSet<ReplicaId>>>,
-    /// Votes go on, entries and heartbeats do not.
+    /// Whether appends and heartbeats are dropped. Votes still get through.
     mute: Arc<AtomicBool>,
     tasks: Tasks,
-    /// Ways for appends that were opened, to anybody.
+    /// The number of append streams opened so far.
     ways: Arc<AtomicU64>,
-    /// Appends that they carried.
+    /// The number of appends sent over those streams.
     appends: Arc<AtomicU64>,
-    /// Changes the pieces of snapshots on their way; `None` breaks the way off.
+    /// A hook that modifies snapshot messages in transit.
     pieces: Arc<Mutex<Option<Pieces>>>,
 }
 
-/// What becomes of a piece.
+/// Modifies a snapshot message, or returns `None` to break the connection.
 type Pieces = Box<dyn FnMut(Bytes) -> Option<Bytes> + Send>;
 
 impl Switchboard {
@@ -182,7 +182,7 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// Waits for a role.
+    /// Waits until the replica's role satisfies `wanted`.
     pub(crate) async fn until(&self, wanted: impl FnMut(&Role) -> bool) -> Role {
         let mut role = self.group.role();
         let waiting = role.wait_for(wanted);
@@ -202,7 +202,7 @@ impl Member {
             .1
     }
 
-    /// Waits until the machine holds `numbers`.
+    /// Waits until the state machine contains `numbers`.
     pub(crate) async fn holds(&self, numbers: &[u64]) {
         let mut metrics = self.group.role();
         let same = async {
@@ -222,32 +222,32 @@ impl Member {
     }
 }
 
-/// Nodes 1 to n with a replica each; the disks outlive the nodes.
+/// Nodes 1 to n, with one replica each. Their disks survive restarts.
 pub(crate) struct Cluster {
     board: Switchboard,
     disks: BTreeMap<ReplicaId, MemDisk>,
     stores: BTreeMap<ReplicaId, (Store, RaftServer, TestClock)>,
     powers: BTreeMap<ReplicaId, Power>,
     pub(crate) members: BTreeMap<ReplicaId, Member>,
-    /// How long a leader may be silent.
+    /// The election timeout.
     election: Duration,
-    /// Changes the sizes of a store.
+    /// Adjusts the options of each store.
     sizes: fn(&mut StoreOptions),
 }
 
 impl Cluster {
-    /// A group of `size` voters.
+    /// Starts a group of `size` voters.
     pub(crate) async fn of(size: u64) -> Self {
-        // Long enough that no leader loses its leadership to a busy machine.
+        // This timeout is long enough that a busy machine does not cause an election.
         Self::with(size, Duration::from_secs(1), |_| {}).await
     }
 
-    /// The same, with stores of other sizes.
+    /// Starts a group whose store options are adjusted by `sizes`.
     pub(crate) async fn sized(size: u64, sizes: fn(&mut StoreOptions)) -> Self {
         Self::with(size, Duration::from_secs(1), sizes).await
     }
 
-    /// The same, whose first leader leads to the end of the story.
+    /// Starts a group whose election timeout is so long that its first leader lasts the whole test.
     pub(crate) async fn lasting(size: u64) -> Self {
         Self::with(size, SOON / 3, |_| {}).await
     }
@@ -275,13 +275,14 @@ impl Cluster {
         &self.members[&ReplicaId(id)]
     }
 
-    /// Starts a replica on its disk, a fresh one if it has none.
+    /// Starts a replica on its existing disk, or on a new one.
     pub(crate) async fn start(&mut self, id: ReplicaId) {
         let below: Arc<dyn Disk> = Arc::new(self.disks.entry(id).or_default().clone());
         let volatile = VolatileDisk::new(below);
         let (faults, of_log) = (Faults::default(), Faults::default());
         let journal = JournalDisk::new(Arc::new(volatile.clone()), Path::new(DIR)).unwrap();
-        // Above the journal, which does one call after the other: one that is held up holds up no other.
+        // Faults wrap the journal, which serializes calls, so that a stalled call does not block
+        // others.
         let disk = FaultyDisk::of(Arc::new(journal.clone()), ".wal", of_log.clone());
         let disk = FaultyDisk::of(Arc::new(disk), "/replicas/", faults.clone());
         let power = Power {
@@ -303,7 +304,7 @@ impl Cluster {
         self.run(id, id).await;
     }
 
-    /// What replicas on the disk of `node` are started with.
+    /// Returns the dependencies for starting a replica on `node`.
     pub(crate) fn deps(&self, node: ReplicaId) -> GroupDeps {
         let (store, server, clock) = self.stores[&node].clone();
         GroupDeps {
@@ -346,7 +347,7 @@ impl Cluster {
         member.store.close().await;
     }
 
-    /// Ends a replica as if its power went.
+    /// Stops a replica with a simulated power cut.
     pub(crate) async fn kill(&mut self, id: ReplicaId) {
         self.power(id).cut();
         let member = self.members.remove(&id).unwrap();
@@ -358,19 +359,19 @@ impl Cluster {
         self.powers[&id].clone()
     }
 
-    /// What is on the disk of a stopped replica.
+    /// Returns a copy of a stopped replica's disk.
     pub(crate) fn image(&self, id: ReplicaId) -> MemDisk {
         let copy = MemDisk::new();
         copy_all(&self.disks[&id], &copy, Path::new("/data"));
         copy
     }
 
-    /// Puts another disk in the place of a stopped replica's.
+    /// Replaces a stopped replica's disk.
     pub(crate) fn put_disk(&mut self, id: ReplicaId, disk: MemDisk) {
         self.disks.insert(id, disk);
     }
 
-    /// Flips a bit in the middle of a replica's snapshot, on its disk.
+    /// Flips a bit in the middle of a replica's snapshot file.
     pub(crate) fn rot(&self, id: ReplicaId) {
         let name = self.files(id).pop().unwrap();
         let path = format!("/data/replicas/shard-5-{id}/{name}");
@@ -384,7 +385,7 @@ impl Cluster {
         file.write_all_at(&[byte[0] ^ 1], at).unwrap();
     }
 
-    /// Flips bits in the payload of an entry, where the replica's log has it.
+    /// Flips two bits of an entry's record in the replica's log.
     pub(crate) fn rot_entry(&self, id: ReplicaId, index: u64) {
         let disk = &self.powers[&id].disk;
         for path in disk.list(Path::new("/data/log")).unwrap() {
@@ -399,7 +400,7 @@ impl Cluster {
         }
     }
 
-    /// The names of all files of a replica, as its disk has them now.
+    /// Returns the names of the files in a replica's directory.
     pub(crate) fn files(&self, id: ReplicaId) -> Vec<String> {
         let dir = format!("/data/replicas/shard-5-{id}");
         let paths = self.powers[&id].disk.list(Path::new(&dir)).unwrap();
@@ -407,22 +408,22 @@ impl Cluster {
         paths.iter().map(name).collect()
     }
 
-    /// From now on `change` says what becomes of pieces of snapshots.
+    /// Passes all later snapshot messages through `change`.
     pub(crate) fn pieces(&self, change: impl FnMut(Bytes) -> Option<Bytes> + Send + 'static) {
         *self.board.pieces.lock() = Some(Box::new(change));
     }
 
-    /// The clock of a node.
+    /// Returns a node's clock.
     pub(crate) fn clock(&self, id: ReplicaId) -> TestClock {
         self.stores[&id].2.clone()
     }
 
-    /// The server of a node.
+    /// Returns a node's server.
     pub(crate) fn raft(&self, id: ReplicaId) -> RaftServer {
         self.stores[&id].1.clone()
     }
 
-    /// Waits until the replica's log reaches an index.
+    /// Waits until the replica's log reaches `index`.
     pub(crate) async fn logged(&self, id: ReplicaId, index: u64) {
         let group = &self.members[&id].group;
         let there = async {
@@ -433,12 +434,12 @@ impl Cluster {
         tokio::time::timeout(SOON, there).await.expect("in time");
     }
 
-    /// How many ways for appends were opened so far.
+    /// Returns the number of append streams opened so far.
     pub(crate) fn ways(&self) -> u64 {
         self.board.ways.load(Ordering::Relaxed)
     }
 
-    /// How many appends streams have carried so far.
+    /// Returns the number of appends sent over streams so far.
     pub(crate) fn appends(&self) -> u64 {
         self.board.appends.load(Ordering::Relaxed)
     }
@@ -451,12 +452,12 @@ impl Cluster {
         self.board.cut.lock().clear();
     }
 
-    /// From now on votes reach others, and entries and heartbeats do or do not.
+    /// Sets whether appends and heartbeats are dropped. Votes always get through.
     pub(crate) fn mute(&self, now: bool) {
         self.board.mute.store(now, Ordering::SeqCst);
     }
 
-    /// The replica that serves, once there is one in a term above `after`.
+    /// Waits for a serving leader in a term above `after`, and returns it with its term.
     pub(crate) async fn leader(&self, after: Term) -> (ReplicaId, Term) {
         let serving = self
             .members

@@ -1,4 +1,4 @@
-//! A toy machine: it adds numbers up and remembers each.
+//! A minimal state machine that records a list of numbers.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use crate::{Codec, FrozenState, LogPosition, Malformed, StateMachine};
 
-/// What a `Counter` holds; a clone reads the same state.
+/// The test state machine. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Counter(Arc<Mutex<State>>);
 
@@ -18,18 +18,18 @@ struct State {
 }
 
 impl Counter {
-    /// All numbers so far, in order.
+    /// Returns all applied numbers, in order.
     pub(crate) fn numbers(&self) -> Vec<u64> {
         self.0.lock().numbers.clone()
     }
 }
 
-/// The machine panics at this number.
+/// Applying this number makes the state machine panic.
 pub(crate) const PANIC: u64 = u64::MAX;
 
 impl StateMachine for Counter {
     type Command = u64;
-    /// How many numbers there are now.
+    /// The length of the list after the command.
     type Outcome = usize;
 
     fn apply(&mut self, at: LogPosition, command: Option<&u64>) -> Option<usize> {
@@ -86,7 +86,7 @@ fn bad() -> Malformed {
     }
 }
 
-/// Eight bytes a number.
+/// A codec that encodes each number as eight bytes.
 pub(crate) struct Numbers;
 
 impl Codec<u64> for Numbers {

@@ -1,4 +1,4 @@
-//! What the tests of this crate share: a toy machine, a wire in memory, a cluster in one process.
+//! Shared test helpers: a minimal state machine, an in-memory network and an in-process cluster.
 
 mod chance;
 mod clock;

@@ -1,26 +1,26 @@
-//! What can happen to the disk of a test's node.
+//! Fault injection for the disk of a test node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fanfare_host::{Faults, JournalDisk, VolatileDisk};
 
-/// What can happen to a node's disk.
+/// The fault controls of one node's disk.
 #[derive(Clone)]
 pub(crate) struct Power {
     pub(super) disk: VolatileDisk,
-    /// Of what lies beside the log.
+    /// The faults for files in the replica directories.
     pub(crate) faults: Faults,
-    /// Of the log's segments.
+    /// The faults for the log's segments.
     pub(crate) of_log: Faults,
-    /// Set by the first failure that the node must not survive.
+    /// Set by the first failure that is fatal to the node.
     pub(crate) poisoned: Arc<AtomicBool>,
-    /// All that was done to the disk since the node started.
+    /// Every change to the disk since the node started.
     pub(crate) journal: JournalDisk,
 }
 
 impl Power {
-    /// The power goes: from now on nothing reaches the disk.
+    /// Cuts the power, after which nothing reaches the disk.
     pub(crate) fn cut(&self) {
         self.disk.kill();
         self.poisoned.store(true, Ordering::SeqCst);

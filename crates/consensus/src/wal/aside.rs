@@ -1,5 +1,5 @@
-//! Setting a segment with bad bytes aside: the file itself goes to a directory of its own, and a
-//! copy takes its place in which fillings stand where the bytes were bad.
+//! Quarantines corrupt segments. The original file moves to a separate directory, and is replaced
+//! by a copy in which filler records cover the corrupt ranges.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,9 +13,11 @@ use super::stretch::Stretch;
 
 const CLEAN: &str = "clean";
 
-/// Sets aside every segment that `bad` names, into `to`. Each stretch of them must be of an open
-/// segment, and at least a record's head long. A crash between leaves the log as it was, or is
-/// brought to its end by [`finish`]. The paths of what was set aside. Blocks.
+/// Quarantines every segment named in `bad` to the directory `to`, and returns the new paths. This
+/// blocks.
+///
+/// Each range must be in a segment that can be opened, and be at least as long as a record header.
+/// After a crash, either the log is unchanged or [`finish`] completes the operation.
 pub(crate) fn set_aside(
     disk: &dyn Disk,
     dir: &Path,
@@ -41,7 +43,7 @@ pub(crate) fn set_aside(
     Ok(moved)
 }
 
-/// Writes the copy beside the segment, durable when it returns.
+/// Durably writes the cleaned copy next to the segment.
 fn copy<'a>(
     disk: &dyn Disk,
     path: &Path,
@@ -73,7 +75,7 @@ fn copy<'a>(
     Ok(clean)
 }
 
-/// Brings to its end what a crash left half done.
+/// Completes or rolls back a replacement that a crash interrupted.
 pub(super) fn finish(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let paths = disk.list(dir)?;
     for clean in &paths {
@@ -92,7 +94,8 @@ pub(super) fn finish(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A name in `dir` for `path` that is not taken: nothing set aside is overwritten.
+/// Returns an unused path in `dir` for the file name of `path`, so that no quarantined file is
+/// overwritten.
 pub(crate) fn free_name(disk: &dyn Disk, dir: &Path, path: &Path) -> io::Result<PathBuf> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let taken = disk.list(dir)?;

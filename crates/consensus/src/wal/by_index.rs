@@ -1,18 +1,20 @@
-//! Values by index, of which nearly all have a neighbour: in short rows, so that each costs little
-//! more than itself, and nothing is copied when many come or go.
+//! A map for mostly consecutive indexes.
+//!
+//! Values are stored in short rows, so the overhead for each value is small, and adding or removing
+//! many never copies the rest.
 
 use std::collections::{BTreeMap, VecDeque};
 
-/// Most values of a row.
+/// The maximum number of values in a row.
 const ROW: usize = 256;
-/// What a row costs beside its values: its head, in a map whose nodes are half full.
+/// The memory overhead of a row: its header, in a B-tree whose nodes are half full.
 const HEAD: usize = 96;
 
 /// A map from indexes to values.
 pub(super) struct ByIndex<T> {
-    /// By the index of the first value of each.
+    /// The rows, keyed by the index of their first value.
     rows: BTreeMap<u64, VecDeque<T>>,
-    /// Values that there is room for.
+    /// The total capacity of all rows.
     room: usize,
 }
 
@@ -25,13 +27,13 @@ impl<T> Default for ByIndex<T> {
     }
 }
 
-/// Where a row ends or the distance does, whichever comes first.
+/// Clamps `distance` to the length of `row`.
 fn within<T>(distance: u64, row: &VecDeque<T>) -> usize {
     usize::try_from(distance).map_or(row.len(), |at| at.min(row.len()))
 }
 
 impl<T> ByIndex<T> {
-    /// The value that was there before.
+    /// Inserts a value, and returns the one that it replaced.
     pub(super) fn insert(&mut self, index: u64, value: T) -> Option<T> {
         if let Some((first, row)) = self.rows.range_mut(..=index).next_back() {
             let at = usize::try_from(index - first).unwrap_or(usize::MAX);
@@ -71,7 +73,7 @@ impl<T> ByIndex<T> {
         Some((first + row.len() as u64 - 1, row.back()?))
     }
 
-    /// Those of `from..to`, in order.
+    /// Iterates over the values in `from..to`, in order.
     pub(super) fn range(&self, from: u64, to: u64) -> impl DoubleEndedIterator<Item = (u64, &T)> {
         let before = self.rows.range(..=from).next_back();
         let begin = before.map_or(from, |(first, _)| *first);
@@ -88,7 +90,7 @@ impl<T> ByIndex<T> {
         self.range(0, u64::MAX)
     }
 
-    /// Removes those from `from` on.
+    /// Removes the values at `from` and above, passing each to `gone`.
     pub(super) fn cut(&mut self, from: u64, mut gone: impl FnMut(T)) {
         if let Some((first, row)) = self.rows.range_mut(..from).next_back() {
             let kept = within(from - first, row);
@@ -100,7 +102,7 @@ impl<T> ByIndex<T> {
         }
     }
 
-    /// Removes those up to `upto`, and that one.
+    /// Removes the values up to and including `upto`, passing each to `gone`.
     pub(super) fn purge(&mut self, upto: u64, mut gone: impl FnMut(T)) {
         while let Some(entry) = self.rows.first_entry() {
             let first = *entry.key();
@@ -119,7 +121,7 @@ impl<T> ByIndex<T> {
         }
     }
 
-    /// Bytes of memory that the map takes, without what its values point to.
+    /// Returns the memory used by the map, excluding anything that its values point to.
     pub(super) fn memory(&self) -> usize {
         self.room * size_of::<T>() + self.rows.len() * HEAD
     }

@@ -1,5 +1,6 @@
-//! The newest entries of all replicas, in memory: what the state machine and followers that keep up
-//! ask for. Bounded by the bytes it really takes; the entries that came first go first.
+//! An in-memory cache of the newest entries of all replicas, which serves the state machines and
+//! up-to-date followers. It is bounded by its actual memory use, and evicts the oldest entries
+//! first.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +9,18 @@ use bytes::Bytes;
 use super::by_index::ByIndex;
 use super::record::Parsed;
 
-/// What an allocator adds to a payload, and what `Bytes` needs to share it.
+/// The overhead of a payload in the allocator and in the shared state of `Bytes`.
 const SHARED: usize = 64;
-/// What a parsed command costs beside a payload of its own.
+/// The overhead of a parsed command, in addition to its own copy of the payload.
 const PARSED: usize = 512;
 
-/// An entry in memory.
+/// A cached entry.
 pub(super) struct Cached {
-    /// Which staging it came with.
+    /// The sequence number that the entry was staged with.
     serial: u64,
     pub(super) form: u8,
     pub(super) payload: Bytes,
-    /// Until it is applied.
+    /// The parsed command, which is kept until it is applied.
     parsed: Option<Parsed>,
 }
 
@@ -33,17 +34,17 @@ impl Cached {
     }
 }
 
-/// One replica's.
+/// The cached entries of one replica.
 #[derive(Default)]
 struct Recent {
     entries: ByIndex<Cached>,
-    /// The serial by which `Cache::oldest` knows it.
+    /// This replica's key in `Cache::oldest`.
     known: Option<u64>,
 }
 
 pub(super) struct Cache {
     replicas: BTreeMap<u64, Recent>,
-    /// Replicas by the serial of the first entry that each has here.
+    /// The replicas, keyed by the serial of their oldest cached entry.
     oldest: BTreeMap<u64, u64>,
     bytes: usize,
     limit: usize,
@@ -59,7 +60,7 @@ impl Cache {
         }
     }
 
-    /// Takes an entry that was staged as `serial`, which is above all before.
+    /// Inserts an entry that was staged as `serial`, which must exceed all earlier serials.
     pub(super) fn insert(
         &mut self,
         replica: u64,
@@ -82,7 +83,7 @@ impl Cache {
         });
     }
 
-    /// Changes what is here of a replica, and keeps the count and the order.
+    /// Runs `act` on a replica's entries, and updates the byte count and the eviction order.
     fn change(&mut self, replica: u64, act: impl FnOnce(&mut ByIndex<Cached>, &mut usize)) {
         let Some(recent) = self.replicas.get_mut(&replica) else {
             return;
@@ -107,7 +108,7 @@ impl Cache {
         self.replicas.get(&replica)?.entries.get(index)
     }
 
-    /// The command of an entry, parsed: for who applies it. It is let go, since nobody else needs it.
+    /// Takes an entry's parsed command in order to apply it. Nothing needs it afterwards.
     pub(super) fn take_parsed(&mut self, replica: u64, index: u64) -> Option<Parsed> {
         let cached = self.replicas.get_mut(&replica)?.entries.get_mut(index)?;
         let before = cached.size();
@@ -116,22 +117,22 @@ impl Cache {
         parsed
     }
 
-    /// The replica has no entries from `from` on any more.
+    /// Removes a replica's entries at `from` and above.
     pub(super) fn cut(&mut self, replica: u64, from: u64) {
         self.change(replica, |entries, bytes| {
             entries.cut(from, |gone| *bytes -= gone.size());
         });
     }
 
-    /// The replica has no entries up to `upto` any more.
+    /// Removes a replica's entries up to and including `upto`.
     pub(super) fn purge(&mut self, replica: u64, upto: u64) {
         self.change(replica, |entries, bytes| {
             entries.purge(upto, |gone| *bytes -= gone.size());
         });
     }
 
-    /// Lets go of the oldest entries while there are too many bytes, as long as `is_written` says
-    /// that they can be read from the disk.
+    /// Evicts the oldest entries until the cache is within its limit. Stops at the first entry that
+    /// `is_written` reports is not on disk yet.
     pub(super) fn evict(&mut self, is_written: impl Fn(u64, u64) -> bool) {
         while self.bytes > self.limit {
             let Some((_, &replica)) = self.oldest.first_key_value() else {
@@ -146,7 +147,7 @@ impl Cache {
         }
     }
 
-    /// Bytes of memory that the entries take.
+    /// Returns the memory used by the cached entries.
     pub(super) fn memory(&self) -> usize {
         self.bytes
     }

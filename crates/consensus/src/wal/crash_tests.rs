@@ -1,6 +1,6 @@
-//! The power goes at every call that the log makes to its disk, and of what was not synced any part
-//! is left: the log opens unaided, and says what it said after some record that was written between
-//! the last ack and the end.
+//! Cuts the power at every disk call of the log, keeping any subset of the unsynced changes. The
+//! log must open without help, and end at a record between the last acknowledged one and the last
+//! written one.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::create_dir;
 use super::testing::scripted::{ScriptedRun, goes_on};
 use crate::testing::{endings, setting};
 
-/// Most endings that are tried of one cut.
+/// The maximum number of outcomes tried for each power cut.
 const MOST: usize = 16;
 
 #[test]
@@ -53,7 +53,7 @@ fn the_power_may_go_again_while_the_log_recovers() {
             for second in 0..=again.calls() {
                 let disk = again.cut(second).disk(&mut chance);
                 let wanted = match second == again.calls() {
-                    // What an open log says is durable.
+                    // Once the log has opened, everything in it is durable.
                     true => first..=first,
                     false => wanted.clone(),
                 };

@@ -1,4 +1,4 @@
-//! Every call fails once, for all of them in turn; and every bit of the last records is another.
+//! Fails each disk call in turn, and flips each bit of the last records.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ const OPERATIONS: [Operation; 6] = [
     Operation::Remove,
 ];
 
-/// Most endings that are tried of one failure.
+/// The maximum number of outcomes tried for each failure.
 const MOST: usize = 8;
 
 #[test]
@@ -37,7 +37,8 @@ fn after_the_nth_failure_nothing_is_acked_and_a_restart_is_consistent() {
     }
 }
 
-/// Tells one story again and again, until there is no n-th call any more. How often one failed.
+/// Repeats one workload, failing the nth call for each n that it reaches. Returns the number of
+/// failures.
 fn every_nth(operation: Operation, kind: io::ErrorKind, seed: u64) -> u64 {
     let rng = SeededRng::new(seed);
     for nth in 1.. {
@@ -60,7 +61,7 @@ fn every_nth(operation: Operation, kind: io::ErrorKind, seed: u64) -> u64 {
     0
 }
 
-/// The last segment that has a record, its bytes, and where its records begin.
+/// Returns the last segment that has records, with its bytes and the offset of each record.
 fn last_records(disk: &MemDisk) -> (PathBuf, Vec<u8>, Vec<(usize, RecordKind)>) {
     let paths = disk.list(Path::new(DIR)).unwrap();
     let found = paths.into_iter().rev().map(|path| {
@@ -109,12 +110,13 @@ fn a_cut_or_a_flipped_bit_in_the_last_records_is_torn_or_refused() {
                 let when = format!("seed {seed}, byte {at} of {end}");
                 match open(disk.clone()) {
                     Err(OpenError::Corrupt { .. }) if vouched => refused += 1,
-                    // What was synced is gone with the marks behind it, as from a disk that lies: no
-                    // log can tell. It goes on with what is there.
+                    // Synced records vanished together with the marks after them, as on a disk that
+                    // ignores syncs. No log can detect that, so it continues with what remains.
                     Ok(wal) if vouched && cut => goes_on(&disk, wal, &when),
                     Ok(_) if !vouched => {
                         torn += 1;
-                        // Nobody vouches for the last buffer: it is as if it had never been synced.
+                        // No mark covers the last commit, so it is treated as if it had never been
+                        // synced.
                         let wanted = told.before_last()..=all;
                         let (wal, _) = told.find(disk.clone(), &wanted, &when);
                         goes_on(&disk, wal, &when);

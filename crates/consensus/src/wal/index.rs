@@ -1,6 +1,8 @@
-//! What is in the log, in memory: for each replica its entries by index, its vote, how far it is
-//! purged and committed. Records are staged here before they are written, so that readers see them
-//! at once, and get their place when they are durable.
+//! The in-memory index of the log. It holds each replica's entries, vote, and purged and committed
+//! positions.
+//!
+//! Records are staged here before they are written, so that readers see them immediately. Their
+//! disk locations are filled in once they are durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +16,7 @@ use super::segment::{Place, Segment};
 use super::slot::Slot;
 use crate::LogPosition;
 
-/// Beside its entries, what a replica takes of memory.
+/// The memory overhead of a replica, excluding its entries.
 const REPLICA: usize = 512;
 
 /// One replica's log.
@@ -24,28 +26,28 @@ pub(super) struct ReplicaLog {
     pub(super) purged: Option<LogPosition>,
     pub(super) vote: Option<Bytes>,
     pub(super) committed: Option<LogPosition>,
-    /// Where the durable record of each of vote, purge and committed is.
+    /// The locations of the latest durable vote, purge and commit records.
     state: BTreeMap<RecordKind, Place>,
 }
 
 impl ReplicaLog {
-    /// Where its records are that it still needs.
+    /// Returns the locations of all records that the replica still needs.
     fn places(&self) -> impl Iterator<Item = Place> + '_ {
         let entries = self.slots.iter().filter_map(|(_, slot)| slot.place());
         entries.chain(self.state.values().copied())
     }
 }
 
-/// A segment in use, and how many of its bytes are still needed.
+/// An open segment, and the number of its bytes that are still needed.
 pub(super) struct Used {
     pub(super) segment: Segment,
     pub(super) live: u64,
 }
 
-/// The ends of a replica's log and its state.
+/// The bounds of a replica's log, with its commit position and vote.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Extent {
-    /// The last entry dropped.
+    /// The last purged entry.
     pub purged: Option<LogPosition>,
     /// The last entry, or `purged` if there is none.
     pub last: Option<LogPosition>,
@@ -53,18 +55,18 @@ pub struct Extent {
     pub vote: Option<Bytes>,
 }
 
-/// The log in memory.
+/// The in-memory index of all replicas' logs.
 pub(super) struct Index {
     pub(super) replicas: BTreeMap<u64, ReplicaLog>,
     pub(super) segments: BTreeMap<u64, Used>,
-    /// Of the bytes of a segment that are needed, how many are each replica's.
+    /// The live bytes in each segment, by replica.
     holders: BTreeMap<u64, BTreeMap<u64, u64>>,
-    /// Of the entries that the disk does not give back, the last of each replica.
+    /// The last entry of each replica that is known to be corrupt on disk.
     bad: BTreeMap<u64, u64>,
-    /// Replicas that are lost: what they have is kept, and nobody reads it.
+    /// The lost replicas, whose records are kept but never read.
     pub(super) lost: BTreeSet<u64>,
     serial: u64,
-    /// Bytes of memory that all entries' slots take.
+    /// The memory used by the slots of all entries.
     slots: usize,
     pub(super) cache: Cache,
 }
@@ -83,7 +85,8 @@ impl Index {
         }
     }
 
-    /// Shows records to readers before they are written, in the order they will be.
+    /// Makes records visible to readers before they are written. They must be staged in write
+    /// order.
     pub(super) fn stage(&mut self, replica: u64, records: &mut [Record]) {
         for record in records {
             self.serial += 1;
@@ -98,7 +101,7 @@ impl Index {
         self.evict();
     }
 
-    /// Drops the oldest cached payloads that are on disk.
+    /// Evicts the oldest cached payloads that are already on disk.
     fn evict(&mut self) {
         let replicas = &self.replicas;
         self.cache.evict(|replica, index| {
@@ -107,7 +110,7 @@ impl Index {
         });
     }
 
-    /// Changes a replica's log as `record` says; what that makes dead.
+    /// Applies `record` to a replica's log, and returns the disk space that it makes obsolete.
     fn take_effect(&mut self, replica: u64, record: &Record) -> Freed {
         let position = LogPosition {
             term: Term(record.term),
@@ -152,7 +155,8 @@ impl Index {
         freed
     }
 
-    /// Records that are durable now get their places, and what they made dead is let go.
+    /// Stores the locations of records that are now durable, and releases the space that they made
+    /// obsolete.
     pub(super) fn settle(&mut self, written: &[(u64, &Record, Place)]) {
         for (replica, record, place) in written {
             for (segment, bytes) in record.freed.iter() {
@@ -191,7 +195,7 @@ impl Index {
         self.evict();
     }
 
-    /// So many bytes of a segment are not needed any more.
+    /// Records that `replica` no longer needs `bytes` of `segment`.
     fn release(&mut self, replica: u64, segment: u64, bytes: u64) {
         if let Some(used) = self.segments.get_mut(&segment) {
             used.live = used.live.saturating_sub(bytes);
@@ -203,7 +207,7 @@ impl Index {
         }
     }
 
-    /// The log has no room for what lost replicas have.
+    /// Drops the records of lost replicas, for when the log is over budget.
     pub(super) fn drop_lost(&mut self) {
         for replica in std::mem::take(&mut self.lost) {
             let removal = Record::new(RecordKind::Removal, 0, 0);
@@ -214,19 +218,19 @@ impl Index {
         }
     }
 
-    /// A segment is in use from now on.
+    /// Adds a segment to the index.
     pub(super) fn begin(&mut self, segment: Segment) {
         let used = Used { segment, live: 0 };
         self.segments.insert(used.segment.number, used);
     }
 
-    /// A segment that nobody needs is gone.
+    /// Removes a deleted segment from the index.
     pub(super) fn forget(&mut self, segment: u64) {
         self.segments.remove(&segment);
         self.holders.remove(&segment);
     }
 
-    /// Bytes that some replica needs, and bytes of all segments.
+    /// Returns the live bytes and the total size of all segments.
     pub(super) fn bytes(&self) -> (u64, u64) {
         let used = self.segments.values();
         used.fold((0, 0), |(live, all), used| {
@@ -234,7 +238,8 @@ impl Index {
         })
     }
 
-    /// The replica that needs most of the oldest segment, unless that is the only one.
+    /// Returns the replica with the most live bytes in the oldest segment, or `None` if there is
+    /// only one segment.
     pub(super) fn oldest_holder(&self) -> Option<u64> {
         let (oldest, _) = self.segments.first_key_value()?;
         let held = self.holders.get(oldest);
@@ -243,20 +248,20 @@ impl Index {
         (*most.1 > 0).then_some(*most.0)
     }
 
-    /// Bytes of memory that the index takes, and those of recent entries.
+    /// Returns the memory used by the index and by the entry cache.
     pub(super) fn memory(&self) -> (usize, usize) {
         let index = self.slots + self.replicas.len() * REPLICA;
         (index, self.cache.memory())
     }
 
-    /// True if a replica takes at least its part of what the index takes.
+    /// Returns true if the replica uses at least the average share of the index's memory.
     pub(super) fn takes_its_part(&self, replica: u64) -> bool {
         let own = self.replicas.get(&replica).map(|log| log.slots.memory());
         own.is_some_and(|own| own * self.replicas.len() >= self.slots)
     }
 
-    /// The last entry of each term among those of `from..=to`. Terms never fall from one entry to the
-    /// next.
+    /// Returns the last entry of each term in `from..=to`. Terms never decrease, which allows a
+    /// binary search.
     pub(super) fn ends_of_terms(&self, replica: u64, from: u64, to: u64) -> Vec<LogPosition> {
         let Some(log) = self.replicas.get(&replica) else {
             return Vec::new();
@@ -265,7 +270,7 @@ impl Index {
         let mut ends = Vec::new();
         let mut at = from;
         while let Some(of) = term(at).filter(|_| at <= to) {
-            // Entries of this term are `at..above` at least, and `below` is none of them.
+            // Invariant: all of `at..above` has this term, and `below` is past its end.
             let (mut above, mut below) = (at + 1, to.saturating_add(1));
             while above < below {
                 let middle = above + (below - above) / 2;
@@ -281,7 +286,8 @@ impl Index {
         ends
     }
 
-    /// The last entry that can go if of the entries up to `upto` the newest `keep` bytes stay.
+    /// Returns the last entry that can be purged while keeping the newest `keep` bytes of the
+    /// entries up to `upto`.
     pub(super) fn last_before(&self, replica: u64, upto: u64, keep: u64) -> Option<u64> {
         let slots = &self.replicas.get(&replica)?.slots;
         let mut kept = 0;
@@ -295,10 +301,10 @@ impl Index {
         None
     }
 
-    /// Takes a record found at start.
+    /// Adds a record that was read during recovery.
     pub(super) fn replay(&mut self, found: &Found<'_>, place: Place) {
         self.serial += 1;
-        // An entry's is read again from the disk when somebody asks.
+        // Only a vote's payload is kept. An entry's payload is read from disk on demand.
         let payload = match found.kind == RecordKind::Vote {
             true => Bytes::copy_from_slice(found.payload),
             false => Bytes::new(),
@@ -313,21 +319,21 @@ impl Index {
         self.settle(&[(found.replica, &record, place)]);
     }
 
-    /// Notes an entry that the disk does not give back.
+    /// Records that an entry is corrupt on disk.
     pub(super) fn note_bad(&mut self, replica: u64, index: u64) {
         let last = self.bad.entry(replica).or_default();
         *last = index.max(*last);
     }
 
-    /// The last of them that the replica still has.
+    /// Returns the replica's last corrupt entry, unless it has been removed from the log.
     pub(super) fn last_bad(&self, replica: u64) -> Option<u64> {
         let last = *self.bad.get(&replica)?;
         let log = self.replicas.get(&replica)?;
         log.slots.get(last).is_some().then_some(last)
     }
 
-    /// What memory has of a record that cannot be read at its place; an entry that it has not is noted
-    /// as bad.
+    /// Rebuilds the unreadable record at `place` from memory. If it is an entry that is not cached,
+    /// marks it as corrupt and returns `None`.
     pub(super) fn remembered(&mut self, replica: u64, place: Place) -> Option<Record> {
         let log = self.replicas.get(&replica)?;
         if let Some((kind, _)) = log.state.iter().find(|(_, at)| **at == place) {
@@ -338,7 +344,7 @@ impl Index {
                     log.purged.map(drop)
                 }
                 RecordKind::Committed => Some(Record::committed(log.committed)),
-                // These have no place of their own.
+                // These kinds are never stored in `state`.
                 RecordKind::Mark
                 | RecordKind::Entry
                 | RecordKind::Truncation
@@ -358,7 +364,8 @@ impl Index {
         entry
     }
 
-    /// What of `segment` is still needed, as records to write again.
+    /// Returns the replica and location of each live record in `segment`, so that it can be
+    /// rewritten.
     pub(super) fn live_in(&self, segment: u64) -> Vec<(u64, Place)> {
         let held = self.holders.get(&segment);
         let needs = |replica: &u64| held.is_some_and(|held| held.get(replica) > Some(&0));
@@ -367,7 +374,7 @@ impl Index {
         all.filter(|(_, at)| at.segment == segment).collect()
     }
 
-    /// Bytes that each replica needs.
+    /// Returns the live bytes of each replica.
     pub(super) fn live_of_each(&self) -> BTreeMap<u64, u64> {
         let live = |log: &ReplicaLog| log.places().map(|at| u64::from(at.size)).sum();
         let logs = self.replicas.iter();

@@ -1,6 +1,8 @@
-//! The log's writer: it takes what waits, of all replicas, commits it with one sync, and completes
-//! it in order, while the next buffer fills. A thread, or a task where the disk's calls take no time.
-//! Around it the handle that replicas submit to.
+//! The log's writer, and the handle that replicas use to submit records.
+//!
+//! The writer takes the queued jobs of all replicas, commits them with one sync, and completes them
+//! in order while the next batch accumulates. It runs on a thread, or on a task if the disk is
+//! simulated.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,7 +26,7 @@ use super::sync_time::SyncTime;
 use super::value::Wal;
 use crate::{LogPosition, Metrics, OnPoison};
 
-/// Ends the writer with the last handle.
+/// The state that all handles share. Dropping it stops the writer.
 struct Shared {
     queue: Arc<Queue>,
     index: Arc<Mutex<Index>>,
@@ -42,11 +44,12 @@ impl Drop for Shared {
     }
 }
 
-/// The log's handle: a clone is the same log. Its writer ends when the last one is dropped.
+/// A handle to the log. Clones refer to the same log, and its writer stops when the last one is
+/// dropped.
 #[derive(Clone)]
 pub struct Log(Arc<Shared>);
 
-/// What the handle of a log takes from its node.
+/// The dependencies and limits that a node passes to its log.
 pub(crate) struct LogParts {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
@@ -89,7 +92,8 @@ impl Log {
             let run = move || {
                 let _watch = watch;
                 while writer.step(writer.queue.take(writer.wal.is_quiet())) {}
-                // With it ends what makes its segments: who opens the log again meets neither.
+                // This also joins the thread that creates segments, so neither is running when the
+                // log is reopened.
                 drop(writer);
                 end.send_replace(true);
             };
@@ -108,9 +112,10 @@ impl Log {
         })))
     }
 
-    /// Shows the job's records to readers and queues them. Waits while too many bytes are queued.
-    /// Of one replica one call at a time. An error: the log takes nothing any more, or the job is
-    /// too large.
+    /// Makes the job's records visible to readers and queues them, waiting while the queue is full.
+    ///
+    /// Calls for the same replica must not overlap. Fails if the log is closed or poisoned, or if a
+    /// record is too large.
     pub(crate) async fn submit(&self, mut job: Job) -> io::Result<()> {
         let mut sizes = job.records.iter().map(|record| record.payload.len());
         if sizes.any(|size| size > self.0.largest_payload) {
@@ -126,7 +131,7 @@ impl Log {
         self.0.queue.push(job)
     }
 
-    /// Like `submit`, and waits until the job is durable.
+    /// Like `submit`, but waits until the job is durable.
     pub(crate) async fn submit_and_wait(&self, mut job: Job) -> io::Result<()> {
         let (tx, rx) = tokio::sync::oneshot::channel();
         job.done = Some(Box::new(move |result| drop(tx.send(result))));
@@ -135,9 +140,10 @@ impl Log {
         done.unwrap_or_else(|_| Err(io::Error::other("the log is closed")))
     }
 
-    /// Waits until all that a replica has submitted is durable: what is applied may still be on its
-    /// way to the disk. A snapshot comes after that, or a start could find it beside a log that
-    /// contradicts it.
+    /// Waits until everything that a replica has submitted is durable.
+    ///
+    /// An applied entry may not be on this disk yet. Call this before writing a snapshot, or a
+    /// restart could find a log that conflicts with the snapshot.
     pub(crate) async fn settled(&self, replica: u64) -> io::Result<()> {
         self.submit_and_wait(Job::new(replica, Vec::new())).await
     }
@@ -146,16 +152,18 @@ impl Log {
         self.0.index.lock().extent(replica)
     }
 
-    /// What there is of each replica that has a record.
+    /// Returns the extent of each replica that has records and is not lost.
     pub(crate) fn extents(&self) -> BTreeMap<u64, Extent> {
         let index = self.0.index.lock();
         let ids = index.replicas.keys().filter(|id| !index.lost.contains(id));
         ids.map(|id| (*id, index.extent(*id))).collect()
     }
 
-    /// Entries of `from..to`, at least one if there is one, else at most `limit` bytes of payload. Where
-    /// there is a limit, they also end before one that cannot be read. The disk is read beside everything
-    /// else.
+    /// Reads the entries in `from..to`, up to `limit` bytes of payload but at least one entry if
+    /// there is any.
+    ///
+    /// If there is a limit, the result also stops before an unreadable entry. Disk reads run off
+    /// the async runtime.
     pub(crate) async fn read(
         &self,
         replica: u64,
@@ -179,7 +187,7 @@ impl Log {
             .unwrap_or_else(|error| Err(io::Error::other(error)))
     }
 
-    /// The same. Blocks.
+    /// A blocking version of `read`, which fails on any unreadable entry.
     pub(crate) fn read_here(
         &self,
         replica: u64,
@@ -190,73 +198,77 @@ impl Log {
         read::read(&self.0.index, replica, from, to, limit, For::Looking)
     }
 
-    /// Notes an entry that the disk does not give back, and that is applied: it has to go.
+    /// Records that an applied entry is corrupt on disk, so a snapshot must replace it.
     pub(crate) fn note_bad(&self, replica: u64, index: u64) {
         self.0.index.lock().note_bad(replica, index);
     }
 
-    /// The last such entry that the log still has of a replica.
+    /// Returns the replica's last corrupt entry that is still in the log.
     pub(crate) fn last_bad(&self, replica: u64) -> Option<u64> {
         self.0.index.lock().last_bad(replica)
     }
 
-    /// Waits, by the node's clock.
+    /// Sleeps on the node's clock.
     pub(crate) async fn pause(&self, time: Duration) {
         self.0.room.clock.sleep(time).await;
     }
 
-    /// Bytes of the largest payload of a record: more ends the replica that writes it.
+    /// Returns the maximum size of a record's payload. A replica that writes a larger one stops.
     pub(crate) fn largest_payload(&self) -> usize {
         self.0.largest_payload
     }
 
-    /// Bytes of the log that some replica still needs, and the bytes its segments take.
+    /// Returns the live bytes and the total size of the log's segments.
     #[must_use]
     pub fn bytes(&self) -> (u64, u64) {
         self.0.index.lock().bytes()
     }
 
-    /// The replica that holds most of the oldest segment, if the log has more than one.
+    /// Returns the replica with the most live bytes in the oldest segment, or `None` if there is
+    /// only one segment.
     pub(crate) fn oldest_holder(&self) -> Option<u64> {
         self.0.index.lock().oldest_holder()
     }
 
-    /// The last entry of each term among those of `from..=to`.
+    /// Returns the last entry of each term in `from..=to`.
     pub(crate) fn ends_of_terms(&self, replica: u64, from: u64, to: u64) -> Vec<LogPosition> {
         self.0.index.lock().ends_of_terms(replica, from, to)
     }
 
-    /// The term of an entry, if the log has it.
+    /// Returns the term of an entry, if it is in the log.
     pub(crate) fn term(&self, replica: u64, index: u64) -> Option<u64> {
         let known = self.0.index.lock();
         let slot = known.replicas.get(&replica)?.slots.get(index)?;
         Some(slot.term)
     }
 
-    /// Bytes of memory that the log's index takes.
+    /// Returns the memory used by the log's index.
     pub(crate) fn index_bytes(&self) -> usize {
         self.0.index.lock().memory().0
     }
 
-    /// True if a replica takes at least its part of that.
+    /// Returns true if the replica uses at least the average share of the index's memory.
     pub(crate) fn crowds(&self, replica: u64) -> bool {
         self.0.index.lock().takes_its_part(replica)
     }
 
-    /// The last entry of a replica that can go if of those up to `upto` the newest `keep` bytes
-    /// stay.
+    /// Returns the replica's last entry that can be purged while keeping the newest `keep` bytes of
+    /// the entries up to `upto`.
     pub(crate) fn last_before(&self, replica: u64, upto: u64, keep: u64) -> Option<u64> {
         self.0.index.lock().last_before(replica, upto, keep)
     }
 
-    /// False if free space is below the reserve, or the directory is gone. Cheap: sampled at most
-    /// once a second. A volume that does not tell has room.
+    /// Returns false if the free space is below the reserve or the directory is gone.
+    ///
+    /// This is cheap, because the disk is sampled at most once a second. A volume that does not
+    /// report its free space counts as having room.
     #[must_use]
     pub fn has_room(&self) -> bool {
         self.0.room.is_enough()
     }
 
-    /// Whether it takes messages, as cheap as [`Log::has_room`].
+    /// Returns whether the log accepts messages, and if not, why. This is as cheap as
+    /// [`Log::has_room`].
     #[must_use]
     pub fn store(&self) -> StoreState {
         match self.is_poisoned() {
@@ -265,39 +277,42 @@ impl Log {
         }
     }
 
-    /// How long its disk has been at what it does now: a disk that hangs says nothing.
+    /// Returns how long the current disk operation has been running. This reveals a hung disk,
+    /// which never returns an error.
     #[must_use]
     pub fn waits_for(&self) -> Duration {
         self.0.sync_time.works_for().max(self.0.room.looks_for())
     }
 
-    /// How long its disk takes to make something durable, if it was asked to lately.
+    /// Returns the average sync latency, or `None` if there was no recent sync.
     #[must_use]
     pub fn sync_time(&self) -> Option<Duration> {
         self.0.sync_time.lately()
     }
 
-    /// True if a follower may take so many bytes of entries: also out of the reserve, for a while.
+    /// Returns true if a follower may append `bytes` of entries. On a full disk, a limited amount
+    /// may come from the reserve.
     pub(crate) fn takes(&self, bytes: usize) -> bool {
         self.0.room.takes(bytes as u64)
     }
 
-    /// True once a write or sync failed: nothing is accepted any more.
+    /// Returns true once a write or sync has failed, after which the log accepts nothing.
     #[must_use]
     pub fn is_poisoned(&self) -> bool {
         self.0.queue.is_poisoned()
     }
 
-    /// Writes what waits, marks it durable and ends the writer.
+    /// Writes the queued jobs, appends a final durability mark, and stops the writer.
     pub(crate) async fn close(&self) {
         self.0.queue.close();
         let mut ended = self.0.ended.clone();
-        // An error means that the writer is gone, which is what is waited for.
+        // An error means that the writer has already exited.
         drop(ended.wait_for(|ended| *ended).await);
     }
 }
 
-/// Writes on a task what a thread would write, each time after what the disk is said to take.
+/// Runs the writer on a task instead of a thread, sleeping for the disk's simulated latency before
+/// each step.
 #[expect(clippy::disallowed_methods, reason = "in the place of a thread")]
 fn start_task(mut writer: Writer, disk: Arc<dyn Disk>, end: watch::Sender<bool>) {
     let watch = Watch::over(&writer);
@@ -318,7 +333,7 @@ fn start_task(mut writer: Writer, disk: Arc<dyn Disk>, end: watch::Sender<bool>)
     });
 }
 
-/// Poisons the log if its writer panics: else jobs would be taken, and never done.
+/// Poisons the log if its writer panics. Otherwise jobs would be accepted but never completed.
 struct Watch {
     queue: Arc<Queue>,
     on_poison: OnPoison,
@@ -352,7 +367,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// Makes the jobs durable and completes them. False: there is nothing more to do.
+    /// Makes the jobs durable and completes them. Returns false if the writer should stop.
     fn step(&mut self, work: Work) -> bool {
         let Self {
             wal,
@@ -401,7 +416,7 @@ impl Writer {
     }
 }
 
-/// Fails all that waits and will ever come.
+/// Fails `jobs`, all queued jobs, and all future ones.
 fn poison(queue: &Queue, error: &io::Error, jobs: Vec<Job>) {
     match PowerLost::is_why(error) {
         true => tracing::debug!("the log stops as if power was lost"),

@@ -1,5 +1,7 @@
-//! Single flipped bits: the checksum of a record says which bit it was, and it is flipped back. Other damage
-//! to a record of `n` bytes looks like that with a chance of `8n` in 2³², which bounds their size.
+//! Corrects single flipped bits, using a record's checksum to locate the bit.
+//!
+//! Other damage to a record of `n` bytes is mistaken for a single flip with probability `8n` in
+//! 2³², so only small records are corrected.
 
 use std::io;
 use std::path::Path;
@@ -10,10 +12,11 @@ use super::record::{self, HEAD};
 use super::segment::{self, BODY, u32_at};
 use super::stretch::Stretch;
 
-/// The largest record that is put right.
+/// The size of the largest record that is corrected.
 const LARGEST: usize = 64 << 10;
 
-/// Flips back what it can of bad stretches, durably. How many bits that were. Blocks.
+/// Durably corrects the single flipped bits in the corrupt ranges, and returns their number. This
+/// blocks.
 pub(crate) fn mend(disk: &dyn Disk, dir: &Path, bad: &[Stretch]) -> io::Result<u64> {
     let mut mended = 0;
     for stretch in bad.iter().filter(|stretch| stretch.from >= BODY) {
@@ -38,7 +41,7 @@ pub(crate) fn mend(disk: &dyn Disk, dir: &Path, bad: &[Stretch]) -> io::Result<u
     Ok(mended)
 }
 
-/// The record that `bytes` were before one bit of them flipped; they are a whole one.
+/// Returns the corrected record if `bytes` is one whole record with a single flipped bit.
 pub(super) fn unflip(bytes: &[u8], salt: u32) -> Option<Vec<u8>> {
     let (at, byte) = flip(bytes, salt)?;
     let mut right = bytes.to_vec();
@@ -46,13 +49,15 @@ pub(super) fn unflip(bytes: &[u8], salt: u32) -> Option<Vec<u8>> {
     Some(right)
 }
 
-/// One byte for each record in `bytes`, and what it was.
+/// Returns the offset and correct value of one byte in each record of `bytes`, or `None` if any
+/// record cannot be corrected.
 fn flips(bytes: &[u8], salt: u32) -> Option<Vec<(usize, u8)>> {
     let mut found = Vec::new();
     let mut at = 0;
     while at < bytes.len() {
         let rest = &bytes[at..];
-        // It ends where its length says, or, if that is what is bad, with the stretch.
+        // The record ends where its length field says or, if that field is damaged, at the end of
+        // the range.
         let told = usize::try_from(u32_at(rest, 4)?).ok()?.checked_add(HEAD)?;
         let sizes = [told, rest.len()].into_iter();
         let (size, (flip, byte)) = sizes
@@ -64,7 +69,7 @@ fn flips(bytes: &[u8], salt: u32) -> Option<Vec<(usize, u8)>> {
     Some(found)
 }
 
-/// Which byte of a record has a flipped bit, and what it was.
+/// Returns the offset and correct value of the record's byte that has a flipped bit.
 fn flip(bytes: &[u8], salt: u32) -> Option<(usize, u8)> {
     let length = u32::try_from(bytes.len().checked_sub(HEAD)?).ok()?;
     if bytes.len() > LARGEST {
@@ -86,15 +91,15 @@ fn flip(bytes: &[u8], salt: u32) -> Option<(usize, u8)> {
     found.map(|_| (at, right[at]))
 }
 
-/// Byte and bit of a word in which one bit is set.
+/// If exactly one bit of `word` is set, returns its byte offset and mask.
 fn one_bit(word: u32) -> Option<(usize, u8)> {
     let at = word.trailing_zeros();
     let mask = 1_u8 << (at % 8);
     (word.count_ones() == 1).then_some((usize::try_from(at / 8).ok()?, mask))
 }
 
-/// The bit behind the checksum that changes it by `wrong`. A checksum is linear: what a bit does to it depends
-/// on how many bytes follow, and on nothing else.
+/// Finds the bit after the checksum field whose flip changes the checksum by `wrong`. A CRC is
+/// linear, so the effect of a bit depends only on its distance from the end.
 fn by_effect(size: usize, wrong: u32) -> Option<(usize, u8)> {
     let next = |state: u32, byte: u8| !crc32c::crc32c_append(!state, &[byte]);
     let mut effects = [0, 1, 2, 3, 4, 5, 6, 7].map(|bit| (1 << bit, next(0, 1 << bit)));

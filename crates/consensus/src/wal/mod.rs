@@ -1,5 +1,5 @@
-//! The node's write-ahead log: segments, group commit, recovery, purge. Knows replicas and indexes,
-//! not what entries mean.
+//! The node's write-ahead log: segments, group commit, recovery and purging. It tracks replicas and
+//! indexes, but does not interpret entries.
 
 pub(crate) mod aside;
 mod by_index;
@@ -36,12 +36,12 @@ pub use survey::{SegmentFacts, Survey, survey};
 pub(crate) use value::create_dir;
 pub use value::{Wal, WalOptions};
 
-/// Free space the log keeps for votes, metadata and its own next segment.
+/// The free space that is reserved for votes, metadata and the log's next segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reserve {
-    /// At least this many bytes.
+    /// The minimum in bytes.
     pub bytes: u64,
-    /// At least this share of the volume, in percent.
+    /// The minimum as a percentage of the volume.
     pub percent: u64,
 }
 
@@ -54,18 +54,18 @@ impl Default for Reserve {
     }
 }
 
-/// Why a log does not open. Nothing is deleted or changed in any of these cases.
+/// The reason why a log cannot be opened. Nothing is deleted or changed in any of these cases.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Bytes that were durable are not what was written: rebuild the replicas of this node.
+    /// Data that was durable is corrupt. The affected replicas on this node must be rebuilt.
     #[error("log segment {path} is corrupt at byte {offset}: {what}")]
     Corrupt {
         path: PathBuf,
         offset: u64,
         what: String,
     },
-    /// The same, and the replicas to rebuild cannot be told apart, or the metadata group's is one of
-    /// them. Replace the node.
+    /// The log is corrupt, and the affected replicas cannot be identified or include the metadata
+    /// replica. The node must be replaced.
     #[error(
         "log segment {path} is corrupt at byte {offset} ({what}), and {why}. Nothing was changed. `fanfare \
          doctor` with the data directory shows everything that is wrong; replace the node (`fanfare cluster \
@@ -77,14 +77,14 @@ pub enum OpenError {
         what: String,
         why: String,
     },
-    /// Written by a later version.
+    /// A later version wrote the log.
     #[error("{path} has format {found}, and this version reads formats up to {known}")]
     Newer {
         path: PathBuf,
         found: u32,
         known: u32,
     },
-    /// The log is not where the node's marker says that there is one.
+    /// The node's marker shows that a log existed, but it is missing.
     #[error(transparent)]
     Misplaced(#[from] crate::Misplaced),
     #[error("the disk failed at {path}")]
@@ -92,7 +92,7 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// Says where the disk failed.
+    /// Returns a function that adds `path` to an I/O error.
     pub(crate) fn at(path: &Path) -> impl FnOnce(io::Error) -> Self + Copy {
         move |source| Self::Disk {
             path: path.to_path_buf(),
@@ -102,7 +102,7 @@ impl OpenError {
 }
 
 impl Reserve {
-    /// Bytes to be kept free on a volume of `total` bytes.
+    /// Returns the number of bytes to keep free on a volume of `total` bytes.
     #[must_use]
     pub fn of(self, total: u64) -> u64 {
         self.bytes.max(total / 100 * self.percent)

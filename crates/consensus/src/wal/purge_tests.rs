@@ -1,4 +1,4 @@
-//! What holds the log's segments, and what a purge can let go.
+//! Tests what keeps log segments alive, and what a purge frees.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ fn entry(index: u64, size: usize) -> Record {
     Record::entry(1, index, 1, Bytes::from(vec![7; size]))
 }
 
-/// Replica 1 writes on and purges, replica 9 has written `size` bytes once.
+/// Has replica 9 write `size` bytes once, while replica 1 keeps writing and purging.
 fn with_an_idle_one(wal: &mut Wal, size: usize, segments: u64) {
     commit(wal, 9, entry(0, size));
     for index in 0..segments * 8 {

@@ -1,5 +1,7 @@
-//! What waits to be written to the log. The writer is woken only if it sleeps, and for a job that is
-//! in no hurry only if it would sleep for good: each wake-up is a switch of threads.
+//! The queue of jobs for the log's writer.
+//!
+//! Each wakeup costs a context switch, so the writer is only woken if it is asleep. A non-urgent
+//! job only wakes it from a sleep that has no timeout.
 
 use std::collections::VecDeque;
 use std::io;
@@ -10,26 +12,27 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use super::record::Record;
 
-/// A log without work for this long marks what it has as durable.
+/// After this long without urgent work, the writer appends a durability mark.
 const QUIET_AFTER: Duration = Duration::from_millis(50);
-/// Bytes that are committed together.
+/// The maximum number of bytes in one group commit, unless a single job is larger.
 const BUFFER: usize = 4 << 20;
 
-/// Called once, when a job is durable or never will be.
+/// A callback that runs once, when a job is durable or has failed.
 pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// Records of one replica that are written together.
 pub struct Job {
     pub replica: u64,
     pub records: Vec<Record>,
-    /// False: it may wait for a job that is in a hurry, or for quiet.
+    /// Whether the job is urgent. If not, it may wait for the next urgent job or until the log is
+    /// idle.
     pub hurry: bool,
     pub done: Option<Done>,
     pub(super) permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Job {
-    /// Records to be made durable at once.
+    /// Creates an urgent job.
     #[must_use]
     pub fn new(replica: u64, records: Vec<Record>) -> Self {
         Self {
@@ -52,7 +55,8 @@ impl Job {
     }
 }
 
-/// Whoever waits for a job hears of it, whatever became of the log's thread.
+/// Fails a job that is dropped before completion, so that its caller never waits forever on a dead
+/// writer.
 impl Drop for Job {
     fn drop(&mut self) {
         if let Some(done) = self.done.take() {
@@ -64,21 +68,21 @@ impl Drop for Job {
 /// Work for the writer.
 pub(super) enum Work {
     Jobs(Vec<Job>),
-    /// Nothing in a hurry came for a while; what waits without hurry.
+    /// No urgent job arrived for a while. This holds the non-urgent ones.
     Quiet(Vec<Job>),
-    /// The handles are gone.
+    /// The log is closing. This holds the remaining jobs.
     End(Vec<Job>),
 }
 
-/// What wakes the writer.
+/// Whether the writer is asleep, and which jobs must wake it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Asleep {
-    /// It is at work, and looks again before it sleeps.
+    /// The writer is busy, and checks the queue again before it sleeps.
     #[default]
     No,
-    /// It has marked all as durable: any job must be written some time.
+    /// The writer is sleeping without a timeout, so any job must wake it.
     UntilAny,
-    /// It will look by itself soon.
+    /// The writer is sleeping with a short timeout, so only an urgent job must wake it.
     UntilHurry,
 }
 
@@ -88,15 +92,15 @@ struct Waiting {
     hurried: usize,
     closed: bool,
     asleep: Asleep,
-    /// Set by the first failure; the kind and text it had.
+    /// The kind and message of the first failure.
     poison: Option<(io::ErrorKind, String)>,
 }
 
-/// What waits for the writer: a thread, or a task.
+/// The jobs that wait for the writer, which is a thread or a task.
 pub(super) struct Queue {
     waiting: Mutex<Waiting>,
     wake: Condvar,
-    /// Instead, if the writer is a task.
+    /// Used instead of `wake` if the writer is a task.
     wake_task: Option<Notify>,
 }
 
@@ -109,7 +113,8 @@ impl Queue {
         }
     }
 
-    /// An error if the log takes nothing any more; the job is completed with it, too.
+    /// Queues a job. If the log is closed or poisoned, returns an error and also completes the job
+    /// with it.
     pub(super) fn push(&self, job: Job) -> io::Result<()> {
         let mut waiting = self.waiting.lock();
         let error = || match &waiting.poison {
@@ -123,7 +128,7 @@ impl Queue {
             return Err(returned);
         }
         let wakes = waiting.push(job);
-        // Whoever is woken wants the lock first of all.
+        // Unlock before notifying, because the writer needs the lock as soon as it wakes.
         drop(waiting);
         match &self.wake_task {
             Some(task) => task.notify_one(),
@@ -154,7 +159,7 @@ impl Queue {
         }
     }
 
-    /// The same for a task, whose clock is its runtime's.
+    /// Like `take`, for a writer that is a task and uses the runtime's clock.
     pub(super) async fn take_in_task(&self, quiet: bool) -> Work {
         let woken = async || match &self.wake_task {
             Some(task) => task.notified().await,
@@ -179,7 +184,7 @@ impl Queue {
         }
     }
 
-    /// Ends the writer once nothing waits.
+    /// Stops the writer once the queue is empty.
     pub(super) fn close(&self) {
         self.waiting.lock().closed = true;
         match &self.wake_task {
@@ -192,7 +197,7 @@ impl Queue {
         self.waiting.lock().poison.is_some()
     }
 
-    /// Takes nothing from now on; what waited.
+    /// Rejects all future jobs, and returns the queued ones.
     pub(super) fn poison(&self, why: &io::Error) -> Vec<Job> {
         let mut waiting = self.waiting.lock();
         waiting.poison = Some((why.kind(), why.to_string()));
@@ -202,7 +207,7 @@ impl Queue {
 }
 
 impl Waiting {
-    /// True if the writer is to be woken.
+    /// Adds a job, and returns true if the writer must be woken.
     fn push(&mut self, job: Job) -> bool {
         let wakes = match self.asleep {
             Asleep::No => false,
@@ -217,7 +222,7 @@ impl Waiting {
         wakes
     }
 
-    /// What is to be done at once.
+    /// Takes the work that must be done now, if there is any.
     fn next(&mut self) -> Option<Work> {
         if self.hurried == 0 {
             return self

@@ -1,4 +1,4 @@
-//! Reading entries: what is in memory at once, the rest from the disk, outside of the log's lock.
+//! Reads log entries from the cache, or else from disk without holding the index lock.
 
 use std::io;
 
@@ -16,20 +16,21 @@ pub struct Read {
     pub index: u64,
     pub form: u8,
     pub payload: Bytes,
-    /// The command as it was parsed, if it is at hand: for who applies it, once.
+    /// The parsed command, if it is cached. It is returned only once, to the reader that applies
+    /// it.
     pub parsed: Option<Parsed>,
 }
 
-/// What entries are read for.
+/// The purpose of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum For {
-    /// To be applied: with their parsed commands, which the log lets go.
+    /// The entries will be applied, so their parsed commands are moved out of the cache.
     Applying,
-    /// To be sent or looked at: their bytes do.
+    /// The entries will be sent or inspected, so only their bytes are needed.
     Looking,
 }
 
-/// An entry that was found, before the disk is asked.
+/// An entry that is either cached or still has to be read from disk.
 pub(super) enum Found {
     Here(Read),
     OnDisk {
@@ -41,8 +42,8 @@ pub(super) enum Found {
     },
 }
 
-/// Entries of `from..to`, at least one if there is one, else at most `limit` bytes of payload. Blocks
-/// if the disk must be asked.
+/// Reads the entries in `from..to`, up to `limit` bytes of payload but at least one entry if there
+/// is any. This blocks if an entry is not cached.
 pub(super) fn read(
     index: &Mutex<Index>,
     replica: u64,
@@ -54,12 +55,13 @@ pub(super) fn read(
     fetch_all(find(index, replica, from, to, limit, why)?)
 }
 
-/// Gets what is on the disk. Blocks.
+/// Reads the entries that are not cached from disk. This blocks.
 pub(super) fn fetch_all(found: Vec<Found>) -> io::Result<Vec<Read>> {
     found.into_iter().map(Found::fetch).collect()
 }
 
-/// The same as far as it can be read, for who reads on from there: an error if the first cannot.
+/// Like [`fetch_all`], but stops before the first unreadable entry. It only fails if that is the
+/// very first entry.
 pub(super) fn fetch_some(found: Vec<Found>) -> io::Result<Vec<Read>> {
     let mut all = Vec::with_capacity(found.len());
     for found in found {
@@ -72,7 +74,7 @@ pub(super) fn fetch_some(found: Vec<Found>) -> io::Result<Vec<Read>> {
     Ok(all)
 }
 
-/// What [`read`] gives, as far as memory knows it.
+/// Looks up the entries that [`read`] would return, without accessing the disk.
 pub(super) fn find(
     index: &Mutex<Index>,
     replica: u64,
@@ -131,7 +133,7 @@ pub(super) fn find(
 }
 
 impl Found {
-    /// The segment to be read, if the disk must be asked.
+    /// Returns the segment to read, or `None` if the entry is cached.
     pub(super) fn segment(&self) -> Option<u64> {
         match self {
             Self::Here(_) => None,
@@ -178,7 +180,7 @@ pub(super) fn corrupt(segment: &Segment, place: Place) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-/// The bytes at `place`.
+/// Reads the bytes at `place`.
 pub(super) fn fetch(segment: &Segment, place: Place) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; usize::try_from(place.size).unwrap_or(0)];
     segment

@@ -1,5 +1,7 @@
-//! The record: what a log holds, in bytes. A record is a head of fixed size and a payload; its
-//! checksum is salted by the segment, so that no payload can imitate a record.
+//! The format of log records.
+//!
+//! A record is a fixed-size header and a payload. Its checksum is salted for each segment, so that
+//! no payload can imitate a record.
 
 use fanfare_core::injected::bug;
 use std::any::Any;
@@ -10,28 +12,32 @@ use bytes::Bytes;
 use super::segment::{Place, u32_at, u64_at};
 use crate::LogPosition;
 
-/// Bytes of a record's head: checksum, payload length, kind, form, replica, term, index.
+/// The size of a record header: checksum, payload length, kind, form, replica, term and index.
 pub(crate) const HEAD: usize = 4 + 4 + 1 + 1 + 8 + 8 + 8;
 
-/// What a record says.
+/// The kind of a record, which determines the meaning of its fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RecordKind {
-    /// The log was durable up to segment `term`, byte `index`, before this was written.
+    /// A durability mark: before this record was written, the log was durable up to byte `index` of
+    /// segment `term`.
     Mark,
-    /// The entry at (`term`, `index`); `form` says how to read the payload.
+    /// The entry at (`term`, `index`). `form` identifies the kind of payload.
     Entry,
     /// The replica's vote, in the payload.
     Vote,
-    /// Entries from `index` on are cut.
+    /// Removes the entries at `index` and above.
     Truncation,
-    /// Entries up to (`term`, `index`) are dropped.
+    /// Removes the entries up to (`term`, `index`).
     Purge,
-    /// Entries up to (`term`, `index`) are committed; `form` 0 is none.
+    /// The entries up to (`term`, `index`) are committed. If `form` is 0, none are.
     Committed,
-    /// The replica is removed with all it had.
+    /// Removes the replica and all its records.
     Removal,
-    /// Who wrote lately; `form` 0. Else a filling that stands where bytes were bad. In the log it is
-    /// a truncation of replica 0, which there is none of: versions before pass over it.
+    /// If `form` is 0, a list of the replicas that wrote recently. Otherwise, filler that covers a
+    /// corrupt range.
+    ///
+    /// It is stored as a truncation of replica 0, which does not exist, so that older versions
+    /// ignore it.
     Roster,
 }
 
@@ -63,10 +69,10 @@ impl RecordKind {
     }
 }
 
-/// What an entry's payload parses to, kept beside the bytes while they are cached.
+/// An entry's parsed payload, which is cached together with its bytes.
 pub type Parsed = Arc<dyn Any + Send + Sync>;
 
-/// One record on its way to the log.
+/// A record to be written to the log.
 #[derive(Clone)]
 pub struct Record {
     pub kind: RecordKind,
@@ -75,22 +81,22 @@ pub struct Record {
     pub index: u64,
     pub payload: Bytes,
     pub parsed: Option<Parsed>,
-    /// Which staging of the index this record belongs to.
+    /// The sequence number that the index assigned when it staged this record.
     pub(super) serial: u64,
-    /// Of a copy: where the record is that it takes the place of.
+    /// If this record is a rewritten copy, the location of the original.
     pub(super) copies: Option<Place>,
-    /// What this record makes dead once it is durable.
+    /// The space that this record makes obsolete once it is durable.
     pub(super) freed: Freed,
 }
 
-/// Bytes that are not needed any more, by segment.
+/// The number of bytes that are no longer needed, by segment.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Freed(Vec<(u64, u64)>);
 
 impl Freed {
     pub(super) fn add(&mut self, place: Place) {
         let bytes = u64::from(place.size);
-        // Neighbours lie in one segment, nearly always.
+        // Search from the end, because consecutive records are almost always in the same segment.
         let mut known = self.0.iter_mut().rev();
         match known.find(|(segment, _)| *segment == place.segment) {
             Some((_, sum)) => *sum += bytes,
@@ -104,7 +110,7 @@ impl Freed {
 }
 
 impl Record {
-    /// A record without payload.
+    /// Creates a record with no payload.
     #[must_use]
     pub fn new(kind: RecordKind, term: u64, index: u64) -> Self {
         Self {
@@ -120,7 +126,7 @@ impl Record {
         }
     }
 
-    /// An entry.
+    /// Creates an entry record.
     #[must_use]
     pub fn entry(term: u64, index: u64, form: u8, payload: Bytes) -> Self {
         Self {
@@ -130,7 +136,7 @@ impl Record {
         }
     }
 
-    /// A vote.
+    /// Creates a vote record.
     #[must_use]
     pub fn vote(payload: Bytes) -> Self {
         Self {
@@ -139,7 +145,7 @@ impl Record {
         }
     }
 
-    /// How far the log is committed.
+    /// Creates a record of the commit position.
     #[must_use]
     pub fn committed(at: Option<LogPosition>) -> Self {
         let (term, index) = at.map_or((0, 0), |at| (at.term.0, at.index));
@@ -150,7 +156,7 @@ impl Record {
         }
     }
 
-    /// A record of `size` bytes, at least a head, that says nothing.
+    /// Creates a filler record of `size` bytes, which must be at least the header size.
     pub(super) fn filling(size: usize) -> Self {
         Self {
             form: 1,
@@ -159,7 +165,7 @@ impl Record {
         }
     }
 
-    /// Bytes of the record in a segment.
+    /// Returns the encoded size of the record.
     pub(super) fn size(&self) -> usize {
         HEAD + self.payload.len()
     }
@@ -180,7 +186,7 @@ impl Record {
     }
 }
 
-/// A record as found in a segment.
+/// A decoded record that borrows its payload from a segment's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Found<'a> {
     pub(super) kind: RecordKind,
@@ -197,15 +203,15 @@ impl Found<'_> {
     }
 }
 
-/// The record that begins `bytes`; `None` if none does, because the log ends there or because the
-/// bytes are bad: only marks can tell these apart.
+/// Decodes the record at the start of `bytes`. Returns `None` both at the end of the log and for
+/// corrupt bytes, which only durability marks can distinguish.
 pub(super) fn decode(bytes: &[u8], salt: u32) -> Option<Found<'_>> {
     let sum = u32_at(bytes, 0)?;
     let length = usize::try_from(u32_at(bytes, 4)?).ok()?;
     let whole = bytes.get(..HEAD.checked_add(length)?)?;
     let replica = u64_at(whole, 10)?;
     let kind = RecordKind::from_byte(whole[8], replica)?;
-    // Injected: nobody looks at the checksum.
+    // Injected bug: the checksum is ignored.
     if crc32c::crc32c_append(salt, &whole[4..]) != sum && !bug("B9") {
         return None;
     }
@@ -219,9 +225,10 @@ pub(super) fn decode(bytes: &[u8], salt: u32) -> Option<Found<'_>> {
     })
 }
 
-/// Marks anywhere in `bytes`, whatever is around them: where each begins, and what it says.
+/// Finds all durability marks in `bytes`, even among corrupt data. Yields the offset of each, with
+/// the segment and byte that it declares durable.
 pub(super) fn marks(bytes: &[u8], salt: u32) -> impl Iterator<Item = (usize, (u64, u64))> + '_ {
-    // Length 0, kind, form 0, replica 0: what every mark's head has behind its checksum.
+    // After its checksum, every mark has length 0, the mark kind, form 0 and replica 0.
     let mut pattern = [0; 14];
     pattern[4] = RecordKind::Mark.byte();
     let windows = bytes.windows(HEAD).enumerate();

@@ -1,6 +1,8 @@
-//! What a start finds in the segments. Where no record can be read, marks decide: if one says that
-//! the log was durable beyond that place, the bytes are corrupt and nothing is touched; if
-//! none does, the log ends there and what follows is the tail of a buffer that was never synced.
+//! Recovers the log from its segments at startup.
+//!
+//! Where no record can be decoded, the durability marks decide what happened. If one shows that the
+//! log was durable past that point, the log is corrupt and nothing is changed. Otherwise the log
+//! ends there, and the rest is a torn write that was never synced.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,19 +20,19 @@ use super::segment::{self, BODY, Place, Segment};
 
 const CHUNK: usize = 64 << 10;
 
-/// A segment that was read.
+/// The result of scanning a segment.
 struct Scanned {
     segment: Segment,
-    /// Where its records end.
+    /// The offset at which its records end.
     end: u64,
-    /// Beyond `end` not all is zero.
+    /// Whether there are nonzero bytes after `end`.
     dirty: bool,
-    /// Its last buffer.
+    /// The bytes of its last commit.
     buffer: Vec<u8>,
 }
 
-/// Reads all segments of `dir` into `index`. The segment to go on in and the place where, `None`
-/// if there is none yet.
+/// Loads all segments in `dir` into `index`. Returns the segment and offset at which to continue
+/// writing, or `None` if there are no segments.
 pub(super) fn recover(
     disk: &dyn Disk,
     dir: &Path,
@@ -100,7 +102,7 @@ pub(super) fn recover(
     Ok(Some((last.segment, last.end)))
 }
 
-/// Reads one segment's records into `index`, and its marks into `vouched`.
+/// Loads one segment's records into `index`, and its durability marks into `vouched`.
 fn scan(
     segment: Segment,
     index: &mut Index,
@@ -133,7 +135,7 @@ fn scan(
     let rest = &bytes[at..];
     let rest = &rest[..used(rest)];
     let dirty = !rest.is_empty();
-    // A mark may end beyond the last byte that is not zero.
+    // A mark can end in zeros, so search a little past the last nonzero byte.
     let look = (rest.len() + HEAD).min(bytes.len() - at);
     let marks = record::marks(&bytes[at..at + look], segment.salt);
     marks.for_each(|(_, said)| vouch(said));
@@ -145,7 +147,7 @@ fn scan(
     })
 }
 
-/// Length of `bytes` without the zeros at the end, rounded up.
+/// Returns the length of `bytes` without trailing zeros, rounded up by less than one chunk.
 pub(super) fn used(bytes: &[u8]) -> usize {
     let zeros = [0; CHUNK];
     let mut end = bytes.len();
@@ -159,7 +161,7 @@ pub(super) fn used(bytes: &[u8]) -> usize {
     0
 }
 
-/// A found record as one to be kept.
+/// Converts a borrowed record into an owned one.
 pub(super) fn record(found: Found<'_>) -> Record {
     let payload = Bytes::copy_from_slice(found.payload);
     Record {
@@ -169,7 +171,8 @@ pub(super) fn record(found: Found<'_>) -> Record {
     }
 }
 
-/// A log whose entries are not consecutive has lost some. That of a lost replica may.
+/// Fails if a replica's entries are not consecutive, which means that some are missing. Lost
+/// replicas are not checked.
 pub(super) fn check_holes(dir: &Path, index: &Index) -> Result<(), OpenError> {
     let known = |replica: &&u64| !index.lost.contains(replica);
     for (replica, log) in index.replicas.iter().filter(|(replica, _)| known(replica)) {
@@ -190,9 +193,11 @@ pub(super) fn check_holes(dir: &Path, index: &Index) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Wipes what is behind the end and makes the last buffer durable. It is written again, since a
-/// sync that failed before the restart may have left pages that the machine believes are clean: as it
-/// was read and checked, for the disk may give other bytes by now.
+/// Zeroes the bytes after the end of the log, and rewrites and syncs the last commit.
+///
+/// A sync that failed before the restart may have left unwritten pages that the kernel considers
+/// clean. The rewrite uses the bytes that were verified, because reading them again could return
+/// different data.
 fn refresh(last: &Scanned, buffer: &[u8]) -> io::Result<()> {
     let file = &last.segment.file;
     if last.dirty {

@@ -1,5 +1,5 @@
-//! Whether the log may take messages: its directory is there, and the free space on its volume is not
-//! below the reserve; and what is still taken then.
+//! Decides whether the log accepts messages. Its directory must still exist, and its volume must
+//! have more free space than the reserve. Followers may use a small part of the reserve.
 
 use std::io;
 use std::path::PathBuf;
@@ -14,13 +14,13 @@ use tokio::runtime::Handle;
 use super::{Reserve, segment};
 use crate::Metrics;
 
-/// Between two looks at free space.
+/// The interval between free space checks.
 const SAMPLE: Duration = Duration::from_secs(1);
 
 pub(super) struct Room {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
-    /// The directory that the log was opened in, if it could be taken away.
+    /// A handle to the log's directory, unless the disk is private to this process.
     held: Option<HeldDir>,
     pub(super) clock: Arc<dyn Clock>,
     reserve: Reserve,
@@ -30,18 +30,18 @@ pub(super) struct Room {
 
 #[derive(Clone, Copy)]
 struct Known {
-    /// When it was looked at, or since when somebody looks.
+    /// The time at which the last check finished, or the running check started.
     at: Duration,
     looking: bool,
     store: Store,
-    /// The last look failed: what was known before still counts.
+    /// Whether the last check failed, in which case the previous result still applies.
     failing: bool,
-    /// Bytes that followers may still take out of the reserve while there is not enough.
+    /// The number of reserve bytes that followers may still use while the disk is full.
     spare: u64,
 }
 
 impl Room {
-    /// Looks once. Blocks.
+    /// Creates the monitor and runs the first check. This blocks.
     pub(super) fn new(
         disk: Arc<dyn Disk>,
         dir: PathBuf,
@@ -69,12 +69,12 @@ impl Room {
         Ok(room)
     }
 
-    /// False if nothing should be written, as it was a second ago.
+    /// Returns false if the latest check found that nothing should be written.
     pub(super) fn is_enough(self: &Arc<Self>) -> bool {
         self.store() == Store::Takes
     }
 
-    /// How long a look takes that is not over.
+    /// Returns how long the current check has been running.
     pub(super) fn looks_for(&self) -> Duration {
         let known = *self.known.lock();
         match known.looking {
@@ -83,7 +83,8 @@ impl Room {
         }
     }
 
-    /// Whether messages may be taken, as it was a second ago; a volume that does not tell has room.
+    /// Returns the result of the latest check, and starts a new one if that is a second old. A
+    /// volume that does not report its free space counts as having room.
     pub(super) fn store(self: &Arc<Self>) -> Store {
         let now = self.clock.now();
         let before = {
@@ -141,8 +142,8 @@ impl Room {
             .set(u64::from(known.store == Store::Full));
     }
 
-    /// True if the files that the log writes to are no longer found at its path: a start would not have
-    /// them. An error of the disk says nothing about that.
+    /// Returns true if the log's open files are no longer at its path, so that a restart would not
+    /// find them. An error means that this could not be determined.
     fn is_gone(&self) -> io::Result<bool> {
         let Some(held) = &self.held else {
             return Ok(false);
@@ -169,7 +170,7 @@ impl Room {
 
     fn judge(&self, space: Space, before: bool) -> bool {
         let (free, reserve) = (space.free, self.reserve.of(space.total));
-        // A little more is asked for before it has room again, so that it does not flap.
+        // Require a little extra space before leaving the full state, so that it does not flap.
         let wanted = match before {
             true => reserve,
             false => reserve + reserve / 16,
@@ -191,9 +192,11 @@ impl Room {
         enough
     }
 
-    /// True if a follower may take so many bytes of entries. A disk that has filled still takes some
-    /// out of its reserve: the tail that was under way, and the first entry of whoever is elected,
-    /// without which nobody would lead the shard, answer its readers, or refuse for certain.
+    /// Returns true if a follower may append `bytes` of entries.
+    ///
+    /// A full disk still accepts some from its reserve, for the entries already in flight and a new
+    /// leader's first entry. Without that entry, the shard would have no leader to serve reads or
+    /// to reject publishes definitively.
     pub(super) fn takes(self: &Arc<Self>, bytes: u64) -> bool {
         if self.is_enough() {
             return true;
@@ -219,7 +222,7 @@ mod tests {
         percent: 0,
     };
 
-    /// A log's directory with a segment in it.
+    /// Creates a log directory with one segment.
     fn make(dir: &Path) {
         RealDisk.create_dir_all(dir).unwrap();
         let segment = segment::path(dir, 7);
@@ -248,14 +251,14 @@ mod tests {
         RealDisk.rename(&dir, &aside).unwrap();
         assert_eq!(look(), Store::Gone);
         assert!(!room.takes(1), "nothing is left to take it from");
-        // Another log is there, as a backup that was put back would be.
+        // Another log takes its place, as if a backup had been restored.
         make(&dir);
         assert_eq!(look(), Store::Gone);
         RealDisk.remove(&segment::path(&dir, 7)).unwrap();
         RealDisk.remove_dir(&dir).unwrap();
         RealDisk.rename(&aside, &dir).unwrap();
         assert_eq!(look(), Store::Takes);
-        // Its files alone.
+        // Only the files are removed, and the directory stays.
         RealDisk.remove(&segment::path(&dir, 7)).unwrap();
         assert_eq!(look(), Store::Gone);
         assert_eq!(room.metrics.log_full.get(), 0, "it is not full");
@@ -271,7 +274,7 @@ mod tests {
         let disk = Arc::new(RealDisk);
         let room = Room::new(disk, dir, hand.clone(), RESERVE, Arc::default());
         let room = Arc::new(room.unwrap());
-        // A link that leads to itself: nobody can say what is there.
+        // A symlink loop makes the check fail.
         RealDisk.rename(&data, &aside).unwrap();
         std::os::unix::fs::symlink(&data, &data).unwrap();
         hand.pass(SAMPLE);

@@ -1,5 +1,7 @@
-//! The roster: who wrote to the log lately, and how often. It stands in the log every few KiB, so
-//! that when bytes between two of them are bad, it can be told whose records were there.
+//! The roster, a record that lists the replicas that wrote recently and their record counts.
+//!
+//! It is written every few KiB. If the bytes between two rosters are corrupt, comparing the counts
+//! shows which replicas had records there.
 
 use std::collections::BTreeMap;
 
@@ -7,45 +9,46 @@ use bytes::Bytes;
 
 use super::record::{Found, Record, RecordKind};
 
-/// A roster follows at the latest after so many bytes...
+/// The minimum number of record bytes between two periodic rosters.
 const EVERY: u64 = 16 << 10;
-/// ...or so many times its own size.
+/// The interval is also at least this multiple of the roster's own size, which bounds the overhead.
 const SHARE: u64 = 16;
-/// It lists who wrote within so many bytes before it, and since the last one at least.
+/// A roster lists the replicas that wrote within this many bytes before it, and at least all that
+/// wrote since the previous roster.
 const WINDOW: u64 = 1 << 20;
 
-/// A place in the log: segment and byte.
+/// A location in the log: segment number and byte offset.
 pub(super) type Spot = (u64, u64);
 
-/// What is known of one replica's records.
+/// The roster's data for one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Row {
-    /// Records so far.
+    /// The number of records so far.
     pub(super) count: u64,
-    /// Where the last one begins.
+    /// The location of the last record.
     pub(super) last: Spot,
 }
 
-/// The roster as the writer keeps it.
+/// The writer's in-memory roster.
 #[derive(Default)]
 pub(super) struct Roster {
     rows: BTreeMap<u64, Row>,
     since: u64,
     size: u64,
-    /// Where the last one stands; the log's beginning if there is none.
+    /// The location of the previous roster, or the start of the log if there is none.
     before: Spot,
 }
 
 /// A roster read from the log.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct StoredRoster {
-    /// Who is not listed has no record from here on.
+    /// A replica that is not listed has no records between this location and the roster.
     pub(super) horizon: Spot,
     pub(super) rows: BTreeMap<u64, Row>,
 }
 
 impl Roster {
-    /// A record of `replica` was written or found.
+    /// Counts a record of `replica` that was written or recovered.
     pub(super) fn note(&mut self, replica: u64, at: Spot, size: usize) {
         let none = Row { count: 0, last: at };
         let row = self.rows.entry(replica).or_insert(none);
@@ -54,30 +57,31 @@ impl Roster {
         self.since += size as u64;
     }
 
-    /// A roster was found.
+    /// Merges a roster that was read during recovery.
     pub(super) fn learn(&mut self, told: &StoredRoster, at: Spot) {
         self.rows.extend(&told.rows);
         self.since = 0;
         self.before = at;
     }
 
-    /// True if one should follow.
+    /// Returns true if a roster should be written now.
     pub(super) fn is_due(&self) -> bool {
         self.since >= EVERY.max(self.size * SHARE)
     }
 
-    /// True if records were written since the last one.
+    /// Returns true if records were written since the last roster.
     pub(super) fn has_news(&self) -> bool {
         self.since > 0
     }
 
-    /// The record to write at `at`; `segment` is the size of segments.
+    /// Builds the roster record to write at `at`. `segment` is the segment size.
     pub(super) fn record(&self, at: Spot, segment: u64) -> Record {
         let window = match at.1.checked_sub(WINDOW) {
             Some(offset) => (at.0, offset),
             None => (at.0.saturating_sub(1), segment.saturating_sub(WINDOW)),
         };
-        // One record may be longer than the window.
+        // Always reach back to the previous roster, because one record can be longer than the
+        // window.
         let horizon = self.before.min(window);
         let mut payload = Vec::new();
         for (replica, row) in self.rows.iter().filter(|(_, row)| row.last >= horizon) {
@@ -92,7 +96,7 @@ impl Roster {
         }
     }
 
-    /// It was written at `at`.
+    /// Records that a roster of `size` bytes was written at `at`.
     pub(super) fn written(&mut self, size: usize, at: Spot) {
         self.since = 0;
         self.before = at;
@@ -101,7 +105,7 @@ impl Roster {
 }
 
 impl StoredRoster {
-    /// Reads the roster that stands in segment `at`; `None` if it is none (a filling).
+    /// Decodes a roster found in segment `at`. Returns `None` for filler or any other record.
     pub(super) fn read(found: &Found<'_>, at: u64) -> Option<Self> {
         if found.kind != RecordKind::Roster || found.form != 0 {
             return None;
@@ -119,7 +123,7 @@ impl StoredRoster {
     }
 }
 
-/// Seven bits a byte, the lowest first.
+/// Appends `number` as a LEB128 varint.
 fn put(mut number: u64, out: &mut Vec<u8>) {
     while number >= 0x80 {
         out.push(u8::try_from(number & 0x7F).unwrap_or(0) | 0x80);

@@ -1,5 +1,7 @@
-//! Segments: files of a fixed size, full of zeros before the first record. A new one is created,
-//! filled, synced, named and its directory synced before it is used, ahead of need.
+//! Log segments, which are fixed-size files preallocated with zeros.
+//!
+//! A segment is prepared before it is needed: it is created, filled, synced and renamed, and then
+//! its directory is synced.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,16 +13,16 @@ use fanfare_host::{Disk, File, Open, Rng, create_anew, read_file};
 
 use super::OpenError;
 
-/// Where the first record of a segment begins.
+/// The offset of a segment's first record.
 pub(super) const BODY: u64 = 64;
 
 const MAGIC: &[u8; 8] = b"FANFWAL\0";
 const FORMAT: u32 = 1;
 const FILL: usize = 1 << 20;
-/// Bytes of a segment's head.
+/// The size of a segment header.
 const HEAD: usize = 36;
 
-/// Where a record lies.
+/// The location and size of a record on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) segment: u64,
@@ -29,7 +31,7 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// Segments are smaller than 4 GiB.
+    /// Creates a location. Segments are smaller than 4 GiB, so the offset and size fit in 32 bits.
     pub(super) fn new(segment: u64, offset: u64, size: usize) -> Self {
         Self {
             segment,
@@ -52,19 +54,19 @@ pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:010}.wal"))
 }
 
-/// The number in a segment's name.
+/// Parses the segment number from a file name.
 pub(super) fn number(path: &Path) -> Option<u64> {
     let name = path.file_name()?.to_str()?;
     let digits = name.strip_suffix(".wal")?;
     digits.parse().ok().filter(|_| digits.len() == 10)
 }
 
-/// True if `path` is a segment that was being made.
+/// Returns true if `path` is a segment whose creation did not finish.
 pub(super) fn is_unfinished(path: &Path) -> bool {
     path.to_str().is_some_and(|name| name.ends_with(".wal.new"))
 }
 
-/// Makes segment `number`, durable in every respect when it returns.
+/// Creates segment `number`, and makes both its contents and its directory entry durable.
 pub(super) fn prepare(
     disk: &dyn Disk,
     dir: &Path,
@@ -101,18 +103,19 @@ pub(super) fn prepare(
     })
 }
 
-/// A segment's file, read whole whatever is wrong with it.
+/// The full contents of a segment file, which may be damaged.
 pub(super) struct Whole {
     pub(super) salt: u32,
-    /// As many as the head says; zeros where the file is too short.
+    /// The contents, at the length given in the header. A short file is padded with zeros.
     pub(super) bytes: Vec<u8>,
-    /// What is wrong with the file, though its records can be read; the head in `bytes` is right.
+    /// A defect that does not prevent reading the records. The header in `bytes` is already
+    /// corrected.
     pub(super) flaw: Option<String>,
-    /// Where a file that is too short ends: what stood behind is gone.
+    /// The actual length of a truncated file.
     pub(super) cut: Option<u64>,
 }
 
-/// Reads a segment to look at. The inner error says why nothing of it can be read.
+/// Reads a whole segment for inspection. The inner error explains why none of it is readable.
 pub(super) fn read(
     disk: &dyn Disk,
     path: &Path,
@@ -160,7 +163,7 @@ pub(super) fn read(
     }))
 }
 
-/// The head that differs in one byte from `found`.
+/// Finds a valid header that differs from `found` in one byte.
 fn mend(found: [u8; HEAD]) -> Option<(Head, [u8; HEAD])> {
     for at in 0..HEAD {
         for other in 1..=u8::MAX {
@@ -174,7 +177,7 @@ fn mend(found: [u8; HEAD]) -> Option<(Head, [u8; HEAD])> {
     None
 }
 
-/// What a segment's head says.
+/// The fields of a segment header.
 struct Head {
     format: u32,
     salt: u32,
@@ -183,7 +186,7 @@ struct Head {
 }
 
 impl Head {
-    /// `None` if the bytes are no head.
+    /// Parses a header, or returns `None` if it is invalid.
     fn read(head: &[u8; HEAD]) -> Option<Self> {
         if crc32c::crc32c(&head[..32]) != u32_at(head, 32)? || !head.starts_with(MAGIC) {
             return None;
@@ -197,7 +200,7 @@ impl Head {
     }
 }
 
-/// Opens a segment and checks its head.
+/// Opens a segment and verifies its header.
 pub(super) fn open(disk: &dyn Disk, path: &Path, number: u64) -> Result<Segment, OpenError> {
     let failed = OpenError::at(path);
     let corrupt = |what: &str| OpenError::Corrupt {
@@ -234,15 +237,15 @@ pub(super) fn open(disk: &dyn Disk, path: &Path, number: u64) -> Result<Segment,
     })
 }
 
-/// Where new segments come from.
+/// A source of new segments.
 pub(super) trait Supply: Send {
-    /// Segment `number` will be needed.
+    /// Announces that segment `number` will be needed.
     fn ask(&mut self, number: u64);
-    /// Segment `number`, asked for or not.
+    /// Returns segment `number`, whether or not it was announced.
     fn take(&mut self, number: u64) -> io::Result<Segment>;
 }
 
-/// Makes segments.
+/// Creates segments.
 #[derive(Clone)]
 pub(super) struct Maker {
     pub(super) disk: Arc<dyn Disk>,
@@ -258,7 +261,7 @@ impl Maker {
     }
 }
 
-/// Makes a segment when it is taken.
+/// Creates each segment on demand.
 impl Supply for Maker {
     fn ask(&mut self, _number: u64) {}
 
@@ -267,7 +270,7 @@ impl Supply for Maker {
     }
 }
 
-/// Makes the next segment ahead of need, on a thread that ends with this value.
+/// Creates the next segment in advance, on a thread that stops when this value is dropped.
 pub(super) struct Ahead {
     maker: Maker,
     asks: Option<mpsc::SyncSender<u64>>,
@@ -300,7 +303,7 @@ impl Ahead {
     }
 }
 
-/// Waits for the thread: a log that is opened again must not meet a segment in the making.
+/// Joins the thread, so that no segment is still being created when the log is reopened.
 impl Drop for Ahead {
     fn drop(&mut self) {
         self.asks = None;
@@ -332,7 +335,7 @@ impl Supply for Ahead {
         let (made, segment) = self.made.recv().map_err(|_| gone())?;
         debug_assert_eq!(made, number);
         match segment {
-            // What lacked then may be there now.
+            // Space may have been freed since the background attempt.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => self.maker.make(number),
             made => made,
         }

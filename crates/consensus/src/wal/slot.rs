@@ -1,21 +1,21 @@
-//! An entry as the index knows it, in 24 bytes: there are millions of them.
+//! The index's record of one entry. It takes only 24 bytes, because there can be millions.
 
 use super::record::Record;
 use super::segment::Place;
 
-/// Its term, and where it is: on the disk, or in memory until it has been written.
+/// An entry's term and location. Until it is written, the entry is only in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Slot {
     pub(super) term: u64,
-    /// The segment; the serial of its staging while it is not written.
+    /// The segment number or, until the entry is written, its staging serial.
     whence: u64,
     offset: u32,
-    /// 0: not written.
+    /// The record's size, or 0 until it is written.
     size: u32,
 }
 
 impl Slot {
-    /// Not written yet.
+    /// Creates the slot of an entry that is not written yet.
     pub(super) fn staged(term: u64, serial: u64) -> Self {
         Self {
             term,
@@ -34,7 +34,7 @@ impl Slot {
         }
     }
 
-    /// `None`: not written yet.
+    /// Returns the entry's location on disk, or `None` if it is not written yet.
     pub(super) fn place(&self) -> Option<Place> {
         (self.size > 0).then_some(Place {
             segment: self.whence,
@@ -43,8 +43,8 @@ impl Slot {
         })
     }
 
-    /// True if `record`, which is written now, is this entry: as it was staged, or as a copy of what
-    /// is at its place.
+    /// Returns true if `record`, which was just written, is this entry: either the staged original
+    /// or a rewritten copy.
     pub(super) fn waits_for(&self, record: &Record) -> bool {
         match self.place() {
             None => self.whence == record.serial,

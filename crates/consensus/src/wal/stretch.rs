@@ -1,13 +1,13 @@
-//! Bad bytes of the log.
+//! A corrupt byte range in the log.
 
 use std::path::PathBuf;
 
-/// Bytes of a segment that were durable and are not what was written.
+/// A range of a segment that was durable and is now corrupt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stretch {
     pub path: PathBuf,
     pub segment: u64,
-    /// First bad byte, and the first behind that can be read again.
+    /// The first corrupt byte. `to` is the next readable byte.
     pub from: u64,
     pub to: u64,
     pub what: String,

@@ -1,5 +1,6 @@
-//! A look at the log that changes nothing: what of it can be read, where bytes are bad that were
-//! durable, and whose records may have been there. For a start that met corruption, and the doctor.
+//! A read-only scan of the log. It finds the readable records, the corrupt ranges, and the replicas
+//! that may have had records in them. It is used by `fanfare doctor`, and at startup when the log
+//! is corrupt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -14,45 +15,47 @@ use super::segment::{self, BODY, Place};
 use super::stretch::Stretch;
 use super::{Extent, OpenError};
 
-/// How far behind a bad record every byte is tried as the beginning of the next.
+/// After a corrupt record, every offset within this distance is tried as the start of the next
+/// record.
 const NEAR: usize = 64 << 10;
 
-/// A segment as it was found.
+/// The scan result for one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentFacts {
     pub path: PathBuf,
     pub number: u64,
     pub bytes: u64,
-    /// Bytes up to the last record.
+    /// The offset at which the last record ends.
     pub used: u64,
-    /// Bytes that some replica still needs.
+    /// The number of bytes that some replica still needs.
     pub live: u64,
 }
 
-/// What is in a log.
+/// The scan result for a whole log.
 #[derive(Debug, Default)]
 pub struct Survey {
     pub segments: Vec<SegmentFacts>,
-    /// In the order of the log.
+    /// The corrupt ranges, in log order.
     pub bad: Vec<Stretch>,
-    /// Replicas that may have had records in bad stretches; `None`: it cannot be told.
+    /// The replicas that may have had records in the corrupt ranges, or `None` if they cannot be
+    /// identified.
     pub suspects: Option<BTreeSet<u64>>,
-    /// Of each replica with a record.
+    /// The extent of each replica that has records.
     pub replicas: BTreeMap<u64, Extent>,
-    /// Bytes that each replica needs.
+    /// The live bytes of each replica.
     pub live: BTreeMap<u64, u64>,
 }
 
-/// What reading a segment from its beginning meets.
+/// An item found while reading a segment from its start.
 enum Step<'a> {
     Record(usize, Found<'a>),
-    /// Nothing to read up to the second place.
+    /// Nothing is readable between these two offsets.
     Bad(usize, usize),
-    /// No record from here on.
+    /// There are no records from this offset on.
     End(usize),
 }
 
-/// Reads as far as anything can be read; `see` says whether to go on.
+/// Calls `see` for each item in a segment, skipping corrupt ranges, until it returns false.
 fn walk<'a>(bytes: &'a [u8], salt: u32, mut see: impl FnMut(Step<'a>) -> bool) {
     let mut at = usize::try_from(BODY).unwrap_or(0);
     loop {
@@ -73,8 +76,8 @@ fn walk<'a>(bytes: &'a [u8], salt: u32, mut see: impl FnMut(Step<'a>) -> bool) {
     }
 }
 
-/// Where behind a bad record the next one begins: where its length says, or wherever one is found
-/// nearby, or at the next mark. The salt keeps a payload from looking like a record.
+/// Finds the next record after a corrupt one. It tries the length field, then every nearby offset,
+/// then the next durability mark. The salt stops a payload from looking like a record.
 fn resume(bytes: &[u8], salt: u32) -> Option<usize> {
     let end = used(bytes);
     let told = usize::try_from(segment::u32_at(bytes, 4)?).ok()?;
@@ -86,20 +89,21 @@ fn resume(bytes: &[u8], salt: u32) -> Option<usize> {
     if near.is_some() {
         return near;
     }
-    // A mark may end beyond the last byte that is not zero.
+    // A mark can end in zeros, so search a little past the last nonzero byte.
     let look = bytes.get(1..(end + HEAD).min(bytes.len()))?;
     let (at, _) = record::marks(look, salt).next()?;
     Some(at + 1)
 }
 
-/// Finds out whose records were in bad stretches.
+/// Identifies the replicas that had records in corrupt ranges, by comparing record counts with the
+/// rosters.
 #[derive(Default)]
 struct Inquest {
-    /// How many records of each replica there should be so far, of whom it is known.
+    /// The expected record count so far of each replica for which it is known.
     counts: BTreeMap<u64, u64>,
-    /// True if who is not among them has none.
+    /// Whether a replica that is missing from `counts` is known to have no records.
     complete: bool,
-    /// Where the first stretch begins that no roster behind has told of.
+    /// The start of the first corrupt range that no later roster has accounted for.
     open: Option<Spot>,
     suspects: BTreeSet<u64>,
     unknown: bool,
@@ -141,7 +145,7 @@ impl Inquest {
     }
 }
 
-/// Looks at the log in `dir`, passing over the records of `lost` replicas. Blocks.
+/// Scans the log in `dir`, ignoring the records of `lost` replicas. This blocks.
 pub fn survey(disk: &dyn Disk, dir: &Path, lost: &BTreeSet<u64>) -> Result<Survey, OpenError> {
     let listed = disk.list(dir).map_err(OpenError::at(dir))?;
     let numbers: Vec<u64> = listed.iter().filter_map(|p| segment::number(p)).collect();
@@ -163,7 +167,7 @@ pub fn survey(disk: &dyn Disk, dir: &Path, lost: &BTreeSet<u64>) -> Result<Surve
 
     let mut survey = Survey::default();
     let mut inquest = Inquest {
-        // From the log's first record on, nobody had any before.
+        // If the first segment still exists, every count starts at 0.
         complete: numbers.first() == Some(&1),
         ..Inquest::default()
     };
@@ -222,7 +226,7 @@ pub fn survey(disk: &dyn Disk, dir: &Path, lost: &BTreeSet<u64>) -> Result<Surve
             true
         });
         if let Some(cut) = whole.cut {
-            // No mark of the part that is gone can say how far it was durable.
+            // The marks in the truncated part are gone, so assume that it held durable records.
             inquest.bad((number, cut.min(end)));
         }
         survey.segments.push(SegmentFacts {
@@ -271,7 +275,7 @@ fn take(
         RecordKind::Roster => {
             match StoredRoster::read(found, at.0) {
                 Some(told) => inquest.roster(&told),
-                // A filling: something stood here.
+                // This is filler, so records were lost here earlier.
                 None => inquest.bad(at),
             }
         }

@@ -1,5 +1,5 @@
-//! Bad bytes below a mark: whose records were there is told exactly, the segment is set aside as it
-//! was, and all the others have what they had.
+//! Tests corruption before a durability mark: the affected replicas are identified exactly, the
+//! segment is quarantined unchanged, and all other replicas keep their data.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -47,7 +47,7 @@ fn bytes_of(disk: &MemDisk, path: &Path) -> Vec<u8> {
     bytes
 }
 
-/// A copy of a disk on which `damage` is done to one file.
+/// Returns a copy of `disk` with `damage` applied to one file.
 fn damaged(disk: &MemDisk, path: &Path, damage: impl FnOnce(&mut Vec<u8>)) -> MemDisk {
     let copy = MemDisk::new();
     copy.create_dir_all(Path::new(DIR)).unwrap();
@@ -67,7 +67,7 @@ fn segment_path(number: u64) -> PathBuf {
     segment::path(Path::new(DIR), number)
 }
 
-/// Surveys, sets aside, opens again without the suspects; the suspects.
+/// Scans the log, quarantines its corrupt segments, and returns the affected replicas.
 fn salvage(disk: &MemDisk) -> BTreeSet<u64> {
     let survey = survey(disk, Path::new(DIR), &BTreeSet::new()).unwrap();
     assert!(!survey.bad.is_empty());
@@ -77,8 +77,8 @@ fn salvage(disk: &MemDisk) -> BTreeSet<u64> {
     suspects
 }
 
-/// Replicas 1 to 5, each with a vote and entries in stretches of its own; all but one replica's
-/// extents are as they were after the salvage.
+/// Creates a log in which replicas 1 to 5 each have a vote and a contiguous run of entries. Returns
+/// the disk and their extents.
 fn log_of_five() -> (MemDisk, Vec<(u64, Extent)>) {
     let disk = MemDisk::new();
     let mut wal = open(&disk, &BTreeSet::new()).unwrap();
@@ -89,7 +89,7 @@ fn log_of_five() -> (MemDisk, Vec<(u64, Extent)>) {
         }
     }
     wal.rest().unwrap();
-    // What a rest writes, no mark behind it vouches for.
+    // Commit once more, so that a later mark covers what `rest` wrote.
     commit(&mut wal, 1, entry(6, 1));
     let replicas = wal.replicas().into_iter();
     let extents = replicas.map(|id| (id, wal.extent(id))).collect();
@@ -108,7 +108,7 @@ fn a_bad_byte_costs_the_replica_whose_record_it_is_in_and_no_other() {
     let salt = u32::from_le_bytes(good[12..16].try_into().unwrap());
     let mut at = usize::try_from(segment::BODY).unwrap();
     let (mut told, mut blamed) = (0, BTreeSet::new());
-    // Every record up to the roster that the rest wrote, a byte of head and of payload in each.
+    // Corrupt header and payload bytes of each record before the first roster.
     loop {
         let found = record::decode(&good[at..], salt).unwrap();
         if found.kind == RecordKind::Roster {
@@ -122,7 +122,7 @@ fn a_bad_byte_costs_the_replica_whose_record_it_is_in_and_no_other() {
                 false => BTreeSet::from([found.replica]),
             };
             assert!(suspects.is_superset(&own), "byte {byte}: {suspects:?}");
-            // A bad length or mark takes the rest of its buffer with it: the one record here.
+            // A corrupt length or mark also loses the rest of its commit, which is one record here.
             assert!(suspects.len() <= 1, "byte {byte}: {suspects:?}");
             let wal = open(&bad, &suspects).unwrap();
             for (id, extent) in extents.iter().filter(|(id, _)| !suspects.contains(id)) {
@@ -149,7 +149,7 @@ fn a_lost_sector_costs_those_who_wrote_there() {
     for (id, extent) in extents.iter().filter(|(id, _)| !suspects.contains(id)) {
         assert_eq!(wal.extent(*id), *extent, "replica {id}");
     }
-    // The log goes on, and what is set aside does not come up again.
+    // The log remains usable, and the quarantined damage is not reported again.
     let mut wal = wal;
     commit(&mut wal, 5, entry(6, 30));
     drop(wal);
@@ -187,14 +187,14 @@ fn a_segments_bad_head_or_length_costs_nobody_anything() {
     open(&short, &suspects).unwrap();
 }
 
-/// A log with room for long records.
+/// Opens a log whose segments fit large records.
 fn open_long(disk: &MemDisk) -> Wal {
     let mut options = options(BTreeSet::new());
     options.segment_bytes = 8 << 20;
     Wal::open(Arc::new(disk.clone()), Path::new(DIR), options).unwrap()
 }
 
-/// A replica that was away gets all that it missed at once.
+/// Commits many entries in one job, as a replica does when it catches up.
 fn commit_all(wal: &mut Wal, replica: u64, count: u64) {
     let missed = (0..count).map(|index| entry(index, 1_000)).collect();
     let mut job = Job::new(replica, missed);
@@ -213,7 +213,7 @@ fn suspects_of(disk: &MemDisk, damage: impl FnOnce(&mut Vec<u8>)) -> Option<BTre
 fn whose_record_is_bad_is_told_also_in_a_long_buffer_and_before_a_long_record() {
     let disk = MemDisk::new();
     let mut wal = open_long(&disk);
-    // The very first is long, too.
+    // The very first record is large too.
     commit(&mut wal, 1, entry(0, 2 << 20));
     commit_all(&mut wal, 2, 2_000);
     commit(&mut wal, 3, entry(0, 2 << 20));
@@ -246,11 +246,11 @@ fn what_no_roster_tells_of_is_not_guessed() {
     for index in 0..20 {
         commit(&mut wal, 1, entry(index, 30));
     }
-    // Neither rest nor enough bytes: no roster stands behind these.
+    // The log never became idle and is too short, so no roster follows these records.
     let bad = damaged(&disk, &segment_path(1), |bytes| bytes[600] ^= 1);
     let found = survey(&bad, Path::new(DIR), &BTreeSet::new()).unwrap();
     assert_eq!((found.bad.len(), found.suspects), (1, None));
-    // Cut off with all its marks, the log looks like a new one.
+    // With all its marks truncated away, the log looks like a new one.
     let cut = damaged(&disk, &segment_path(1), |bytes| bytes.truncate(100));
     let found = survey(&cut, Path::new(DIR), &BTreeSet::new()).unwrap();
     assert_eq!((found.bad.len(), found.suspects), (1, None));
@@ -278,7 +278,7 @@ fn a_crash_while_a_segment_is_set_aside_is_brought_to_its_end() {
             let done = set_aside(&faulty, Path::new(DIR), Path::new(ASIDE), &found.bad);
             let suspects = found.suspects.unwrap();
             if done.is_err() && open(&bad, &suspects).is_err() {
-                // As it was: the next start sets it aside.
+                // The log is unchanged, so the next start quarantines the segment.
                 assert_eq!(salvage(&bad), suspects);
             }
             let wal = open(&bad, &suspects).unwrap();

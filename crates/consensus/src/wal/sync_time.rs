@@ -1,4 +1,4 @@
-//! How long the log's disk takes to make something durable: a mean in which old syncs fade.
+//! Measures the sync latency of the log's disk as an exponential moving average.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,12 +6,12 @@ use std::time::Duration;
 use fanfare_host::Clock;
 use parking_lot::Mutex;
 
-/// The newest one counts for one part in so many, so that one slow sync is soon forgotten.
+/// The newest sample has a weight of one over this, so one slow sync fades quickly.
 const PARTS: u32 = 8;
-/// After so long without a sync nothing is known.
+/// The average expires after this long without a sync.
 const FRESH: Duration = Duration::from_secs(60);
 
-/// See the module.
+/// The average sync latency, and the duration of the writer's current operation.
 pub(super) struct SyncTime {
     clock: Arc<dyn Clock>,
     known: Mutex<Known>,
@@ -19,16 +19,17 @@ pub(super) struct SyncTime {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Known {
-    /// When the present one began.
+    /// The start time of the current sync.
     began: Option<Duration>,
-    /// Since when the writer is at work, which is more than that: it also makes and removes segments.
+    /// The start time of the writer's current work, which also includes creating and removing
+    /// segments.
     works: Option<Duration>,
-    /// The mean, and when it was last added to.
+    /// The average, and the time of its last sample.
     mean: Option<(Duration, Duration)>,
 }
 
 impl SyncTime {
-    /// Nothing is measured yet.
+    /// Creates a tracker with no samples.
     pub(super) fn by(clock: Arc<dyn Clock>) -> Self {
         Self {
             clock,
@@ -36,7 +37,7 @@ impl SyncTime {
         }
     }
 
-    /// Something is about to be made durable, if that was not said already.
+    /// Starts timing a sync, unless one is already being timed.
     pub(super) fn begin(&self) {
         let now = self.clock.now();
         let mut known = self.known.lock();
@@ -44,12 +45,12 @@ impl SyncTime {
         known.works.get_or_insert(now);
     }
 
-    /// The writer has nothing to do, or what it has has not begun.
+    /// Records that the writer is idle.
     pub(super) fn done(&self) {
         self.known.lock().works = None;
     }
 
-    /// How long the writer has been at its present work.
+    /// Returns how long the writer's current work has been running.
     pub(super) fn works_for(&self) -> Duration {
         let since = self.known.lock().works;
         since.map_or(Duration::ZERO, |since| {
@@ -57,12 +58,12 @@ impl SyncTime {
         })
     }
 
-    /// There was nothing to be made durable.
+    /// Cancels the current sample, because there was nothing to sync.
     pub(super) fn rest(&self) {
         self.known.lock().began = None;
     }
 
-    /// It is durable; says how long that took.
+    /// Finishes the current sample, and returns its duration.
     pub(super) fn end(&self) -> Duration {
         let now = self.clock.now();
         let mut known = self.known.lock();
@@ -74,7 +75,7 @@ impl SyncTime {
         took
     }
 
-    /// The mean of those of late.
+    /// Returns the average, unless it has expired.
     pub(super) fn lately(&self) -> Option<Duration> {
         self.known.lock().lately(self.clock.now())
     }

@@ -1,4 +1,4 @@
-//! What tests of the log have in common.
+//! Shared helpers for the log's tests.
 
 pub(super) mod plain;
 pub(super) mod scripted;

@@ -1,5 +1,5 @@
-//! The log on a disk that fails and forgets: what was committed is there after a restart, what was
-//! not is gone or whole, and bad bytes below a mark are refused.
+//! Tests the log on a disk that fails and loses unsynced data. Committed records survive a restart,
+//! other records are either complete or gone, and corruption before a durability mark is an error.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -47,7 +47,7 @@ fn entries(term: u64, indexes: std::ops::Range<u64>) -> Vec<Record> {
     indexes.map(|index| entry(term, index)).collect()
 }
 
-/// (index, term) of all entries; each payload is checked.
+/// Returns the index and term of every entry, and verifies each payload.
 fn read(wal: &Wal, replica: u64) -> Vec<(u64, u64)> {
     let found = wal.read(replica, 0, u64::MAX, usize::MAX).unwrap();
     for read in &found {
@@ -73,7 +73,7 @@ fn bytes_of(disk: &MemDisk, path: &Path) -> Vec<u8> {
     bytes
 }
 
-/// A copy of a disk whose one file has other bytes.
+/// Returns a copy of `disk` in which one file has the contents `bytes`.
 fn copy_with(disk: &MemDisk, changed: &Path, bytes: &[u8]) -> MemDisk {
     let copy = MemDisk::new();
     copy.create_dir_all(Path::new(DIR)).unwrap();
@@ -89,7 +89,7 @@ fn copy_with(disk: &MemDisk, changed: &Path, bytes: &[u8]) -> MemDisk {
     copy
 }
 
-/// Where the last mark of a segment begins.
+/// Returns the offset of a segment's last durability mark.
 fn last_mark(bytes: &[u8]) -> usize {
     let salt = u32::from_le_bytes(bytes[12..16].try_into().unwrap());
     record::marks(bytes, salt).last().unwrap().0
@@ -182,7 +182,8 @@ fn a_torn_tail_is_cut_at_any_byte() {
     let end = after.iter().rposition(|byte| *byte != 0).unwrap();
     assert!(end - start > 3 * 40);
     for cut in start + 1..=end {
-        // Cut there; or that byte alone is bad; or only what is before it is lost.
+        // Try three cases: the log ends at this byte, only this byte is corrupt, or only the bytes
+        // before it are lost.
         let mut short = after.clone();
         short[cut..].fill(0);
         let mut bad = after.clone();
@@ -199,7 +200,7 @@ fn a_torn_tail_is_cut_at_any_byte() {
                     .enumerate()
                     .all(|(n, (index, _))| n as u64 == *index)
             );
-            // What was cut does not come back behind what is written now.
+            // The discarded records do not reappear after a new write.
             let next = kept.len() as u64;
             commit(&mut wal, 1, vec![entry(2, next)]).unwrap();
             let again = read(&open(torn_disk).unwrap(), 1);
@@ -215,7 +216,7 @@ fn whole_records_behind_a_cut_do_not_come_back() {
     let mut wal = open(disk.clone()).unwrap();
     commit(&mut wal, 1, entries(1, 0..5)).unwrap();
     commit(&mut wal, 1, entries(1, 5..9)).unwrap();
-    // The first of the last buffer's four entries is bad, the others are whole.
+    // The first of the last commit's four entries is corrupt, and the others are intact.
     let mut torn = bytes_of(&disk, &first());
     let size = entry(1, 5).size();
     let end = torn.iter().rposition(|byte| *byte != 0).unwrap() + 1;
@@ -223,7 +224,7 @@ fn whole_records_behind_a_cut_do_not_come_back() {
     let disk = copy_with(&disk, &first(), &torn);
     let mut wal = open(disk.clone()).unwrap();
     assert_eq!(read(&wal, 1).len(), 5);
-    // A mark and this entry end where the last of the old entries began.
+    // Size this entry so that, with its mark, it ends where the last old entry began.
     let opened = bytes_of(&disk, &first());
     let next = opened.iter().rposition(|byte| *byte != 0).unwrap() + 1;
     let payload = vec![7; end - size - next - 2 * record::HEAD];
@@ -262,7 +263,7 @@ fn a_flipped_bit_below_a_mark_is_refused_and_named() {
                 refused += 1;
             }
             Err(other) => panic!("{other}"),
-            // Only the last mark itself has nobody to vouch for it.
+            // Only the last mark is not covered by a later one.
             Ok(wal) => {
                 assert!(byte >= last_mark, "byte {byte} of {last_mark}");
                 assert_eq!(read(&wal, 1).len(), 3);
@@ -284,7 +285,7 @@ fn a_segment_that_is_missing_or_whose_head_is_bad_is_refused() {
     bad[9] ^= 4;
     let refused = open(copy_with(&disk, &second, &bad));
     assert!(matches!(refused, Err(OpenError::Corrupt { path, .. }) if path == second));
-    // A bit in the body of a sealed segment.
+    // Flip a bit in the body of a full segment.
     let mut bad = bytes_of(&disk, &second);
     bad[2000] ^= 4;
     let refused = open(copy_with(&disk, &second, &bad));
@@ -365,7 +366,7 @@ fn a_start_writes_again_what_it_has_checked_and_not_what_the_disk_gives_then() {
     let mut wal = open(below.clone()).unwrap();
     commit(&mut wal, 1, entries(1, 0..5)).unwrap();
     let faults = Faults::default();
-    // The segment's head, and all of it, are read; nothing is a second time.
+    // Recovery reads the segment's header and then the whole segment, and must not read again.
     faults.fail(Operation::Read, 3, io::ErrorKind::Other);
     let wal = open(FaultyDisk::new(Arc::new(below), faults.clone())).unwrap();
     faults.forgive();
@@ -376,7 +377,7 @@ fn a_start_writes_again_what_it_has_checked_and_not_what_the_disk_gives_then() {
 fn segments_go_when_nobody_needs_them_and_idle_replicas_do_not_hold_them() {
     let disk = MemDisk::new();
     let mut wal = open(disk.clone()).unwrap();
-    // An idle replica with a little of everything, all in the first segment.
+    // An idle replica has one record of each kind, all in the first segment.
     let vote = Record::vote(Bytes::from_static(b"idle"));
     let purge = Record::new(RecordKind::Purge, 1, 3);
     commit(&mut wal, 9, vec![vote, purge, entry(1, 4)]).unwrap();

@@ -1,5 +1,7 @@
-//! The log as a synchronous value: `open`, `commit`, `read`. One write and one sync for all that
-//! is committed together; the first failure is the last call that does anything.
+//! The synchronous core of the log: `open`, `commit` and `read`.
+//!
+//! Each group commit takes one write and one sync. After the first failure, the log writes nothing
+//! more.
 
 use fanfare_core::injected::bug;
 use std::collections::BTreeSet;
@@ -19,28 +21,30 @@ use super::segment::{self, Ahead, BODY, Maker, Place, Segment, Supply};
 use super::{Job, OpenError, recovery};
 use crate::lost::is_bad_data;
 
-/// Sizes of a log.
+/// The size limits of a log.
 #[derive(Clone)]
 pub struct WalOptions {
-    /// Draws the salts of segments.
+    /// Generates the segment salts.
     pub rng: Arc<dyn Rng>,
-    /// Bytes of a segment; a record must fit into one.
+    /// The size of a segment. A record must fit in one segment.
     pub segment_bytes: u64,
-    /// Bytes of recent entries kept in memory.
+    /// The size of the in-memory cache of recent entries.
     pub cache_bytes: usize,
-    /// The oldest segment is emptied by writing its needed records again if they are at most so
-    /// many bytes.
+    /// If the oldest segment has at most this many live bytes, they are rewritten so that it can be
+    /// deleted.
     pub carry_bytes: u64,
-    /// Bytes of all segments above which a quarter of the oldest may be written again.
+    /// When all segments together exceed this size, the rewrite limit becomes a quarter of a
+    /// segment.
     pub budget: u64,
-    /// Make segments ahead of need, on a thread of their own.
+    /// Whether to create segments in advance on a separate thread.
     pub ahead: bool,
-    /// Replicas that are lost: their records are kept while there is room, and nobody reads them.
+    /// The lost replicas. Their records are never read, and are kept while the log is within
+    /// budget.
     pub lost: BTreeSet<u64>,
 }
 
 impl WalOptions {
-    /// Segments of 64 MiB.
+    /// Returns the default options, with segments of 64 MiB.
     #[must_use]
     pub fn new(rng: Arc<dyn Rng>) -> Self {
         Self {
@@ -63,20 +67,22 @@ pub struct Wal {
     index: Arc<Mutex<Index>>,
     supply: Box<dyn Supply>,
     current: Segment,
-    /// Where the next buffer goes.
+    /// The offset of the next write in the current segment.
     at: u64,
-    /// All before this is durable.
+    /// The segment and offset up to which the log is durable.
     durable: (u64, u64),
     buffer: Vec<u8>,
     roster: Roster,
     quiet: bool,
     failed: bool,
-    /// The oldest segment and what is needed of it, if not all of that could be written again.
+    /// The number and live bytes of the oldest segment, if some of its records could not be
+    /// rewritten.
     stuck: Option<(u64, u64)>,
 }
 
 impl Wal {
-    /// Opens or creates the log in `dir`. What is read is durable, and marked so, when it returns.
+    /// Opens or creates the log in `dir`. When this returns, all recovered records are durable and
+    /// followed by a durability mark.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: WalOptions) -> Result<Self, OpenError> {
         let failed = OpenError::at(dir);
         create_dir(disk.as_ref(), dir).map_err(failed)?;
@@ -128,25 +134,26 @@ impl Wal {
         &self.index
     }
 
-    /// The segment that is written to.
+    /// Returns the path of the current segment.
     pub(super) fn path(&self) -> PathBuf {
         segment::path(&self.dir, self.current.number)
     }
 
-    /// The largest payload of a record.
+    /// Returns the maximum size of a record's payload.
     #[must_use]
     pub fn largest_payload(&self) -> usize {
         let body = usize::try_from(self.options.segment_bytes - BODY).unwrap_or(usize::MAX);
         body.saturating_sub(2 * HEAD)
     }
 
-    /// Shows the records of a job to readers. Jobs are committed in the order of staging.
+    /// Makes a job's records visible to readers. Jobs must be committed in the order in which they
+    /// were staged.
     pub fn stage(&self, job: &mut Job) {
         self.index.lock().stage(job.replica, &mut job.records);
     }
 
-    /// Makes the records of staged jobs durable, all with one write and one sync unless a segment
-    /// ends between. After an error nothing is known of any of them, and the log takes no more.
+    /// Makes the records of staged jobs durable, with one write and one sync for each segment that
+    /// they touch. After an error, their state is unknown and the log accepts no more writes.
     pub fn commit(&mut self, jobs: &[Job]) -> io::Result<()> {
         let records = jobs
             .iter()
@@ -154,8 +161,8 @@ impl Wal {
         self.write(records, false)
     }
 
-    /// Marks that all so far is durable. For a log that falls quiet: nothing else vouches for the
-    /// last buffer.
+    /// Appends a durability mark when the log becomes idle. Otherwise nothing would prove that the
+    /// last commit was synced.
     pub fn rest(&mut self) -> io::Result<()> {
         if !self.quiet {
             self.write(std::iter::empty(), true)?;
@@ -164,13 +171,13 @@ impl Wal {
         Ok(())
     }
 
-    /// True if a mark says that all so far is durable.
+    /// Returns true if a durability mark covers every record so far.
     pub(super) fn is_quiet(&self) -> bool {
         self.quiet
     }
 
-    /// Removes segments nobody needs, oldest first, and empties the oldest if little of it is
-    /// needed. For after the completions of a commit.
+    /// Deletes unneeded segments, oldest first, and rewrites the oldest segment's live records if
+    /// there are few. Call this after completing the jobs of a commit.
     pub fn reclaim(&mut self) -> io::Result<()> {
         let mut carried = false;
         loop {
@@ -193,8 +200,9 @@ impl Wal {
                 self.options.carry_bytes
             };
             if live == 0 {
-                // What took the place of its records may be in the last buffer. Without a mark behind
-                // that, bad bytes there would pass for a torn tail, and both would be gone.
+                // The records that supersede this segment may be in the last commit. Without a mark
+                // after it, corruption there would look like a torn write, and both copies would be
+                // lost.
                 self.rest()?;
                 self.disk.remove(&segment::path(&self.dir, oldest))?;
                 self.disk.sync_dir(&self.dir)?;
@@ -212,8 +220,8 @@ impl Wal {
         }
     }
 
-    /// Writes again what is needed of `segment`. What cannot be read and is not in memory stays there, until
-    /// its replica has a snapshot in its place.
+    /// Rewrites the live records of `segment` at the end of the log. A record that is neither
+    /// readable nor in memory stays there until its replica writes a snapshot.
     fn carry(&mut self, segment: u64) -> io::Result<()> {
         let (live, from) = {
             let index = self.index.lock();
@@ -258,7 +266,7 @@ impl Wal {
         Ok(())
     }
 
-    /// `rests`: the log falls quiet behind these.
+    /// Writes and syncs `records`. `rests` is true if the log becomes idle after them.
     fn write<'a>(
         &mut self,
         records: impl Iterator<Item = (u64, &'a Record)>,
@@ -267,18 +275,19 @@ impl Wal {
         if self.failed {
             return Err(io::Error::other("the log failed earlier"));
         }
-        // Set until all went well: after a failed sync nothing may be written again.
+        // This stays set on any early return, because nothing may be written after a failed sync.
         self.failed = true;
         self.quiet = false;
         let mut written = Vec::new();
         self.begin(rests)?;
         for (replica, record) in records {
-            // Injected: a cut of the log is not written down.
+            // Injected bug: truncations are not written.
             if bug("B4") && record.kind == RecordKind::Truncation {
                 continue;
             }
-            // What a replica missed comes as one buffer of many records. Before a record, not behind it: so something
-            // is left for which the log tells of them again when it falls quiet.
+            // A replica that is catching up writes one large batch, so rosters are needed within a
+            // batch too. Writing the roster before a record ensures that a record follows it, which
+            // triggers another roster when the log becomes idle.
             if !written.is_empty() && self.roster.is_due() {
                 self.list_writers();
             }
@@ -306,8 +315,8 @@ impl Wal {
         self.at + (self.buffer.len() + size) as u64 <= self.current.bytes
     }
 
-    /// Begins a buffer with its mark, and the roster if it is due. A segment's first buffer has
-    /// none, so that the largest record fits in.
+    /// Starts a buffer with a durability mark, and a roster if one is due. A segment's first buffer
+    /// has no roster, so that the largest record fits.
     fn begin(&mut self, rests: bool) -> io::Result<()> {
         self.buffer.clear();
         if !self.fits(HEAD) {
@@ -322,7 +331,7 @@ impl Wal {
         Ok(())
     }
 
-    /// Adds the roster to the buffer, if there is room.
+    /// Adds the roster to the buffer if it fits in the segment.
     fn list_writers(&mut self) {
         let spot = (self.current.number, self.at + self.buffer.len() as u64);
         let roster = self.roster.record(spot, self.current.bytes);
@@ -341,7 +350,8 @@ impl Wal {
                 io::Error::new(error.kind(), text)
             }
         };
-        // Injected: a buffer is synced only when the next one comes, long after its acks.
+        // Injected bug: a buffer is only synced when the next one is written, long after it was
+        // acknowledged.
         if bug("B1") {
             self.current.file.sync().map_err(named("syncing"))?;
         }
@@ -349,7 +359,7 @@ impl Wal {
         written.map_err(named("writing"))?;
         if !bug("B1") {
             let synced = self.current.file.sync();
-            // Injected: a sync that failed is tried again, and believed.
+            // Injected bug: a failed sync is retried, and the retry is trusted.
             let synced = match bug("B8") {
                 true => synced.or_else(|_| self.current.file.sync()),
                 false => synced,
@@ -363,7 +373,7 @@ impl Wal {
     }
 
     fn roll(&mut self) -> io::Result<()> {
-        // Injected: the last buffer of a segment is as late as the others.
+        // With the injected bug, a segment's last buffer is synced as late as the others.
         if bug("B1") {
             self.current.file.sync()?;
         }
@@ -380,18 +390,19 @@ impl Wal {
         Ok(())
     }
 
-    /// The ends of a replica's log and its state.
+    /// Returns the bounds of a replica's log, with its commit position and vote.
     #[must_use]
     pub fn extent(&self, replica: u64) -> Extent {
         self.index.lock().extent(replica)
     }
 
-    /// Entries of `from..to`, at least one if there is one, else at most `limit` bytes.
+    /// Reads the entries in `from..to`, up to `limit` bytes but at least one entry if there is any.
     pub fn read(&self, replica: u64, from: u64, to: u64, limit: usize) -> io::Result<Vec<Read>> {
         read::read(&self.index, replica, from, to, limit, For::Looking)
     }
 
-    /// The same for who applies them: with their parsed commands, which the log lets go.
+    /// Like [`Wal::read`], but also moves the parsed commands out of the cache, so that they can be
+    /// applied.
     pub fn read_to_apply(
         &self,
         replica: u64,
@@ -402,7 +413,7 @@ impl Wal {
         read::read(&self.index, replica, from, to, limit, For::Applying)
     }
 
-    /// Replicas that have a record.
+    /// Returns the replicas that have records and are not lost.
     #[must_use]
     pub fn replicas(&self) -> Vec<u64> {
         let index = self.index.lock();
@@ -411,7 +422,7 @@ impl Wal {
     }
 }
 
-/// Makes a directory, durable with its name and those of the directories made for it.
+/// Creates a directory and any missing parents, and makes all the new entries durable.
 pub(crate) fn create_dir(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let is_new = |path: &Path| {
         let found = disk.list(path);
@@ -419,7 +430,7 @@ pub(crate) fn create_dir(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     };
     let mut above = dir.ancestors().skip(1);
     let mut touched = Vec::new();
-    // The first that was there has a new name in it, too.
+    // The first existing ancestor gains an entry, so it must be synced too.
     while let Some(path) = above.next().filter(|path| !path.as_os_str().is_empty()) {
         touched.push(path);
         if !is_new(path) {

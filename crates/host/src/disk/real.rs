@@ -1,4 +1,5 @@
-//! The machine's file system. Nodes need Unix for it; the client does not use it, and so does not need Unix.
+//! The real file system. It requires Unix, so nodes do too. The client does not use it and also
+//! runs on other systems.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,10 +12,10 @@ use parking_lot::Mutex;
 
 use super::{DirLock, Disk, File, HeldDir, Open, Space};
 
-/// Name of the file that a directory is locked by.
+/// The name of a directory's lock file.
 const LOCK: &str = "lock";
 
-/// The machine's file system.
+/// The real file system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
 
@@ -28,7 +29,8 @@ impl Disk for RealDisk {
 
     #[expect(clippy::disallowed_methods, reason = "this is the disk")]
     fn read_configured(&self, path: &Path, most: u64) -> io::Result<Vec<u8>> {
-        /// Pipes belong to the process, whichever of its nodes reads them first.
+        /// The contents of pipes that were already read. The cache is global because several nodes
+        /// in one process share the same pipes.
         static PIPES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
         let mut pipes = PIPES.lock();
         if let Some(bytes) = pipes.get(path) {
@@ -108,7 +110,8 @@ impl Disk for RealDisk {
 }
 
 impl HeldDir {
-    /// False if the path leads to another directory now, or to none. An error says neither.
+    /// Returns false if the path now refers to another directory or to nothing. An error means that
+    /// this could not be determined.
     pub fn is_there(&self) -> io::Result<bool> {
         use io::ErrorKind::{NotADirectory, NotFound};
         let now = match fs::metadata(&self.path) {
@@ -172,7 +175,7 @@ mod tests {
     fn a_directory_is_one_holders_at_a_time() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk;
-        // Nobody has ever used it: a look leaves it as it is.
+        // Locking a directory that was never used does not create a lock file.
         drop(disk.lock(dir.path(), false).unwrap());
         assert_eq!(disk.list(dir.path()).unwrap().len(), 0);
         let held = disk.lock(dir.path(), true).unwrap();

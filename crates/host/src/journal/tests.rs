@@ -1,5 +1,5 @@
-//! What a power cut may leave: every part of what was open, nothing of what was never there, and all
-//! that was synced.
+//! Tests that a power cut leaves everything that was synced, any subset of the rest, and nothing
+//! that was never written.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ fn read(disk: &dyn Disk, name: &str) -> Option<String> {
     Some(String::from_utf8(bytes).unwrap())
 }
 
-/// Every disk that a cut now may leave, as the texts of some files.
+/// Returns the contents of the named files in every state that a power cut could leave now.
 fn left(disk: &JournalDisk, names: &[&str]) -> BTreeSet<Vec<Option<String>>> {
     let cut = disk.cut(disk.calls());
     let every = 0..1_u64 << cut.open();
@@ -57,7 +57,7 @@ fn what_was_synced_is_there_and_the_rest_in_any_part() {
     file.write_all_at(b"!", 3).unwrap();
     let any = ["one", "two", "one!", "two!"].map(|text| [Some(text)]);
     assert_eq!(left(&disk, &["a"]), texts(&any));
-    // As it was before the first of them.
+    // Before the first of those writes, nothing was unsynced.
     assert_eq!(disk.cut(4).open(), 0);
 }
 

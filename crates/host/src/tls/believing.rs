@@ -1,5 +1,6 @@
-//! Whom a connecting end believes: whoever an authority has signed for, and an authority that is there itself. The
-//! last is how `openssl req -x509` makes a certificate for one server.
+//! Verifies server certificates. It accepts a certificate signed by a trusted CA, and also a
+//! trusted CA certificate that the server presents as its own, which is what `openssl req -x509`
+//! generates.
 
 use std::io;
 use std::sync::Arc;
@@ -27,14 +28,16 @@ impl Believing {
         Ok(Self { signed, roots })
     }
 
-    /// True if it has the key of an authority: whoever proves to own that could sign a certificate for any name.
+    /// Returns true if the certificate has the public key of a trusted CA. Accepting it is safe,
+    /// because the holder of that key could sign a certificate for any name.
     fn is_root(&self, certificate: &ParsedCertificate<'_>) -> bool {
         let key = certificate.subject_public_key_info();
         let mut roots = self.roots.roots.iter();
         roots.any(|root| {
             let known = root.subject_public_key_info.as_ref();
-            // An authority's is kept without its head in DER: a tag and a length. All else must be the same: others
-            // can make keys that end like this one.
+            // A trust anchor stores its key without the DER tag and length. Skip exactly that
+            // header instead of comparing suffixes, because an attacker could craft a key with the
+            // same suffix.
             let head = match known.len() {
                 0..0x80 => 2,
                 0x80..0x100 => 3,
@@ -57,7 +60,7 @@ impl ServerCertVerifier for Believing {
         let judged = self
             .signed
             .verify_server_cert(certificate, issuers, name, ocsp, now);
-        // Its dates were judged before its use.
+        // webpki checks the dates before the CA flag, so `CaUsedAsEndEntity` implies valid dates.
         let Err(Error::InvalidCertificate(CertificateError::Other(OtherError(why)))) = &judged
         else {
             return judged;

@@ -1,4 +1,4 @@
-//! Certificates and keys, as people have them: PEM files.
+//! Parses certificates and private keys from PEM files.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use rustls::sign::{CertifiedKey, SigningKey};
 
 use crate::shown::Shown;
 
-/// Why a text is no certificate, or no key to it.
+/// The reason why a certificate or its private key cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct BadCertificate(pub(super) String);
@@ -25,12 +25,13 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }
 
-/// A certificate with those that it stands on, and its key.
+/// A certificate chain with its private key.
 #[derive(Clone, Debug)]
 pub struct Certificate(pub(super) Arc<CertifiedKey>);
 
 impl Certificate {
-    /// Reads both out of PEM: the certificate first, then those of its issuers.
+    /// Parses a chain and a key from PEM. The chain starts with the server's certificate, followed
+    /// by those of its issuers.
     pub fn read(chain: &str, key: &str) -> Result<Self, BadCertificate> {
         let chain = certificates(chain)?;
         let both = CertifiedKey::new(chain, signing_key(key)?);
@@ -46,12 +47,12 @@ impl Certificate {
         signing_key(key).map(drop)
     }
 
-    /// True if the other one is this.
+    /// Returns true if both have the same certificate chain.
     pub fn is_same(&self, other: &Self) -> bool {
         self.0.cert == other.0.cert
     }
 
-    /// What others are shown of it; `None`: nothing.
+    /// Returns the certificate that peers see, or `None` if the chain is empty.
     pub fn shown(&self) -> Option<Shown> {
         self.0.cert.first().cloned().map(Shown)
     }
@@ -61,7 +62,7 @@ fn signing_key(pem: &str) -> Result<Arc<dyn SigningKey>, BadCertificate> {
     if pem.trim().is_empty() {
         return Err(bad("the key file is empty"));
     }
-    // PKCS#8 says so in its first line, and OpenSSL's older format in a header.
+    // PKCS#8 marks an encrypted key in its first line, and OpenSSL's older format in a header.
     let encrypted = ["BEGIN ENCRYPTED PRIVATE KEY", "Proc-Type: 4,ENCRYPTED"];
     if encrypted.iter().any(|mark| pem.contains(mark)) {
         return Err(bad(
@@ -90,7 +91,7 @@ fn mismatch(both: &CertifiedKey) -> BadCertificate {
     }
 }
 
-/// All certificates of a PEM text; at least one.
+/// Parses all certificates in a PEM text. Fails if there are none.
 pub(super) fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, BadCertificate> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     match all {
@@ -102,7 +103,7 @@ pub(super) fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, Ba
     }
 }
 
-/// The same as authorities.
+/// Parses all certificates in a PEM text as trusted CAs.
 pub(super) fn roots(pem: &str) -> Result<RootCertStore, BadCertificate> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(pem)? {

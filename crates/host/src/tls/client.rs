@@ -1,4 +1,4 @@
-//! The connecting end: an address says by its scheme whether it is reached over TLS.
+//! The client side of TLS. The scheme of an address selects TLS or cleartext.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -18,14 +18,15 @@ use crate::net::{Connector, Stream};
 pub struct TlsConnector {
     below: Arc<dyn Connector>,
     roots: Roots,
-    /// For HTTP/1.1 and HTTP/2. Kept, so that whoever comes back is known there.
+    /// The configurations for HTTP/1.1 and HTTP/2. They are cached so that a reconnect can resume
+    /// its TLS session.
     configs: Arc<[OnceLock<Arc<ClientConfig>>; 2]>,
 }
 
-/// Whose signature is believed.
+/// The trusted CAs.
 #[derive(Clone)]
 enum Roots {
-    /// The machine's own; read when they are first needed.
+    /// The system's trust store, loaded on first use.
     Machine(Arc<OnceLock<Result<Arc<RootCertStore>, String>>>),
     Given(Arc<RootCertStore>),
 }
@@ -37,7 +38,7 @@ pub(super) enum Protocol {
 }
 
 impl TlsConnector {
-    /// Believes whom the machine believes.
+    /// Creates a connector that uses the system's trust store.
     pub fn new(below: Arc<dyn Connector>) -> Self {
         let roots = Roots::Machine(Arc::default());
         Self::of(below, roots)
@@ -51,7 +52,7 @@ impl TlsConnector {
         }
     }
 
-    /// Believes whoever one of these certificates, in PEM, has signed for, and nobody else.
+    /// Creates a connector that trusts only the CA certificates in `pem`.
     pub fn trusting(below: Arc<dyn Connector>, pem: &str) -> Result<Self, BadCertificate> {
         let roots = Roots::Given(Arc::new(roots(pem)?));
         Ok(Self::of(below, roots))
@@ -94,7 +95,8 @@ impl TlsConnector {
     }
 }
 
-/// Speaks TLS over a stream that was just made, and returns once the other end has proven its name.
+/// Performs the client handshake on a new stream, and returns once the server is verified for
+/// `name`.
 pub(super) async fn begin(
     stream: &Stream,
     config: Arc<ClientConfig>,
@@ -116,14 +118,15 @@ fn machine() -> Result<Arc<RootCertStore>, String> {
     }
 }
 
-/// What went wrong with a handshake, and what to do.
+/// Turns a handshake error into a message that gives the cause and the fix.
 fn explained(why: &io::Error) -> io::Error {
     use rustls::CertificateError::{BadSignature, ExpiredContext, Other, UnknownIssuer};
     use rustls::Error::{InvalidCertificate, InvalidMessage};
     let (kind, cause) = (why.kind(), why.get_ref());
     let cut = [io::ErrorKind::UnexpectedEof, io::ErrorKind::ConnectionReset];
     let text = match cause.and_then(|cause| cause.downcast_ref()) {
-        // The second: an authority of the same name has. The last: it is an authority's own.
+        // `BadSignature` means that a different CA with the same name signed the certificate.
+        // `Other` means that it is itself a CA certificate.
         Some(InvalidCertificate(UnknownIssuer | BadSignature | Other(_))) => {
             "its TLS certificate was signed by an authority that is not trusted here: give the authority's \
              certificate with --ca, or in SSL_CERT_FILE"

@@ -1,5 +1,5 @@
-//! Between programs that know each other: both ends show a certificate that an authority of theirs has signed,
-//! over TLS 1.3 alone.
+//! Mutual TLS between nodes. Both sides present a certificate signed by a trusted CA, and only TLS
+//! 1.3 is allowed.
 
 use std::fmt;
 use std::io;
@@ -26,17 +26,17 @@ use super::server::{Cleartext, Secured};
 use crate::clock::Clock;
 use crate::net::{Connector, Stream};
 
-/// What a program proves itself with, and whom it believes.
+/// A node's own certificate and the CAs that it trusts.
 #[derive(Clone, Debug)]
 pub struct Credentials {
     certificate: Certificate,
     authorities: Arc<RootCertStore>,
-    /// A name that all of them have.
+    /// The name that every peer's certificate must include.
     common: ServerName<'static>,
     time: Arc<Time>,
 }
 
-/// The program's clock, for whoever judges certificates.
+/// Adapts the node's clock for rustls, which checks certificate dates with it.
 struct Time(Arc<dyn Clock>);
 
 impl Time {
@@ -58,8 +58,9 @@ impl TimeProvider for Time {
 }
 
 impl Credentials {
-    /// Takes a certificate that one of the authorities (PEM) has signed for both names: the one that all have,
-    /// and its own. An error says what others would refuse.
+    /// Creates credentials from a certificate and the trusted CAs in PEM. One of the CAs must have
+    /// signed the certificate for both the shared name and the node's own name. The error explains
+    /// why peers would reject it.
     pub fn new(
         certificate: Certificate,
         authorities: &str,
@@ -98,18 +99,19 @@ impl Credentials {
         Ok(credentials)
     }
 
-    /// What others are shown.
+    /// Returns the certificate that is presented to peers.
     pub fn certificate(&self) -> &Certificate {
         &self.certificate
     }
 
-    /// True if the other ones are these.
+    /// Returns true if both have the same certificate and the same CAs.
     pub fn is_same(&self, other: &Self) -> bool {
         self.certificate.is_same(&other.certificate)
             && self.authorities.roots == other.authorities.roots
     }
 
-    /// True if the other ones believe somebody whom these believe: else whoever has these is a stranger there.
+    /// Returns true if both trust at least one common CA. Otherwise nodes that use one set cannot
+    /// connect to nodes that use the other.
     pub fn is_kin(&self, other: &Self) -> bool {
         let mut own = self.authorities.roots.iter();
         own.any(|root| other.authorities.roots.contains(root))
@@ -132,7 +134,8 @@ impl Credentials {
             .with_client_cert_verifier(Arc::new(self.verifier()?))
             .with_cert_resolver(Arc::new(self.resolver()));
         config.alpn_protocols = vec![b"h2".to_vec()];
-        // Who comes back proves himself again: the authorities may be others.
+        // Disable session resumption. The trusted CAs can change, so every connection must be
+        // verified again.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         config.time_provider = Arc::clone(&self.time) as _;
@@ -157,7 +160,7 @@ impl Credentials {
     }
 }
 
-/// Believes who has a certificate of the authorities with the common name.
+/// Accepts a client certificate that is signed by a trusted CA and includes the shared name.
 #[derive(Debug)]
 struct Kin {
     signed: Arc<dyn ClientCertVerifier>,
@@ -206,7 +209,7 @@ impl ClientCertVerifier for Kin {
 }
 
 impl Secured {
-    /// Takes those alone who have such credentials, too.
+    /// Creates an acceptor that requires clients to authenticate with matching credentials.
     pub fn mutual(
         credentials: &Credentials,
         cleartext: Option<Arc<Cleartext>>,
@@ -214,18 +217,18 @@ impl Secured {
         Ok(Self::by(credentials.accepting()?, cleartext))
     }
 
-    /// New connections are judged by these credentials.
+    /// Uses these credentials for new connections.
     pub fn renew(&self, credentials: &Credentials) -> Result<(), BadCertificate> {
         self.put(credentials.accepting()?);
         Ok(())
     }
 }
 
-/// Connects to those alone who have such credentials, too.
+/// A connector that requires servers to authenticate with matching credentials.
 pub struct MutualConnector {
     below: Arc<dyn Connector>,
     current: RwLock<(Arc<ClientConfig>, ServerName<'static>)>,
-    /// Speak to others in cleartext.
+    /// Whether to fall back to cleartext when the handshake fails.
     cleartext: bool,
 }
 
@@ -236,7 +239,8 @@ impl fmt::Debug for MutualConnector {
 }
 
 impl MutualConnector {
-    /// `cleartext`: whoever speaks no TLS is spoken to without it.
+    /// Creates a connector. If `cleartext` is true, it reconnects without TLS when the handshake
+    /// fails.
     pub fn new(
         below: Arc<dyn Connector>,
         credentials: &Credentials,
@@ -250,7 +254,7 @@ impl MutualConnector {
         })
     }
 
-    /// New connections are made with these credentials.
+    /// Uses these credentials for new connections.
     pub fn renew(&self, credentials: &Credentials) -> Result<(), BadCertificate> {
         let config = Arc::new(credentials.connecting()?);
         let mut current = self.current.write();

@@ -1,4 +1,5 @@
-//! The accepting end: connections that begin with a handshake are TLS, others are what the operator says.
+//! The server side of TLS. A connection that starts with a handshake uses TLS. Any other is
+//! accepted as cleartext or rejected, depending on the configuration.
 
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -20,33 +21,34 @@ use crate::shown::Shown;
 
 /// The first byte of a handshake (RFC 8446, 5.1).
 const HANDSHAKE: u8 = 0x16;
-/// What who speaks HTTP here without TLS is told.
+/// The response to an HTTP/1 client that does not use TLS.
 const SPEAK_TLS: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 38\r\n\
 Connection: close\r\n\r\nthis port speaks TLS: write https://\r\n";
-/// How HTTP/2 begins (RFC 9113, 3.4), and what is told who speaks it without TLS: SETTINGS, then GOAWAY with
-/// INADEQUATE_SECURITY.
+/// The start of the HTTP/2 preface (RFC 9113, 3.4). A client that sends it without TLS receives
+/// SETTINGS, then GOAWAY with INADEQUATE_SECURITY.
 const HTTP2: &[u8] = b"PRI";
 const SPEAK_TLS_HTTP2: &[u8] = b"\0\0\0\x04\0\0\0\0\0\0\0\x2c\x07\0\0\0\0\0\0\0\0\0\0\0\0\x0c\
 this port speaks TLS: write https://";
 
-/// What a listener needs to speak TLS. Its certificate may be replaced while it listens.
+/// The TLS configuration of a listener. Its certificate can be replaced while the listener runs.
 pub struct Secured {
     config: RwLock<Arc<ServerConfig>>,
-    /// Counts connections without TLS; `None`: they are refused.
+    /// Tracks cleartext connections. If this is `None`, they are rejected.
     cleartext: Option<Arc<Cleartext>>,
 }
 
-/// Connections that are taken without TLS.
+/// Statistics about connections that were accepted without TLS.
 #[derive(Debug, Default)]
 pub struct Cleartext {
-    /// Those that are open.
+    /// The number of open cleartext connections.
     pub open: Gauge,
     latest: Mutex<Option<SocketAddr>>,
 }
 
 impl Cleartext {
-    /// Where the latest came from; `None`: there was none since this was asked last.
+    /// Takes the address of the latest cleartext client. Returns `None` if there was none since the
+    /// last call.
     pub fn latest(&self) -> Option<SocketAddr> {
         self.latest.lock().take()
     }
@@ -59,7 +61,7 @@ impl fmt::Debug for Secured {
 }
 
 impl Secured {
-    /// Speaks TLS 1.2 and 1.3, and HTTP/2 and HTTP/1.1 over it.
+    /// Creates an acceptor for TLS 1.2 and 1.3 that offers HTTP/2 and HTTP/1.1.
     pub fn new(
         certificate: &Certificate,
         cleartext: Option<Arc<Cleartext>>,
@@ -72,7 +74,8 @@ impl Secured {
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(shown));
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        // Whoever comes back saves a round of signatures, which counts when all do at once.
+        // Session tickets save the signatures on a reconnect, which matters when all clients
+        // reconnect at once.
         config.ticketer = Ticketer::new().map_err(|why| bad(why.to_string()))?;
         Ok(Self::by(config, cleartext))
     }
@@ -82,7 +85,7 @@ impl Secured {
         Self { config, cleartext }
     }
 
-    /// New connections get this certificate.
+    /// Uses this certificate for new connections.
     pub fn replace(&self, certificate: &Certificate) {
         let mut config = ServerConfig::clone(&self.config());
         config.cert_resolver = Arc::new(SingleCertAndKey::from(Arc::clone(&certificate.0)));
@@ -99,7 +102,7 @@ impl Secured {
         Arc::clone(&current)
     }
 
-    /// What is above a stream accepted from there. The handshake is made as it is read.
+    /// Wraps a stream that was accepted from `from`. The handshake happens during the first reads.
     pub fn over(&self, stream: &Stream, from: SocketAddr) -> Stream {
         Stream::new(Arc::new(Accepted {
             under: Arc::clone(stream.socket()),
@@ -112,14 +115,14 @@ impl Secured {
     }
 }
 
-/// A connection that may turn out to be either.
+/// An accepted connection whose first byte decides between TLS and cleartext.
 struct Accepted {
     under: Arc<dyn Socket>,
     from: SocketAddr,
     config: Arc<ServerConfig>,
     cleartext: Option<Arc<Cleartext>>,
     spoken: OnceLock<Spoken>,
-    /// The first byte of a connection without TLS, until it is read.
+    /// The first byte of a cleartext connection, held until the caller reads it.
     first: Mutex<Option<u8>>,
 }
 
@@ -128,7 +131,8 @@ enum Spoken {
     Cleartext {
         _open: Counted,
     },
-    /// It was told to speak TLS. What it still says is read, so that it hears that.
+    /// The client was sent an error for not using TLS. Its remaining bytes are still read, so that
+    /// a reset does not discard that error.
     Neither,
 }
 
@@ -141,7 +145,7 @@ impl Drop for Counted {
 }
 
 impl Accepted {
-    /// What is spoken, by the first byte; `WouldBlock` while there is none.
+    /// Detects the protocol from the first byte. Fails with `WouldBlock` until that byte arrives.
     fn spoken(&self) -> io::Result<&Spoken> {
         if let Some(spoken) = self.spoken.get() {
             return Ok(spoken);
@@ -174,7 +178,7 @@ impl Accepted {
                 } else {
                     SPEAK_TLS
                 };
-                // Nothing was written before: it fits.
+                // This is the first write on the socket, so it fits in the send buffer.
                 self.under.try_write(told).ok();
                 self.spoken.set(Spoken::Neither).ok();
                 let why = "the client does not use TLS";
@@ -184,7 +188,8 @@ impl Accepted {
         Ok(self.spoken.get_or_init(|| spoken))
     }
 
-    /// The socket that is written to: nobody writes before something was read.
+    /// Returns the socket to use. Callers never write before their first read, so the protocol is
+    /// known by then.
     fn below(&self) -> &dyn Socket {
         match self.spoken.get() {
             Some(Spoken::Tls(tls)) => &**tls,
@@ -210,14 +215,14 @@ impl Socket for Accepted {
             Ok(Spoken::Cleartext { .. }) => match self.first.lock().take() {
                 Some(first) => {
                     buf[0] = first;
-                    // What comes with it is read with it: whoever sees only a byte takes it for a part. An error, or the
-                    // end, comes again.
+                    // Read the following bytes too, because a caller that sees only one byte treats
+                    // the request as incomplete. An error or EOF shows up again on the next read.
                     Ok(1 + self.under.try_read(&mut buf[1..]).unwrap_or(0))
                 }
                 None => self.under.try_read(buf),
             },
             Ok(Spoken::Neither) => self.under.try_read(buf),
-            // It came and went.
+            // The client closed the connection without sending anything.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
             Err(error) => Err(error),
         }

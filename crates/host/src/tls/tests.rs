@@ -1,4 +1,4 @@
-//! Both ends over real sockets.
+//! Tests the TLS client and server over real sockets.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ fn connector() -> TlsConnector {
     TlsConnector::trusting(Arc::new(TcpConnector), CA).unwrap()
 }
 
-/// A listener that gives back what it is sent.
+/// Starts an echo server.
 async fn echo(secured: Arc<Secured>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -60,7 +60,8 @@ async fn what_is_written_comes_back_however_much_it_is() {
         let stream = connector().connect(&format!("{scheme}://{address}")).await;
         let mut stream = stream.unwrap();
         assert_eq!(said(&mut stream, b"ping").await, b"ping");
-        // More than any buffer on the way: whoever writes must wait, and nothing is said twice.
+        // This exceeds every buffer on the path, so the writer has to wait. No byte may be sent
+        // twice.
         let much: Vec<u8> = (0..6_000_000_u32).map(|n| (n / 7) as u8).collect();
         let (mut read, writes) = (stream.clone(), much.clone());
         let writing = async move {
@@ -104,7 +105,7 @@ async fn who_speaks_the_wrong_language_is_told() {
     );
     assert!(body.contains("write https://"), "{told}");
 
-    // Frames of HTTP/2: SETTINGS, then GOAWAY with the reason and the same words.
+    // An HTTP/2 client receives SETTINGS, then GOAWAY with the error code and the same message.
     let mut plain = TcpConnector.connect(&address).await.unwrap();
     plain
         .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
@@ -120,7 +121,7 @@ async fn who_speaks_the_wrong_language_is_told() {
     plain.read_exact(&mut words).await.unwrap();
     assert!(words.ends_with(b"write https://"));
 
-    // Nobody on this machine has signed for the authority of tests.
+    // This client does not trust the test CA.
     let stranger = TlsConnector::trusting(
         Arc::new(TcpConnector),
         include_str!("../../testdata/other.pem"),

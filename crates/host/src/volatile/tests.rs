@@ -1,4 +1,4 @@
-//! A power cut keeps what was synced and nothing else, on a disk in memory and on the machine's.
+//! Tests that a power cut keeps exactly what was synced, over both the in-memory and the real disk.
 
 use super::*;
 use crate::{Faults, FaultyDisk, MemDisk, Operation, RealDisk};
@@ -16,7 +16,7 @@ fn read(disk: &dyn Disk, path: &Path) -> Option<String> {
     Some(String::from_utf8(bytes).unwrap())
 }
 
-/// Runs a story on both kinds of disk below.
+/// Runs a test over both kinds of underlying disk.
 fn on_both(story: impl Fn(Arc<dyn Disk>, &Path)) {
     let dir = Path::new("/data");
     let memory = MemDisk::new();

@@ -1,4 +1,4 @@
-//! The node's log stays near its bound, whatever its followers do.
+//! Tests that the node's log stays near its budget, whatever its followers do.
 
 use super::*;
 
@@ -25,7 +25,7 @@ async fn a_follower_whose_answers_do_not_come_holds_the_log_for_a_while_and_then
             member.group.snapshot(Due::Full).await.unwrap();
         }
         if all > 2 * BUDGET {
-            // It is let go of at the latest when its answers are late.
+            // The log is purged no later than when the follower's responses time out.
             soon("room in the log", || member.store.log().bytes().1 < BUDGET).await;
         }
     }

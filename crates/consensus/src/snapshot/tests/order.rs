@@ -1,4 +1,5 @@
-//! A snapshot and the log that it stands on: whatever the power leaves of them, a replica starts.
+//! Tests the ordering of snapshot and log writes: a replica must start from any state that a power
+//! cut leaves.
 
 use std::sync::Arc;
 
@@ -7,8 +8,8 @@ use crate::Store;
 use crate::testing::{DIR, TestClock, options};
 use crate::wal::{Job, Record};
 
-/// A leader that places entries of an index where a follower has others, which nobody else has any
-/// more: who leads, and that follower, cut off from the rest.
+/// Sets up an isolated follower whose last entries no other replica has, and a leader with
+/// different entries at those indexes. Returns the cluster, the leader and that follower.
 async fn one_with_a_tail_of_its_own() -> (Cluster, ReplicaId, ReplicaId) {
     let mut cluster = Cluster::of(3).await;
     let (old, term) = cluster.leader(FIRST).await;
@@ -17,7 +18,7 @@ async fn one_with_a_tail_of_its_own() -> (Cluster, ReplicaId, ReplicaId) {
     for id in [other, away] {
         cluster.members[&id].holds(&numbers(10)).await;
     }
-    // The old leader's own disk has nothing of what it sends to the one follower that hears it.
+    // The old leader sends entries to one follower, but never syncs them to its own disk.
     cluster.cut(other);
     let power = cluster.power(old);
     let stalled = power.of_log.hold(Operation::Sync);
@@ -51,7 +52,7 @@ async fn a_snapshot_waits_for_the_log_that_it_stands_on() {
     let (leader, _) = cluster.leader(FIRST).await;
     propose(&cluster, leader, 15..20).await;
     let member = &cluster.members[&away];
-    // It applies what the others have committed, before its own disk has it.
+    // The follower applies committed entries before its own disk has them.
     soon("news", || member.counter.numbers().len() > 15).await;
     let group = member.group.clone();
     let written = tokio::time::timeout(Duration::from_secs(1), group.snapshot(Due::Full));
@@ -72,7 +73,7 @@ async fn a_replica_starts_on_a_snapshot_that_contradicts_its_log() {
     let away = ReplicaId(old.0 % 3 + 1);
     cluster.members[&away].holds(&numbers(10)).await;
     cluster.stop(away).await;
-    // Another leads, in another term.
+    // Force an election, so that a leader writes in a new term.
     cluster.stop(old).await;
     cluster.start(old).await;
     let (leader, _) = cluster.leader(term).await;
@@ -115,7 +116,7 @@ async fn a_follower_answers_for_its_disk_alone_and_passes_for_none_that_forgot()
     let stalled = power.of_log.hold(Operation::Sync);
     propose(&cluster, leader, 10..600).await;
     cluster.members[&away].holds(&numbers(600)).await;
-    // Its answers are late, and its leader goes on without it.
+    // Its responses are delayed, and the leader continues without it.
     cluster.cut(away);
     compact(&cluster, leader, 500).await;
     cluster.heal();

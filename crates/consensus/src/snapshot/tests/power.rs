@@ -1,6 +1,6 @@
-//! The power goes at every call that a node makes to its disk while it begins, writes a snapshot,
-//! lets go of its log, and takes a snapshot in: with any part of what was not synced it starts from
-//! all that it had acked.
+//! Cuts the power at every disk call while a node starts, writes a snapshot, purges its log and
+//! receives a snapshot. Whichever unsynced changes survive, it must restart with everything that it
+//! acknowledged.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use crate::storage::LogStore;
 use crate::testing::{Counter, DIR, Numbers, TestClock, endings, options, setting};
 use crate::{StateMachine as _, Store};
 
-/// Most endings that are tried of one cut.
+/// The maximum number of outcomes tried for each power cut.
 const MOST: usize = 6;
 
-/// The numbers that a replica begins with on this disk: those of its snapshot, and of its log
-/// behind it.
+/// Returns the numbers that a replica recovers from this disk, from its snapshot and the log after
+/// it.
 async fn begins_with(disk: MemDisk, id: ReplicaId) -> Vec<u64> {
     let never = Arc::new(|error: &io::Error| panic!("{error}"));
     let options = options(TestClock::new());
@@ -52,8 +52,8 @@ async fn begins_with(disk: MemDisk, id: ReplicaId) -> Vec<u64> {
     numbers
 }
 
-/// Cuts the power at every call of `calls`. `had` says how many numbers were acked by then, and how
-/// many may be there.
+/// Cuts the power at each of `calls`. For each call, `had` returns how many numbers were
+/// acknowledged and how many may have been written.
 async fn cut_everywhere(
     disk: &JournalDisk,
     id: ReplicaId,
@@ -87,7 +87,8 @@ async fn the_power_may_go_at_any_call_of_a_beginning_and_of_snapshots() {
     let cluster = Cluster::of(1).await;
     let (id, _) = cluster.leader(FIRST).await;
     let disk = cluster.power(id).journal;
-    // Calls before a round of proposals and after their acks, and how many numbers there are then.
+    // Each round records the call counts before its proposals and after their acknowledgements, and
+    // the count of numbers.
     let mut rounds = vec![(0, 0, 0)];
     let mut count = 0;
     for round in 0..6 {

@@ -1,5 +1,5 @@
-//! The log as a plain value, for tests: what it must say after each record, and a story by chance of
-//! everything that replicas write to it.
+//! A reference model of the log, and a generator of random workloads with the expected state after
+//! each record.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +10,13 @@ use fanfare_host::{Rng, SeededRng};
 use crate::LogPosition;
 use crate::wal::{Record, RecordKind, Wal};
 
-/// What a log says.
+/// The logical contents of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::wal) struct Plain(BTreeMap<u64, Replica>);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Replica {
-    /// Term and payload by index.
+    /// The term and payload of each entry, by index.
     entries: BTreeMap<u64, (u64, Bytes)>,
     purged: Option<LogPosition>,
     committed: Option<LogPosition>,
@@ -37,7 +37,7 @@ fn position(term: u64, index: u64) -> LogPosition {
 }
 
 impl Plain {
-    /// What an open log says.
+    /// Reads the contents of an open log.
     pub(in crate::wal) fn of(wal: &Wal) -> Self {
         let replica = |id: u64| {
             let found = wal.read(id, 0, u64::MAX, usize::MAX).unwrap();
@@ -84,16 +84,16 @@ impl Plain {
 /// Records that are committed together.
 pub(in crate::wal) type Step = Vec<(u64, Vec<Record>)>;
 
-/// What several replicas write, in the order in which they do, and what the log says after each
-/// record.
+/// A sequence of writes by several replicas, and the expected log contents after each record.
 pub(in crate::wal) struct Story {
     pub(in crate::wal) steps: Vec<Step>,
-    /// The first is the log without a record.
+    /// The expected contents, starting with the empty log.
     pub(in crate::wal) says: Vec<Plain>,
 }
 
 impl Story {
-    /// A story of so many steps. Replicas are cut, purged, removed; their successors have new ids.
+    /// Generates a workload of `steps` commits. Replicas are truncated, purged and removed, and a
+    /// removed replica is replaced with a new id.
     pub(in crate::wal) fn new(seed: u64, steps: usize) -> Self {
         let rng = SeededRng::new(seed);
         let mut ids = [1, 2, 3];
@@ -127,7 +127,7 @@ impl Story {
     }
 }
 
-/// What a replica writes next.
+/// Generates a replica's next records.
 fn write(rng: &SeededRng, replica: Option<&Replica>) -> Vec<Record> {
     let nothing = Replica::default();
     let replica = replica.unwrap_or(&nothing);

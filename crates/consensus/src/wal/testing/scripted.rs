@@ -1,5 +1,5 @@
-//! A story told to a real log on a disk that writes down what is done to it, for tests: what the log
-//! may say if the power goes at some call.
+//! Runs a workload against a real log on a journaling disk, and computes the states that a power
+//! cut at any call may leave.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -15,7 +15,7 @@ use crate::wal::{Job, OpenError, Record, Wal, WalOptions};
 pub(in crate::wal) const DIR: &str = "/data/log";
 const SEGMENT: u64 = 2_048;
 
-/// Opens a log of small segments.
+/// Opens a log with small segments.
 pub(in crate::wal) fn open(disk: impl Disk) -> Result<Wal, OpenError> {
     let options = WalOptions {
         segment_bytes: SEGMENT,
@@ -27,7 +27,7 @@ pub(in crate::wal) fn open(disk: impl Disk) -> Result<Wal, OpenError> {
     Wal::open(Arc::new(disk), Path::new(DIR), options)
 }
 
-/// What is written next stays, and nothing comes back behind it.
+/// Asserts that a new write survives a restart, and that no discarded record reappears after it.
 pub(in crate::wal) fn goes_on(disk: &MemDisk, mut wal: Wal, when: &str) {
     let mut job = Job::new(99, vec![Record::vote(Bytes::from_static(b"next"))]);
     wal.stage(&mut job);
@@ -38,33 +38,33 @@ pub(in crate::wal) fn goes_on(disk: &MemDisk, mut wal: Wal, when: &str) {
     assert_eq!(Plain::of(&again), now, "{when}: after a restart");
 }
 
-/// One step on its way to the disk.
+/// The progress of one commit.
 struct Step {
-    /// Calls made when it began, and when it was acked, if it was.
+    /// The number of disk calls when the commit began, and below it when it was acknowledged.
     began: usize,
     acked: Option<usize>,
-    /// Records of the story up to its end.
+    /// The number of workload records up to the end of this commit.
     records: usize,
 }
 
-/// A story as it went.
+/// The result of running a workload.
 pub(in crate::wal) struct ScriptedRun {
     pub(in crate::wal) story: Story,
     pub(in crate::wal) disk: JournalDisk,
     steps: Vec<Step>,
-    /// The first call that failed, which is the last that the log made.
+    /// The first error, after which the log made no more calls.
     pub(in crate::wal) failed: Option<io::Error>,
 }
 
 impl ScriptedRun {
-    /// Tells a story on a new disk.
+    /// Runs a workload on a new disk.
     pub(in crate::wal) fn new(seed: u64) -> Self {
         let told = Self::on(MemDisk::new(), seed);
         assert!(told.failed.is_none(), "{:?}", told.failed);
         told
     }
 
-    /// Tells it until the disk fails.
+    /// Runs a workload on `disk`, stopping at the first error.
     pub(in crate::wal) fn on(disk: impl Disk, seed: u64) -> Self {
         let disk = JournalDisk::new(Arc::new(disk), Path::new("/")).unwrap();
         let mut told = Self {
@@ -112,7 +112,7 @@ impl ScriptedRun {
         Ok(())
     }
 
-    /// After which records the log may end if the power goes at this call.
+    /// Returns the range of record counts that may survive a power cut at `call`.
     pub(in crate::wal) fn may_end(&self, call: usize) -> RangeInclusive<usize> {
         let acked = |step: &&Step| step.acked.is_some_and(|acked| acked <= call);
         let acked = self.steps.iter().rfind(acked);
@@ -120,14 +120,14 @@ impl ScriptedRun {
         acked.map_or(0, |step| step.records)..=begun.map_or(0, |step| step.records)
     }
 
-    /// After which record the last step began.
+    /// Returns the number of records before the last commit.
     pub(in crate::wal) fn before_last(&self) -> usize {
         let before = self.steps.iter().rev().nth(1);
         before.map_or(0, |step| step.records)
     }
 
-    /// The log on this disk, and after which record it says what it says. A panic if that is none of
-    /// `wanted`, or if it does not open.
+    /// Opens the log on `disk`, and returns it with the number of workload records that it
+    /// reflects. Panics if it does not open, or if that number is not in `wanted`.
     pub(in crate::wal) fn find(
         &self,
         disk: impl Disk,

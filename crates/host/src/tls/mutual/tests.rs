@@ -1,4 +1,4 @@
-//! Programs with certificates of all kinds meet over real sockets.
+//! Tests mutual TLS over real sockets with valid and invalid certificates.
 
 use rcgen::{
     CertificateParams, ExtendedKeyUsagePurpose as Usage, IsCa, Issuer, KeyPair, date_time_ymd,
@@ -47,7 +47,7 @@ impl Authority {
     }
 }
 
-/// Answers whoever it takes with the name that he has proven.
+/// Starts a server that replies to each accepted client with its authenticated name.
 async fn greeter(secured: Secured) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -125,7 +125,7 @@ async fn nobody_else_is() {
         assert!(greeted.is_err(), "{what}: {greeted:?}");
     }
     let plain = greeted(TcpConnector.connect(&address).await).await;
-    // What it hears is the word that TLS is spoken here.
+    // The client receives the HTTP error that asks for TLS.
     assert_eq!(plain.unwrap(), b'H');
 }
 
@@ -134,7 +134,7 @@ async fn while_a_cluster_moves_both_ways_are_open() {
     let kin = Authority::new();
     let own = kin.credentials("n1.prod.example");
     let connector = MutualConnector::new(Arc::new(TcpConnector), &own, true).unwrap();
-    // A program of before, which knows no TLS.
+    // This server stands in for an older version without TLS.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let old = listener.local_addr().unwrap().to_string();
     let older = async {
@@ -174,7 +174,7 @@ fn credentials_that_others_would_refuse_are_refused_at_home() {
     assert!(why(kin.sign(&names, &BOTH, 3000), &other).contains("refuse"));
 }
 
-/// A clock that is turned by hand.
+/// A clock that the test sets manually.
 struct Turned(std::sync::atomic::AtomicU64);
 
 impl Clock for Turned {
