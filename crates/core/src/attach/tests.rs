@@ -1,5 +1,5 @@
-//! Attachments: the seam, lagging, credit, digests; and over any order of events no slot is
-//! skipped or repeated.
+//! Tests of attachments: catch-up, lagging, credit and digests. No order of events may skip or
+//! repeat a position.
 
 use std::time::Duration;
 
@@ -235,11 +235,11 @@ fn too_much_waiting_ends_the_attachment_as_lagging() {
     assert_eq!(outbox.digests().count(), 0);
 }
 
-/// One thing that happens to a topic, its listeners and their link.
+/// An event that affects a topic, its listeners or their link.
 #[derive(Clone, Debug)]
 enum Event {
     Publish(u64),
-    /// Attachment `id`, so many messages behind the head; `None`: at the head.
+    /// Attaches `id` this many messages behind the head, or at the head if `None`.
     Attach(u64, Option<u64>),
     Detach(u64),
     Credit(u64),
@@ -256,7 +256,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// What the edge knows of an attachment.
+/// The edge's state of its attachments.
 #[derive(Default)]
 struct Edge {
     live: BTreeMap<AttachId, Position>,
@@ -330,7 +330,7 @@ proptest! {
                     outbox.attached(ShardId(0), TOPIC, attached);
                 }
                 Event::Detach(id) => {
-                    // The edge still hears what was sent before the leader saw this.
+                    // The edge still receives what was sent before the leader saw the detach.
                     listeners.detach(who(id));
                     outbox.detach(AttachId(id));
                     while let Some(message) = outbox.next_message() {
@@ -349,7 +349,7 @@ proptest! {
             }
             outbox.credit(0);
         }
-        // With credit enough, all that still listen come to the head, and both ends agree on it.
+        // With enough credit, all remaining listeners reach the head, and both ends agree on it.
         loop {
             while let Some(message) = outbox.next_message() {
                 edge.hear(message);

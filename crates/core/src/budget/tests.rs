@@ -1,4 +1,5 @@
-//! Shares of nodes with budgets that differ, are not told yet, or are too small for a rule.
+//! Tests of shard shares when node budgets differ, are not reported yet, or are too small for a
+//! rule.
 
 use std::collections::BTreeSet;
 

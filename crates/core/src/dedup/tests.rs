@@ -1,4 +1,4 @@
-//! The table of keys against a plain `Vec`, and the window when rules change.
+//! Tests of the idempotency key table, and of its window when rules change.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! An ephemeral stream: slots, keys, expectations, retention; and every read is whole or says what
-//! it lacks.
+//! Tests of an ephemeral stream: positions, keys, expectations and retention. Every read is
+//! complete or reports a gap.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The history ring against a plain `Vec` of everything that was ever placed.
+//! Compares the history with a plain `Vec` of all messages ever appended.
 
 use proptest::prelude::*;
 
@@ -30,7 +30,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Everything that was placed, and how much of it is gone.
+/// The reference model: all appended messages, and how many were trimmed.
 #[derive(Default)]
 struct Plain {
     placed: Vec<(Content, u64)>,
@@ -199,7 +199,7 @@ fn equal_descriptions_are_kept_once() {
     let first = history.append(&content(1, 1), 0, 0);
     let second = history.append(&content(2, 2), 0, 0);
     assert!(Arc::ptr_eq(&first.content.meta, &second.content.meta));
-    // In a conversation, too, and each keeps its author.
+    // Metadata is also shared when authors alternate, and each message keeps its author.
     let mut by = |who: &str| {
         let mut said = content(3, 3);
         said.sign(Some(who.into()));

@@ -1,4 +1,5 @@
-//! Clusters whose binaries are of two releases: what waits, what is refused, what means the same.
+//! Tests of clusters that run two releases: which commands wait, are refused, or keep their
+//! meaning.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,7 @@ fn addresses(id: NodeId) -> Addresses {
     }
 }
 
-/// A cluster of this level, whose nodes all know the highest one.
+/// Returns a cluster at this level whose nodes all support the highest level.
 fn cluster(nodes: u64, level: u32) -> View {
     let ids: BTreeSet<NodeId> = (1..=nodes).map(NodeId).collect();
     let node = |id: &NodeId| NewNode {
@@ -48,7 +49,7 @@ fn done(view: &mut View, command: &Command) {
     assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
 }
 
-/// The refusal of a command, which must change nothing.
+/// Returns the refusal of a command, and checks that the view is unchanged.
 fn refused(view: &mut View, command: &Command) -> Refusal {
     let before = view.clone();
     let outcome = view.apply(command);

@@ -1,4 +1,5 @@
-//! Placements as stories and as properties: stable, few moves, never two replicas on a node.
+//! Example and property tests of placement: it is stable, moves few replicas, and never puts two
+//! replicas of a shard on one node.
 
 use proptest::prelude::*;
 
@@ -63,7 +64,7 @@ fn join(view: &mut View, name: &str) -> NodeId {
     node
 }
 
-/// Places what the plan says and returns how many seats changed hands.
+/// Applies the plan and returns the number of replicas that moved.
 fn follow(view: &mut View, away: &BTreeSet<NodeId>) -> usize {
     let rows = plan(view, away);
     let mut moved = 0;

@@ -1,4 +1,4 @@
-//! Publishing in a random world: leaders change, links break, searches find old leaders.
+//! Randomized tests of publishing, in which leaders change, links break and lookups are stale.
 
 use proptest::prelude::*;
 
@@ -7,10 +7,10 @@ use super::*;
 use crate::holds::{Holds, Turn};
 use crate::name::TopicName;
 
-/// The stream whose drafts may not overtake each other.
+/// The stream whose drafts must not overtake each other.
 const ORDERED: u64 = 2;
 
-/// A step of a random world.
+/// One step of a random run.
 #[derive(Clone, Debug)]
 enum Step {
     Submit {
@@ -19,9 +19,9 @@ enum Step {
         keyed: bool,
         in_order: bool,
     },
-    /// The edge writes some requests of its ready lanes into the link of a node.
+    /// The edge writes some ready requests to a node's link.
     Pump(u64),
-    /// A node takes requests from its link and judges them, or has no room for them.
+    /// A node reads requests from its link and handles them, or refuses them as overloaded.
     Serve {
         node: u64,
         count: usize,
@@ -32,13 +32,13 @@ enum Step {
         node: u64,
         count: usize,
     },
-    /// The link breaks; what the node has not read of it may still be read, or not.
+    /// The link breaks. The node may or may not still read the unread requests.
     Break {
         node: u64,
         read: usize,
     },
     Elect(u64),
-    /// Searches are answered, as the truth or with an old leader.
+    /// Leader lookups complete, with the current or a stale leader.
     Find {
         stale: bool,
     },
@@ -61,12 +61,12 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A node of the random world: the leader's end of one link.
+/// A simulated node, which is the leader's end of one link.
 #[derive(Default)]
 struct Node {
     inbox: VecDeque<PublishRequest>,
     outbox: VecDeque<PublishAnswer>,
-    /// By stream: the run, and whether it is closed. Of the present link.
+    /// The current run of each stream on this link, and whether it is closed.
     runs: BTreeMap<u64, (u32, bool)>,
     holds: Holds<(u64, TopicName)>,
 }
@@ -78,11 +78,11 @@ struct World {
     nodes: BTreeMap<u64, Node>,
     leader: u64,
     term: u64,
-    /// What is placed, in order: topic, draft.
+    /// The topic and number of each stored draft, in order.
     log: Vec<(String, u64)>,
     seeks: usize,
     submitted: Vec<Ticket>,
-    /// Keyless drafts that were lost in a link.
+    /// Drafts without a key that were lost with a link.
     unread: BTreeMap<u64, usize>,
     ends: BTreeMap<u64, Result<u64, Outcome>>,
 }
@@ -176,7 +176,8 @@ impl World {
             }
             Step::Break { node, read } => {
                 self.serve(node, read, false, false);
-                // What a broken link holds unread may be proposed yet, if its run is not closed.
+                // Unread requests on a broken link may still be proposed, unless their run is
+                // closed.
                 let gone = self.nodes.remove(&node).unwrap_or_default();
                 for request in gone.inbox {
                     let run = gone.runs.get(&request.stream);
@@ -229,7 +230,7 @@ proptest! {
     fn order_is_kept_and_no_end_is_a_lie(steps in prop::collection::vec(step(), 1..200)) {
         let mut world = World { leader: 1, ..World::default() };
         let mut lanes: BTreeMap<(u64, usize), Vec<u64>> = BTreeMap::new();
-        // Those of the ordered stream that may not overtake the one before them.
+        // The drafts of the ordered stream that must not overtake their predecessor.
         let mut ordered = Vec::new();
         for step in steps {
             if let Step::Submit { stream, topic, in_order, .. } = step {

@@ -1,4 +1,4 @@
-//! Stories of redirects, broken links and deadlines.
+//! Tests of publishing with redirects, broken links and deadlines.
 
 use std::sync::Arc;
 
@@ -96,7 +96,7 @@ fn ids(requests: &[PublishRequest]) -> Vec<u64> {
     requests.iter().map(|r| id_of(&r.draft)).collect()
 }
 
-/// The codes (or "ok") of all answers so far, by ticket.
+/// Returns the ticket and the error code (or "ok") of all results so far.
 fn answers(publishing: &mut Publishing) -> Vec<(u64, &'static str)> {
     let answers = publishing.effects().filter_map(|effect| match effect {
         Effect::Answer(ticket, result) => {
@@ -107,7 +107,7 @@ fn answers(publishing: &mut Publishing) -> Vec<(u64, &'static str)> {
     answers.collect()
 }
 
-/// A publishing that believes in A, and has sent `keyed` drafts of one stream to it.
+/// Returns a state with A as the leader, after sending it one draft per element of `keyed`.
 fn sent_to_a(keyed: &[bool]) -> (Publishing, Vec<PublishRequest>) {
     let mut publishing = Publishing::default();
     for (id, keyed) in (1..).zip(keyed) {
@@ -191,7 +191,7 @@ fn what_may_have_been_proposed_is_never_refused_for_good() {
 #[test]
 fn a_draft_that_overtook_an_earlier_one_unheard_is_not_acked() {
     let (mut publishing, _) = sent_to_a(&[true, true, true]);
-    // The first was refused and the others placed, but the link broke before anybody heard.
+    // The first was refused and the others stored, but the link broke before the responses arrived.
     publishing.link_lost(ms(1), A);
     publishing.leader(ms(1), SHARD, Some(redirect(Some(B), 2)));
     let again = take_all(&mut publishing, ms(1), B);
@@ -286,7 +286,7 @@ fn a_leader_that_answers_no_draft_in_its_short_time_is_asked_about() {
         assert!(now < ms(3_000), "nobody asks");
     };
     assert!(asked >= Publishing::SILENCE, "{asked:?}");
-    // Once it is heard again, nobody asks for the next second.
+    // Once the leader responds again, there is no lookup for the next second.
     publishing.submit(now, 7, SHARD, draft(2, "news", true), now + ms(300));
     let sent = take_all(&mut publishing, now, A);
     publishing.verdict(now, placed(&sent[0], 1));
@@ -373,7 +373,7 @@ fn a_shard_that_answers_nothing_leaves_room_on_the_link_for_others() {
     let sent = take_all(&mut publishing, ms(0), A);
     let of = |shard| sent.iter().filter(|request| request.shard == shard).count();
     assert_eq!((of(hung), of(well)), (Publishing::WINDOW, 1));
-    // Each answer makes room for one more, until all were sent.
+    // Each response makes room for one more draft, until all are sent.
     for (offset, request) in (1..).zip(&sent[..10]) {
         publishing.verdict(ms(1), placed(request, offset));
         assert_eq!(take_all(&mut publishing, ms(1), A).len(), 1);

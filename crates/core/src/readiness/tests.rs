@@ -1,4 +1,4 @@
-//! A node among others, looked at four times a second, and what becomes of it.
+//! Tests of a node's readiness in a cluster, checked four times a second.
 
 use super::*;
 
@@ -19,7 +19,7 @@ fn other(reach: Reach) -> Other {
     }
 }
 
-/// Two others that serve everything.
+/// Returns the facts of a node with two healthy peers.
 fn facts(own: Reach) -> Facts {
     Facts {
         store: Store::Takes,
@@ -30,7 +30,7 @@ fn facts(own: Reach) -> Facts {
     }
 }
 
-/// The same, and the others have the same trouble.
+/// Returns the facts of a node whose peers have the same problem.
 fn shared(led: u32) -> Facts {
     Facts {
         others: vec![other(reach(led)); 2],
@@ -44,7 +44,7 @@ struct Node {
 }
 
 impl Node {
-    /// One that has been ready for a while.
+    /// Returns a node that has been ready for a while.
     fn ready() -> Self {
         let mut node = Self {
             readiness: Readiness::new(Duration::from_millis(500)),
@@ -59,7 +59,7 @@ impl Node {
         self.readiness.look(self.now, facts)
     }
 
-    /// The verdict after so long, and when it changed last, if it did.
+    /// Runs for `secs` seconds. Returns the final verdict, and when it last changed, if it did.
     fn lives(&mut self, secs: u64, facts: &Facts) -> (Option<Reason>, Option<Duration>) {
         let (began, mut last) = (self.now, self.readiness.out.map(|out| out.reason));
         let mut changed = None;
@@ -120,9 +120,9 @@ fn an_election_and_a_closed_shard_put_nobody_out() {
 fn a_lost_majority_puts_a_node_out_until_it_has_been_back_for_a_while() {
     let mut node = Node::ready();
     let none = (Some(Reason::NoLeader), Some(Readiness::NO_LEADER));
-    // A few shards had no second replica yet, and go on.
+    // A few shards had no second replica yet, and keep serving.
     assert_eq!(node.lives(8, &shared(2)), none);
-    // Back for moments only.
+    // The majority returns only briefly.
     for _ in 0..10 {
         assert_eq!(node.lives(2, &shared(16)), (Some(Reason::NoLeader), None));
         assert_eq!(node.lives(1, &shared(0)), (Some(Reason::NoLeader), None));
@@ -149,11 +149,11 @@ fn most_shards_without_a_leader_for_long_put_a_node_out() {
 #[test]
 fn who_is_cut_off_from_leaders_that_others_reach_leaves_its_clients_to_them() {
     let mut node = Node::ready();
-    // A link between two of many nodes.
+    // One link is broken in a large cluster.
     assert_eq!(node.lives(3_600, &facts(reach(13))), (None, None));
     let cut = (Some(Reason::CutOff), Some(Readiness::CUT_OFF));
     assert_eq!(node.lives(20, &facts(reach(12))), cut);
-    // Those others go: it is the best there is.
+    // The other nodes fail, which makes this one the best.
     let alone = Facts {
         others: Vec::new(),
         ..facts(reach(12))
@@ -173,7 +173,7 @@ fn metadata_without_a_leader_put_only_those_out_whom_others_can_replace() {
     };
     let mut node = Node::ready();
     assert_eq!(node.lives(3_600, &nobody_knows), (None, None));
-    // Whoever knows reaches fewer shards: of the two this one is better.
+    // The node that reaches the metadata leader reaches fewer shards, so this one is better.
     let better = Facts {
         others: vec![other(reach(14))],
         ..facts(uninformed(16))
@@ -183,7 +183,7 @@ fn metadata_without_a_leader_put_only_those_out_whom_others_can_replace() {
     assert_eq!(node.lives(20, &facts(uninformed(16))), cut);
 }
 
-/// Whatever nodes reach, the ones that leave for others never leave nobody.
+/// Whichever leaders the nodes reach, deferring to each other always leaves one of them ready.
 #[test]
 fn nodes_never_all_leave_for_each_other() {
     let reaches = (8..=16).flat_map(|led| [true, false].map(|informed| Reach { led, informed }));
@@ -223,7 +223,7 @@ fn a_full_disk_puts_a_node_out_unless_nobody_takes_more() {
     };
     let mut node = Node::ready();
     assert_eq!(node.lives(60, &full(vec![too, left])), (None, None));
-    // Two of three: the third can take nothing without them.
+    // Two of three disks are full, and the third node cannot store anything without them.
     assert_eq!(node.lives(60, &full(vec![too, other(ALL)])), (None, None));
     let told = Some(Reason::StoreFull);
     assert_eq!(node.look(&full(vec![other(ALL); 2])), told);
@@ -231,7 +231,7 @@ fn a_full_disk_puts_a_node_out_unless_nobody_takes_more() {
         node.lives(9, &full(vec![too, too])),
         (None, Some(Readiness::PROOF))
     );
-    // Nobody chooses between the nodes of a cluster of one: whoever asks wants to know.
+    // A single node has no alternative, so its full disk is reported.
     assert_eq!(node.look(&full(Vec::new())), told);
 }
 

@@ -1,4 +1,4 @@
-//! Stories of tails: what serves whom, what is forgotten, what is refused.
+//! Tests of tails: which block a reader gets, what is trimmed, and which runs are rejected.
 
 use super::*;
 use crate::gap::TrimmedBy;
@@ -15,7 +15,7 @@ fn at(epoch: u64, offset: u64) -> Position {
     Position::new(epoch, offset)
 }
 
-/// A live tail at 7-40 that took 41, 42–43 and 44.
+/// Returns a live tail that started at 7-40 and received 41, 42–43 and 44.
 fn tail() -> Tail<&'static str> {
     let mut tail = Tail::default();
     tail.reset(at(7, 40));
@@ -160,7 +160,7 @@ fn while_there_is_no_topic_the_counter_moves_on_and_readers_stay_at_head() {
         assert_eq!(found(&tail, at), "head");
         assert_eq!(tail.answer(at), Some(Answer::Recovered(at)));
     }
-    // Sent as following the counter of some attachment: nothing is between that and the readers.
+    // The run follows an attachment's counter, and no message lies between that and the readers.
     let after = tail.seam(at(7, 0));
     let born = Span {
         after,

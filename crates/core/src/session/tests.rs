@@ -1,4 +1,4 @@
-//! Stories of the control of one session.
+//! Tests of a session's control state machine.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ fn session(open: bool) -> Session {
     )
 }
 
-/// Rights of somebody who may subscribe to these.
+/// Returns rights that allow subscribing to these topics.
 fn rights(subject: Option<&str>, topics: &[&str]) -> Rights {
     let subscribe = topics.iter().map(|topic| topic.parse().unwrap());
     let grants = Grants {
@@ -112,7 +112,7 @@ fn a_narrower_token_ends_topics_and_another_subject_is_refused() {
     let mut session = session(true);
     session.on_subscribe(&topic("a")).unwrap();
     session.on_subscribe(&topic("b")).unwrap();
-    // Who was nobody may say who it is, once.
+    // An anonymous session may take on an identity once.
     let narrow = rights(Some("anna"), &["a"]);
     assert_eq!(session.on_refresh(narrow.clone()), Ok(vec![topic("b")]));
     for other in [Some("eve"), None] {
@@ -149,7 +149,7 @@ fn time_ends_a_session_that_says_or_takes_nothing() {
     );
 }
 
-/// A client that is sent something all the time.
+/// Returns the I/O times of a client that receives messages continuously.
 fn busy(heard: Duration, now: Duration, stuck: Option<Duration>) -> Pulse {
     Pulse {
         heard: Some(heard),
@@ -206,7 +206,7 @@ fn silence_does_not_count_while_nothing_gets_through() {
     let mut slow = stuck.clone();
     let pulse = busy(zero, 15 * S, Some(15 * S));
     assert_eq!(stuck.on_tick(75 * S, pulse), Due::Close(Code::SlowConsumer));
-    // It takes all, and has as long to answer as any other.
+    // Once it reads again, it has the usual time to respond.
     let pulse = |now| busy(zero, now, None);
     assert_eq!(slow.on_tick(98 * S, pulse(98 * S)), Due::Nothing);
     assert_eq!(

@@ -1,5 +1,5 @@
-//! Stories of one subscription, and a model of many: a leader's log, a relay that follows it and
-//! loses it, sessions that read at their own pace. No skip, no repeat, no gap unsaid.
+//! Tests of one subscription, and a model of many with a leader's log, an unreliable relay and
+//! sessions that read at their own pace. Nothing may be skipped or repeated without a gap.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ fn at(epoch: u64, offset: u64) -> Position {
     Position::new(epoch, offset)
 }
 
-/// What a subscriber got, judged as it comes.
+/// A subscriber that checks each item as it arrives.
 #[derive(Default)]
 struct Reader {
     at: Position,
@@ -102,7 +102,7 @@ fn resumed(answer: Answer, head: Position, slow: Slow) -> Resumed {
     }
 }
 
-/// A live tail after 7-0 with one run of `count` messages.
+/// Returns a live tail after 7-0 with one run of `count` messages.
 fn tail_of(count: u64) -> Tail<Numbers> {
     let mut tail = Tail::default();
     tail.reset(at(7, 0));
@@ -130,7 +130,7 @@ fn a_subscription_at_head_gets_the_run_from_the_relays_hand() {
         (subscription.phase(), subscription.at()),
         (Phase::Live, at(7, 4))
     );
-    // The same block again is no news, and a later one shows that something was missed.
+    // A repeated block is ignored, and a later one shows that something was missed.
     assert!(!subscription.offer(&block, &mut reader));
     let later = Block::Run(
         Span {

@@ -1,4 +1,4 @@
-//! What is kept of streams that nobody uses, and what goes when there are too many.
+//! Tests of what is kept of unused streams, and of eviction when there are too many.
 
 use super::*;
 
@@ -43,7 +43,7 @@ fn of_too_many_the_longest_unused_go_and_the_highest_of_their_epochs_is_told() {
     let mut traces = Traces::default();
     let most = Traces::MAX as u64;
     for n in 0..most {
-        // The first topics were made last.
+        // The first topics have the highest epochs.
         let trace = trace(2 * most - n, n);
         assert_eq!(traces.keep(&SECRET, &name(n), trace), None);
     }

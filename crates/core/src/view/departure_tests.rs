@@ -1,4 +1,4 @@
-//! Stories of nodes that leave for ever, and of replicas that their groups let go.
+//! Tests of nodes that leave permanently, and of replicas that leave their groups.
 
 use super::tests::{begin_all, cluster, done, refused, started};
 use super::*;
@@ -10,7 +10,7 @@ fn depart(node: u64, successor: Option<u64>) -> Command {
     }
 }
 
-/// Moves the seats of `from` to `to`.
+/// Moves all replicas of node `from` to node `to`.
 fn move_all(view: &mut View, from: u64, to: u64) {
     let rows = view.shards.iter().map(|row| {
         let swap = |r: &Replica| {

@@ -1,4 +1,5 @@
-//! Stories of a cluster's metadata: who is let in, who is refused, what is never undone.
+//! Tests of the cluster metadata: which nodes are admitted or refused, and which changes are
+//! permanent.
 
 use std::collections::BTreeSet;
 
@@ -57,7 +58,7 @@ pub(super) fn done(view: &mut View, command: &Command) -> u64 {
     }
 }
 
-/// The refusal of a command, which must change nothing.
+/// Returns the refusal of a command, and checks that the view is unchanged.
 pub(super) fn refused(view: &mut View, command: &Command) -> Refusal {
     let before = view.clone();
     match view.apply(command) {

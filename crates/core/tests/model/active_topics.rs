@@ -1,4 +1,5 @@
-//! The topics of a shard that somebody uses: `core::leader::ActiveTopics` says which have a feed, here are the feeds.
+//! The feeds of a shard's active topics. `core::leader::ActiveTopics` decides which topics have
+//! one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,16 +19,16 @@ use crate::leadership::{Leadership, Work, next_epoch};
 use crate::sabotage::Sabotage;
 use crate::world::World;
 
-/// A watched topic.
+/// A topic with a feed.
 pub(crate) struct ActiveTopic {
     pub(crate) feed: Feed,
-    /// What was placed since it was looked at.
+    /// The messages appended since the feed was last updated.
     pub(crate) placed: Vec<Arc<Message>>,
-    /// Something was placed, made or ended: look.
+    /// True if the topic got messages, was created or was deleted, so the feed must be updated.
     pub(crate) news: bool,
 }
 
-/// What waits for the shard's beginning, for epochs, or for the end of a handover.
+/// A request that waits for the shard to begin, for epochs, or for the end of a handover.
 pub(crate) enum Pending {
     Attach(LinkId, Attach),
     Publish(Work),
@@ -47,7 +48,7 @@ impl Request for Pending {
 }
 
 impl World {
-    /// An edge wants to follow a topic.
+    /// Handles an edge's request to follow a topic.
     pub(crate) fn on_attach(&mut self, node: NodeId, link: LinkId, attach: Attach) {
         let shard = attach.shard;
         let serves = self.hears(shard, node);
@@ -103,7 +104,7 @@ impl World {
         }
     }
 
-    /// Has the topic's feed begin if it may take a request and is not there.
+    /// Creates the topic's feed if it can serve a request and does not exist yet.
     pub(crate) fn open_topic(
         &mut self,
         shard: ShardId,
@@ -151,7 +152,7 @@ impl World {
         self.tell(node, &mut active.feed, notices);
     }
 
-    /// Offers what has come since the last look.
+    /// Offers the new messages to the topic's listeners.
     fn look(&mut self, shard: ShardId, node: NodeId, lead: &mut Leadership, topic: &TopicName) {
         let Some(active) = lead.topics.get_mut(topic) else {
             return;
@@ -167,7 +168,7 @@ impl World {
         }
     }
 
-    /// Topics were made or ended, the rules are others, or what waited may go on.
+    /// Handles created or deleted topics, changed rules, and requests that can be retried.
     pub(crate) fn on_news(&mut self, shard: ShardId, node: NodeId) {
         self.with_leadership(shard, node, |world, lead| {
             let changed = std::mem::take(&mut lead.changed);
@@ -214,7 +215,7 @@ impl World {
         }
     }
 
-    /// Hands a draft to its topic's ephemeral stream.
+    /// Passes a draft to its topic's ephemeral stream.
     pub(crate) fn publish_ephemeral(
         &mut self,
         shard: ShardId,
@@ -270,7 +271,7 @@ impl World {
         }
     }
 
-    /// Streams that hold nothing and that nobody follows end.
+    /// Drops streams that retain nothing and have no listeners.
     pub(crate) fn forget_idle(&mut self, shard: ShardId, node: NodeId) {
         self.with_leadership(shard, node, |world, lead| {
             let running_ms = world.running_ms(lead, shard, node);
@@ -285,7 +286,7 @@ impl World {
         });
     }
 
-    /// Puts what listeners are told into the boxes of their links.
+    /// Queues notices in the outboxes of the listeners' links.
     pub(crate) fn tell(&mut self, node: NodeId, feed: &mut Feed, notices: Vec<Notice>) {
         for notices in notices {
             match notices {

@@ -1,6 +1,6 @@
-//! The only source of chance of the model: a generator whose sequence is part of what a seed means.
+//! The model's only source of randomness. Its sequence is part of what a seed means.
 
-/// splitmix64.
+/// A splitmix64 generator.
 #[derive(Clone, Debug)]
 pub(crate) struct Chance(u64);
 
@@ -17,13 +17,13 @@ impl Chance {
         mixed ^ (mixed >> 31)
     }
 
-    /// From 0 to `bound` less one; 0 if the bound is 0.
+    /// Returns a number in `0..bound`, or 0 if `bound` is 0.
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         let drawn = self.next() % (bound.max(1) as u64);
         usize::try_from(drawn).unwrap_or(0)
     }
 
-    /// From `low` to `high`, both included.
+    /// Returns a number in `low..=high`.
     pub(crate) fn within(&mut self, low: u64, high: u64) -> u64 {
         low + self.next() % (high - low + 1)
     }

@@ -1,5 +1,5 @@
-//! Subscribers: what they keep from session to session, and what the contract lets them expect of
-//! each thing they are told.
+//! Simulated subscribers: their state across sessions, and the contract checks on everything that
+//! they receive.
 
 use fanfare_checker::{Event, hash};
 use fanfare_core::code::Code;
@@ -17,23 +17,23 @@ use crate::world::World;
 pub(crate) struct Subscriber {
     pub(crate) name: String,
     pub(crate) topic: TopicName,
-    /// The last position processed, which it presents.
+    /// The last processed position, from which it resumes.
     pub(crate) at: Option<Position>,
     pub(crate) session: Option<Open>,
     pub(crate) stalled: bool,
-    /// Counts the times it began anew.
+    /// How often it has restarted as a new reader.
     lives: u32,
 }
 
-/// Its session.
+/// A subscriber's open session.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Open {
     pub(crate) node: NodeId,
     pub(crate) id: u64,
     since: Since,
-    /// The highest slot that a publisher knew to be durable when it asked.
+    /// The highest position that a publisher knew to be durable when the session opened.
     floor: Position,
-    /// All up to here was told in this session; `None` before the answer.
+    /// The position up to which this session has delivered, or `None` before the resume response.
     told: Option<Position>,
 }
 
@@ -51,7 +51,7 @@ impl Subscriber {
 }
 
 impl World {
-    /// Opens a session, from the position it has or, as a new reader, from anywhere.
+    /// Opens a session at the subscriber's position or, as a new reader, at a random start.
     pub(crate) fn subscribe(&mut self, number: usize, anew: bool) {
         let nodes: Vec<NodeId> = self
             .nodes
@@ -102,7 +102,7 @@ impl World {
         self.oracle.see(&name, event);
     }
 
-    /// A subscriber's session breaks; what it has not read is gone.
+    /// Breaks a subscriber's session, which loses its unread items.
     pub(crate) fn drop_session(&mut self, number: usize) {
         let Some(open) = self.subscribers[number].session.take() else {
             return;
@@ -121,7 +121,7 @@ impl World {
         self.oracle.see(&name, event);
     }
 
-    /// A subscriber reads the next thing of its connection.
+    /// Lets a subscriber read the next item from its connection.
     pub(crate) fn read(&mut self, number: usize) {
         let Some(open) = self.subscribers[number].session else {
             return;
@@ -151,7 +151,7 @@ impl World {
         }
     }
 
-    /// C13, C16, C17, C22.
+    /// Checks a resume response (C13, C16, C17, C22).
     fn on_answer(&mut self, number: usize, open: Open, resumed: &Resumed, at: Position) {
         let topic = self.subscribers[number].topic.clone();
         let name = self.subscribers[number].name.clone();
@@ -212,7 +212,7 @@ impl World {
         self.told(number, at);
     }
 
-    /// C1, C2, C8, C14, C18, C24.
+    /// Checks a message (C1, C2, C8, C14, C18, C24).
     fn on_message(&mut self, number: usize, open: Open, message: &Message) {
         let topic = self.subscribers[number].topic.clone();
         let name = self.subscribers[number].name.clone();
@@ -252,7 +252,7 @@ impl World {
         self.told(number, at);
     }
 
-    /// C15, C16, C17.
+    /// Checks a gap (C15, C16, C17).
     fn on_gap(&mut self, number: usize, open: Open, gap: &Gap) {
         let topic = self.subscribers[number].topic.clone();
         let name = self.subscribers[number].name.clone();
@@ -285,7 +285,7 @@ impl World {
         };
         self.oracle.see(&name, event);
         let id = open.id;
-        // While there is no topic the counter moves on in silence (C27).
+        // While the topic does not exist, the counter advances without a gap (C27).
         let unborn =
             |last: Position| last.offset.0 == 0 && gap.from.offset.0 == 0 && gap.from >= last;
         let fits = open

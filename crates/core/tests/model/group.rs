@@ -1,5 +1,5 @@
-//! One shard's group as raft guarantees it: one committed sequence, leaders of growing terms, and
-//! replicas that apply it at their own pace, after a crash from their snapshot.
+//! Models what Raft guarantees for one shard: one committed log, leaders with increasing terms, and
+//! replicas that apply at their own pace and restart from their snapshot.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
@@ -13,7 +13,7 @@ use crate::leadership::Leadership;
 use crate::sabotage::Sabotage;
 use crate::world::World;
 
-/// An entry of the log; without a command it is raft's own.
+/// A log entry. One without a command is Raft's own.
 #[derive(Clone, Debug)]
 pub(crate) struct Logged {
     pub(crate) term: Term,
@@ -22,27 +22,27 @@ pub(crate) struct Logged {
 
 pub(crate) struct Group {
     pub(crate) voters: Vec<NodeId>,
-    /// Committed.
+    /// The committed entries.
     pub(crate) log: Vec<Logged>,
-    /// Proposed by the present leader: a prefix of it may be committed yet.
+    /// The entries proposed by the current leader. A prefix of them may still be committed.
     pub(crate) pending: VecDeque<Logged>,
     pub(crate) term: Term,
     pub(crate) leader: Option<NodeId>,
     leaders: BTreeMap<Term, NodeId>,
     pub(crate) replicas: BTreeMap<NodeId, Replica>,
-    /// The shard's chain after each entry, as the first replica had it.
+    /// The shard's hash chain after each entry, from the first replica that applied it.
     chains: Vec<u128>,
 }
 
 pub(crate) struct Replica {
     pub(crate) rows: Shard,
     pub(crate) applied: usize,
-    /// Entries from here on are not known to a leader that was deposed and has not heard of it.
+    /// A leader that is unaware of being deposed does not know the entries from here on.
     horizon: usize,
     disk: Option<(usize, Vec<Block>)>,
-    /// The term it was elected in, and the place of raft's first entry of that term.
+    /// The term in which it was elected, and the index of Raft's first entry in that term.
     elected: Option<(Term, usize)>,
-    /// When another leader was elected, if this one has not heard of it.
+    /// When another leader was elected, if this one does not know yet.
     cut_off: Option<Duration>,
     pub(crate) lead: Option<Box<Leadership>>,
     pub(crate) follows: Redirect,
@@ -62,7 +62,7 @@ impl Replica {
         }
     }
 
-    /// The term it believes to lead in.
+    /// Returns the term in which it believes that it leads.
     pub(crate) fn leads(&self) -> Option<Term> {
         self.elected.map(|(term, _)| term)
     }
@@ -84,7 +84,7 @@ impl Group {
     }
 }
 
-/// How long a leader that hears nobody goes on, in ms.
+/// How long a leader continues without contact with a majority.
 const LEASE: Duration = Duration::from_secs(1);
 
 impl World {
@@ -98,12 +98,12 @@ impl World {
         up > group.voters.len() / 2
     }
 
-    /// True if this replica leads, and a majority would confirm it.
+    /// Returns true if this replica leads and a majority would confirm it.
     pub(crate) fn truly_leads(&self, shard: ShardId, node: NodeId) -> bool {
         self.groups[&shard].leader == Some(node) && self.is_up(node) && self.majority_up(shard)
     }
 
-    /// True if it heard a majority within its lease, as far as it knows.
+    /// Returns true if the replica believes that it had contact with a majority within its lease.
     pub(crate) fn hears(&self, shard: ShardId, node: NodeId) -> bool {
         let Some(replica) = self.groups[&shard].replicas.get(&node) else {
             return false;
@@ -124,7 +124,7 @@ impl World {
         group.log.extend(group.pending.drain(..count));
     }
 
-    /// Proposes; the place at which the entry will be if it is committed, `None` if it never is.
+    /// Proposes an entry. Returns its index if it can be committed, or `None` if it never will be.
     pub(crate) fn propose(&mut self, shard: ShardId, node: NodeId, entry: Entry) -> Option<usize> {
         let group = self.group(shard);
         if group.leader != Some(node) {
@@ -138,7 +138,7 @@ impl World {
         Some(group.log.len() + group.pending.len())
     }
 
-    /// Another leader: of what the old one had proposed `keep` are committed, the rest never was.
+    /// Elects a new leader. The first `keep` pending entries are committed, and the rest are lost.
     pub(crate) fn elect(&mut self, shard: ShardId, node: NodeId, keep: usize, told: bool) {
         if !self.is_up(node) || !self.majority_up(shard) {
             return;
@@ -185,7 +185,7 @@ impl World {
         }
     }
 
-    /// A replica learns who leads; if it did, its leadership is over.
+    /// Lets a replica learn who leads. If it was the leader itself, it steps down.
     pub(crate) fn notice(&mut self, shard: ShardId, node: NodeId) {
         let group = self.group(shard);
         let follows = Redirect {
@@ -211,7 +211,7 @@ impl World {
         }
     }
 
-    /// Applies the next committed entry on one replica. False if there is none.
+    /// Applies the next committed entry on one replica. Returns false if there is none.
     pub(crate) fn apply(&mut self, shard: ShardId, node: NodeId) -> bool {
         let own_clock = self.sabotage == Some(Sabotage::OwnClock);
         let group = self.group(shard);
@@ -274,14 +274,14 @@ impl World {
         true
     }
 
-    /// True if a replica has something to apply.
+    /// Returns true if a replica has entries to apply.
     pub(crate) fn may_apply(&self, shard: ShardId, node: NodeId) -> bool {
         let group = &self.groups[&shard];
         let replica = &group.replicas[&node];
         replica.applied < group.log.len().min(replica.horizon)
     }
 
-    /// A replica writes its state out.
+    /// Takes a snapshot of a replica.
     pub(crate) fn snapshot(&mut self, shard: ShardId, node: NodeId) {
         if let Some(replica) = self.group(shard).replicas.get_mut(&node) {
             let blocks = replica.rows.freeze().collect();
@@ -289,7 +289,7 @@ impl World {
         }
     }
 
-    /// A replica that lags takes the state of another.
+    /// Installs the state of one replica on a lagging one.
     pub(crate) fn install(&mut self, shard: ShardId, from: NodeId, to: NodeId) {
         let group = &self.groups[&shard];
         let (source, target) = (&group.replicas[&from], &group.replicas[&to]);
@@ -343,7 +343,7 @@ impl World {
     }
 }
 
-/// B5: nothing but the checksum tells that rows are missing, and it is not asked.
+/// B5: restores without the keys. Only the checksum would reveal that, and it is not checked.
 fn without_keys(shards: u32, blocks: &[Block]) -> Shard {
     let mut restore = Restore::new(Shard::new(shards));
     for block in blocks {

@@ -1,4 +1,5 @@
-//! Leaderships that are handed over: `core::leader::Handover` says when, here the successor is elected.
+//! Leadership transfers. `core::leader::Handover` decides when, and this module elects the
+//! successor.
 
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
 use fanfare_core::leader::refusals;
@@ -8,7 +9,7 @@ use crate::active_topics::Pending;
 use crate::world::World;
 
 impl World {
-    /// The shard's leader is to hand over to this replica.
+    /// Asks the shard's leader to hand over to this replica.
     pub(crate) fn transfer(&mut self, shard: ShardId, to: NodeId) {
         let Some(leader) = self.groups[&shard].leader.filter(|leader| *leader != to) else {
             return;
@@ -34,7 +35,7 @@ impl World {
         });
     }
 
-    /// Nothing is pending: the successor is asked. It takes over at once, or has died.
+    /// Asks the successor once nothing is pending. It takes over at once, unless it has died.
     pub(crate) fn hand_over(&mut self, shard: ShardId, node: NodeId) {
         let asked = self.with_leadership(shard, node, |world, lead| {
             lead.handover.ask(world.now, lead.drafts.none_in_flight())?;
@@ -50,7 +51,8 @@ impl World {
         }
     }
 
-    /// Ends what has waited too long, the handover too: then what was held is judged as if it had just come.
+    /// Expires held requests and the handover itself. If the handover expires, the held requests
+    /// are admitted again.
     pub(crate) fn tick_handover(&mut self, shard: ShardId, node: NodeId) {
         self.begin_handover(shard, node);
         let over = self.with_leadership(shard, node, |world, lead| {

@@ -1,5 +1,5 @@
-//! The end of a run: all faults are over, everybody must get where the contract says, and every
-//! replica shows what it holds.
+//! The end of a run: all faults stop, all clients must converge as the contract promises, and every
+//! replica dumps its state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,11 +13,11 @@ use crate::chance::Chance;
 use crate::oracle::Oracle;
 use crate::world::World;
 
-/// Looks of a quarter of a second within which all must be well (C26).
+/// The number of quarter-second steps within which the cluster must converge (C26).
 const LOOKS: u32 = 120;
 
 impl World {
-    /// All faults end; then the clauses that speak of the end are judged.
+    /// Stops all faults, and then checks the contract clauses about the final state.
     pub(crate) fn heal(&mut self) {
         self.faulty = false;
         self.chance = Chance::new(1);
@@ -39,7 +39,7 @@ impl World {
         self.converge();
         let topics = self.topics.clone();
         for topic in &topics {
-            // Whatever it expects: what is forgotten has no dump.
+            // Publish without an expectation, because a forgotten topic would have no dump.
             self.publish_expecting(0, topic, true, None);
         }
         self.converge();
@@ -49,7 +49,7 @@ impl World {
         }
     }
 
-    /// Until everybody is at head and every publish has its end.
+    /// Runs until every subscriber is at the head and every publish has a result.
     fn converge(&mut self) {
         for _ in 0..LOOKS {
             if !self.settle() {
@@ -77,7 +77,7 @@ impl World {
             .fail("NOT_LIVE", format!("30 s after the last fault: {late}"));
     }
 
-    /// Who is not where it must be.
+    /// Describes a client that has not converged, if there is one.
     fn late(&self) -> Option<String> {
         for (number, reader) in self.subscribers.iter().enumerate() {
             let at_head = reader
@@ -126,7 +126,7 @@ impl World {
         rows.map_or(Class::Durable, |rows| rows.class_of(topic))
     }
 
-    /// Every replica's final dump; equal ones, since all have applied everything.
+    /// Dumps every replica. The dumps must be equal, since all have applied the whole log.
     fn show(&mut self) {
         let mut chains: BTreeMap<_, (NodeId, u128)> = BTreeMap::new();
         let mut blocks = BTreeMap::new();

@@ -1,5 +1,5 @@
-//! A shard's leader in this world: `core::leader::Drafts` says what becomes of drafts, here they are proposed and
-//! answered.
+//! A shard's leader in the model. `core::leader::Drafts` decides about drafts, and this module
+//! proposes them and sends the responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::active_topics::{ActiveTopic, Pending};
 use crate::sabotage::Sabotage;
 use crate::world::World;
 
-/// Whom to answer.
+/// Where to send a draft's response.
 #[derive(Clone, Debug)]
 pub(crate) struct Origin {
     pub(crate) edge: NodeId,
@@ -31,11 +31,11 @@ pub(crate) struct Origin {
     pub(crate) seq: u64,
     pub(crate) stream: u64,
     pub(crate) run: u32,
-    /// Its run was sent back when it was last judged.
+    /// True if its run had been rerouted when it was last checked.
     pub(crate) closed: bool,
 }
 
-/// What keeps the order behind a refusal is at the edge in this world.
+/// In the model, only the edge keeps the order after a refusal.
 impl leader::Ticket for Origin {
     fn must_reroute(&self) -> bool {
         self.closed
@@ -55,28 +55,28 @@ impl leader::Ticket for Origin {
 /// A draft at its leader.
 pub(crate) type Work = leader::Work<Origin>;
 
-/// One leadership.
+/// The state of one leadership.
 pub(crate) struct Leadership {
     pub(crate) term: Term,
     pub(crate) passed: Duration,
     pub(crate) looked: Duration,
     pub(crate) topics: ActiveTopics<ActiveTopic, Pending>,
-    /// Watched topics that were made or ended, and whether the rules are others.
+    /// The active topics that were created or deleted, and whether the rules changed.
     pub(crate) changed: BTreeSet<TopicName>,
     pub(crate) rules_changed: bool,
     pub(crate) block: Option<EpochBlock>,
-    /// Something happened for which something may have waited.
+    /// True if waiting requests should be retried.
     pub(crate) retry: bool,
     pub(crate) maintenance: Maintenance,
-    /// Place in the log of what it has out.
+    /// The log index of the maintenance proposal in flight.
     pub(crate) maintenance_at: Option<usize>,
     pub(crate) handover: Handover<Pending>,
     pub(crate) drafts: Drafts<Origin>,
-    /// Batches by their place in the log, but for those that can never be committed.
+    /// The batches by log index, except those that can never be committed.
     places: BTreeMap<usize, BatchId>,
 }
 
-/// Epochs set aside at once: few, so that they run out.
+/// The number of epochs reserved at once. It is small, so that they run out.
 pub(crate) const EPOCHS: u32 = 3;
 
 impl Leadership {
@@ -121,7 +121,7 @@ impl World {
         self.readmit(shard, node);
     }
 
-    /// Does something with a leadership; it is not in the world meanwhile.
+    /// Runs a closure on a leadership, which is taken out of the world in the meantime.
     pub(crate) fn with_leadership<T>(
         &mut self,
         shard: ShardId,
@@ -137,7 +137,7 @@ impl World {
         Some(done)
     }
 
-    /// The shard's running time at its leader; at rest while no majority is heard.
+    /// Returns the shard's running time at its leader. It stops while there is no majority.
     pub(crate) fn running_ms(&self, lead: &mut Leadership, shard: ShardId, node: NodeId) -> u64 {
         let step = self.now.saturating_sub(lead.looked);
         lead.looked = self.now;
@@ -164,7 +164,7 @@ impl World {
         }
     }
 
-    /// A draft came, or may be judged now.
+    /// Handles a new or retried draft.
     pub(crate) fn on_draft(&mut self, shard: ShardId, node: NodeId, mut work: Work) {
         let Origin {
             edge,
@@ -253,7 +253,7 @@ impl World {
         });
     }
 
-    /// B2: the positions are a guess.
+    /// B2: guesses the positions of a batch before it is committed.
     fn guess(&self, shard: ShardId, node: NodeId, batch: &Batch) -> Vec<DraftOutcome> {
         let mut ahead: BTreeMap<&TopicName, Position> = BTreeMap::new();
         let rows = &self.groups[&shard].replicas[&node].rows;
@@ -280,7 +280,7 @@ impl World {
         }
     }
 
-    /// What an applied entry means for the oracle.
+    /// Reports an applied entry to the oracle.
     pub(crate) fn applied(
         &mut self,
         shard: ShardId,
@@ -298,7 +298,7 @@ impl World {
             }
             for topic in &effects.created {
                 let info = self.groups[&shard].replicas[&node].rows.get(topic);
-                // The epoch of an ephemeral topic's row is no stream's.
+                // The epoch in an ephemeral topic's row does not belong to a stream.
                 if let Some(info) = info.filter(|info| info.rules.class == Class::Durable) {
                     self.oracle.made(topic, info.head.epoch);
                 }
@@ -324,7 +324,7 @@ impl World {
             }
         }
         let rows = &self.groups[&shard].replicas[&node].rows;
-        // Those that are forgotten, too.
+        // This includes forgotten topics.
         for info in self.topics.iter().filter_map(|topic| rows.get(topic)) {
             let dense = info.start.offset <= info.head.offset.next();
             self.oracle.inside(dense, "HOLE", || format!("{info:?}"));
@@ -334,7 +334,7 @@ impl World {
         }
     }
 
-    /// What an applied entry means for the leader.
+    /// Reports an applied entry to the leader.
     pub(crate) fn on_applied(
         &mut self,
         shard: ShardId,
@@ -359,7 +359,7 @@ impl World {
         self.readmit(shard, node);
     }
 
-    /// Once the shard has begun, what waited for it is judged as if it had just come.
+    /// Admits the queued drafts again once the shard has begun.
     fn readmit(&mut self, shard: ShardId, node: NodeId) {
         let group = &self.groups[&shard];
         let rows = &group.replicas[&node].rows;
@@ -373,7 +373,7 @@ impl World {
         }
     }
 
-    /// The leadership is over: what was proposed is unknown, the rest is sent on.
+    /// Ends a leadership. Proposed drafts get an unknown outcome, and the rest are rerouted.
     pub(crate) fn step_down(&mut self, shard: ShardId, node: NodeId, mut lead: Leadership) {
         let redirect = self.redirect(shard, node);
         for answer in lead.drafts.abandon(Vec::new(), redirect) {
@@ -431,7 +431,7 @@ impl Leadership {
     }
 }
 
-/// Takes one of the epochs set aside.
+/// Takes one of the reserved epochs.
 pub(crate) fn next_epoch(block: &mut Option<EpochBlock>) -> Option<Epoch> {
     let EpochBlock { first, last } = block.take()?;
     if first < last {

@@ -1,5 +1,5 @@
-//! Delivery links between edges and leaders: what is on the way in both directions, the leader's
-//! box, and the edge's watch over what it has of each shard.
+//! Delivery links between edges and leaders: the messages in flight in both directions, the
+//! leader's outbox, and the edge's digest checks.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -39,7 +39,7 @@ impl Link {
         }
     }
 
-    /// Requests to follow a topic.
+    /// Sends a request to follow a topic.
     pub(crate) fn attach(
         &mut self,
         shard: ShardId,
@@ -70,7 +70,7 @@ impl Link {
 }
 
 impl World {
-    /// The link with this number at a leader, unless it broke.
+    /// Returns the leader's link with this ID, unless it has broken.
     pub(crate) fn link_at(&mut self, leader: NodeId, id: LinkId) -> Option<&mut Link> {
         let mut links = self.links.iter_mut();
         links
@@ -78,7 +78,7 @@ impl World {
             .map(|(_, link)| link)
     }
 
-    /// What a reader that is late stands before.
+    /// Describes the state of a lagging session, for a failure report.
     pub(crate) fn describe(&self, edge: NodeId, id: u64) -> String {
         let state = &self.nodes[&edge].edge;
         let Some(session) = state.sessions.get(&id) else {
@@ -104,7 +104,7 @@ impl World {
         format!("{session:?}; relay {topic:?} wanted {wanted:?}; links {links:#?}")
     }
 
-    /// The leader hears what an edge says.
+    /// Delivers an edge's next message to the leader.
     pub(crate) fn hear_edge(&mut self, edge: NodeId, leader: NodeId) {
         let Some(link) = self.links.get_mut(&(edge, leader)) else {
             return;
@@ -126,7 +126,7 @@ impl World {
         }
     }
 
-    /// The leader puts the next of its box on the wire.
+    /// Moves the next message from the leader's outbox to the wire.
     pub(crate) fn pump(&mut self, edge: NodeId, leader: NodeId) -> bool {
         let Some(link) = self.links.get_mut(&(edge, leader)) else {
             return false;
@@ -137,7 +137,7 @@ impl World {
         said
     }
 
-    /// The edge hears what a leader says.
+    /// Delivers a leader's next message to the edge.
     pub(crate) fn hear_leader(&mut self, edge: NodeId, leader: NodeId) {
         let now = self.now;
         let Some(link) = self.links.get_mut(&(edge, leader)) else {
@@ -179,7 +179,7 @@ impl World {
         }
     }
 
-    /// All attachments of a shard on a link begin again.
+    /// Restarts all attachments of a shard on a link.
     fn distrust(&mut self, edge: NodeId, leader: NodeId, shard: ShardId) {
         let Some(link) = self.links.get_mut(&(edge, leader)) else {
             return;
@@ -190,7 +190,7 @@ impl World {
         self.begin_again(edge, leader, gone);
     }
 
-    /// These attachments of a link are to be others.
+    /// Restarts these attachments of a link.
     fn begin_again(&mut self, edge: NodeId, leader: NodeId, gone: Vec<AttachId>) {
         for attach in gone {
             let Some(link) = self.links.get_mut(&(edge, leader)) else {
@@ -203,7 +203,7 @@ impl World {
         }
     }
 
-    /// Digests are due, and silence is noticed.
+    /// Sends the digests that are due, and detects missing ones.
     pub(crate) fn tick_link(&mut self, edge: NodeId, leader: NodeId) {
         let now = self.now;
         let held = self.is_held(edge, leader);
@@ -225,7 +225,7 @@ impl World {
         self.begin_again(edge, leader, late);
     }
 
-    /// The link breaks, on both ends, with what was on its way.
+    /// Breaks the link at both ends, losing the messages in flight.
     pub(crate) fn break_link(&mut self, edge: NodeId, leader: NodeId) {
         let Some(link) = self.links.remove(&(edge, leader)) else {
             return;
@@ -247,7 +247,7 @@ impl World {
         }
     }
 
-    /// A leader has no room for what waits for one of its listeners.
+    /// Simulates a full outbox for one of a leader's listeners.
     pub(crate) fn squeeze(&mut self, shard: ShardId, leader: NodeId) {
         let at = self.chance.next();
         self.with_leadership(shard, leader, |world, lead| {
@@ -270,7 +270,7 @@ impl World {
     }
 }
 
-/// The leader forgets a listener.
+/// Removes a listener at the leader.
 fn link_forget(world: &mut World, leader: NodeId, link: LinkId, id: AttachId) {
     let shards: Vec<ShardId> = world.groups.keys().copied().collect();
     for shard in shards {

@@ -1,5 +1,6 @@
-//! The model: the whole algorithm as values in a world that one seed decides, judged after every
-//! step. And the proof that it sees bugs: injected ones, each of which it must find.
+//! The model test runs the whole algorithm in a simulated world that one seed determines, and
+//! checks it after every step. It must also find each injected bug, which shows that the checks
+//! work.
 
 mod active_topics;
 mod chance;
@@ -28,7 +29,7 @@ use std::collections::BTreeMap;
 use plan::Plan;
 use sabotage::Sabotage;
 
-/// A number that the environment may set.
+/// Reads a number that an environment variable may override.
 #[expect(
     clippy::disallowed_methods,
     reason = "how many seeds is not a matter of the product"
@@ -38,7 +39,7 @@ fn setting(name: &str, default: u64) -> u64 {
     set.map_or(default, |text| text.parse().expect("a number"))
 }
 
-/// Where 200 seeds must come: a world in which little happens keeps every promise.
+/// The situations that 200 seeds must reach, since a run in which little happens proves little.
 const PLACES: &[&str] = &[
     "a forgotten topic is used again",
     "a quiet stream goes on",
@@ -143,8 +144,8 @@ fn a_seed_always_tells_the_same_story() {
     }
 }
 
-/// Some seed of the first 1,000 must find the bug by the first of these verdicts, and none by any
-/// that is not among them.
+/// Checks that one of the first 1,000 seeds finds the bug with the first of `verdicts`, and that no
+/// seed fails with an unlisted verdict.
 fn finds(sabotage: Sabotage, verdicts: &[&str]) {
     for seed in 1..=1_000 {
         let plan = Plan::new(seed);

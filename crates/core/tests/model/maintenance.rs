@@ -1,4 +1,4 @@
-//! Carries out what `core::leader::Maintenance` finds due, and what a leader does as time goes by.
+//! Performs the actions of `core::leader::Maintenance`, and a leader's other periodic work.
 
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::leader::{Due, Maintenance, Streams, Wanted};
@@ -8,7 +8,7 @@ use fanfare_core::shard::{Command, Entry, Secret};
 use crate::leadership::{EPOCHS, Leadership, millis};
 use crate::world::World;
 
-/// In this world ephemeral streams have room of their own.
+/// In the model, ephemeral streams do not count against the shard's share.
 struct Apart;
 
 impl Streams for Apart {
@@ -22,7 +22,7 @@ impl Streams for Apart {
 }
 
 impl World {
-    /// True if the leader would propose something of its own now.
+    /// Returns true if the leader has a maintenance command to propose.
     pub(crate) fn maintenance_due(&self, shard: ShardId, node: NodeId) -> bool {
         let Some(lead) = &self.groups[&shard].replicas[&node].lead else {
             return false;
@@ -43,7 +43,7 @@ impl World {
             return None;
         }
         let wanted = Wanted {
-            // What its leader proposes depends on it.
+            // The leader's proposals depend on the level, so the shards use different ones.
             level: if shard.0.is_multiple_of(2) { 1 } else { KNOWN },
             rules: &self.rules,
             share: self.share,
@@ -78,7 +78,7 @@ impl World {
         });
     }
 
-    /// Time has passed for a leader.
+    /// Runs a leader's timer.
     pub(crate) fn tick_leadership(&mut self, shard: ShardId, node: NodeId) {
         self.with_leadership(shard, node, |world, lead| {
             world.running_ms(lead, shard, node);

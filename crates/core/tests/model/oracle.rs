@@ -1,5 +1,5 @@
-//! What clients were told, handed to the checker's judge, and beside it the clauses of the contract
-//! that need to know more than a judge is told: what was committed, and when.
+//! Passes what clients received to the checker. It also checks the contract clauses that need more
+//! than clients can see: what was committed, and when.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use fanfare_core::receipt::{self, Receipt, Refusal};
 
 use crate::truth::Truth;
 
-/// A broken promise.
+/// A violation of the contract.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Broken {
     pub(crate) verdict: &'static str,
@@ -24,16 +24,17 @@ pub(crate) struct Oracle {
     seen: u64,
     judge: Option<Judge>,
     pub(crate) broken: Option<Broken>,
-    /// Only what clients and final dumps show is judged, not how replicas stand on the way.
+    /// If true, only what clients and final dumps show is checked, and not intermediate replica
+    /// states.
     pub(crate) outside_only: bool,
     drafts: Vec<DraftRow>,
     ops: Vec<Op>,
     pub(crate) truths: BTreeMap<TopicName, Truth>,
-    /// How often what was reached: a world in which nothing happens keeps every promise.
+    /// How often each situation was reached, since a run in which nothing happens proves nothing.
     pub(crate) reached: BTreeMap<&'static str, u64>,
 }
 
-/// One draft, by its number.
+/// The record of one draft.
 #[derive(Clone, Debug)]
 pub(crate) struct DraftRow {
     pub(crate) topic: TopicName,
@@ -42,15 +43,15 @@ pub(crate) struct DraftRow {
     pub(crate) expect: Option<Position>,
     /// When it was first sent.
     pub(crate) sent_ms: u64,
-    /// True while every sending said how old the key was.
+    /// True while every attempt has included the key's age.
     pub(crate) aged: bool,
-    /// The highest slot acked durable, and the highest epoch seen, before it was first sent.
+    /// The highest position acked as durable, and the highest epoch seen, before it was first sent.
     floor: Position,
     epoch_floor: Epoch,
     ops: Vec<usize>,
 }
 
-/// One sending.
+/// One publish attempt.
 #[derive(Clone, Debug)]
 pub(crate) struct Op {
     pub(crate) draft: u64,
@@ -69,7 +70,7 @@ impl Oracle {
     pub(crate) fn new(replicas: usize, outside_only: bool) -> Self {
         Self {
             seen: 0,
-            // Lines are numbered, not timed: what has to do with lengths of time is judged here.
+            // Observations are numbered and not timed, so the oracle checks durations itself.
             judge: Some(Judge::of(Run {
                 replicas,
                 heal_ms: u64::MAX,
@@ -89,12 +90,12 @@ impl Oracle {
         *self.reached.entry(what).or_default() += 1;
     }
 
-    /// Notes the first broken promise.
+    /// Records the first violation.
     pub(crate) fn fail(&mut self, verdict: &'static str, proof: String) {
         self.broken.get_or_insert(Broken { verdict, proof });
     }
 
-    /// Something about the replicas themselves, which no client sees.
+    /// Checks an invariant of the replicas that no client can observe.
     pub(crate) fn inside(
         &mut self,
         holds: bool,
@@ -123,7 +124,7 @@ impl Oracle {
         }
     }
 
-    /// Somebody asks for the end of a topic: another stream may follow.
+    /// Records a request to delete a topic, after which another stream may begin.
     pub(crate) fn delete_asked(&mut self, topic: &TopicName) {
         let event = Event::Fault {
             fault: "delete_topic".to_owned(),
@@ -133,7 +134,7 @@ impl Oracle {
         self.see("run", event);
     }
 
-    /// A new draft; its number is in its payload.
+    /// Creates a draft whose payload contains its number.
     pub(crate) fn draft(
         &mut self,
         topic: &TopicName,
@@ -162,13 +163,13 @@ impl Oracle {
         self.drafts.get_mut(usize::try_from(id).ok()?)
     }
 
-    /// The draft a payload belongs to.
+    /// Returns the number of the draft that a message came from.
     pub(crate) fn draft_of(message: &Message) -> Option<u64> {
         let text = std::str::from_utf8(&message.content.payload).ok()?;
         text.split_once(':')?.0.parse().ok()
     }
 
-    /// A sending leaves.
+    /// Records the start of an attempt.
     pub(crate) fn sent(&mut self, draft: u64, publisher: &str, stream: u64, node: u64) -> usize {
         let op = self.ops.len();
         self.ops.push(Op {
@@ -198,7 +199,7 @@ impl Oracle {
         self.ops.get(op)
     }
 
-    /// A sending ended: C4, C5, C6, C7, C20.
+    /// Checks the result of an attempt (C4, C5, C6, C7, C20).
     pub(crate) fn ended(&mut self, op: usize, result: &Result<Receipt, Refusal>) {
         let Some(Op {
             draft,
@@ -334,7 +335,7 @@ impl Oracle {
         }
     }
 
-    /// A message was given to a client: C1, C8.
+    /// Checks a message that was delivered to a client (C1, C8).
     pub(crate) fn shown(&mut self, topic: &TopicName, message: &Message) -> Option<u64> {
         let at = message.position;
         let Some(draft) = Self::draft_of(message) else {
@@ -368,7 +369,7 @@ impl Oracle {
         Some(draft)
     }
 
-    /// All is over: what the judge says, and C9, C10 over all drafts.
+    /// Collects the checker's verdict at the end of a run, and checks C9 and C10 for all drafts.
     pub(crate) fn finish(&mut self) {
         let mut slots: BTreeMap<u64, Vec<Position>> = BTreeMap::new();
         for truth in self.truths.values() {
@@ -405,7 +406,7 @@ impl Oracle {
     }
 }
 
-/// As observations spell it.
+/// Converts a start position to its form in observations.
 pub(crate) fn since_text(since: Since) -> SinceText {
     SinceText(match since {
         Since::Latest => "latest".to_owned(),
@@ -415,7 +416,7 @@ pub(crate) fn since_text(since: Since) -> SinceText {
     })
 }
 
-/// As the checker has it.
+/// Converts a position to the checker's type.
 pub(crate) fn seen_at(at: Position) -> fanfare_checker::Position {
     fanfare_checker::Position {
         epoch: at.epoch.0,

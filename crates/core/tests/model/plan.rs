@@ -1,9 +1,9 @@
-//! What a seed means: the sizes of a world, the faults it knows, and its steps. A step carries its
-//! own chance, so that the others mean the same when one is left out.
+//! Turns a seed into a plan: the size of the world, its kinds of faults, and its steps. Each step
+//! has its own seed, so removing one does not change the others.
 
 use crate::chance::Chance;
 
-/// One run.
+/// The plan of one run.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
@@ -17,7 +17,7 @@ pub(crate) struct Size {
     pub(crate) shards: u32,
     pub(crate) subscribers: usize,
     pub(crate) publishers: usize,
-    /// Items that a session's connection holds unread.
+    /// The number of unread items that a session's connection can buffer.
     pub(crate) room: usize,
 }
 
@@ -29,27 +29,29 @@ pub(crate) struct Step {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// So many things that are due happen, in any order: deliver, apply, commit, read …
+    /// Runs this many due actions in random order: deliver, apply, commit, read …
     Run(u32),
-    /// All happens that is due.
+    /// Runs all due actions.
     Settle,
-    /// Time passes, in ms.
+    /// Advances time by this many milliseconds.
     Wait(u64),
     Publish,
-    /// A keyed draft is sent again: of unknown end, or long acked, or with another payload.
+    /// A keyed draft is resent: one with an unknown outcome, one acked long ago, or with another
+    /// payload.
     Again,
     /// A publisher's connection breaks.
     Hangup,
     /// A subscriber without a session opens one.
     Subscribe,
-    /// A session breaks with what is on its way; the subscriber may come back elsewhere at once.
+    /// A session breaks and loses its items in flight. The subscriber may reconnect elsewhere at
+    /// once.
     Drop,
-    /// A subscriber stops reading, or reads on.
+    /// A subscriber stops or resumes reading.
     Stall,
     Elect,
-    /// A leader is to hand over to another replica.
+    /// A leader is asked to hand over to another replica.
     Transfer,
-    /// Replicas that lead no more learn it.
+    /// Deposed leaders learn that they no longer lead.
     Notice,
     Crash,
     Restart,
@@ -60,23 +62,23 @@ pub(crate) enum Kind {
     Release,
     /// The connections between two nodes break.
     Break,
-    /// Something a leader says is lost, though the connection lives.
+    /// A message from a leader is lost, although the connection stays open.
     Eat,
-    /// Something a leader says comes twice.
+    /// A message from a leader is duplicated.
     Double,
-    /// A read or its answer is lost.
+    /// A read request or its response is lost.
     Lose,
-    /// A leader has no room for what waits on a link.
+    /// A leader's outbox for a link is full.
     Squeeze,
     Rules,
     Create,
     Delete,
     Trim,
-    /// Idle ephemeral streams end.
+    /// Idle ephemeral streams are dropped.
     Forget,
 }
 
-/// Weight of each kind, and whether it is a fault that a seed may leave out.
+/// The weight of each kind, and whether it is a fault that a seed may leave out.
 const WEIGHTS: &[(Kind, u64, bool)] = &[
     (Kind::Settle, 4, false),
     (Kind::Publish, 60, false),
@@ -154,7 +156,8 @@ fn drawn(kinds: &[(Kind, u64)], mut at: u64) -> Kind {
     Kind::Publish
 }
 
-/// Mostly moments; now and then long enough for windows to end, history to age, a day to pass.
+/// Returns a wait that is usually short, but sometimes long enough for windows to end, history to
+/// expire or a day to pass.
 fn wait(chance: &mut Chance) -> u64 {
     match chance.below(200) {
         0 => chance.within(80_000_000, 100_000_000),

@@ -1,4 +1,4 @@
-//! Publishers, the edge's publishing, and the publish links to leaders.
+//! Simulated publishers, the edge's publishing state, and the publish links to leaders.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use crate::leadership::{Origin, Work, millis};
 use crate::sabotage::Sabotage;
 use crate::world::World;
 
-/// A publisher: one connection at a time, which is one publish stream.
+/// A publisher. It has one connection at a time, which is one publish stream.
 pub(crate) struct Publisher {
     pub(crate) name: String,
     node: NodeId,
     stream: u64,
-    /// Keyed drafts that are to be sent again until their end is known.
+    /// Keyed drafts that are resent until their outcome is known.
     pub(crate) retries: VecDeque<u64>,
     /// All its keyed drafts.
     keyed: Vec<u64>,
@@ -36,7 +36,7 @@ pub(crate) struct PublishLink {
     pub(crate) down: VecDeque<PublishAnswer>,
     /// The highest closed run of each stream.
     pub(crate) closed: BTreeMap<(ShardId, u64), u32>,
-    /// When something was delivered last, or nothing waited.
+    /// When the link last delivered something or was empty.
     pub(crate) moved: Duration,
 }
 
@@ -53,7 +53,7 @@ impl Publisher {
 }
 
 impl World {
-    /// A publisher sends a new draft.
+    /// Publishes a new draft.
     pub(crate) fn publish(&mut self, publisher: usize, topic: &TopicName, keyed: bool) {
         let expect = match self.chance.below(12) {
             0 => Some(self.oracle.truth(topic).acked),
@@ -63,7 +63,7 @@ impl World {
         self.publish_expecting(publisher, topic, keyed, expect);
     }
 
-    /// The same, if the topic stands where it is expected to.
+    /// Publishes a new draft with an optional expected head.
     pub(crate) fn publish_expecting(
         &mut self,
         publisher: usize,
@@ -79,7 +79,7 @@ impl World {
         self.send(publisher, draft, false);
     }
 
-    /// A keyed draft again: one of unknown end, or any of the publisher's.
+    /// Resends a keyed draft: one with an unknown outcome, or else any of the publisher's.
     pub(crate) fn again(&mut self, publisher: usize) {
         let retry = self.publishers[publisher].retries.pop_front();
         let keyed = self.publishers[publisher].keyed.clone();
@@ -94,7 +94,8 @@ impl World {
         }
     }
 
-    /// The key of a draft with another payload: never placed while the key is known (C11).
+    /// Reuses a draft's key with another payload, which must fail while the key is remembered
+    /// (C11).
     fn send_other(&mut self, publisher: usize, draft: u64) {
         let now_ms = millis(self.now);
         let Some(row) = self.oracle.draft_row(draft).cloned() else {
@@ -108,7 +109,7 @@ impl World {
         self.send(publisher, other, false);
     }
 
-    /// One sending. `young`: the publisher does not say how old the key is.
+    /// Makes one attempt. If `young` is set, the publisher omits the key's age.
     pub(crate) fn send(&mut self, publisher: usize, draft: u64, young: bool) {
         let nodes: Vec<NodeId> = self
             .nodes
@@ -155,7 +156,7 @@ impl World {
         self.publishing_effects(node);
     }
 
-    /// A publisher's connection breaks: what it waits for it never hears.
+    /// Breaks a publisher's connection, so that its pending responses are lost.
     pub(crate) fn hang_up(&mut self, publisher: usize) {
         let Publisher { node, stream, .. } = self.publishers[publisher];
         let edge = self.edge(node);
@@ -171,7 +172,7 @@ impl World {
         self.publishers[publisher].stream = self.fresh();
     }
 
-    /// A node crashed: all its publishers know is that their connections broke.
+    /// Breaks the connections of all publishers of a crashed node.
     pub(crate) fn drop_publishers(&mut self, node: NodeId) {
         let gone = std::mem::take(&mut self.edge(node).tickets);
         for (publisher, _, op) in gone.into_values() {
@@ -191,7 +192,7 @@ impl World {
         }
     }
 
-    /// What an edge's publishing wants done.
+    /// Performs the effects of an edge's publishing state.
     pub(crate) fn publishing_effects(&mut self, node: NodeId) {
         let definite = self.sabotage == Some(Sabotage::RefuseProposed);
         loop {
@@ -218,13 +219,13 @@ impl World {
         }
     }
 
-    /// An edge finds out who leads a shard.
+    /// Completes an edge's leader lookup for a shard.
     pub(crate) fn find_leader(&mut self, edge: NodeId, shard: ShardId) {
         let Some(ask) = self.edge(edge).seeks.remove(&shard) else {
             return;
         };
         let (leader, term) = self.believed(edge, shard);
-        // A guess has no term, by which a deposed leader could be told from a newer one (C3).
+        // A guess has no term, so it could not tell a deposed leader from a newer one (C3).
         let found = match ask || term.0 == 0 {
             true => self.seek(edge, shard),
             false => Some(Redirect {
@@ -237,7 +238,7 @@ impl World {
         self.publishing_effects(edge);
     }
 
-    /// The edge writes a request into the link of a node.
+    /// Writes the edge's next request to the link of a node.
     pub(crate) fn take_request(&mut self, edge: NodeId, node: NodeId) {
         let now = self.now;
         if !self.is_up(node) {
@@ -262,7 +263,7 @@ impl World {
         self.publishing_effects(edge);
     }
 
-    /// The node reads the next request of a link.
+    /// Lets the node read the next request of a link.
     pub(crate) fn serve_request(&mut self, edge: NodeId, node: NodeId) {
         let now = self.now;
         let Some(link) = self.publish_links.get_mut(&(edge, node)) else {
@@ -281,7 +282,7 @@ impl World {
         }
     }
 
-    /// The node answers a request.
+    /// Sends the node's response to a request.
     pub(crate) fn verdict(&mut self, shard: ShardId, node: NodeId, work: &Work, verdict: Verdict) {
         let from = &work.ticket;
         let link = self.publish_links.get_mut(&(from.edge, node));
@@ -297,7 +298,7 @@ impl World {
         link.down.push_back(PublishAnswer { seq, verdict });
     }
 
-    /// The edge hears the next verdict of a link.
+    /// Delivers the next verdict of a link to the edge.
     pub(crate) fn hear_verdict(&mut self, edge: NodeId, node: NodeId) {
         let now = self.now;
         let Some(link) = self.publish_links.get_mut(&(edge, node)) else {
@@ -316,7 +317,7 @@ impl World {
         self.publishing_effects(edge);
     }
 
-    /// A publish link breaks; the node may read some of what it has not read yet.
+    /// Breaks a publish link. The node still reads up to `read` unread requests.
     pub(crate) fn break_publish(&mut self, edge: NodeId, node: NodeId, read: usize) {
         let now = self.now;
         for _ in 0..read {

@@ -1,5 +1,5 @@
-//! Reads of resume answers and pages, with redirects: the edge asks until somebody answers or the time is
-//! over; a leader has itself confirmed before it tells a head.
+//! Resume and page requests, with redirects. The edge retries until it gets a response or times
+//! out. A leader confirms its leadership before it reports a head.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::sabotage::Sabotage;
 use crate::session::PAGE;
 use crate::world::World;
 
-/// A read on its way.
+/// A read in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
     pub(crate) edge: NodeId,
@@ -28,12 +28,12 @@ pub(crate) struct Call {
     asker: Asker,
     deadline: Duration,
     pub(crate) not_before: Duration,
-    /// Whom it was sent to, and when.
+    /// The node that it was sent to, and when.
     pub(crate) target: Option<(NodeId, Duration)>,
     attempt: u32,
-    /// What the leader must have applied, in its term, since a majority confirmed it.
+    /// The term and index that the leader must have applied, set once a majority has confirmed it.
     confirmed: Option<(Term, usize)>,
-    /// It waits for more than this to be applied.
+    /// The read waits until more than this many entries are applied.
     pub(crate) stuck_at: Option<usize>,
     pub(crate) back: Option<Result<Reply, ReadError>>,
 }
@@ -47,7 +47,7 @@ pub(crate) enum What {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Asker {
     Session(u64),
-    /// A hole in a relay's tail, after so many pages.
+    /// Fills a hole in a relay's tail, after this many pages.
     Relay(u32),
 }
 
@@ -57,7 +57,7 @@ pub(crate) enum Reply {
     Page(Page),
 }
 
-/// What a node has to say to a read: nothing yet, or this.
+/// A node's response to a read, or `None` while it has to wait.
 type Served = Option<Result<Reply, ReadError>>;
 
 const READY_WITHIN: Duration = Duration::from_secs(5);
@@ -84,7 +84,7 @@ impl World {
         self.calls.insert(id, call);
     }
 
-    /// The edge sends a read to whom it believes to know.
+    /// Sends a read to the node that the edge expects to have the data.
     pub(crate) fn route(&mut self, id: u64) {
         let Some(call) = self.calls.get(&id).cloned() else {
             return;
@@ -126,7 +126,7 @@ impl World {
         }
     }
 
-    /// True if a node has a call to look at.
+    /// Returns true if the target node can work on the call.
     pub(crate) fn may_serve(&self, call: &Call) -> bool {
         let Some((target, _)) = call.target.filter(|_| call.back.is_none()) else {
             return false;
@@ -136,7 +136,7 @@ impl World {
         moved && self.is_up(target) && !self.is_held(call.edge, target)
     }
 
-    /// The node that was asked answers, or waits until it can.
+    /// Lets the target node respond, or wait until it can.
     pub(crate) fn serve_read(&mut self, id: u64) {
         let Some(call) = self.calls.get(&id).cloned() else {
             return;
@@ -167,8 +167,9 @@ impl World {
         }
     }
 
-    /// The leader asks a majority, then waits until it has applied what was committed by then.
-    /// `None`: it waits. `Some(false)`: it is not confirmed.
+    /// Confirms the leadership with a majority, and then waits until everything committed by then
+    /// is applied. Returns `None` while waiting, and `Some(false)` if the leadership is not
+    /// confirmed.
     fn confirm(&mut self, id: u64, call: &Call, node: NodeId) -> Option<bool> {
         if self.sabotage == Some(Sabotage::AnswerUnconfirmed) {
             return Some(true);
@@ -287,7 +288,7 @@ impl World {
         Some(Ok(Reply::Page(page)))
     }
 
-    /// Reads an ephemeral stream, begun if need be; `None` until it has an epoch.
+    /// Reads an ephemeral stream, creating it if needed. Returns `None` until it has an epoch.
     fn with_stream<T>(
         &mut self,
         shard: ShardId,
@@ -310,7 +311,7 @@ impl World {
         Some(Ok(read(stream)))
     }
 
-    /// The edge hears the answer.
+    /// Delivers the response to the edge.
     pub(crate) fn hear_read(&mut self, id: u64) {
         let Some(mut call) = self.calls.remove(&id) else {
             return;
@@ -350,7 +351,7 @@ impl World {
         }
     }
 
-    /// Reads that are not answered are sent again, or end.
+    /// Retries or fails the reads that have no response.
     pub(crate) fn tick_reads(&mut self) {
         let now = self.now;
         for call in self.calls.values_mut() {

@@ -1,5 +1,5 @@
-//! The relays of an edge: `core::relay` follows each topic, and this world does what it says, attaches it, brings its
-//! pages, and offers what comes to the sessions.
+//! The relays of an edge. `core::relay` follows each topic, and this module performs its effects:
+//! attaching, reading pages, and offering blocks to sessions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,18 +24,18 @@ use crate::world::World;
 pub(crate) type On = (NodeId, LinkId, AttachId);
 type Effect = relay::Effect<On, Items>;
 
-/// One topic of an edge.
+/// The relay of one topic at an edge.
 #[derive(Default)]
 pub(crate) struct Relay {
     pub(crate) topic: relay::FollowedTopic<On, Items>,
-    /// It is to be attached, not before this.
+    /// If set, the relay must be attached, but not before this time.
     pub(crate) wanted: Option<Duration>,
     failures: u32,
     pub(crate) members: BTreeSet<u64>,
     idle_since: Option<Duration>,
 }
 
-/// What came by an attachment.
+/// A message received on an attachment.
 pub(crate) enum Work {
     Attached(Attached),
     Run(Run),
@@ -43,10 +43,10 @@ pub(crate) enum Work {
     Lost,
 }
 
-/// Bytes of a tail: few, so that readers fall out of it.
+/// The size of a tail. It is small, so that readers fall out of it.
 const TAIL_BYTES: u64 = 1_200;
 
-/// Runs are kept as they are, and holes are given up soon.
+/// Stores runs unchanged, and gives up on holes early.
 struct Whole;
 
 impl Keep for Whole {
@@ -64,7 +64,7 @@ impl World {
         self.edge(edge).relays.get_mut(topic)
     }
 
-    /// A relay that is kept while sessions use it.
+    /// Acquires a relay, which is kept while sessions use it.
     pub(crate) fn lease(&mut self, edge: NodeId, topic: &TopicName) {
         let now = self.now;
         let known = self.edge(edge).relays.contains_key(topic);
@@ -75,7 +75,7 @@ impl World {
         }
     }
 
-    /// Attaches a relay that wants to be, where its shard's leader is believed to be.
+    /// Attaches a relay that needs it, at the assumed leader of its shard.
     pub(crate) fn attach(&mut self, edge: NodeId, topic: &TopicName) {
         let (now, shard) = (self.now, self.shard_of(topic));
         let Some(relay) = self.relay(edge, topic) else {
@@ -103,7 +103,7 @@ impl World {
         }
     }
 
-    /// Something came by an attachment of a relay, maybe not its present one.
+    /// Handles a message on one of a relay's attachments, which may no longer be the current one.
     pub(crate) fn relay_work(&mut self, edge: NodeId, topic: &TopicName, on: On, work: Work) {
         let (now, shard) = (self.now, self.shard_of(topic));
         let is_on = |relay: &mut Relay| relay.topic.is_on(&on);
@@ -138,7 +138,7 @@ impl World {
         self.perform(edge, topic, effects);
     }
 
-    /// A page to fill a hole with came, or did not.
+    /// Handles the result of reading a page to fill a hole.
     pub(crate) fn on_relay_page(
         &mut self,
         edge: NodeId,
@@ -162,7 +162,7 @@ impl World {
         self.perform(edge, topic, effects);
     }
 
-    /// Does what a relay says.
+    /// Performs a relay's effects.
     fn perform(&mut self, edge: NodeId, topic: &TopicName, effects: Vec<Effect>) {
         let now = self.now;
         for effect in effects {
@@ -172,7 +172,7 @@ impl World {
                         relay.failures = 0;
                     }
                 }
-                // Sessions of this world ask for the rules when they need them.
+                // The model's sessions read the rules when they need them.
                 Effect::TellRules => {}
                 Effect::Offer(block) => {
                     if let Block::Run(span, items) = &block {
@@ -198,7 +198,7 @@ impl World {
                 }
                 Effect::Attach => {
                     if let Some(relay) = self.relay(edge, topic) {
-                        // The next try comes a little later each time.
+                        // Exponential backoff.
                         let pause = match relay.failures {
                             0 => Duration::ZERO,
                             failures => Duration::from_millis(25 << failures.min(5)),
@@ -220,7 +220,7 @@ impl World {
         }
     }
 
-    /// The leader need not send any more by an attachment, if its link is still there.
+    /// Sends a detach request to the leader, if the link still exists.
     fn end_attachment_of(&mut self, edge: NodeId, (leader, link, id): On) {
         if let Some(known) = self.links.get_mut(&(edge, leader))
             && known.id == link
@@ -229,7 +229,7 @@ impl World {
         }
     }
 
-    /// What a relay holds is a run of its topic.
+    /// Checks that a relay's run consists of contiguous messages of its topic.
     fn check_run(&mut self, topic: &TopicName, after: Position, messages: &[Arc<Message>]) {
         let mut last = after;
         for message in messages {
@@ -250,7 +250,7 @@ impl World {
         }
     }
 
-    /// Relays that nobody used for a while are let go.
+    /// Drops relays that have been unused for a while.
     pub(crate) fn sweep(&mut self, edge: NodeId) {
         let now = self.now;
         let mut gone = Vec::new();
@@ -271,7 +271,7 @@ impl World {
         }
     }
 
-    /// Whom an edge believes to lead, and in which term; a guess has term 0.
+    /// Returns the leader and term that an edge assumes. A guess has term 0.
     pub(crate) fn believed(&self, edge: NodeId, shard: ShardId) -> (NodeId, Term) {
         let learnt = self.nodes[&edge]
             .edge
@@ -286,7 +286,7 @@ impl World {
         }
     }
 
-    /// Takes note of what a node said of a leader; false if it is no news.
+    /// Records a node's redirect. Returns false if it adds nothing new.
     pub(crate) fn learn(&mut self, edge: NodeId, shard: ShardId, redirect: Redirect) -> bool {
         let now = self.now;
         let edge = self.edge(edge);
@@ -300,7 +300,7 @@ impl World {
         news
     }
 
-    /// Asks the replicas whom they follow; those that can be reached and are in time answer.
+    /// Asks the replicas who leads. Only those that are reachable in time respond.
     pub(crate) fn seek(&mut self, edge: NodeId, shard: ShardId) -> Option<Redirect> {
         let voters = self.groups[&shard].voters.clone();
         let mut best: Option<Redirect> = None;

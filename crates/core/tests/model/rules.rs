@@ -1,4 +1,4 @@
-//! Rules of the model's topics: short histories and windows, so that they end within a run.
+//! The rules of the model's topics. Histories and windows are short, so that they end within a run.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, RuleTable
 use crate::chance::Chance;
 use crate::world::World;
 
-/// The rules a world begins with.
+/// Returns the initial rules of a world.
 pub(crate) fn first(chance: &mut Chance) -> RuleTable {
     let mut table = RuleTable::default();
     table.version = 1;
@@ -22,12 +22,12 @@ pub(crate) fn first(chance: &mut Chance) -> RuleTable {
 
 fn put(table: &mut RuleTable, pattern: &str, layer: RuleLayer) {
     let pattern = pattern.parse().expect("a pattern");
-    // As soon as nothing is retained.
+    // Forget a topic as soon as it retains nothing.
     let rules = PatternRules::new(layer, Some(Duration::from_secs(1)));
     assert!(table.put(pattern, rules), "a small table");
 }
 
-/// Rules of a topic or pattern; what is not said is as it is by default.
+/// Returns random rules for a topic or pattern. Unset rules keep their defaults.
 pub(crate) fn layer(chance: &mut Chance, class: Class) -> RuleLayer {
     let some =
         |chance: &mut Chance, low, high| (!chance.one_in(4)).then(|| chance.within(low, high));
@@ -49,7 +49,7 @@ pub(crate) fn layer(chance: &mut Chance, class: Class) -> RuleLayer {
 }
 
 impl World {
-    /// The cluster's rules become others; shards learn them as their leaders propose them.
+    /// Changes the cluster's rules. Shards adopt them when their leaders propose them.
     pub(crate) fn change_rules(&mut self) {
         let pattern = self
             .chance
@@ -78,7 +78,7 @@ impl World {
             let mut rows = group.replicas.values().map(|replica| &replica.rows);
             let has_row = rows.any(|rows| rows.get(topic).is_some());
             if (from, to) == (Class::Ephemeral, Class::Durable) && !has_row {
-                // Its stream is over, as if it were deleted.
+                // Its stream ends, as if the topic were deleted.
                 self.oracle.delete_asked(topic);
             }
         }
@@ -92,7 +92,7 @@ impl World {
         self.note_rules();
     }
 
-    /// From now on slow sessions may be told to skip.
+    /// Tells the oracle if the rules now let slow sessions skip messages.
     pub(crate) fn note_rules(&mut self) {
         let skips = |layer: &RuleLayer| layer.slow == Some(Slow::Conflate);
         if self.rules.rows().iter().any(|(_, said)| skips(&said.rules)) {

@@ -1,5 +1,5 @@
-//! Sessions of an edge, as the edge has them: an answer, then what follows, as far as the
-//! connection has room.
+//! The sessions of an edge. Each gets a resume response and then items, as far as its connection
+//! has room.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::reads::{Asker, What};
 use crate::sabotage::Sabotage;
 use crate::world::World;
 
-/// A run as it is kept and delivered here.
+/// A run as the model stores and delivers it.
 pub(crate) type Items = Arc<Vec<Arc<Message>>>;
 
 /// A session of one topic.
@@ -33,13 +33,13 @@ pub(crate) struct Session {
     pub(crate) wire: Wire,
     ahead_since: Option<Duration>,
     ask_leader: bool,
-    /// A page with nothing new is asked for again only after this.
+    /// After an empty page, the next one is not requested before this time.
     rests_until: Duration,
     asked: bool,
     pub(crate) news: bool,
 }
 
-/// What is on its way to a client.
+/// The items in flight to a client.
 #[derive(Debug)]
 pub(crate) struct Wire {
     pub(crate) queue: VecDeque<SessionEvent>,
@@ -55,11 +55,11 @@ pub(crate) enum SessionEvent {
     End(Code),
 }
 
-/// Waiting for a relay that is behind, before the leader is asked.
+/// How long a session waits for a lagging relay before it asks the leader.
 const AHEAD: Duration = Duration::from_secs(2);
-/// Pause before a page is asked for again that had nothing new.
+/// The delay before an empty page is requested again.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Messages of a page: few, so that more than one is needed.
+/// The number of messages in a page. It is small, so that several pages are needed.
 pub(crate) const PAGE: u32 = 3;
 
 impl Sink<Items> for Wire {
@@ -87,8 +87,8 @@ impl Sink<Items> for Wire {
 }
 
 impl World {
-    /// A client opens a session: it gets its answer from the relay if that can say, else from the
-    /// leader.
+    /// Opens a session. The relay gives the resume response if it can, and otherwise the leader
+    /// does.
     pub(crate) fn open(
         &mut self,
         edge: NodeId,
@@ -130,7 +130,7 @@ impl World {
         id
     }
 
-    /// The answer came, or a refusal.
+    /// Handles the resume response or its refusal.
     pub(crate) fn begin(&mut self, edge: NodeId, id: u64, result: Result<Resumed, Refusal>) {
         let Some(session) = self.edge(edge).sessions.get_mut(&id) else {
             return;
@@ -162,7 +162,7 @@ impl World {
         }
     }
 
-    /// The topic cannot be had any more.
+    /// Ends a session whose topic is no longer available.
     pub(crate) fn lose_topic(&mut self, edge: NodeId, id: u64) {
         if let Some(session) = self.edge(edge).sessions.get_mut(&id) {
             session.core.detach();
@@ -173,8 +173,8 @@ impl World {
         }
     }
 
-    /// The relay has new blocks for its sessions. `moved`: after them its tail changed in another
-    /// way.
+    /// Offers a relay's new blocks to its sessions. `moved` is true if the tail also changed in
+    /// another way afterwards.
     pub(crate) fn offer(
         &mut self,
         edge: NodeId,
@@ -201,12 +201,12 @@ impl World {
         }
     }
 
-    /// True if the pump of a session has something to look at.
+    /// Returns true if a session's pump has work to do.
     pub(crate) fn may_drain(&self, session: &Session) -> bool {
         session.news && !session.asked && session.core.phase() == Phase::Behind
     }
 
-    /// The pump of a session brings what can be brought.
+    /// Runs a session's pump as far as it can go.
     pub(crate) fn drain(&mut self, edge: NodeId, id: u64) {
         let now = self.now;
         let state = self.edge(edge);
@@ -259,7 +259,7 @@ impl World {
         }
     }
 
-    /// A page came for a session.
+    /// Handles a page that a session requested.
     pub(crate) fn on_session_page(
         &mut self,
         edge: NodeId,
@@ -308,7 +308,7 @@ impl World {
         });
     }
 
-    /// Sessions that wait in vain are looked at.
+    /// Rechecks stalled sessions.
     pub(crate) fn tick_sessions(&mut self, edge: NodeId) {
         let now = self.now;
         for session in self.edge(edge).sessions.values_mut() {
@@ -318,7 +318,7 @@ impl World {
         }
     }
 
-    /// The session is gone.
+    /// Removes a session.
     pub(crate) fn close(&mut self, edge: NodeId, id: u64) {
         let state = self.edge(edge);
         if let Some(session) = state.sessions.remove(&id)
@@ -328,14 +328,14 @@ impl World {
         }
     }
 
-    /// True if a session has all there is and says so.
+    /// Returns true if a session is live, which means that it is at the head.
     pub(crate) fn is_live(&self, edge: NodeId, id: u64) -> bool {
         let session = self.nodes[&edge].edge.sessions.get(&id);
         session.is_some_and(|session| session.core.phase() == Phase::Live)
     }
 }
 
-/// The tail of a relay that was let go.
+/// The tail of a relay that was dropped.
 struct NoTail;
 
 impl Follow<Items> for NoTail {

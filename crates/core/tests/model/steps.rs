@@ -1,4 +1,4 @@
-//! What may happen next, and what a step of a plan does.
+//! The actions that can happen next, and the execution of a plan's steps.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::chance::Chance;
 use crate::plan::{Kind, Step};
 use crate::world::World;
 
-/// Something that is due.
+/// An action that is due.
 #[derive(Clone, Debug)]
 enum Act {
     Commit(ShardId),
@@ -36,7 +36,7 @@ enum Act {
 }
 
 impl World {
-    /// All that is due now.
+    /// Returns all actions that are due.
     fn due(&self) -> Vec<Act> {
         let mut due = Vec::new();
         for (shard, group) in &self.groups {
@@ -131,7 +131,7 @@ impl World {
         due
     }
 
-    /// True if it did anything.
+    /// Performs an action. Returns true if it had an effect.
     fn act(&mut self, act: Act) -> bool {
         match act {
             Act::Commit(shard) => {
@@ -173,7 +173,7 @@ impl World {
         true
     }
 
-    /// So many of the things that are due happen, in any order.
+    /// Performs `count` due actions in random order.
     pub(crate) fn run(&mut self, count: u32) {
         for _ in 0..count {
             let due = self.due();
@@ -184,7 +184,7 @@ impl World {
         }
     }
 
-    /// Everything happens that is due, until nothing is; false if that does not come to an end.
+    /// Performs actions until none is due. Returns false if that does not terminate.
     pub(crate) fn settle(&mut self) -> bool {
         for _ in 0..2_000 {
             let due = self.due();
@@ -292,7 +292,7 @@ impl World {
         }
     }
 
-    /// Something that a leader says is lost, or comes twice.
+    /// Drops or duplicates a message from a leader.
     fn garble(&mut self, edge: NodeId, leader: NodeId, eat: bool) {
         while self.pump(edge, leader) {}
         let Some(link) = self.links.get_mut(&(edge, leader)) else {
@@ -301,7 +301,7 @@ impl World {
         let at = self.chance.below(link.down.len());
         match link.down.remove(at) {
             None => {}
-            // Nothing but time tells of an end that was not heard: the digests do.
+            // Only the digests reveal, after a while, that the end of an attachment was lost.
             Some(said) if !eat => {
                 link.down.insert(at, said.clone());
                 link.down.insert(at, said);
@@ -313,7 +313,7 @@ impl World {
         }
     }
 
-    /// A topic is made, ended or trimmed, if its shard has a leader.
+    /// Creates, deletes or trims a topic, if its shard has a leader.
     fn command(&mut self, topic: &TopicName, kind: Kind) {
         let shard = self.shard_of(topic);
         let Some(leader) = self.groups[&shard].leader else {
@@ -340,7 +340,7 @@ impl World {
                     false => Class::Durable,
                 };
                 if is_forgotten && class == Class::Ephemeral {
-                    // What it had is over, as if it were deleted.
+                    // Its previous stream ends, as if the topic were deleted.
                     self.oracle.delete_asked(&topic);
                 }
                 let own = crate::rules::layer(&mut self.chance, class);
@@ -363,7 +363,7 @@ impl World {
     }
 }
 
-/// A running time that is surely not above the leader's.
+/// Returns a running time that is certainly not above the leader's.
 fn rows_ms(world: &World, shard: ShardId, leader: NodeId) -> u64 {
     world.groups[&shard].replicas[&leader].rows.running_ms()
 }

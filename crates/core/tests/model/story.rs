@@ -1,4 +1,4 @@
-//! A run of a plan, told; and the shortest one that still fails.
+//! Runs a plan, logs what happens, and shrinks a failing plan to the shortest one that still fails.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -8,14 +8,14 @@ use crate::plan::{Plan, Step};
 use crate::sabotage::Sabotage;
 use crate::world::World;
 
-/// Runs a plan; what it reached, and what it broke.
+/// Runs a plan. Returns the situations that it reached, and its violation, if any.
 pub(crate) fn survey(plan: &Plan) -> (BTreeMap<&'static str, u64>, Option<Broken>) {
     let mut world = World::new(plan, None, false);
     play(&mut world, &plan.steps);
     (world.oracle.reached, world.oracle.broken)
 }
 
-/// Runs a plan; what it broke, if anything.
+/// Runs a plan and returns its violation, if any.
 pub(crate) fn run(plan: &Plan, sabotage: Option<Sabotage>) -> Option<Broken> {
     let mut world = World::new(plan, sabotage, sabotage.is_some());
     play(&mut world, &plan.steps);
@@ -39,7 +39,7 @@ fn play(world: &mut World, steps: &[Step]) {
     world.heal();
 }
 
-/// Everything that happened in a run, line by line.
+/// Runs a plan and returns the log of everything that happened.
 pub(crate) fn tell(plan: &Plan, sabotage: Option<Sabotage>) -> Vec<String> {
     let mut world = World::new(plan, sabotage, sabotage.is_some());
     world.story = Some(Vec::new());
@@ -47,7 +47,7 @@ pub(crate) fn tell(plan: &Plan, sabotage: Option<Sabotage>) -> Vec<String> {
     world.story.unwrap_or_default()
 }
 
-/// Leaves out steps while the same promise is broken.
+/// Removes steps for as long as the same violation occurs.
 pub(crate) fn shorten(plan: &Plan, sabotage: Option<Sabotage>, broken: &Broken) -> Plan {
     let mut best = plan.clone();
     let mut piece = best.steps.len().div_ceil(2);
@@ -70,7 +70,7 @@ pub(crate) fn shorten(plan: &Plan, sabotage: Option<Sabotage>, broken: &Broken) 
     best
 }
 
-/// What is printed of a seed that fails.
+/// Returns the report for a failing seed.
 pub(crate) fn report(plan: &Plan, sabotage: Option<Sabotage>, broken: &Broken) -> String {
     let short = shorten(plan, sabotage, broken);
     let proof = run(&short, sabotage).map_or_else(|| broken.proof.clone(), |b| b.proof);

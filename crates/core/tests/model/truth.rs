@@ -1,5 +1,5 @@
-//! What was placed and ended, as the replica that came first in the committed sequence (or the
-//! leader of an ephemeral stream) did it: what everybody else must agree with.
+//! The ground truth of what was stored and deleted, which all other observations must agree with.
+//! It comes from the first replica to apply each entry, or from the leader of an ephemeral stream.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,31 +10,31 @@ use fanfare_core::position::{Epoch, Offset, Position};
 
 use crate::oracle::Oracle;
 
-/// Slots of one key: where, when, and the window promised.
+/// The position, time and promised window of each use of one key.
 type Placings = Vec<(Position, u64, u64)>;
 
-/// One topic.
+/// The ground truth of one topic.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Truth {
     pub(crate) slots: BTreeMap<Position, Slot>,
-    /// Slots by epoch and key, with the time at which they were placed and the window promised.
+    /// The uses of each key, by epoch and key.
     keys: BTreeMap<(Epoch, String), Placings>,
-    /// Lowest retained offset of each stream, as far as any replica trimmed it.
+    /// The lowest retained offset of each stream, as far as any replica has trimmed it.
     starts: BTreeMap<Epoch, Offset>,
-    /// The epoch of the newest stream, and all of ephemeral ones.
+    /// The epoch of the newest stream, and the epochs of all ephemeral streams.
     pub(crate) epoch: Epoch,
     ephemeral: BTreeSet<Epoch>,
-    /// The highest epoch that any subscriber was told.
+    /// The highest epoch that any subscriber has received.
     pub(crate) told: Epoch,
     /// The counter of the last deletion.
     ended: Epoch,
-    /// Streams that no row remembers existed, or the shard forgot tombstones.
+    /// True if streams existed that no row remembers, or the shard has dropped tombstones.
     forgot: bool,
-    /// Highest slot that a publisher knows to be durable.
+    /// The highest position that a publisher knows to be durable.
     pub(crate) acked: Position,
-    /// Highest epoch of a durable slot that any client saw.
+    /// The highest epoch of a durable position that any client has seen.
     pub(crate) seen_epoch: Epoch,
-    /// Some rules told slow sessions to skip.
+    /// True if the rules have ever let slow sessions skip messages.
     pub(crate) conflated: bool,
 }
 
@@ -44,11 +44,11 @@ pub(crate) struct Slot {
     pub(crate) durable: bool,
 }
 
-/// How late a request may come: the age of a key does not count the way to the leader.
+/// How late a request may arrive, since a key's age excludes the transit to the leader.
 const TRANSIT_MS: u64 = 15_000;
 
 impl Oracle {
-    /// A topic was made.
+    /// Records that a topic was created.
     pub(crate) fn made(&mut self, topic: &TopicName, epoch: Epoch) {
         let truth = self.truth(topic);
         let before = truth.epoch.max(truth.told);
@@ -56,8 +56,10 @@ impl Oracle {
         self.grows(topic, epoch, before);
     }
 
-    /// A leader began an ephemeral stream. It may not have applied yet what another replica has;
-    /// one that was deposed and does not know may be late, yet its epochs are its own.
+    /// Records that a leader began an ephemeral stream.
+    ///
+    /// The leader may lag behind another replica. A leader that is unaware of being deposed may
+    /// begin a stream late, but its epochs are still unique.
     pub(crate) fn begun(&mut self, topic: &TopicName, epoch: Epoch, leads: bool) {
         let truth = self.truth(topic);
         let before = truth
@@ -87,7 +89,7 @@ impl Oracle {
         });
     }
 
-    /// A topic was deleted.
+    /// Records that a topic was deleted.
     pub(crate) fn deleted(&mut self, topic: &TopicName, counter: Epoch) {
         let before = self.truth(topic).epoch;
         self.inside(counter > before, "EPOCH_BROKEN", || {
@@ -96,21 +98,22 @@ impl Oracle {
         self.truth(topic).ended = counter;
     }
 
-    /// Tombstones may be gone: nobody can be sure of what was before.
+    /// Records that tombstones may have been dropped, so earlier streams are uncertain.
     pub(crate) fn forget(&mut self) {
         for truth in self.truths.values_mut() {
             truth.forgot = true;
         }
     }
 
-    /// A replica keeps nothing of a stream below `start`.
+    /// Records that a replica has trimmed a stream below `start`.
     pub(crate) fn trimmed(&mut self, topic: &TopicName, start: Position) {
         let starts = &mut self.truth(topic).starts;
         let known = starts.entry(start.epoch).or_default();
         *known = start.offset.max(*known);
     }
 
-    /// A message was placed: C1, and C10 by its key. `window_ms` is what its publisher is promised.
+    /// Records a stored message, and checks C1 and, for its key, C10. `window_ms` is the window
+    /// promised to its publisher.
     pub(crate) fn placed(
         &mut self,
         topic: &TopicName,
@@ -159,7 +162,7 @@ impl Oracle {
         }
     }
 
-    /// Why a gap that a client was told is not true (C15, C16, C17).
+    /// Returns why a gap that a client received is wrong, if it is (C15, C16, C17).
     pub(crate) fn lie(&mut self, topic: &TopicName, gap: &Gap) -> Option<(&'static str, String)> {
         let truth = self.truth(topic);
         let Gap {

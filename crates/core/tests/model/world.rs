@@ -1,5 +1,5 @@
-//! The world: nodes, groups, links and clients as values, and how a step changes it. Everything
-//! that happens is drawn from the step's own chance.
+//! The simulated world of nodes, groups, links and clients, and how a step changes it. All
+//! randomness comes from the step's own seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,11 +26,11 @@ pub(crate) struct World {
     pub(crate) now: Duration,
     pub(crate) chance: Chance,
     pub(crate) sabotage: Option<Sabotage>,
-    /// False once all faults are over.
+    /// False once all faults have stopped.
     pub(crate) faulty: bool,
     pub(crate) shards: u32,
     pub(crate) room: usize,
-    /// Bytes a shard may retain.
+    /// The bytes that a shard may retain.
     pub(crate) share: u64,
     pub(crate) topics: Vec<TopicName>,
     pub(crate) rules: RuleTable,
@@ -45,7 +45,7 @@ pub(crate) struct World {
     pub(crate) publishers: Vec<Publisher>,
     pub(crate) oracle: Oracle,
     next_id: u64,
-    /// What happened, if anybody wants to read it.
+    /// The event log, if it is enabled.
     pub(crate) story: Option<Vec<String>>,
 }
 
@@ -54,24 +54,24 @@ pub(crate) struct Node {
     pub(crate) edge: Edge,
 }
 
-/// A node's edge; gone with a crash.
+/// A node's edge state, which a crash loses.
 #[derive(Default)]
 pub(crate) struct Edge {
     pub(crate) relays: BTreeMap<TopicName, Relay>,
     pub(crate) sessions: BTreeMap<u64, Session>,
     pub(crate) publishing: Publishing,
-    /// Publisher, stream and sending of each draft that is not answered.
+    /// The publisher, stream and attempt of each unanswered draft.
     pub(crate) tickets: BTreeMap<Ticket, (usize, u64, usize)>,
-    /// Shards whose leader publishing looks for, and whether beliefs will not do.
+    /// The shards whose leader is being looked up, and whether the replicas must be queried.
     pub(crate) seeks: BTreeMap<ShardId, bool>,
     pub(crate) beliefs: BTreeMap<ShardId, Redirect>,
 }
 
-/// Time passes in pieces, so that what is due in between happens in its order.
+/// Time advances in steps of this size, so that timers fire in order.
 const PIECE: Duration = Duration::from_millis(250);
-/// Longest wait that is cut into pieces; more is one leap of an idle cluster.
+/// The longest wait that is cut into steps. Anything longer is one jump of an idle cluster.
 const LEAP: Duration = Duration::from_secs(6);
-/// A connection that delivers nothing for so long is found dead.
+/// A connection that delivers nothing for this long is considered dead.
 const DEAD: Duration = Duration::from_secs(10);
 
 impl World {
@@ -152,7 +152,7 @@ impl World {
         }
     }
 
-    /// A number that was not used before.
+    /// Returns an unused number.
     pub(crate) fn fresh(&mut self) -> u64 {
         self.next_id += 1;
         self.next_id
@@ -178,7 +178,7 @@ impl World {
         &mut self.nodes.get_mut(&node).expect("nodes are fixed").edge
     }
 
-    /// Replicas, as shard and node.
+    /// Returns the shard and node of every replica.
     pub(crate) fn replicas(&self) -> Vec<(ShardId, NodeId)> {
         let of = |(shard, group): (&ShardId, &Group)| {
             let shard = *shard;
@@ -191,7 +191,7 @@ impl World {
         self.groups.iter().flat_map(of).collect()
     }
 
-    /// A node dies with all it has in memory.
+    /// Crashes a node, which loses all its memory.
     pub(crate) fn crash(&mut self, node: NodeId) {
         if !self.is_up(node) {
             return;
@@ -215,7 +215,7 @@ impl World {
         self.drop_publishers(node);
         self.calls.retain(|_, call| call.edge != node);
         for call in self.calls.values_mut() {
-            // Its answer never comes.
+            // The response will never arrive.
             if call.target.is_some_and(|(target, _)| target == node) && call.back.is_none() {
                 call.stuck_at = None;
             }
@@ -247,7 +247,7 @@ impl World {
         }
     }
 
-    /// Time passes.
+    /// Advances time.
     pub(crate) fn wait(&mut self, time: Duration) {
         let leap = time.saturating_sub(LEAP);
         let mut rest = time - leap;
@@ -258,7 +258,7 @@ impl World {
             self.tick();
         }
         if leap > Duration::ZERO {
-            // What is on its way does not survive so long.
+            // Messages in flight do not survive that long.
             for (edge, node) in self.publish_links.keys().copied().collect::<Vec<_>>() {
                 self.break_publish(edge, node, 0);
             }

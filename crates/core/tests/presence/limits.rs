@@ -1,4 +1,4 @@
-//! Large topics (C32), and what happens when memory is used up.
+//! Tests of large topics (C32) and of running out of memory.
 
 use fanfare_core::gap::{Answer, Since};
 use fanfare_core::position::Epoch;
@@ -15,7 +15,7 @@ fn go(world: &mut World, numbers: std::ops::Range<usize>) {
     numbers.for_each(|n| world.part(n % 3, &format!("m{n}"), End::Left));
 }
 
-/// How many the subscriber knows by name, the count, and whether that is partial.
+/// Returns the subscriber's number of named members, the count, and whether the list is partial.
 fn seen(world: &mut World) -> (usize, u64, bool) {
     world.pass(10_000);
     let last = world.subscriber.last.as_ref().unwrap();
@@ -65,7 +65,7 @@ fn the_more_members_the_fewer_messages() {
             .subscriber
             .take_timed()
             .iter()
-            // Among few, a repeated list comes with a change.
+            // In a small topic, a repeated list accompanies a change.
             .filter(|(_, said)| size > 1_000 || said["members"].is_null())
             .map(|(at, _)| *at)
             .collect();
@@ -206,7 +206,8 @@ fn readers_of_empty_topics_take_no_room_from_members() {
     assert_eq!(seen(&mut world), (1, 1, false));
 }
 
-/// Somebody comes at each turn, for so long that lists are repeated. Returns the messages of each turn.
+/// Adds a member in every interval, for long enough that lists are repeated. Returns the messages
+/// of each interval.
 fn turns(size: usize, guests: usize, pause: u64) -> Vec<Vec<Value>> {
     let mut world = World::new();
     (0..guests).for_each(|_| world.join(0, "", None));

@@ -1,5 +1,7 @@
-//! Presence as values: nodes and a leader with the time in the test's hand. `stories` shows each rule once, `limits` what
-//! happens at each bound, and `random` that any claims, in any cuts, under any leaders, fold to who is really here.
+//! Tests of presence with simulated nodes, a leader and manual time.
+//!
+//! `stories` shows each rule once, and `limits` covers each bound. `random` checks that any
+//! sequence of claims, link failures and leaders converges to the members that are really present.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 

@@ -1,5 +1,8 @@
-//! People come and go at random, while links are slow or end, nodes restart and leaders change. The subscriber checks C28 at
-//! each message; at the end it must know exactly who is connected, and nothing may be left of the others.
+//! Members join and leave at random, while links are slow or break, nodes restart and leaders
+//! change.
+//!
+//! The subscriber checks C28 on each message. At the end it must know exactly who is connected, and
+//! no state of other members may remain.
 
 use std::collections::BTreeSet;
 
@@ -10,13 +13,13 @@ use crate::world::{NODES, World};
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// At a node; person 0 is a guest. The data is long, so that lists are written often.
+    /// Joins at a node. Person 0 is a guest. The data is long, so that lists are written often.
     Join(usize, u8, Option<u8>),
-    /// Of the connections that there are.
+    /// Ends one of the existing connections.
     Part(prop::sample::Index, End),
     Send(usize),
     Arrive(usize),
-    /// Time passes in which nothing arrives.
+    /// Time passes without any delivery.
     Wait(u64),
     Pass(u64),
     Cut(usize),
@@ -82,7 +85,7 @@ proptest! {
                 Step::Elect => world.elect(),
             }
         }
-        // Links that live go on as they are: what they have missed would stay wrong.
+        // Working links are not reset, so anything that they missed would stay wrong.
         for node in 0..NODES {
             if !world.is_linked(node) {
                 world.link(node);

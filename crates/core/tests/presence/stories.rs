@@ -1,4 +1,4 @@
-//! Each rule of C28 to C31, once.
+//! One test for each rule of C28 to C31.
 
 use fanfare_core::gap::{Answer, GapReason, Since, TrimmedBy};
 use fanfare_core::position::Position;
@@ -9,7 +9,7 @@ use crate::world::{LOST, World, data, topic, visit};
 
 const NOTHING: [Value; 0] = [];
 
-/// Anna is at the first node and Ben at the second, and the subscriber knows that.
+/// Returns a world in which the subscriber sees Anna at the first node and Ben at the second.
 fn anna_and_ben() -> World {
     let mut world = World::new();
     world.join(0, "anna", None);
@@ -73,7 +73,7 @@ fn who_leaves_after_a_reload_at_another_node_is_gone_at_once() {
     world.part(1, "anna", End::Left);
     world.pass(0);
     assert_eq!(world.subscriber.names(), ["ben"]);
-    // The first node knows nothing of that, and claims her grace again.
+    // The first node does not know that, and claims her grace period again.
     world.link(0);
     world.pass(1_000);
     assert_eq!(world.subscriber.names(), ["ben"]);

@@ -1,4 +1,5 @@
-//! Three nodes, the leader of one shard, and a subscriber of one topic who folds what it receives, and checks C28 all along.
+//! The fixture of the presence tests: three nodes, one shard leader, and a subscriber that applies
+//! what it receives and checks C28 throughout.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,7 +24,7 @@ pub(crate) fn topic() -> TopicName {
     "chat.7".parse().unwrap()
 }
 
-/// The empty name is a guest's.
+/// Returns the membership of a named member, or of a guest if the name is empty.
 pub(crate) fn visit(name: &str) -> Visit {
     Visit {
         shard: SHARD,
@@ -42,7 +43,7 @@ fn id(node: usize) -> NodeId {
 
 struct Node {
     local: Local,
-    /// The question that it answers; `None`: it has no link.
+    /// The leader's request that it responds to, or `None` if it has no link.
     claimant: Option<Claimant>,
     under_way: VecDeque<Claims>,
 }
@@ -53,14 +54,14 @@ pub(crate) struct World {
     pub(crate) rooms: Rooms,
     allowed: Memory,
     round: u64,
-    /// Numbers claimants and epochs.
+    /// The counter for claimants and epochs.
     numbers: u64,
     follows: bool,
     pub(crate) subscriber: Subscriber,
 }
 
 impl World {
-    /// Settled, and without anybody.
+    /// Creates a settled world without members.
     pub(crate) fn new() -> Self {
         let node = |_| Node {
             local: Local::new(PLENTY, false, 0),
@@ -111,7 +112,7 @@ impl World {
         self.nodes[node].claimant.is_some()
     }
 
-    /// The node has a new link, in place of any other.
+    /// Gives the node a new link, replacing any previous one.
     pub(crate) fn link(&mut self, node: usize) {
         self.cut(node);
         self.numbers += 1;
@@ -120,7 +121,7 @@ impl World {
         node.local.asked(id(0), SHARD, claimant);
     }
 
-    /// The node's link ends, with all that was on its way.
+    /// Breaks the node's link, losing the claims in flight.
     pub(crate) fn cut(&mut self, node: usize) {
         let node = &mut self.nodes[node];
         node.local.unlinked(id(0));
@@ -130,13 +131,13 @@ impl World {
         }
     }
 
-    /// The node forgets all, and has no link yet.
+    /// Restarts the node, which loses its state and has no link yet.
     pub(crate) fn restart(&mut self, node: usize) {
         self.cut(node);
         self.nodes[node].local = Local::new(PLENTY, true, self.now);
     }
 
-    /// Another leader asks all nodes that have a link.
+    /// Elects a new leader, which asks all linked nodes for their claims.
     pub(crate) fn elect(&mut self) {
         self.rooms = Rooms::new(Term(2), (0..NODES).map(id).collect(), self.now);
         self.rooms.allow(self.allowed);
@@ -149,7 +150,7 @@ impl World {
         }
     }
 
-    /// A node sends some claims. False if it has none.
+    /// Sends a node's next claims. Returns false if it has none.
     pub(crate) fn send(&mut self, node: usize) -> bool {
         let node = &mut self.nodes[node];
         let claims = node.local.next_claims(id(0), self.now);
@@ -158,7 +159,7 @@ impl World {
             .is_some()
     }
 
-    /// The oldest claims of a node arrive. False if none are on their way.
+    /// Delivers a node's oldest claims. Returns false if none are in flight.
     pub(crate) fn arrive(&mut self, node: usize) -> bool {
         let claims = self.nodes[node].under_way.pop_front();
         claims
@@ -166,7 +167,7 @@ impl World {
             .is_some()
     }
 
-    /// Time passes, in which links carry all at once.
+    /// Advances time, with links that deliver instantly.
     pub(crate) fn pass(&mut self, ms: u64) {
         let end = self.now + ms;
         loop {
@@ -182,7 +183,7 @@ impl World {
         }
     }
 
-    /// The leader does what is due.
+    /// Runs the leader's timers.
     pub(crate) fn tick(&mut self) {
         for (_, notices) in self.rooms.tick(self.now, self.now, usize::MAX) {
             for notice in notices {
@@ -224,7 +225,7 @@ impl World {
             .unwrap()
     }
 
-    /// The answer to a question for all members.
+    /// Queries all members.
     pub(crate) fn list(&self) -> MemberList {
         self.rooms.list(&MemberQuery {
             limit: u32::MAX,
@@ -233,11 +234,11 @@ impl World {
     }
 }
 
-/// Folds lists and changes as docs/presence.md says.
+/// A subscriber that applies lists and changes as docs/presence.md describes.
 #[derive(Default)]
 pub(crate) struct Subscriber {
     pub(crate) here: BTreeMap<String, Value>,
-    /// The payload of the last message; `None` at the beginning, and after a gap.
+    /// The payload of the last message, or `None` at the start and after a gap.
     pub(crate) last: Option<Value>,
     /// When each message was written, and its payload.
     received: Vec<(u64, Value)>,
@@ -285,7 +286,7 @@ impl Subscriber {
         self.last = Some(said);
     }
 
-    /// What it has received since the last call, and when.
+    /// Returns the messages received since the last call, with their times.
     pub(crate) fn take_timed(&mut self) -> Vec<(u64, Value)> {
         std::mem::take(&mut self.received)
     }

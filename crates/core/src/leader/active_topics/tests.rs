@@ -1,10 +1,10 @@
-//! What becomes of a request for a topic, without a leader around it.
+//! Tests of how requests reach a topic's feed, in isolation from the leader.
 
 use super::*;
 use crate::shard::Command;
 use crate::shard::tests::{World, draft, ephemeral, explicit, name, pos, retain, table};
 
-/// A draft that waits.
+/// A waiting draft.
 struct Held(TopicName);
 
 impl Request for Held {
@@ -19,14 +19,14 @@ impl Request for Held {
 
 type Topics = ActiveTopics<Feed, Held>;
 
-/// A shard whose topics below `e` are ephemeral, and the topics that it serves.
+/// Returns a shard whose `e.>` topics are ephemeral, and its active topics.
 fn world() -> (World, Topics) {
     let mut world = World::new();
     world.rules("e.>", ephemeral());
     (world, ActiveTopics::new(Secret([1; 32])))
 }
 
-/// Has a topic served, with this epoch if it needs one.
+/// Sends a request for a topic, offering this epoch if a new stream needs one.
 fn serve(
     (world, topics): &mut (World, Topics),
     topic: &str,
@@ -51,7 +51,7 @@ fn a_stream_waits_for_its_epoch_and_drafts_behind_those_that_wait() {
     );
     assert!(both.1.wants_epochs());
     both.1.wait(Held(name("e.a")));
-    // There is one by now, but this draft came later.
+    // An epoch is available now, but this draft must not overtake the waiting one.
     assert_eq!(
         serve(&mut both, "e.a", Use::Publish, Some(7)),
         Err(Blocked::Waits)

@@ -1,4 +1,4 @@
-//! Drafts at a leader, without a log and without publishers.
+//! Tests of drafts at a leader, without a log or publishers.
 
 use bytes::Bytes;
 
@@ -19,7 +19,7 @@ const GOOD: Standing = Standing {
     has_room: true,
 };
 
-/// Of a draft that is the nth, and that another one before it may hold.
+/// The ticket of the nth draft, which an earlier draft may block.
 #[derive(Debug, Default)]
 struct Nth {
     nth: u64,
@@ -66,7 +66,7 @@ fn work(nth: u64, bytes: usize, timeout_ms: u32) -> Work<Nth> {
     }
 }
 
-/// Of a shard that has begun, with these drafts waiting.
+/// Returns the state for a shard that has begun, with these drafts queued.
 fn drafts(works: impl IntoIterator<Item = (usize, u32)>) -> Drafts<Nth> {
     let world = World::new();
     let mut drafts = Drafts::new(TERM, 64 << 20);
@@ -93,7 +93,7 @@ fn placed(count: usize) -> BatchEnd {
     BatchEnd::Applied(TERM, Outcome::Placed(vec![one; count]))
 }
 
-/// The numbers of what is answered, and with which codes; `None` is an ack.
+/// Returns the number and error code of each response. `None` is an ack.
 fn told(judged: impl IntoIterator<Item = impl Into<Decision<Nth>>>) -> Vec<(u64, Option<Code>)> {
     let one = |judged: Decision<Nth>| match judged {
         Decision::Answer(Answer { work, verdict }) => match verdict {
@@ -224,7 +224,7 @@ fn a_topic_that_became_ephemeral_waits_for_its_drafts_in_the_log() {
     };
     world.create("s.score", durable).unwrap();
     assert!(take(&mut drafts, "s.score", &world.shard).is_none());
-    // No rule changes, and yet it is as ephemeral now as its like.
+    // No rule changes, but without its own rules the topic is now ephemeral like the others.
     world.delete("s.score").unwrap();
     let early = take(&mut drafts, "s.score", &world.shard);
     assert_eq!(told(early), [(1, Some(Code::Overloaded))]);
@@ -243,7 +243,7 @@ fn a_draft_that_is_gone_holds_up_nobody() {
     let take = |drafts: &mut Drafts<Nth>, shard: &Shard| {
         drafts.admit(work(9, 1, 9_000), Duration::ZERO, &GOOD, shard)
     };
-    // Too late before it was proposed, and in the middle of it; and taken back.
+    // Drafts that time out before or after their proposal, or are taken back.
     let mut refused = Vec::new();
     let mut late = drafts([(1, 1)]);
     assert!(late.next_batch(2 * MS, 0, &mut refused).is_none() && refused.len() == 1);

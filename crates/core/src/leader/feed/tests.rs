@@ -1,4 +1,4 @@
-//! A topic and those who follow it, without a leader around them.
+//! Tests of a feed and its listeners, in isolation from the leader.
 
 use super::*;
 use crate::attach::LinkId;
@@ -15,7 +15,7 @@ fn listener(id: u64) -> Listener {
     }
 }
 
-/// A feed of a world's topic, with one listener at its head.
+/// Returns a feed of a topic, with one listener at its head.
 fn follow(world: &World, topic: &str) -> Feed {
     let mut feed = Feed::durable(name(topic), &world.shard);
     let attached = feed.attach(listener(1), None, TERM, &world.shard, 0);
@@ -23,14 +23,14 @@ fn follow(world: &World, topic: &str) -> Feed {
     feed
 }
 
-/// Places drafts by one entry; what the reader of a topic is handed of it.
+/// Appends drafts in one entry, and returns the messages that are passed to the topic's feed.
 fn place_all(world: &mut World, topic: &str, count: usize) -> Vec<Arc<Message>> {
     let drafts = vec![draft(topic, "x"); count];
     world.apply(place(drafts));
     world.effects.placed[&name(topic)].clone()
 }
 
-/// Offsets that the listeners get of a look, and whether one was sent away.
+/// Returns the offsets that listeners receive, and whether an attachment ended.
 fn told(look: &Look) -> (Vec<u64>, bool) {
     let mut offsets = Vec::new();
     let mut ended = false;
@@ -52,7 +52,7 @@ fn who_is_there_gets_what_the_topic_does_not_keep() {
     let placed = place_all(&mut world, "score", 3);
     let look = feed.look(&world.shard, placed);
     assert_eq!(told(&look), (vec![2, 3, 4], false));
-    // Without what was placed, two of them are gone.
+    // Without the applied messages, two of them have already been trimmed.
     place_all(&mut world, "score", 3);
     let (offsets, ended) = told(&feed.look(&world.shard, Vec::new()));
     assert!(ended && offsets.is_empty(), "{offsets:?}");
@@ -66,7 +66,7 @@ fn who_waits_for_a_topic_gets_all_it_begins_with() {
     let placed = place_all(&mut world, "score.9", 3);
     let look = feed.look(&world.shard, placed);
     assert_eq!(told(&look), (vec![1, 2, 3], false));
-    // So does whoever waits again, after it was deleted.
+    // The same holds for a listener that waits again after the topic was deleted.
     world.delete("score.9").unwrap();
     assert_eq!(told(&feed.look(&world.shard, Vec::new())), (vec![], true));
     let attached = feed.attach(listener(2), None, TERM, &world.shard, 0);

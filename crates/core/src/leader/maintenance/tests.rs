@@ -1,9 +1,9 @@
-//! A new shard gets what it needs, and one beyond its share is brought back to it.
+//! Tests that a new shard is initialized, and that a shard over its share is trimmed.
 
 use super::*;
 use crate::shard::tests::{World, draft, place, table};
 
-/// What ephemeral streams hold: so many bytes, in few large ones.
+/// Ephemeral streams that hold this many bytes in a few large topics.
 struct Held(u64);
 
 impl Streams for Held {
@@ -92,7 +92,7 @@ fn beyond_the_share_whoever_holds_most_gives_way() {
     let mut maintenance = Maintenance::default();
     let due = next(&mut maintenance, &wanted, retained * 4, &world.shard);
     assert!(matches!(due, Some(Due::GiveBack { bytes, .. }) if bytes > retained * 4));
-    // Streams drop messages at once: nothing is out.
+    // Streams drop messages directly, so no proposal is in flight.
     let due = next(&mut maintenance, &wanted, 0, &world.shard);
     let Some(Due::Propose(trim)) = due else {
         panic!("{due:?}");

@@ -1,4 +1,4 @@
-//! Stories of what is let go while the leader still counts it, and of what died in silence.
+//! Tests of attachments that are detached while the leader still counts them, or are lost silently.
 
 use super::*;
 
@@ -12,7 +12,7 @@ fn second(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
-/// A leader's digest: topics and the positions up to which each was sent.
+/// Returns a leader's digest for these topics and the offsets up to which each was sent.
 fn said(rows: &[(u64, u64)]) -> (u64, u64) {
     let mut all = Digest::default();
     rows.iter()
@@ -20,7 +20,7 @@ fn said(rows: &[(u64, u64)]) -> (u64, u64) {
     (all.count, all.sum)
 }
 
-/// Topics 1 to `count`, each attached under its own number and sent up to 7-10.
+/// Attaches topics 1 to `count`, each with its number as the ID, at position 7-10.
 fn following(count: u64) -> Following<u64> {
     let mut following = Following::default();
     for topic in 1..=count {
@@ -33,7 +33,7 @@ fn following(count: u64) -> Following<u64> {
     following
 }
 
-/// True if the shard is to attach again.
+/// Delivers a digest. Returns true if the shard must attach again.
 fn hears(following: &mut Following<u64>, rows: &[(u64, u64)], now: u64) -> bool {
     let (count, sum) = said(rows);
     following.digest(HOME, count, sum, second(now))
@@ -42,7 +42,7 @@ fn hears(following: &mut Following<u64>, rows: &[(u64, u64)], now: u64) -> bool 
 #[test]
 fn a_digest_from_before_a_detach_arrived_is_no_error() {
     let mut edge = following(100);
-    // Each second the next topic is let go, and the leader has not heard of it yet.
+    // Each second another topic is detached, which the leader has not seen yet.
     for gone in 1..=50 {
         assert_eq!(edge.let_go(AttachId(gone)), Some(gone));
         let counted: Vec<_> = (gone..=100).map(|topic| (topic, 10)).collect();
@@ -68,7 +68,7 @@ fn a_topic_let_go_moves_on_until_the_leader_hears_of_it() {
     assert!(!hears(&mut edge, &[(2, 11), (3, 10)], 1));
     assert_eq!(edge.moved(AttachId(2), at(12), second(2)), None);
     assert!(!hears(&mut edge, &[(2, 12), (3, 10)], 2));
-    // Its end comes instead: then it is counted no more.
+    // The leader ends it instead, so it is no longer counted.
     assert_eq!(edge.ended(AttachId(2)), None);
     assert!(!hears(&mut edge, &[(3, 10)], 3));
     assert!(!hears(&mut edge, &[(3, 10)], 4));
@@ -95,7 +95,7 @@ fn a_topic_wanted_again_at_once_is_counted_once_or_twice() {
 #[test]
 fn a_subscription_that_died_in_silence_is_found_while_others_are_let_go() {
     let mut edge = following(5);
-    // Topic 5 was sent a run that never came.
+    // A run of topic 5 was sent but never arrived.
     edge.let_go(AttachId(1));
     assert!(!hears(
         &mut edge,
@@ -129,7 +129,7 @@ fn what_is_let_go_is_remembered_within_bounds() {
     assert_eq!(edge.rows.len() as u64, most);
     assert!(edge.silent(second(3)).is_empty());
     assert_eq!(edge.rows.len() as u64, most);
-    // The leader says nothing more of the shard: it has nothing of it.
+    // The leader has no attachments of the shard left, so it sends no more digests.
     assert!(edge.silent(second(4)).is_empty());
     assert!(edge.rows.is_empty() && edge.shards.is_empty());
 }

@@ -1,4 +1,4 @@
-//! A topic that an edge follows, without links, pages and sessions around it.
+//! Tests of a followed topic, in isolation from links, pages and sessions.
 
 use std::sync::Arc;
 
@@ -26,14 +26,14 @@ impl Keep for Whole {
     }
 }
 
-/// Messages 1 to `count` of a topic.
+/// Returns messages 1 to `count` of a topic.
 fn messages(count: usize) -> Kept {
     let mut world = World::new();
     world.apply(place(vec![draft("news", "x"); count]));
     world.effects.placed[&name("news")].clone()
 }
 
-/// What follows the message before `from`, as a leader sends it.
+/// Returns the run that starts with message `from`, as a leader sends it.
 fn run(all: &Kept, from: usize, to: usize) -> Run {
     Run {
         after: before(all, from),
@@ -60,7 +60,7 @@ fn answer(all: &Kept, live: Live) -> Attached {
     }
 }
 
-/// Of a topic at this place in `all`, live by attachment 1.
+/// Returns a topic that is live on attachment 1, at index `at` of `all`.
 fn live(all: &Kept, at: usize) -> Followed {
     let mut followed = Followed::default();
     assert!(followed.attach(1) && !followed.attach(2), "one is enough");
@@ -86,7 +86,7 @@ fn step(followed: &mut Followed, act: impl FnOnce(&mut Followed, &mut Effects)) 
     effects
 }
 
-/// Offsets of what sessions are offered.
+/// Returns the offsets that are offered to sessions.
 fn offered(effects: &Effects) -> Vec<u64> {
     let mut offsets = Vec::new();
     for effect in effects {

@@ -1,24 +1,24 @@
-//! A shard that retains more than its share: what is trimmed is enough, no more than needed, and
-//! the same on every replica; and the work is that of what goes, not of what stays.
+//! Tests of a shard that exceeds its share. Trimming frees enough but no more than needed, is the
+//! same on every replica, and costs time in proportion to what is dropped.
 
 use proptest::prelude::*;
 
 use super::random::any_log;
 use super::*;
 
-/// Bytes of what readers could still have.
+/// Returns the bytes that are still readable.
 fn retained(shard: &Shard) -> u64 {
     let frozen = shard.freeze();
     let records = frozen.dump().flat_map(|topic| topic.records);
     records.map(|record| record.message.content.cost()).sum()
 }
 
-/// What the leader proposes while the shard retains more than `most`.
+/// Returns the command that the leader proposes while the shard retains more than `most`.
 fn trim(shard: &Shard, most: u64) -> Option<Command> {
     shard.trim_for(most, most)
 }
 
-/// As a shard of a cluster whose binaries are not all of this release.
+/// Lowers the log's feature level, as in a cluster with older binaries.
 fn below(log: &mut [Entry], level: u32) {
     for entry in log {
         if let Command::Begin { level: known, .. } = &mut entry.command {
@@ -62,7 +62,7 @@ proptest! {
     }
 }
 
-/// A shard of so many topics with a message each, and a few more in one of them.
+/// Returns a shard with `topics` topics of one message each, and a few more in one of them.
 fn crowd(topics: u64) -> World {
     let mut world = World::new();
     for n in 0..topics {

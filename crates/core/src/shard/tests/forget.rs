@@ -1,15 +1,15 @@
-//! Topics that nobody uses are forgotten, and whoever comes back finds them as they were.
+//! Tests that unused topics are forgotten, and that returning clients find them as they were.
 
 use super::*;
 
 const DAY: u64 = 24 * HOUR;
 
-/// Topics are forgotten after so much running time without a message.
+/// Returns rules that forget a topic after `ms` of running time without a message.
 fn after(ms: u64) -> PatternRules {
     PatternRules::new(RuleLayer::default(), Some(Duration::from_millis(ms)))
 }
 
-/// Lets a topic pass its time, and looks at it as a leader would.
+/// Advances time and applies ticks as a leader would.
 fn idle(world: &mut World, ms: u64) {
     world.later(ms);
     while world.shard.needs_tick(world.now) {
@@ -20,7 +20,7 @@ fn idle(world: &mut World, ms: u64) {
 #[test]
 fn a_topic_a_user_does_not_fill_the_cluster_for_good() {
     let mut world = World::new();
-    // Two topics a shard, and an eighth more.
+    // The limit is two topics per shard, plus an eighth.
     world.apply(Command::SetRules(at_most(2 * u64::from(SHARDS))));
     world.later(1);
     for user in ["user.1", "user.2", "user.3"] {
@@ -36,7 +36,7 @@ fn a_topic_a_user_does_not_fill_the_cluster_for_good() {
         (0, 3)
     );
     assert_eq!(world.publish("user.4"), pos(104, 1));
-    // Who was here before is never refused.
+    // A topic that existed before is never refused.
     world.publish("user.5");
     world.publish("user.6");
     assert_eq!(world.place(draft("user.7", "hi")), full);
@@ -64,7 +64,7 @@ fn who_comes_back_to_a_forgotten_topic_is_told_what_was_missed_and_nothing_else(
         }
     };
     told(&world);
-    // The next message makes the topic anew, and its stream goes on.
+    // The next message recreates the topic, and its stream continues.
     assert_eq!(world.publish("news"), pos(101, 6));
     told(&world);
     let page = world.shard.page(&name("news"), pos(101, 5), 10, 1_000);
@@ -142,7 +142,7 @@ fn a_key_takes_no_second_slot_because_its_topic_was_forgotten() {
         ..RuleLayer::default()
     };
     world.rules("news", long);
-    // It was known for two minutes, and was first sent before the last message came.
+    // The key was remembered for two minutes, and was first sent before the last message.
     let again = Draft {
         key_age_ms: 2 * HOUR,
         ..keyed("news", "a", "k")
@@ -167,7 +167,7 @@ fn a_forgotten_topic_can_be_ended_and_created_like_any_other() {
     assert_eq!(world.delete("news"), Ok(Epoch(104)));
     let gap = world.gap("news", pos(101, 1));
     assert_eq!(gap.reason, GapReason::EpochChanged);
-    // Its stream goes on, by the rules that it has from now on.
+    // Its stream continues under the new rules.
     let made = world.create("chat", retain(5)).unwrap();
     assert_eq!((made.head, made.rules.retain_count), (pos(102, 1), 5));
     assert_eq!(world.publish("chat"), pos(102, 2));
@@ -212,7 +212,7 @@ fn topics_of_before_the_level_are_forgotten_from_then_on() {
     world.publish("news");
     idle(&mut world, 30 * DAY);
     assert_eq!(world.shard.topic_count(), 1);
-    // A replica that has it from a snapshot knows as much as one that saw it.
+    // A replica restored from a snapshot behaves like one that applied the log.
     let mut other = Shard::restore(SHARDS, world.blocks()).unwrap();
     world.apply(Command::SetLevel(5));
     idle(&mut world, 7 * DAY - 1);

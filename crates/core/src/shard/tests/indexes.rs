@@ -1,9 +1,9 @@
-//! Which entry of the log placed what: so that one who followed many topics up to an entry can be told all that
-//! came after it, or that something is missing.
+//! Tests of the log index of each message. It lets a client that followed many topics up to an
+//! entry receive everything after it, or learn that something is missing.
 
 use super::*;
 
-/// What a snapshot says.
+/// The contents of a snapshot.
 struct Indexes {
     header: Header,
     rows: Vec<TopicRow>,
@@ -27,7 +27,7 @@ fn indexes(shard: &Shard) -> Indexes {
     }
 }
 
-/// The entries that placed what is retained of a topic, and the one that placed the last that is not.
+/// Returns the log indexes of a topic's last trimmed message and of its retained messages.
 fn placed(shard: &Shard, topic: &str) -> (u64, Vec<u64>) {
     let rows = indexes(shard).rows;
     let row = rows.iter().find(|row| row.name == name(topic)).unwrap();
@@ -42,7 +42,7 @@ fn each_message_tells_its_entry_and_each_gap_the_last_one_missing() {
     for topic in ["news", "chat", "news", "news"] {
         world.publish(topic);
     }
-    // `Begin` and `Create` were the first two.
+    // `Begin` and `Create` were the first two entries.
     assert_eq!(placed(&world.shard, "news"), (3, vec![5, 6]));
     assert_eq!(placed(&world.shard, "chat"), (0, vec![4]));
     let restored = Shard::restore(SHARDS, world.blocks()).unwrap();
@@ -60,7 +60,7 @@ fn what_is_deleted_or_forgotten_leaves_the_entry_of_its_last_message() {
         (now.stones[0].newest_index, now.header.forgotten_index),
         (2, 0)
     );
-    // After a day the name is gone; what nobody uses goes, too.
+    // The tombstone expires after a day, and unused topics are forgotten later.
     world.later(25 * HOUR).apply(Command::Tick);
     assert_eq!(indexes(&world.shard).header.forgotten_index, 2);
     world.later(30 * 24 * HOUR).apply(Command::Tick);

@@ -1,4 +1,4 @@
-//! Topics made, deleted and made again; epochs; rules; accepted loss.
+//! Tests of creating, deleting and recreating topics, and of epochs, rules and accepted data loss.
 
 use super::*;
 
@@ -85,7 +85,7 @@ fn reserved_epochs_are_nobody_elses() {
     };
     assert_eq!((block.first, block.last), (Epoch(101), Epoch(1_100)));
     assert_eq!(world.effects.reserved, Some(block));
-    // The end of an ephemeral stream is below the head told for a topic that does not exist.
+    // The end of an ephemeral stream is below the head reported for a nonexistent topic.
     let told = world.resume_from("news", Since::Latest).head;
     assert!(told > pos(block.last.0, u64::MAX));
     assert!(world.publish("news") > told);
@@ -146,12 +146,12 @@ fn after_an_accepted_loss_streams_go_on_under_new_epochs() {
         to,
         missed: None,
     };
-    // What was read is not delivered again, what survived is.
+    // Messages that were already read are not delivered again, but the other surviving ones are.
     assert_eq!(world.gap("news", read), loss(read, pos(epoch, 1)));
     let page = world.shard.page(&name("news"), read, 10, 1_000).unwrap();
     assert_eq!(page.gap, Some(loss(read, pos(epoch, 1))));
     assert_eq!(page.messages[0].position, pos(epoch, 2));
-    // Read from the copies that are lost, also in a stream this copy never knew.
+    // These positions were read from the lost copies, one in a stream that this copy never had.
     for lost in [pos(101, 9), pos(107, 3)] {
         let gap = world.gap("news", lost);
         assert_eq!(gap.reason, GapReason::DataLoss);

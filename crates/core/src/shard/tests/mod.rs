@@ -1,4 +1,4 @@
-//! Stories of a shard: a world with one shard and its log.
+//! The fixture of the shard tests: one shard and its log.
 
 mod budget;
 mod forget;
@@ -24,7 +24,7 @@ use crate::message::{Ack, Content, Draft, Key, Meta};
 use crate::position::{Epoch, Offset, Position};
 use crate::rule::{Class, CreatePolicy, PatternRules, RuleLayer, RuleTable};
 
-/// The epoch counter at `Begin`: the first topic has epoch 101.
+/// The epoch counter at `Begin`. The first topic has epoch 101.
 pub(crate) const FIRST: u64 = 100;
 pub(crate) const SHARDS: u32 = 16;
 pub(crate) const MINUTE: u64 = 60_000;
@@ -72,7 +72,7 @@ impl World {
         outcomes.pop().unwrap()
     }
 
-    /// Places a plain message, which must succeed.
+    /// Publishes a plain message, which must succeed.
     pub(crate) fn publish(&mut self, topic: &str) -> Position {
         let outcome = self.place(draft(topic, "hi"));
         let DraftOutcome::Placed { position, .. } = outcome else {
@@ -117,7 +117,7 @@ impl World {
         resumed.unwrap()
     }
 
-    /// The gap that a subscriber at `from` is told.
+    /// Returns the gap that a subscriber at `from` receives.
     pub(crate) fn gap(&self, topic: &str, from: Position) -> Gap {
         let answer = self.resume_from(topic, Since::After(from)).answer;
         let Answer::Gap(gap) = answer else {

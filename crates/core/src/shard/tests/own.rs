@@ -1,4 +1,4 @@
-//! Rules that an operator changes, and what is known of it before.
+//! Tests of rule changes and of their previews.
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn age(hours: u64) -> RuleLayer {
     }
 }
 
-/// The toll of a change over all topics.
+/// Returns the impact of a change on all topics.
 fn toll(world: &World, change: &RuleChange) -> Toll {
     let table = world.shard.table_after(change);
     let mut all = Toll::default();

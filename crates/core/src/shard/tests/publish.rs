@@ -1,4 +1,4 @@
-//! What becomes of drafts: placed, duplicate, refused.
+//! Tests of the outcomes of drafts: stored, duplicate or refused.
 
 use super::*;
 
@@ -83,7 +83,7 @@ fn a_key_older_than_the_window_takes_no_second_slot_unseen() {
     };
     assert_eq!(world.place(elsewhere), refused(Code::IdempotencyExpired));
     assert_eq!(world.shard.get(&name("other")), None);
-    // Without its age nobody can tell: at least once (C12).
+    // Without the key's age the duplicate is undetectable, so delivery is at least once (C12).
     let again = world.place(keyed("news", "a", "k"));
     assert!(matches!(again, DraftOutcome::Placed { position, .. } if position == pos(101, 2)));
 }

@@ -1,10 +1,10 @@
-//! Random logs: one shard applies them whole, others in other ways, and all must be the same.
+//! Property tests that apply random logs in different ways and require the same state.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// Few topics, few keys, small limits, so that everything meets.
+/// Generates drafts with few topics, few keys and small limits, so that they interact often.
 fn any_draft() -> impl Strategy<Value = Draft> {
     let parts = (
         0_u8..4,
@@ -106,7 +106,7 @@ fn blocks(shard: &Shard) -> Vec<Block> {
     shard.freeze().collect()
 }
 
-/// Every read of every topic, from every position that may matter.
+/// Reads every topic from every relevant position.
 fn reads(shard: &Shard) -> Vec<String> {
     let mut all = Vec::new();
     let epochs = [0, 99, 100].into_iter().chain(101..115);
@@ -124,7 +124,7 @@ fn reads(shard: &Shard) -> Vec<String> {
     all
 }
 
-/// What holds of a subscriber's answer whatever happened (C13, C15, C18).
+/// Checks the invariants of every resume response (C13, C15, C18).
 fn honest(shard: &Shard, topic: &str, from: Position, poll: bool) -> Result<(), TestCaseError> {
     let topic = name(topic);
     let Ok(resumed) = shard.resume_from(&topic, Since::After(from), poll, Term(1)) else {
@@ -141,7 +141,7 @@ fn honest(shard: &Shard, topic: &str, from: Position, poll: bool) -> Result<(), 
         }
         Answer::Latest => prop_assert!(false, "a position was presented"),
     }
-    // Who begins where the answer says needs no further gap and reads on without a hole.
+    // A reader that starts where the response says gets no further gap and no hole.
     let begin = resumed.begin();
     let again = shard
         .resume_from(&topic, Since::After(begin), poll, Term(1))
@@ -240,7 +240,7 @@ proptest! {
     fn slots_and_keys_are_as_a_plain_list_says(log in any_log()) {
         let mut shard = Shard::new(SHARDS);
         let mut slots = std::collections::BTreeMap::new();
-        // (topic, epoch, key): slot, content, end of the promise.
+        // Maps (topic, epoch, key) to its position, its content and the end of its window.
         let mut keys = std::collections::BTreeMap::new();
         let mut heads = std::collections::BTreeMap::<TopicName, Position>::new();
         for (n, entry) in log.iter().enumerate() {
@@ -278,7 +278,7 @@ proptest! {
         for topic in shard.freeze().dump() {
             for record in topic.records {
                 let slot = (topic.name.clone(), record.message.position);
-                // Repair gives messages a new epoch; all else is where it was placed.
+                // A repair gives messages a new epoch. All others keep their position.
                 if let Some(content) = slots.get(&slot) {
                     prop_assert_eq!(content, &record.message.content, "C1 C6");
                 }

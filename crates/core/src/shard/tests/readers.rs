@@ -1,4 +1,4 @@
-//! How subscribers and polls stand to topics that exist, do not exist yet, or exist no more.
+//! Tests of subscribers and polls on topics that exist, do not exist yet, or were deleted.
 
 use super::*;
 use crate::id::Term;
@@ -68,7 +68,7 @@ fn a_topic_that_came_and_went_is_a_gap() {
     let gap = world.gap("news", waiting);
     assert_eq!(gap.reason, GapReason::EpochChanged);
     assert_eq!((gap.to, gap.missed), (pos(ended.0, 0), None));
-    // The head after the gap is a good place to wait.
+    // A reader can wait at the head that follows the gap.
     let again = world.resume_from("news", Since::After(gap.to));
     assert_eq!(again.answer, Answer::Recovered(gap.to));
     world.publish("news");
@@ -117,7 +117,7 @@ fn a_reader_of_a_deleted_and_recreated_topic_is_told_so() {
     let gap = world.gap("news", old);
     assert_eq!(gap.reason, GapReason::EpochChanged);
     assert_eq!((gap.from, gap.to), (old, pos(103, 0)));
-    // Its beginning, too, was another stream's.
+    // Offset 0 of the old epoch also belongs to the old stream.
     assert_eq!(
         world.gap("news", pos(101, 0)).reason,
         GapReason::EpochChanged
@@ -160,7 +160,8 @@ fn tombstones_are_bounded_and_the_oldest_are_forgotten() {
     let polled = world.poll("c", Since::Latest).head;
     let again = world.poll("c", Since::After(polled));
     assert_eq!(again.answer, Answer::Recovered(polled));
-    // An older stone of a name that has a later one is no loss: `a` alone was forgotten.
+    // Dropping an older tombstone of a name with a later one loses nothing, so only `a` was
+    // forgotten.
     let resumed = world.resume_from("c", Since::After(pos(FIRST + 2, 0)));
     assert_eq!(resumed.answer, Answer::Recovered(pos(FIRST + 2, 0)));
 }
@@ -186,7 +187,7 @@ fn a_polls_counter_moves_once_an_hour() {
         (third.answer, third.head),
         (Answer::Recovered(first), pos(101, 0))
     );
-    // A stream's counter is newer than the hour's; a poll must not take it back.
+    // A session's counter is newer than the hourly one, and a poll must not move it back.
     let present = world.resume_from("news", Since::Latest).head;
     assert_eq!(world.poll("news", Since::After(present)).head, present);
 }

@@ -1,4 +1,4 @@
-//! What is kept, for how long, and by which limit it went.
+//! Tests of retention: what is kept, for how long, and which limit removes it.
 
 use super::*;
 
@@ -77,7 +77,7 @@ fn running_time_never_goes_back() {
 fn a_night_without_a_leader_costs_no_history() {
     let mut world = World::new();
     world.publish("news");
-    // Only running time counts, and it stood still.
+    // Only running time counts, and it did not advance.
     world.apply(Command::Tick);
     let resumed = world.resume_from("news", Since::After(pos(101, 0)));
     assert_eq!(resumed.answer, Answer::Recovered(pos(101, 0)));

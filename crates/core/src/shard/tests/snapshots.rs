@@ -1,8 +1,8 @@
-//! Snapshots: what is in them, and what is refused.
+//! Tests of what snapshots contain, and of which ones are rejected.
 
 use super::*;
 
-/// A shard with something of everything.
+/// Returns a shard with every kind of state.
 fn full() -> World {
     let mut world = World::new();
     let own = RuleLayer {

@@ -1,15 +1,15 @@
-//! A log, its tail at an edge and slow readers, in any order of events: nothing is skipped or
-//! repeated, and what is left out is told.
+//! A model of a log, its tail at an edge, and slow readers. In any order of events, nothing is
+//! repeated, and everything skipped is reported as a gap.
 
 use super::*;
 
-/// The topic as its leader has it.
+/// The topic at its leader.
 struct Log {
     epoch: Epoch,
     head: u64,
     start: u64,
     exists: bool,
-    /// Heads `c-0` from here on stand before the stream's first message (C27).
+    /// Heads `c-0` from this epoch on directly precede the stream's first message (C27).
     vouched: Epoch,
 }
 
@@ -35,7 +35,7 @@ impl Log {
         }
     }
 
-    /// A page as a replica would give it, and its messages.
+    /// Returns a page as a replica would, and its messages.
     fn page(&self, after: Position, limit: u64) -> (Page, Option<(Span, Numbers)>) {
         let base = Position {
             epoch: self.epoch,
@@ -102,9 +102,9 @@ enum Step {
     Publish(u64),
     Trim(u64),
     Recreate,
-    /// The relay takes up to so much of what it lacks, and tells everybody.
+    /// The relay receives up to this many messages and offers them to all readers.
     Relay(u64),
-    /// The relay lost its place and begins at the head.
+    /// The relay loses its position and restarts at the head.
     Reset,
     TrimTail(u64),
     Room(usize, u32),
@@ -170,7 +170,7 @@ impl World {
             Step::Trim(keep) => {
                 self.log.start = self.log.start.max((self.log.head + 1).saturating_sub(keep));
             }
-            // Anybody who stood in the old stream is told so.
+            // Every reader of the old stream receives a gap.
             Step::Recreate => {
                 self.log.epoch.0 += 2;
                 self.log.vouched = self.log.epoch;
@@ -222,7 +222,7 @@ impl World {
         }
     }
 
-    /// A subscriber comes back with what it processed, or begins a little behind the head.
+    /// A subscriber resumes from its last position, or starts a little behind the head.
     fn join(&mut self, who: usize, back: u64) {
         let (subscription, reader) = &mut self.readers[who];
         *subscription = Subscription::default();
@@ -240,11 +240,11 @@ impl World {
             None => Answer::Recovered(at),
         };
         let begin = subscription.begin(&self.log.resumed(answer, self.policy));
-        // An unborn topic's counter moves on without an item.
+        // The counter of a nonexistent topic advances without an item.
         reader.at = begin;
     }
 
-    /// Faults are over: everybody gets room and pages until nothing moves.
+    /// Ends all faults, and gives every reader room and pages until nothing changes.
     fn settle(&mut self) {
         while self.tail.last() != Some(self.log.head()) {
             self.relay(4);
@@ -252,7 +252,7 @@ impl World {
         for (subscription, reader) in &mut self.readers {
             reader.room = u32::MAX;
             for _ in 0..1_000 {
-                // Nobody looks after one that is Live.
+                // A live subscription is not drained.
                 if subscription.phase() == Phase::Live {
                     break;
                 }
