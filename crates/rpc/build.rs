@@ -1,5 +1,7 @@
-//! Compiles the protobuf files with protox, so that nobody installs protoc. Bytes fields are
-//! `Bytes`: a payload is a slice of the frame it came in.
+//! Compiles the protobuf files with protox, so that building does not require protoc.
+//!
+//! `bytes` fields are generated as `Bytes`, so a payload is a slice of the frame that it arrived
+//! in.
 
 use std::path::{Path, PathBuf};
 
@@ -26,7 +28,7 @@ fn main() -> Fallible {
     internal()
 }
 
-/// The public services, and their descriptors for reflection.
+/// Generates the public services, and their descriptors for reflection.
 #[expect(
     clippy::disallowed_methods,
     reason = "a build script writes its output"
@@ -42,7 +44,7 @@ fn public(out: &Path) -> Fallible {
     Ok(())
 }
 
-/// The server of sessions once more, whose answers are sent as they are: encoded already.
+/// Generates a second `Subscriber` server, which sends responses that are already encoded.
 #[expect(
     clippy::disallowed_methods,
     reason = "a build script writes its output"
@@ -53,14 +55,17 @@ fn subscriber(out: &Path) -> Fallible {
     tonic_prost_build::configure()
         .build_client(false)
         .extern_path(".fanfare.v1", "crate::pb::v1")
-        .extern_path(".fanfare.v1.SubscribeResponse", "crate::codec::Ready")
-        .codec_path("crate::codec::ReadyCodec")
+        .extern_path(
+            ".fanfare.v1.SubscribeResponse",
+            "crate::codec::EncodedResponse",
+        )
+        .codec_path("crate::codec::EncodedCodec")
         .out_dir(out)
         .compile_fds(files)?;
     Ok(())
 }
 
-/// What nodes store and what they say to each other.
+/// Generates the stored formats and the protocol between nodes.
 fn internal() -> Fallible {
     let stored = protox::compile(
         [

@@ -1,4 +1,4 @@
-//! A node's broker, put together: build, peer, status, dump, transfer, shutdown.
+//! The public handle of a node's broker: startup, status, leadership transfer and shutdown.
 
 use std::sync::Arc;
 
@@ -21,50 +21,52 @@ use crate::shards::{self, ShardSupervisor, ShardsRef};
 use crate::shared::Shared;
 use crate::successors;
 
-/// Why there is no broker.
+/// An error that prevents the broker from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
     #[error("a part of the shards failed to start")]
     Supervisor(#[source] ractor::SpawnErr),
 }
 
-/// One shard on this node.
+/// The status of this node's replica of a shard.
 #[derive(Clone, Debug)]
 pub struct ShardStatus {
     pub shard: ShardId,
     pub replica: ReplicaId,
-    /// Role, term, members, what is applied, who is behind.
+    /// The Raft status: role, term, members, applied index and follower lag.
     pub group: Status,
-    /// True if it serves as leader, with an actor that runs, and hears a majority: one that lost its
-    /// majority keeps its role, and leads nobody.
+    /// Whether this replica serves as leader, has a running actor and is in contact with a
+    /// majority. A leader that has lost its majority keeps its Raft role but does not count.
     pub leads: bool,
-    /// False before the shard's first entry.
+    /// Whether the shard has applied its first entry.
     pub begun: bool,
-    /// Topics with a row, and bytes they retain.
+    /// The number of stored topics. `bytes` is the size of the messages that they retain.
     pub topics: usize,
     pub bytes: u64,
-    /// Topics that are forgotten.
+    /// The number of forgotten topics.
     pub forgotten: usize,
-    /// Bytes of its ephemeral topics, which are on the leader alone.
+    /// The bytes retained by ephemeral topics, which exist only on the leader.
     pub ephemeral_bytes: u64,
-    /// Chain over all entries up to `group.applied`: replicas that differ have diverged.
+    /// The hash chain over all entries up to `group.applied`. Replicas whose chains differ at the
+    /// same index have diverged.
     pub chain: u128,
-    /// What is compared with other replicas, and how they compare.
+    /// The checksums that are compared with other replicas, and the result of the comparison.
     pub likeness: Likeness,
-    /// True if it leads, and its state is not that of a majority: then it serves nobody.
+    /// Whether this replica leads but has stopped serving, because its state does not match a
+    /// majority.
     pub halted: bool,
 }
 
-/// A log that a start reads in no time, in bytes.
+/// A log below this size, in bytes, replays fast enough that it needs no snapshot at shutdown.
 const SMALL_LOG: u64 = 1 << 20;
 
-/// A shard's state as this replica has it, for the checker.
+/// A copy of one replica's state, for the checker.
 #[derive(Clone, Debug)]
 pub struct ShardDump {
-    /// Index of the last entry in it.
+    /// The index of the last applied entry.
     pub applied: u64,
     pub chain: u128,
-    /// Ascending by name. Ephemeral streams are not in it.
+    /// The topics, sorted by name. Ephemeral streams are not included.
     pub topics: Vec<TopicDump>,
 }
 
@@ -76,7 +78,7 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Starts the replicas that the view places on this node, and goes on to follow the view.
+    /// Starts the replicas that the view places on this node, and keeps following the view.
     pub async fn build(deps: BrokerDeps) -> Result<Self, BuildError> {
         let deps = Arc::new(deps);
         let shared = Arc::new(Shared {
@@ -91,7 +93,7 @@ impl Broker {
         let spawned = ractor::Actor::spawn(None, ShardSupervisor, args).await;
         let (supervisor, running) = spawned.map_err(BuildError::Supervisor)?;
         let stop = shared.stop.clone();
-        // Without it nobody looks after the shards any more.
+        // No shard is managed without the supervisor, so the node must stop if it ends early.
         let tasks = shared.deps.tasks();
         tasks.must_last(running, move || stop.is_cancelled());
         let service = Arc::new(Service::new(Arc::clone(&shared)));
@@ -102,25 +104,25 @@ impl Broker {
         })
     }
 
-    /// This broker as edges and other nodes use it.
+    /// Returns the interface through which edges and other nodes call this broker.
     #[must_use]
     pub fn peer(&self) -> Arc<dyn Peer> {
         Arc::clone(&self.service) as Arc<dyn Peer>
     }
 
-    /// What it counts.
+    /// Returns the broker's metrics.
     #[must_use]
     pub fn metrics(&self) -> Arc<Metrics> {
         Arc::clone(&self.shared.deps.metrics)
     }
 
-    /// All replicas that run here, by shard.
+    /// Returns the status of every local replica, ordered by shard.
     #[must_use]
     pub fn status(&self) -> Vec<ShardStatus> {
         let rows = self.shared.directory.all().into_iter();
-        let status = |(shard, local): (ShardId, crate::directory::Local)| {
+        let status = |(shard, local): (ShardId, crate::directory::LocalReplica)| {
             let mut group = local.group.status();
-            // An actor that has failed, or is not there yet, serves nobody.
+            // An actor that has failed or has not started yet serves no requests.
             let leader = local.leader.as_ref();
             let acts =
                 leader.is_some_and(|leader| ACTIVE_STATES.contains(&leader.actor.get_status()));
@@ -131,7 +133,7 @@ impl Broker {
             let ledger = local.leader.as_ref().map(|leader| &leader.lead.ledger);
             let ephemeral_bytes = ledger.map_or(0, |ledger| ledger.total());
             let state = local.replica.read();
-            // The group hears of it a moment later.
+            // The group's applied index lags slightly behind the state machine.
             group.applied = state.applied().index;
             ShardStatus {
                 shard,
@@ -154,10 +156,11 @@ impl Broker {
         rows.map(status).collect()
     }
 
-    /// The replicas that run here, for a judgement over a group that lost its majority.
+    /// Describes the local replicas, so that a repair can choose the best copy of a group that has
+    /// lost its majority.
     #[must_use]
     pub fn copies(&self) -> Vec<Copy> {
-        let copy = |(shard, local): (ShardId, crate::directory::Local)| {
+        let copy = |(shard, local): (ShardId, crate::directory::LocalReplica)| {
             let status = local.group.status();
             let last = local.group.last_entry();
             Copy {
@@ -174,7 +177,7 @@ impl Broker {
         self.shared.directory.all().into_iter().map(copy).collect()
     }
 
-    /// The state of a shard that has a replica here.
+    /// Returns the state of a shard, or `None` if it has no replica on this node.
     #[must_use]
     pub fn dump(&self, shard: ShardId) -> Option<ShardDump> {
         let local = self.shared.directory.get(shard)?;
@@ -189,30 +192,36 @@ impl Broker {
         })
     }
 
-    /// Hands the leadership of a shard to another replica, if this node has it, as soon as the other
-    /// one could take over; after two seconds it does not any more. Drafts wait for the change
-    /// itself, and go to the successor as soon as it leads. False if this node does not lead; whether it
-    /// has become true, the status says.
+    /// Requests a transfer of the shard's leadership to replica `to`.
+    ///
+    /// The handover starts as soon as `to` has caught up, and the request expires after two
+    /// seconds. Drafts wait only during the handover itself, and go to the successor as soon as it
+    /// leads.
+    ///
+    /// Returns `false` if this node does not lead the shard. Use [`Self::status`] to see whether
+    /// the transfer succeeded.
     pub fn transfer(&self, shard: ShardId, to: ReplicaId) -> bool {
         let leader = self.shared.directory.leader_handle(shard);
         leader.is_some_and(|leader| leader.tell(messages::Msg::Transfer(to)))
     }
 
-    /// The same, if it leads the shard in this term: said again later, it asks for nothing.
+    /// Like [`Self::transfer`], but only if this node leads the shard in `term`, so that a late
+    /// duplicate of the request has no effect.
     pub fn transfer_in(&self, shard: ShardId, term: Term, to: ReplicaId) -> bool {
         let leader = self.shared.directory.leader_handle(shard);
         let leader = leader.filter(|leader| leader.lead.term == term);
         leader.is_some_and(|leader| leader.tell(messages::Msg::Transfer(to)))
     }
 
-    /// Hands over every shard that this node leads and a node that stays could lead, a few at a
-    /// time, and returns when it leads none of them. At once if no other node could.
+    /// Hands over, a few at a time, every shard that this node leads and a remaining node could
+    /// lead. Returns when this node leads none of them, or immediately if no other node can take
+    /// over.
     pub async fn hand_all_over(&self) {
         successors::hand_all_over(&self.shared).await;
     }
 
-    /// Writes snapshots of the replicas whose logs have grown, the most grown first, so that the next
-    /// start reads little log. For a stop: cancel it when time is up.
+    /// Writes snapshots of the replicas with large logs, largest first, so that the next start
+    /// replays little. This is meant for shutdown: drop the future when the deadline passes.
     pub async fn snapshot_to_stop(&self) {
         let mut grown = self.shared.directory.all();
         grown.retain(|(_, local)| local.group.logged() >= SMALL_LOG);
@@ -224,12 +233,12 @@ impl Broker {
         }
     }
 
-    /// Ends all leaderships and links and stops the groups. What was proposed and is not answered yet is
-    /// answered as unknown.
+    /// Ends all leaderships and links, and stops the Raft groups. Proposals that are still pending
+    /// are reported as having an unknown outcome.
     pub async fn shutdown(&self) {
         let (done, stopped) = oneshot::channel();
         if self.supervisor.cast(shards::Msg::Shutdown(done)).is_ok() {
-            // An error: the supervisor is gone, and with it the leaderships.
+            // An error means that the supervisor is gone, and the leaderships with it.
             stopped.await.ok();
         }
         self.shared.stop.cancel();

@@ -1,5 +1,5 @@
-//! Reads that a majority confirms (ReadIndex): one round at a time a shard; who comes while one is
-//! out shares the next.
+//! Confirms leadership with a majority before a read (Raft's ReadIndex). Each shard runs one round
+//! at a time, and reads that arrive during a round share the next one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use crate::metrics::Metrics;
 
 type Answer = Result<(), ConfirmError>;
 
-/// Asks a majority once.
+/// Runs one confirmation round.
 pub(crate) type Round = Arc<dyn Fn() -> BoxFuture<'static, Answer> + Send + Sync>;
 
-/// The rounds of one shard's leader.
+/// Batches the confirmation rounds of one shard leader.
 pub(crate) struct Confirmer {
     round: Round,
     tasks: Tasks,
@@ -24,9 +24,9 @@ pub(crate) struct Confirmer {
 }
 
 impl Confirmer {
-    /// How long a round may take.
-    pub(crate) const WITHIN: Duration = Duration::from_secs(2);
-    /// Reads that may wait for a round; more are refused as if no majority was heard.
+    /// The timeout for one round.
+    pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
+    /// The maximum number of reads waiting for a round. Further reads fail with `NoQuorum`.
     const MAX_WAITING: usize = 16_384;
 
     pub(crate) fn new(round: Round, tasks: Tasks, metrics: Arc<Metrics>) -> Self {
@@ -38,7 +38,7 @@ impl Confirmer {
         }
     }
 
-    /// Waits for a round that begins after this call.
+    /// Waits for a round that starts after this call.
     pub(crate) async fn confirm(&self) -> Answer {
         let (round, metrics) = (Arc::clone(&self.round), Arc::clone(&self.metrics));
         let ask = move |reads: usize| {

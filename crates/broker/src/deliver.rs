@@ -1,5 +1,7 @@
-//! Delivery links: what edges ask for goes to the shards, what topics say goes to the edge as its
-//! credit allows. A link that dies ends all its attachments.
+//! The leader's end of a delivery link.
+//!
+//! Requests from the edge are forwarded to the shards, and messages from topics are sent to the
+//! edge as its credit allows. When a link closes, all its attachments end.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,34 +16,34 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
-/// Attachments of one link, live and asked for; more are refused.
-const MAX_HELD: usize = 1 << 20;
-/// Requests of one link on their way to shards, and answers that wait for the edge to read them.
+/// The maximum number of live and requested attachments per link. Further requests are rejected.
+const MAX_ATTACHMENTS: usize = 1 << 20;
+/// The per-link limit on requests in flight to shards, and on responses that the edge has not read.
 const MAX_REQUESTS: usize = 4_096;
-/// Messages that are taken out of the outbox together.
-const BATCH: usize = 64;
-/// Time between two digests.
-const DIGEST_EVERY: Duration = Duration::from_secs(1);
+/// The maximum number of messages taken from the outbox at once.
+const MAX_BATCH: usize = 64;
+/// The interval between digests.
+const DIGEST_INTERVAL: Duration = Duration::from_secs(1);
 
-/// One edge's link: topics put into it, a task sends.
+/// The link to one edge. Topics queue messages in its outbox, and a task sends them.
 pub(crate) struct DeliveryLink {
     pub(crate) id: LinkId,
     edge: NodeId,
     outbox: Mutex<Outbox>,
-    news: Notify,
+    wake_writer: Notify,
     drained: Notify,
     closed: CancellationToken,
 }
 
-/// Where the requests of edges go.
+/// The destination of the requests from edges.
 pub(crate) trait Shards: Send + Sync + 'static {
-    /// Begins an attachment; it is answered in the link's outbox.
+    /// Starts an attachment. The response is queued in the link's outbox.
     fn attach(&self, link: &Arc<DeliveryLink>, request: AttachRequest);
     /// Ends attachments of one shard.
     fn detach(&self, link: LinkId, shard: ShardId, gone: Vec<(TopicName, AttachId)>);
 }
 
-/// A request to attach, with the permit that bounds how many are on their way.
+/// An attach request, with the permit that limits the number of requests in flight.
 pub(crate) struct AttachRequest {
     pub(crate) attach: Attach,
     pub(crate) slot: OwnedSemaphorePermit,
@@ -53,33 +55,36 @@ impl DeliveryLink {
             id,
             edge,
             outbox: Mutex::new(Outbox::default()),
-            news: Notify::new(),
+            wake_writer: Notify::new(),
             drained: Notify::new(),
             closed,
         }
     }
 
-    /// Puts something into the outbox, then wakes the writer.
+    /// Modifies the outbox, then wakes the writer.
     pub(crate) fn put<R>(&self, put: impl FnOnce(&mut Outbox) -> R) -> R {
         let result = put(&mut self.outbox.lock());
-        self.news.notify_one();
+        self.wake_writer.notify_one();
         result
     }
 
-    /// Reads what the edge says until it ends or the link is dead; then ends its attachments. Requests
-    /// wait for a slot on the way to their shards; what else the edge says does not wait for them.
+    /// Reads messages from the edge until it disconnects or the link closes, then ends its
+    /// attachments.
+    ///
+    /// Attach requests wait for a permit before they go to their shards. They do not block other
+    /// messages from the edge.
     pub(crate) async fn read(
         self: Arc<Self>,
         mut messages: mpsc::Receiver<EdgeMessage>,
         shards: Arc<dyn Shards>,
     ) {
-        let mut held = Held::default();
+        let mut attachments = Attachments::default();
         let mut waiting = VecDeque::new();
         let slots = Arc::new(Semaphore::new(MAX_REQUESTS));
         loop {
             let next = !waiting.is_empty();
             let slot = async {
-                self.answers_read().await;
+                self.wait_for_drain().await;
                 Arc::clone(&slots).acquire_owned().await
             };
             let message = tokio::select! { biased;
@@ -93,18 +98,19 @@ impl DeliveryLink {
                 message = messages.recv() => message,
             };
             for id in self.outbox.lock().take_ended() {
-                held.rows.remove(&id);
+                attachments.rows.remove(&id);
             }
             match message {
                 None => break,
                 Some(EdgeMessage::Credit(bytes)) => self.put(|outbox| outbox.credit(bytes)),
                 Some(EdgeMessage::Detach(ids)) => {
-                    self.detach(&mut held, &ids, &*shards);
-                    // An edge asks again and again for what hangs: only the last time counts.
-                    waiting.retain(|request: &Attach| held.rows.contains_key(&request.id));
+                    self.detach(&mut attachments, &ids, &*shards);
+                    // An edge detaches and retries a stalled request, so keep only the latest
+                    // attempt.
+                    waiting.retain(|request: &Attach| attachments.rows.contains_key(&request.id));
                 }
                 Some(EdgeMessage::Attach(requests)) => {
-                    let Some(taken) = self.take_in(&mut held, requests) else {
+                    let Some(taken) = self.register(&mut attachments, requests) else {
                         break;
                     };
                     waiting.extend(taken);
@@ -113,37 +119,41 @@ impl DeliveryLink {
         }
         self.closed.cancel();
         tracing::debug!(link = self.id.0, edge = %self.edge, "a delivery link ended");
-        for (shard, gone) in held.by_shard() {
+        for (shard, gone) in attachments.by_shard() {
             shards.detach(self.id, shard, gone);
         }
     }
 
-    /// Holds what is asked for, as far as there is room; the others are refused. `None` if the edge
-    /// does not keep to the protocol.
-    fn take_in(&self, held: &mut Held, mut requests: Vec<Attach>) -> Option<Vec<Attach>> {
+    /// Registers the requests that fit within the limit and rejects the others. Returns `None` if
+    /// the edge has violated the protocol.
+    fn register(
+        &self,
+        attachments: &mut Attachments,
+        mut requests: Vec<Attach>,
+    ) -> Option<Vec<Attach>> {
         for Attach {
             id, shard, topic, ..
         } in &requests
         {
-            if held.rows.contains_key(id) {
+            if attachments.rows.contains_key(id) {
                 tracing::warn!(edge = %self.edge, id = id.0, "an attachment's number was used twice");
                 return None;
             }
-            if held.rows.len() >= MAX_HELD {
+            if attachments.rows.len() >= MAX_ATTACHMENTS {
                 self.put(|outbox| outbox.end(*id, Ended::Overloaded));
             } else {
-                held.rows.insert(*id, (*shard, topic.clone()));
+                attachments.rows.insert(*id, (*shard, topic.clone()));
             }
         }
-        requests.retain(|request| held.rows.contains_key(&request.id));
+        requests.retain(|request| attachments.rows.contains_key(&request.id));
         Some(requests)
     }
 
-    fn detach(&self, held: &mut Held, ids: &[AttachId], shards: &dyn Shards) {
-        let mut gone = Held::default();
+    fn detach(&self, attachments: &mut Attachments, ids: &[AttachId], shards: &dyn Shards) {
+        let mut gone = Attachments::default();
         for id in ids {
             self.put(|outbox| outbox.detach(*id));
-            if let Some(row) = held.rows.remove(id) {
+            if let Some(row) = attachments.rows.remove(id) {
                 gone.rows.insert(*id, row);
             }
         }
@@ -152,8 +162,9 @@ impl DeliveryLink {
         }
     }
 
-    /// Waits until the edge has read most answers: an edge that only asks is not read either.
-    async fn answers_read(&self) {
+    /// Waits until the number of unread responses is below the limit. This applies backpressure to
+    /// an edge that sends requests but does not read.
+    async fn wait_for_drain(&self) {
         loop {
             let drained = self.drained.notified();
             if self.outbox.lock().answers_waiting() < MAX_REQUESTS || self.closed.is_cancelled() {
@@ -166,31 +177,32 @@ impl DeliveryLink {
         }
     }
 
-    /// Sends what waits, and a digest of each shard every second, until the edge is gone.
+    /// Sends queued messages, and a digest of each shard every second, until the edge disconnects.
     pub(crate) async fn write(
         self: Arc<Self>,
         to_edge: mpsc::Sender<LeaderMessage>,
         clock: Arc<dyn Clock>,
     ) {
-        let mut digest_at = clock.now() + DIGEST_EVERY;
+        let mut digest_at = clock.now() + DIGEST_INTERVAL;
         loop {
             let now = clock.now();
             let (are_digests, messages) = self.take(now >= digest_at);
             if are_digests {
-                digest_at = now + DIGEST_EVERY;
+                digest_at = now + DIGEST_INTERVAL;
             }
             self.drained.notify_one();
             if messages.is_empty() {
                 tokio::select! { biased;
                     () = self.closed.cancelled() => return self.flush(&to_edge),
                     () = to_edge.closed() => break,
-                    () = self.news.notified() => {}
+                    () = self.wake_writer.notified() => {}
                     () = clock.sleep_until(digest_at) => {}
                 }
             }
             for message in messages {
                 let sent = tokio::select! { biased;
-                    // First: what was taken out of the box must not be lost at the end.
+                    // Try the send first, so that closing does not lose a message already taken
+                    // from the outbox.
                     sent = to_edge.send(message) => sent,
                     () = self.closed.cancelled() => return,
                 };
@@ -202,9 +214,10 @@ impl DeliveryLink {
         self.closed.cancel();
     }
 
-    /// At the end: what the edge has room for, so that it learns where to go.
+    /// Sends as much as fits in the channel before the link closes, so that the edge gets its
+    /// redirects.
     fn flush(&self, to_edge: &mpsc::Sender<LeaderMessage>) {
-        // The outbox is not locked while a message is sent.
+        // The closure keeps the outbox unlocked while a message is sent.
         let next = || self.outbox.lock().next_message();
         while let Some(message) = next() {
             if to_edge.try_send(message).is_err() {
@@ -213,25 +226,27 @@ impl DeliveryLink {
         }
     }
 
-    /// What to send next, and whether that is digests. These pass runs, so that load does not silence them,
-    /// but no answer: they count what the edge knows of.
+    /// Returns whether the next messages are digests, and the messages.
+    ///
+    /// Digests overtake runs, so that load cannot starve them. They never overtake responses,
+    /// because they count the attachments that the edge knows about.
     fn take(&self, digests_due: bool) -> (bool, Vec<LeaderMessage>) {
         let mut outbox = self.outbox.lock();
         if digests_due && outbox.answers_waiting() == 0 {
             return (true, outbox.digests().collect());
         }
         let next = std::iter::from_fn(|| outbox.next_message());
-        (false, next.take(BATCH).collect())
+        (false, next.take(MAX_BATCH).collect())
     }
 }
 
-/// Which topic each attachment of a link is of.
+/// The shard and topic of each attachment on a link.
 #[derive(Default)]
-struct Held {
+struct Attachments {
     rows: BTreeMap<AttachId, (ShardId, TopicName)>,
 }
 
-impl Held {
+impl Attachments {
     fn by_shard(self) -> BTreeMap<ShardId, Vec<(TopicName, AttachId)>> {
         let mut shards: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (id, (shard, topic)) in self.rows {
@@ -249,14 +264,14 @@ mod tests {
 
     use super::*;
 
-    /// Shards that take requests and answer none.
+    /// Shards that accept requests but never respond.
     #[derive(Default)]
-    struct Hung {
+    struct StalledShards {
         requests: Mutex<Vec<AttachRequest>>,
         detached: Mutex<Vec<AttachId>>,
     }
 
-    impl Shards for Hung {
+    impl Shards for StalledShards {
         fn attach(&self, _: &Arc<DeliveryLink>, request: AttachRequest) {
             self.requests.lock().push(request);
         }
@@ -268,10 +283,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn wishes_that_hang_do_not_keep_an_edge_from_being_heard() {
+    async fn stalled_attach_requests_do_not_block_other_messages() {
         let (tasks, closed) = (TaskTracker::new(), CancellationToken::new());
         let link = Arc::new(DeliveryLink::new(LinkId(1), NodeId(2), closed.clone()));
-        let shards = Arc::new(Hung::default());
+        let shards = Arc::new(StalledShards::default());
         let (edge, messages) = mpsc::channel(4);
         tasks.spawn(link.clone().read(messages, shards.clone()));
         let requests = (0..=MAX_REQUESTS as u64).map(|id| Attach {

@@ -1,5 +1,5 @@
-//! The replicas that run on this node, by shard: written by the supervisor, read by the service and
-//! by the links, which find the way to a leader here.
+//! The replicas running on this node, indexed by shard. The supervisor updates the directory, and
+//! the service and the links use it to find a local leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,29 +23,29 @@ use crate::options::BrokerDeps;
 use crate::pending::Pending;
 use crate::publish::Work;
 
-/// A replica that runs here.
+/// A replica running on this node.
 #[derive(Clone)]
-pub(crate) struct Local {
+pub(crate) struct LocalReplica {
     pub(crate) id: ReplicaId,
     pub(crate) group: Group<ShardMachine>,
     pub(crate) replica: Arc<Replica>,
     pub(crate) role: watch::Receiver<Role>,
-    /// While it leads and may answer for the shard.
+    /// Set while the replica leads and may serve requests for the shard.
     pub(crate) leader: Option<LeaderHandle>,
-    /// Who came after it was elected and before it may answer.
+    /// Requests that arrived after the replica was elected but before it could serve.
     pub(crate) early: Arc<EarlyRequests>,
 }
 
-/// All of them.
+/// All replicas running on this node.
 pub(crate) struct Directory {
-    rows: RwLock<BTreeMap<ShardId, Local>>,
-    /// Says that a leadership has begun or ended.
+    rows: RwLock<BTreeMap<ShardId, LocalReplica>>,
+    /// Signals that a leadership has started or ended.
     leaders_changed: watch::Sender<()>,
     deps: Arc<BrokerDeps>,
 }
 
-/// How long somebody waits with the early requests: an elected leader that has no majority never leads.
-const EARLY_WITHIN: Duration = Duration::from_secs(1);
+/// The maximum wait for early requests. An elected leader without a majority never starts serving.
+const EARLY_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Directory {
     pub(crate) fn new(deps: Arc<BrokerDeps>) -> Self {
@@ -56,7 +56,7 @@ impl Directory {
         }
     }
 
-    pub(crate) fn get(&self, shard: ShardId) -> Option<Local> {
+    pub(crate) fn get(&self, shard: ShardId) -> Option<LocalReplica> {
         self.rows.read().get(&shard).cloned()
     }
 
@@ -64,14 +64,14 @@ impl Directory {
         self.rows.read().get(&shard)?.leader.clone()
     }
 
-    /// The leadership of a shard that is led here.
+    /// Returns the leadership of a shard, if this node leads it.
     pub(crate) fn lead(&self, shard: ShardId) -> Option<Arc<Leadership>> {
         let rows = self.rows.read();
         let leader = rows.get(&shard)?.leader.as_ref()?;
         Some(Arc::clone(&leader.lead))
     }
 
-    /// All leaderships here.
+    /// Returns all leaderships on this node.
     pub(crate) fn leads(&self) -> BTreeMap<ShardId, Arc<Leadership>> {
         let rows = self.rows.read();
         let leaders = rows.values().filter_map(|local| local.leader.as_ref());
@@ -84,19 +84,19 @@ impl Directory {
         self.leaders_changed.subscribe()
     }
 
-    pub(crate) fn all(&self) -> Vec<(ShardId, Local)> {
+    pub(crate) fn all(&self) -> Vec<(ShardId, LocalReplica)> {
         let rows = self.rows.read();
         rows.iter()
             .map(|(shard, local)| (*shard, local.clone()))
             .collect()
     }
 
-    pub(crate) fn put(&self, shard: ShardId, local: Local) {
+    pub(crate) fn put(&self, shard: ShardId, local: LocalReplica) {
         self.rows.write().insert(shard, local);
     }
 
-    /// A leadership begins: who came early goes in before anybody who comes later, since the
-    /// lock is held until they have.
+    /// Registers a new leader and forwards the early requests to it. The lock is held meanwhile, so
+    /// later requests cannot overtake them.
     pub(crate) fn set_leader(&self, shard: ShardId, leader: LeaderHandle) {
         if let Some(local) = self.rows.write().get_mut(&shard) {
             local.early.open(&leader);
@@ -112,22 +112,25 @@ impl Directory {
         self.leaders_changed.send_replace(());
     }
 
-    /// Sends back who waits for a leadership that does not come: the replica leads no more, or too long
-    /// without a majority. Under the lock: who saw it lead has come in.
+    /// Redirects the early requests of replicas that no longer lead or have gone too long without a
+    /// majority.
+    ///
+    /// The write lock ensures that every caller that saw the replica leading has already queued its
+    /// request.
     pub(crate) fn expire_early(&self) {
         let (rows, now) = (self.rows.write(), self.deps.now());
         for local in rows.values() {
             let Some(since) = local.early.since() else {
                 continue;
             };
-            let is_late = now.saturating_sub(since) >= EARLY_WITHIN;
+            let is_late = now.saturating_sub(since) >= EARLY_REQUEST_TIMEOUT;
             if is_late || !local.role.borrow().leads {
                 local.early.clear(self.follows(local));
             }
         }
     }
 
-    /// Brings a draft to the shard's leader, if it is here; else it is sent back.
+    /// Passes a draft to the shard's leader if that is local, and redirects the draft otherwise.
     pub(crate) fn publish(&self, work: Work) {
         let rows = self.rows.read();
         let Some(local) = work.ticket.shard().and_then(|shard| rows.get(&shard)) else {
@@ -145,22 +148,23 @@ impl Directory {
         }
     }
 
-    pub(crate) fn remove(&self, shard: ShardId) -> Option<Local> {
+    pub(crate) fn remove(&self, shard: ShardId) -> Option<LocalReplica> {
         self.rows.write().remove(&shard)
     }
 
-    fn follows(&self, local: &Local) -> Redirect {
+    fn follows(&self, local: &LocalReplica) -> Redirect {
         redirect(&local.role.borrow(), &self.deps.view.borrow())
     }
 
-    /// Whom this node's replica of the shard follows, if it has one.
+    /// Returns a redirect to the leader that the local replica follows, if there is a local
+    /// replica.
     pub(crate) fn redirect(&self, shard: ShardId) -> Redirect {
         let rows = self.rows.read();
         let follows = rows.get(&shard).map(|local| self.follows(local));
         follows.unwrap_or_default()
     }
 
-    /// The name of the node that leads a shard, for people.
+    /// Returns the name of the node that leads a shard, for log messages.
     pub(crate) fn leader_name(&self, shard: ShardId) -> String {
         let leader = self.redirect(shard).leader;
         let view = self.deps.view.borrow();
@@ -168,8 +172,8 @@ impl Directory {
         node.map_or_else(|| "nobody yet".to_owned(), |node| node.name.clone())
     }
 
-    /// The same for those who seek a leader: one that leads and hears no majority does not know
-    /// whether it still leads, and names nobody.
+    /// Like [`Self::redirect`], for leader discovery. A leader without contact with a majority
+    /// cannot know whether it still leads, so it reports no leader.
     pub(crate) fn leader(&self, shard: ShardId) -> Redirect {
         let mut redirect = self.redirect(shard);
         let leader = self.leader_handle(shard);
@@ -201,7 +205,7 @@ impl Shards for Directory {
             return;
         };
         match &local.leader {
-            // An actor that has stopped has ended its attachments.
+            // A stopped actor has already ended its attachments.
             Some(leader) => {
                 leader.tell(Msg::Detach(link, gone));
             }

@@ -1,5 +1,5 @@
-//! Where drafts and requests wait that reach a replica between its election and the beginning of its
-//! leadership, some milliseconds: sent back, they would only come again.
+//! Queues the drafts and attach requests that reach a replica in the few milliseconds between its
+//! election and the start of its leadership. If they were redirected, they would only come back.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::leader_handle::LeaderHandle;
 use crate::pending::Pending;
 use crate::publish::Work;
 
-/// Bytes of drafts that may wait, by `Draft::cost`; more are sent back.
+/// The maximum total `Draft::cost` of queued drafts. Further drafts are redirected.
 const MAX_BYTES: u64 = 8 << 20;
 
 /// The early requests of one replica.
@@ -21,17 +21,17 @@ pub(crate) struct EarlyRequests(Mutex<Waiting>);
 
 #[derive(Default)]
 struct Waiting {
-    /// In the order in which they came.
+    /// The requests, in arrival order.
     all: Vec<Pending>,
-    /// Of the drafts among them.
+    /// The total cost of the queued drafts.
     bytes: u64,
-    /// Since when somebody waits.
+    /// The arrival time of the first queued request.
     since: Option<Duration>,
 }
 
 impl EarlyRequests {
-    /// Takes a draft; gives it back if there is no room, or if an earlier one of its run was sent
-    /// back.
+    /// Queues a draft. Returns it if the queue is full or an earlier draft of its run was
+    /// redirected.
     pub(crate) fn draft(&self, work: Work) -> Option<Work> {
         let mut waiting = self.0.lock();
         let bytes = waiting.bytes + work.draft.cost();
@@ -44,7 +44,7 @@ impl EarlyRequests {
         None
     }
 
-    /// Takes a request to attach, which has the permit of its link.
+    /// Queues an attach request. The permits of its link bound the number of these.
     pub(crate) fn attach(&self, request: Pending, now: Duration) {
         let mut waiting = self.0.lock();
         waiting.since.get_or_insert(now);
@@ -56,19 +56,19 @@ impl EarlyRequests {
         waiting.all.retain(|one| !one.attaches(link, id));
     }
 
-    /// Since when somebody waits.
+    /// Returns the arrival time of the first queued request.
     pub(crate) fn since(&self) -> Option<Duration> {
         self.0.lock().since
     }
 
-    /// The leadership has begun: all go in.
+    /// Forwards all queued requests to the new leader.
     pub(crate) fn open(&self, leader: &LeaderHandle) {
         for request in self.take() {
             leader.ask(request);
         }
     }
 
-    /// There is no leadership: all are sent back.
+    /// Redirects all queued requests.
     pub(crate) fn clear(&self, redirect: Redirect) {
         for request in self.take() {
             request.reroute(redirect);

@@ -1,5 +1,7 @@
-//! Injected: drafts are acked when they are proposed, at the positions they will have if nothing comes between; and new
-//! leaders believe what old ones knew. Tests show that they would find it (`fanfare_core::injected`).
+//! Injected bugs, which tests must detect (see `fanfare_core::injected`).
+//!
+//! B2 acknowledges drafts when they are proposed, at the positions that they get if nothing
+//! intervenes. B19 makes a new leader trust the member lists of its predecessor.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,11 +18,11 @@ use parking_lot::Mutex;
 
 use crate::leadership::Leadership;
 
-/// A key first sent so long ago may have a slot already.
-const FIRST_MS: u64 = 500;
+/// A key that was first sent this long ago may already have been recorded.
+const MAX_NEW_KEY_AGE_MS: u64 = 500;
 
-/// The result that a batch will have, if it is only drafts that are new to topics that are there.
-pub(crate) fn guess(lead: &Leadership, entry: &Entry) -> Option<(LogPosition, Outcome)> {
+/// Predicts the result of a batch, if it contains only new drafts for existing topics.
+pub(crate) fn predict(lead: &Leadership, entry: &Entry) -> Option<(LogPosition, Outcome)> {
     let Command::Place(batch) = &entry.command else {
         return None;
     };
@@ -31,7 +33,7 @@ pub(crate) fn guess(lead: &Leadership, entry: &Entry) -> Option<(LogPosition, Ou
         let known = shard.get(&draft.topic).filter(|_| durable)?;
         let head = heads.entry(&draft.topic).or_insert(known.head);
         *head = head.next();
-        let first = draft.expect.is_none() && draft.key_age_ms < FIRST_MS;
+        let first = draft.expect.is_none() && draft.key_age_ms < MAX_NEW_KEY_AGE_MS;
         first.then_some(DraftOutcome::Placed {
             position: *head,
             dedup_remaining_ms: None,
@@ -42,7 +44,8 @@ pub(crate) fn guess(lead: &Leadership, entry: &Entry) -> Option<(LogPosition, Ou
     Some((LogPosition { term, index }, Outcome::Placed(outcomes)))
 }
 
-/// Submits the batch, acks it, and waits until it is applied: the next guess needs it.
+/// Submits the batch, acknowledges it, and waits until it is applied, which the next prediction
+/// relies on.
 pub(crate) async fn place(lead: &Leadership, entry: Entry, within: Duration, ack: impl FnOnce()) {
     if let Ok(proposal) = lead.group.submit(lead.term, entry).await {
         ack();
@@ -50,23 +53,24 @@ pub(crate) async fn place(lead: &Leadership, entry: Entry, within: Duration, ack
     }
 }
 
-/// B19: the members that the leaders of each shard were told of. The nodes of a simulation share a process.
-static HEARSAY: Mutex<BTreeMap<(ShardId, TopicName, MemberId), Claim>> =
+/// B19: the members reported to the leaders of each shard. A static works because all nodes of a
+/// simulation share one process.
+static REMEMBERED_CLAIMS: Mutex<BTreeMap<(ShardId, TopicName, MemberId), Claim>> =
     Mutex::new(BTreeMap::new());
 
 pub(crate) fn remember(claims: &Claims) {
     for claim in claims.claims.iter().filter(|_| bug("B19")) {
         if let Claim::Member(topic, member) = claim {
             let who = (claims.shard, topic.clone(), member.id.clone());
-            HEARSAY.lock().insert(who, claim.clone());
+            REMEMBERED_CLAIMS.lock().insert(who, claim.clone());
         }
     }
 }
 
-/// B19: a new leader starts from its predecessor's list.
-pub(crate) fn hearsay(shard: ShardId) -> Option<Claims> {
+/// B19: returns the predecessor's member list for a new leader to start from.
+pub(crate) fn inherited_claims(shard: ShardId) -> Option<Claims> {
     bug("B19").then(|| {
-        let all = HEARSAY.lock();
+        let all = REMEMBERED_CLAIMS.lock();
         let known = all.iter().filter(|((of, ..), _)| *of == shard);
         Claims {
             shard,

@@ -1,4 +1,4 @@
-//! The serving leader of a shard on this node, as the rest of the node uses it.
+//! The handle through which the rest of the node reaches a local shard leader.
 
 use std::sync::Arc;
 
@@ -12,23 +12,24 @@ use crate::messages::{Msg, ShardRef};
 use crate::pending::Pending;
 use crate::publish::Work;
 
-/// A leadership with its actor, and what bounds the way to it.
+/// A leadership, its actor, and the limits on requests to it.
 #[derive(Clone)]
 pub(crate) struct LeaderHandle {
     pub(crate) lead: Arc<Leadership>,
     pub(crate) actor: ShardRef,
-    /// Bytes of drafts that may be in flight.
-    pub(crate) room: Arc<Semaphore>,
+    /// Limits the bytes of drafts in flight.
+    pub(crate) byte_permits: Arc<Semaphore>,
     pub(crate) confirmer: Arc<Confirmer>,
 }
 
 impl LeaderHandle {
-    /// Tells the actor something; false if it has stopped. One that has failed is replaced.
+    /// Sends a message to the actor. Returns `false` if the actor has stopped. The supervisor
+    /// replaces an actor that has failed.
     pub(crate) fn tell(&self, msg: Msg) -> bool {
         self.actor.cast(msg).is_ok()
     }
 
-    /// Hands a request over, a draft if there is room for its bytes.
+    /// Forwards a request to the actor. A draft must first acquire permits for its bytes.
     pub(crate) fn ask(&self, request: Pending) {
         if let Pending::Publish(work) = request {
             self.publish(work);
@@ -41,13 +42,14 @@ impl LeaderHandle {
 
     fn publish(&self, mut work: Box<Work>) {
         let cost = u32::try_from(work.draft.cost()).unwrap_or(u32::MAX);
-        match Arc::clone(&self.room).try_acquire_many_owned(cost) {
-            Ok(room) => {
-                work.ticket.room = Some(room);
-                // A stopped actor drops the work, whose ticket then says that it was not proposed.
+        match Arc::clone(&self.byte_permits).try_acquire_many_owned(cost) {
+            Ok(byte_permits) => {
+                work.ticket.byte_permits = Some(byte_permits);
+                // A stopped actor drops the work, and its ticket then reports that it was not
+                // proposed.
                 self.tell(Msg::Ask(Pending::Publish(work)));
             }
-            // While a shard changes hands its edges keep what has no room here.
+            // During a handover, the edge keeps a draft that does not fit and retries it.
             Err(_) if work.ticket.must_reroute() || self.lead.is_handing_over() => {
                 work.ticket.reroute(self.lead.redirect());
             }

@@ -1,5 +1,5 @@
-//! One replica's leadership over its shard: the term it leads in, whether it still may answer for the
-//! shard, and the shard's running time while it does.
+//! One replica's leadership of its shard: its term, whether it may still serve, and the shard's
+//! running time.
 
 mod presence;
 
@@ -19,13 +19,13 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::at_once::AtOnce;
+use crate::fast_path::EphemeralFastPath;
 use crate::ledger::Ledger;
 use crate::machine::{Replica, ShardMachine};
 use crate::options::BrokerDeps;
 use presence::Presence;
 
-/// A leadership, from the moment the replica has applied an entry of its term.
+/// A leadership. It starts once the replica has applied an entry of its own term.
 pub(crate) struct Leadership {
     pub(crate) shard: ShardId,
     pub(crate) term: Term,
@@ -33,23 +33,23 @@ pub(crate) struct Leadership {
     pub(crate) replica: Arc<Replica>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) deps: Arc<BrokerDeps>,
-    /// Cancelled when the leadership ends: what waits for its sake waits no longer.
+    /// Cancelled when the leadership ends, which releases everything that waits on it.
     pub(crate) over: CancellationToken,
-    /// How its ephemeral streams stand.
+    /// The positions and sizes of the ephemeral streams.
     pub(crate) ledger: Arc<Ledger>,
-    /// Those of them that are in use.
-    pub(crate) at_once: AtOnce,
-    /// Who is in the topics whose `$members` are of this shard.
+    /// The ephemeral topics that are active.
+    pub(crate) fast_path: EphemeralFastPath,
+    /// The members of the topics whose `$members` topic belongs to this shard.
     pub(crate) presence: Presence,
     role: watch::Receiver<Role>,
     running: Mutex<RunningTime>,
     handing_over: AtomicBool,
-    /// True while the shard's replicas differ and no majority agrees: then nobody may answer for it.
+    /// Set while the shard's replicas differ and no majority agrees. The shard must not serve then.
     halted: AtomicBool,
-    /// Replicas whose state is another than that of the majority.
+    /// The replicas whose state differs from that of the majority.
     unlike: Mutex<Vec<ReplicaId>>,
-    /// When it may next log that a position is ahead.
-    complain_at: Mutex<Duration>,
+    /// The earliest time for the next throttled log message.
+    next_log_at: Mutex<Duration>,
 }
 
 impl Leadership {
@@ -73,46 +73,49 @@ impl Leadership {
             deps,
             over: CancellationToken::new(),
             ledger: Arc::default(),
-            at_once: AtOnce::default(),
+            fast_path: EphemeralFastPath::default(),
             role,
             running,
             handing_over: AtomicBool::new(false),
             halted: AtomicBool::new(false),
             unlike: Mutex::default(),
-            complain_at: Mutex::default(),
+            next_log_at: Mutex::default(),
         }
     }
 
-    /// The shard's running time now, in ms.
+    /// Returns the shard's current running time in milliseconds.
     pub(crate) fn running_ms(&self) -> u64 {
         let (now, hears) = (self.clock.now(), self.hears_majority());
         self.running.lock().at(now, hears)
     }
 
-    /// True while this replica leads in the term of the leadership. Asked again after every wait.
+    /// Returns whether this replica still leads in this leadership's term. Check again after every
+    /// await.
     pub(crate) fn holds(&self) -> bool {
         let role = self.role.borrow();
         role.serves && role.term == self.term
     }
 
-    /// True while it also hears a majority: only then it takes drafts and tells heads.
+    /// Returns whether this replica leads and is in contact with a majority. Only then may it
+    /// accept drafts and report head positions.
     pub(crate) fn serves(&self) -> bool {
         self.holds() && self.hears_majority()
     }
 
-    /// Places a message of an ephemeral topic at once. `None`: it has to go through the shard's actor.
+    /// Appends a message to an ephemeral topic on the fast path. Returns `None` if the draft must
+    /// go through the shard's actor.
     pub(crate) fn place(&self, draft: &Draft) -> Option<Receipt> {
-        // What such a draft is to find takes more than a look.
+        // Checking a draft's expectation needs the full path.
         let may = draft.expect.is_none() && self.serves() && !self.is_handing_over();
-        may.then(|| self.at_once.place(draft)).flatten()
+        may.then(|| self.fast_path.place(draft)).flatten()
     }
 
-    /// True while a majority answers, and has one state.
+    /// Returns whether a majority responds and agrees on the state.
     pub(crate) fn hears_majority(&self) -> bool {
         self.group.hears_majority() && !self.halted.load(Ordering::Acquire)
     }
 
-    /// Notes how the replicas compare; whether the shard has to halt.
+    /// Records which replicas have diverged, and whether the shard must halt.
     pub(crate) fn compared(&self, unlike: Vec<ReplicaId>, halts: bool) {
         *self.unlike.lock() = unlike;
         self.halted.store(halts, Ordering::Release);
@@ -126,10 +129,10 @@ impl Leadership {
         self.halted.load(Ordering::Acquire)
     }
 
-    /// True once a minute: for a line in the log that a client can cause.
-    pub(crate) fn may_complain(&self) -> bool {
+    /// Returns `true` at most once a minute, to throttle log messages that a client can trigger.
+    pub(crate) fn may_log(&self) -> bool {
         let now = self.clock.now();
-        let mut at = self.complain_at.lock();
+        let mut at = self.next_log_at.lock();
         let may = *at <= now;
         if may {
             *at = now + Duration::from_secs(60);
@@ -137,7 +140,8 @@ impl Leadership {
         may
     }
 
-    /// True from the beginning of a handover until the leadership is over, or goes on.
+    /// Returns `true` from the start of a handover until the leadership ends or the handover is
+    /// abandoned.
     pub(crate) fn is_handing_over(&self) -> bool {
         self.handing_over.load(Ordering::Acquire)
     }
@@ -146,8 +150,8 @@ impl Leadership {
         self.handing_over.store(now, Ordering::Release);
     }
 
-    /// False if no more entries are to be proposed: the disk here is full, or those of so many
-    /// replicas that a majority would not take them.
+    /// Returns whether more entries may be proposed. They may not if the local disk is full, or if
+    /// so many other disks are full that no majority could store them.
     pub(crate) fn has_room(&self) -> bool {
         if !self.group.has_room() {
             return false;
@@ -161,7 +165,7 @@ impl Leadership {
         roomy.count() > row.replicas.len() / 2
     }
 
-    /// Whether it may act for its shard now.
+    /// Returns the conditions that decide whether the leader may act for its shard now.
     pub(crate) fn standing(&self) -> Standing {
         Standing {
             leads: self.holds(),
@@ -171,13 +175,13 @@ impl Leadership {
         }
     }
 
-    /// Where to ask instead.
+    /// Returns a redirect to the current leader.
     pub(crate) fn redirect(&self) -> Redirect {
         redirect(&self.role.borrow(), &self.deps.view.borrow())
     }
 }
 
-/// Whom a replica with this role follows.
+/// Returns a redirect to the leader that a replica with this role follows.
 pub(crate) fn redirect(role: &Role, view: &View) -> Redirect {
     Redirect {
         leader: role.leader.and_then(|leader| view.node_of(leader)),
@@ -185,8 +189,8 @@ pub(crate) fn redirect(role: &Role, view: &View) -> Redirect {
     }
 }
 
-/// The shard's running time at its leader: what the state had when the leadership began, and the
-/// monotonic time since, at rest while no majority is heard.
+/// The shard's running time as its leader measures it: the value in the state when the leadership
+/// started, plus the monotonic time since. It pauses while there is no contact with a majority.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RunningTime {
     passed: Duration,
@@ -194,11 +198,12 @@ pub(crate) struct RunningTime {
 }
 
 impl RunningTime {
-    /// Longest stretch that counts at once: the clock is looked at several times a second, so a
-    /// longer one is a pause of the process, in which the shard may have had another leader.
+    /// The longest interval that counts in one step. The clock is read several times a second, so a
+    /// longer interval means that the process was paused, and another replica may have led
+    /// meanwhile.
     const MAX_STEP: Duration = Duration::from_secs(2);
 
-    /// Begins at the time of the last entry applied.
+    /// Starts from the time of the last applied entry.
     pub(crate) fn new(applied_ms: u64, now: Duration) -> Self {
         Self {
             passed: Duration::from_millis(applied_ms),
@@ -206,10 +211,10 @@ impl RunningTime {
         }
     }
 
-    /// The time at `now`, in ms.
+    /// Returns the running time at `now`, in milliseconds.
     pub(crate) fn at(&mut self, now: Duration, hears_majority: bool) -> u64 {
         let step = now.saturating_sub(self.seen).min(Self::MAX_STEP);
-        // Of those who look at the clock at the same time the later one may come first.
+        // Concurrent callers can arrive in a different order than they read the clock.
         self.seen = self.seen.max(now);
         if hears_majority {
             self.passed += step;
@@ -223,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn running_time_rests_without_a_majority_and_over_pauses() {
+    fn running_time_stops_without_a_majority_and_skips_pauses() {
         let secs = Duration::from_secs;
         let mut time = RunningTime::new(5_000, secs(100));
         assert_eq!(time.at(secs(101), true), 6_000);

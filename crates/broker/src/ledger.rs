@@ -1,5 +1,5 @@
-//! How the ephemeral streams of a leadership stand, and what they retain: they share the shard's budget
-//! with what is in its rows, and no row tells of them.
+//! Tracks the positions and sizes of a leadership's ephemeral streams. They share the shard's
+//! history budget with the stored topics, but do not appear in the replicated state.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -12,7 +12,7 @@ use fanfare_core::name::TopicName;
 use fanfare_core::position::{Offset, Position};
 use parking_lot::Mutex;
 
-/// One stream as it stands.
+/// The current bounds and size of one stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stream {
     pub(crate) start: Position,
@@ -30,7 +30,7 @@ impl From<&History> for Stream {
     }
 }
 
-/// All streams.
+/// The ephemeral streams of one leadership.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     rows: Mutex<Rows>,
@@ -39,32 +39,40 @@ pub(crate) struct Ledger {
 #[derive(Debug, Default)]
 struct Rows {
     total: u64,
-    of: BTreeMap<Owner, Stream>,
-    /// Which of them give way for the budget. Whose oldest message has stayed longest is first.
+    entries: BTreeMap<Owner, Stream>,
+    /// The eviction order for the budget. The stream whose oldest message has been kept longest is
+    /// first.
     order: Order<Owner>,
     accounts: u64,
     turns: u64,
 }
 
-/// A topic and the number of its account: its next stream may begin before the last one is gone.
+/// A topic and its account number. The number is needed because a topic's next stream may start
+/// before the previous one is gone.
 type Owner = (TopicName, u64);
 
 impl Ledger {
-    /// Bytes of all streams.
+    /// Returns the total size of all streams in bytes.
     pub(crate) fn total(&self) -> u64 {
         self.rows.lock().total
     }
 
-    /// The streams that give way before others, at most so many, and how much each of them.
-    pub(crate) fn giving_way(&self, bytes: u64, share: u64, most: usize) -> Vec<(TopicName, u64)> {
+    /// Chooses up to `limit` streams to trim in order to free `bytes`, and returns how many bytes
+    /// each should drop.
+    pub(crate) fn choose_trims(
+        &self,
+        bytes: u64,
+        share: u64,
+        limit: usize,
+    ) -> Vec<(TopicName, u64)> {
         let rows = self.rows.lock();
         let mut wanted = bytes;
         let mut all = Vec::new();
-        for owner in rows.order.giving_way(share).take(most) {
+        for owner in rows.order.giving_way(share).take(limit) {
             if wanted == 0 {
                 break;
             }
-            let held = rows.of.get(owner).map_or(0, |stream| stream.bytes);
+            let held = rows.entries.get(owner).map_or(0, |stream| stream.bytes);
             let gives = stage(held, share).map_or(held, |stage| held - stage);
             let gives = gives.min(wanted);
             wanted -= gives;
@@ -73,30 +81,31 @@ impl Ledger {
         all
     }
 
-    /// The newest stream of a topic.
+    /// Returns the newest stream of a topic.
     pub(crate) fn stream(&self, topic: &TopicName) -> Option<Stream> {
-        let of = (topic.clone(), 0)..=(topic.clone(), u64::MAX);
+        let keys = (topic.clone(), 0)..=(topic.clone(), u64::MAX);
         self.rows
             .lock()
-            .of
-            .range(of)
+            .entries
+            .range(keys)
             .next_back()
             .map(|(_, stream)| *stream)
     }
 
-    /// Names after `after` whose streams have had a message, ascending, at most so many.
-    pub(crate) fn published(&self, after: Option<&TopicName>, most: usize) -> Vec<TopicName> {
+    /// Returns, in ascending order, up to `limit` names after `after` whose streams have had a
+    /// message.
+    pub(crate) fn published(&self, after: Option<&TopicName>, limit: usize) -> Vec<TopicName> {
         let after = after.map_or(Bound::Unbounded, |name| {
             Bound::Excluded((name.clone(), u64::MAX))
         });
         let rows = self.rows.lock();
-        let streams = rows.of.range((after, Bound::Unbounded));
+        let streams = rows.entries.range((after, Bound::Unbounded));
         let mut names: Vec<TopicName> = Vec::new();
         for ((name, _), _) in streams.filter(|(_, stream)| stream.head.offset > Offset(0)) {
             if names.last() == Some(name) {
                 continue;
             }
-            if names.len() == most {
+            if names.len() == limit {
                 break;
             }
             names.push(name.clone());
@@ -116,13 +125,13 @@ impl Streams for Ledger {
     }
 }
 
-/// One stream's row, which goes with it.
+/// One stream's entry in the ledger. Dropping it removes the entry.
 #[derive(Debug)]
 pub(crate) struct Account {
     ledger: Arc<Ledger>,
     own: Owner,
     noted: Option<Stream>,
-    /// Its turn to give way, since its oldest message is another.
+    /// The stream's rank in the eviction order, renewed whenever its oldest message changes.
     turn: u64,
 }
 
@@ -141,7 +150,7 @@ impl Account {
         }
     }
 
-    /// The stream stands so now.
+    /// Records the current state of the stream.
     pub(crate) fn note(&mut self, stream: Stream) {
         if self.noted != Some(stream) {
             self.change(Some(stream));
@@ -164,10 +173,10 @@ impl Account {
             .change(&self.own, before, rank(stream, self.turn));
         let others = rows.total.saturating_sub(bytes(self.noted));
         rows.total = others.saturating_add(bytes(stream));
-        match (stream, rows.of.get_mut(&self.own)) {
+        match (stream, rows.entries.get_mut(&self.own)) {
             (Some(stream), Some(row)) => *row = stream,
-            (Some(stream), None) => drop(rows.of.insert(self.own.clone(), stream)),
-            (None, _) => drop(rows.of.remove(&self.own)),
+            (Some(stream), None) => drop(rows.entries.insert(self.own.clone(), stream)),
+            (None, _) => drop(rows.entries.remove(&self.own)),
         }
         drop(rows);
         self.noted = stream;
@@ -184,7 +193,7 @@ impl Drop for Account {
 mod tests {
     use super::*;
 
-    /// A stream of this epoch with one message.
+    /// Returns a stream of `epoch` with one message.
     fn stream(epoch: u64, bytes: u64) -> Stream {
         Stream {
             start: Position::new(epoch, 1),
@@ -239,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_give_way_first_and_small_ones_in_the_order_of_their_messages() {
+    fn large_streams_are_trimmed_first_and_small_ones_by_age() {
         let ledger = Arc::new(Ledger::default());
         let share = 256 * 100;
         let mut accounts = Vec::new();
@@ -248,8 +257,8 @@ mod tests {
             account.note(stream(7, bytes));
             accounts.push(account);
         }
-        let gives = |bytes, most| {
-            let all = ledger.giving_way(bytes, share, most);
+        let gives = |bytes, limit| {
+            let all = ledger.choose_trims(bytes, share, limit);
             let named = |(name, bytes): (TopicName, u64)| (name.to_string(), bytes);
             all.into_iter().map(named).collect::<Vec<_>>()
         };
@@ -263,7 +272,7 @@ mod tests {
         let small = gave(&[("old", 90), ("new", 80)]);
         assert_eq!(gives(9_000, 9), small);
         assert_eq!(gives(9_000, 1), small[..1]);
-        // Its oldest message is gone, and what is left came later than all others.
+        // Its oldest message was dropped, and the remaining one is newer than all others.
         accounts[0].note(Stream {
             start: Position::new(7, 2),
             head: Position::new(7, 2),

@@ -1,13 +1,15 @@
-//! Shards of this node: groups by the view, admission, batches, replies, attachments, ephemeral
-//! topics. The algorithm is `core`'s, the consensus `consensus`'s; this performs.
+//! Runs this node's shards: the Raft groups that the view assigns to it, admission and batching of
+//! drafts, attachments and ephemeral topics.
+//!
+//! The algorithms are in `core` and Raft is in `consensus`. This crate carries out their decisions.
 
-mod at_once;
-mod audience;
 mod broker;
 mod confirm;
 mod deliver;
 mod directory;
 mod early;
+mod fanout;
+mod fast_path;
 mod injected;
 mod leader_handle;
 mod leadership;

@@ -1,5 +1,5 @@
-//! The shard as consensus applies it: the value of `core` behind a lock, snapshots through the
-//! codec of its blocks, and a word to the leader's actor after each entry.
+//! The Raft state machine of a shard. It keeps `core`'s [`Shard`] behind a lock, encodes snapshots
+//! block by block, and notifies the leader's actor after each entry.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,27 +19,27 @@ use crate::metrics::Metrics;
 use crate::options::BrokerDeps;
 use crate::watched::WatchedTopics;
 
-/// A replica's state, shared by who applies and who reads. Writers hold the lock for one entry,
-/// readers for one page.
+/// A replica's state, shared between the task that applies entries and the readers. The writer
+/// holds the lock for one entry, and a reader for one page.
 pub(crate) struct Replica {
-    /// Of the cluster.
+    /// The number of shards in the cluster.
     shards: u32,
-    /// Most keys that it knows.
+    /// The maximum number of idempotency keys to remember.
     keys: usize,
     shard: RwLock<Shard>,
     watched: RwLock<Option<Arc<WatchedTopics>>>,
     applied: watch::Sender<u64>,
-    /// The last ones after entries that all replicas mark, the newest first.
+    /// The most recent checksums at the indexes where all replicas record one, newest first.
     marks: Mutex<VecDeque<Mark>>,
-    /// Its state is not that of the others: nobody reads it.
-    doubted: AtomicBool,
+    /// Set while the state differs from that of the other replicas and must not be read.
+    quarantined: AtomicBool,
 }
 
-/// Marks that a replica keeps, to be compared with those of one that lags.
-const MARKS: usize = 64;
+/// The number of checksums that a replica keeps, for comparison with replicas that lag.
+const MAX_MARKS: usize = 64;
 
 impl Replica {
-    /// The state before the first entry, in a cluster of so many shards, with room for so many keys.
+    /// Creates an empty replica for a cluster of `shards` shards that remembers up to `keys` keys.
     pub(crate) fn new(shards: u32, keys: usize) -> Self {
         Self {
             shards,
@@ -48,31 +48,32 @@ impl Replica {
             watched: RwLock::default(),
             applied: watch::Sender::new(0),
             marks: Mutex::default(),
-            doubted: AtomicBool::new(false),
+            quarantined: AtomicBool::new(false),
         }
     }
 
-    pub(crate) fn doubt(&self, doubted: bool) {
-        self.doubted.store(doubted, Ordering::Relaxed);
+    pub(crate) fn set_quarantined(&self, quarantined: bool) {
+        self.quarantined.store(quarantined, Ordering::Relaxed);
     }
 
-    /// True while others should be read instead.
-    pub(crate) fn is_doubted(&self) -> bool {
-        self.doubted.load(Ordering::Relaxed)
+    /// Returns whether reads should go to another replica.
+    pub(crate) fn is_quarantined(&self) -> bool {
+        self.quarantined.load(Ordering::Relaxed)
     }
 
-    /// What other replicas are compared with: the chain now, and after the last `most` entries that
-    /// all mark.
-    pub(crate) fn chains(&self, shard: &Shard, most: usize) -> Vec<Mark> {
+    /// Returns the checksums to compare with other replicas: the current one, and up to `limit` from
+    /// the indexes where all replicas record one.
+    pub(crate) fn chains(&self, shard: &Shard, limit: usize) -> Vec<Mark> {
         let now = Mark {
             index: shard.applied().index,
             chain: shard.chain(),
         };
-        // The first entry has the index 0, which is told before it, too. No entry gives the chain 0.
+        // Index 0 is reported both before and after the first entry. The chain tells the two apart,
+        // because it is 0 only before.
         let now = Some(now).filter(|now| now.chain != 0);
         let marks = self.marks.lock();
         now.into_iter()
-            .chain(marks.iter().take(most).copied())
+            .chain(marks.iter().take(limit).copied())
             .collect()
     }
 
@@ -80,36 +81,32 @@ impl Replica {
         self.shard.read()
     }
 
-    /// Changes with each applied entry: its index.
+    /// Returns a receiver for the index of the last applied entry.
     pub(crate) fn applied(&self) -> watch::Receiver<u64> {
         self.applied.subscribe()
     }
 
-    /// From now on `watched` hears of each entry; `None`: nobody does.
+    /// Sets the observer that is notified of each applied entry, or removes it with `None`.
     pub(crate) fn watch(&self, watched: Option<Arc<WatchedTopics>>) {
         *self.watched.write() = watched;
     }
 }
 
-/// What consensus replicates for a shard.
+/// The state machine that a shard's Raft group replicates.
 pub(crate) struct ShardMachine {
     replica: Arc<Replica>,
     blocks: Arc<dyn Codec<Block>>,
-    whose: (ShardId, ReplicaId),
+    ids: (ShardId, ReplicaId),
     metrics: Arc<Metrics>,
     barriers: Barriers,
 }
 
 impl ShardMachine {
-    pub(crate) fn new(
-        deps: &BrokerDeps,
-        whose: (ShardId, ReplicaId),
-        replica: Arc<Replica>,
-    ) -> Self {
+    pub(crate) fn new(deps: &BrokerDeps, ids: (ShardId, ReplicaId), replica: Arc<Replica>) -> Self {
         Self {
             replica,
             blocks: Arc::clone(&deps.blocks),
-            whose,
+            ids,
             metrics: Arc::clone(&deps.metrics),
             barriers: deps.barriers.clone(),
         }
@@ -132,7 +129,7 @@ impl StateMachine for ShardMachine {
                 None
             }
             Some(entry) => {
-                // Injected: each replica lets time pass by a clock of its own.
+                // Injected bug: each replica advances time by its own clock.
                 let by_own_clock = bug("B14").then(|| Entry {
                     running_ms: fanfare_host::Clock::wall_ms(&fanfare_host::RealClock::new()),
                     command: entry.command.clone(),
@@ -142,8 +139,8 @@ impl StateMachine for ShardMachine {
                 let watched = self.replica.watched.read();
                 if let Some(watched) = &*watched {
                     watched.note(at.term, &effects);
-                    // Here it leads: so each is counted once. A benchmark tidies up, and would hide what somebody
-                    // deletes by mistake.
+                    // Only the leader gets here, so each deletion is counted once. Benchmark topics
+                    // are excluded, because their cleanup would hide accidental deletions.
                     let deleted = effects
                         .deleted
                         .iter()
@@ -153,15 +150,14 @@ impl StateMachine for ShardMachine {
                 Some(outcome)
             }
         };
-        self.barriers
-            .applied(self.whose.0, self.whose.1, &mut shard);
+        self.barriers.applied(self.ids.0, self.ids.1, &mut shard);
         if likeness::is_common(at.index) {
             let mut marks = self.replica.marks.lock();
             marks.push_front(Mark {
                 index: at.index,
                 chain: shard.chain(),
             });
-            marks.truncate(MARKS);
+            marks.truncate(MAX_MARKS);
         }
         drop(shard);
         self.replica.applied.send_replace(at.index);
@@ -222,10 +218,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_without_an_entry_differs_from_nobody() {
+    fn an_empty_replica_reports_no_checksum() {
         let replica = Replica::new(4, 10);
         assert_eq!(replica.chains(&replica.read(), 1), []);
-        // The first one of a log.
+        // Apply the first entry of a log.
         replica.shard.write().pass(At::default());
         let marks = replica.chains(&replica.read(), 1);
         assert_eq!(marks.len(), 1);

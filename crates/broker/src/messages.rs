@@ -1,4 +1,4 @@
-//! What the actor of a leadership over a shard is told.
+//! The messages that a shard's leader actor receives.
 
 use fanfare_consensus::{HandOverError, LogPosition, ProposeError};
 use fanfare_core::attach::LinkId;
@@ -20,37 +20,38 @@ pub(crate) type BatchResult = Result<(LogPosition, Outcome), ProposeError>;
 
 pub(crate) enum Msg {
     Ask(Pending),
-    /// A draft that its topic's actor could not take.
+    /// A draft that the topic's actor could not accept.
     Returned(Box<Work>),
     /// The result of a batch.
     Settled(BatchId, BatchResult),
     Detach(LinkId, Vec<(TopicName, AttachId)>),
-    /// Apply has news of watched topics.
-    News,
-    /// A quarter of a second has passed.
+    /// Applied entries have affected watched topics.
+    Changes,
+    /// The periodic tick, four times a second.
     Tick,
-    /// A proposal of the shard's own has ended.
+    /// A maintenance proposal has finished.
     MaintenanceDone(Result<Outcome, ProposeError>),
-    /// A topic's actor has nothing to do.
+    /// A topic's actor is idle.
     TopicIdle(Idle),
-    /// Hand the leadership over, once nothing is pending.
+    /// Hands the leadership over once nothing is pending.
     Transfer(ReplicaId),
-    /// The successor was asked to take over, or nothing was sent.
+    /// The successor was asked to take over, or the request could not be sent.
     HandedOver(Result<(), HandOverError>),
-    /// A task of the leadership's own has panicked.
+    /// One of the leadership's tasks has panicked.
     Failed(Panicked),
-    /// The leadership is over: answer all, end all, stop.
+    /// The leadership has ended. The actor answers all requests, ends all attachments and stops.
     StepDown,
 }
 
-/// A topic's actor has nothing to do.
+/// A report that a topic's actor is idle.
 pub(crate) struct Idle {
     pub(crate) topic: TopicName,
-    /// It may say so twice, and by the second time the topic may have another actor, with the same counts.
+    /// The reporting actor. It may report twice, and by the second report the topic may have a new
+    /// actor with the same counts.
     pub(crate) actor: ActorId,
-    /// Messages it had by then, and drafts that came without it.
+    /// The number of messages that the actor had received. `placed` counts the fast-path drafts.
     pub(crate) received: u64,
     pub(crate) placed: u64,
-    /// Where its ephemeral stream goes on.
+    /// The point at which the ephemeral stream resumes.
     pub(crate) resume_at: Option<Trace>,
 }

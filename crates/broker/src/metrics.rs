@@ -1,67 +1,70 @@
-//! What a broker counts. Names and exposition are the server's.
+//! The broker's counters and gauges. The server crate names and exports them.
 
 use fanfare_host::{Counter, Gauge, Histogram};
 
-/// Counts of one broker.
+/// The metrics of one broker.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    /// Drafts that came in on publish links.
+    /// Drafts received on publish links.
     pub drafts: Counter,
-    /// Drafts acked, repeats included.
+    /// Acknowledged drafts, including duplicates.
     pub placed: Counter,
-    /// Of these, repeats of a key.
+    /// Acknowledged drafts that were duplicates of an earlier key.
     pub duplicates: Counter,
-    /// Drafts with a definite failure.
+    /// Drafts that definitely failed.
     pub refused: Counter,
-    /// Drafts whose result was not learned.
+    /// Drafts with an unknown outcome.
     pub unknown: Counter,
-    /// Drafts sent back to find the leader.
+    /// Drafts that were redirected to the leader.
     pub rerouted: Counter,
-    /// From a draft's arrival to its ack, of the first one of each batch.
+    /// The time from arrival to acknowledgement, sampled for the first draft of each batch.
     pub acks: Histogram,
-    /// Of the refused: for want of byte permits.
+    /// Drafts refused because no byte permits were available.
     pub overloaded: Counter,
-    /// Of the refused: because a disk is full.
+    /// Drafts refused because a disk is full.
     pub storage_full: Counter,
     /// Entries proposed, and the drafts in them.
     pub batches: Counter,
     pub batched_drafts: Counter,
-    /// Messages placed by ephemeral topics.
+    /// Messages appended to ephemeral topics.
     pub ephemeral: Counter,
     /// Runs queued for edges, and the messages in them.
     pub runs: Counter,
     pub run_messages: Counter,
-    /// Attachments begun live, and those ended as lagging.
+    /// Attachments that started live. `lagging` counts those that were ended for lagging.
     pub attached: Counter,
     pub lagging: Counter,
-    /// Topics that were deleted by a command.
+    /// Topics deleted by a command.
     pub deleted: Counter,
     /// Topics with an actor.
     pub topics: Gauge,
-    /// Members of the topics that are led here, their bytes, and those of their lists and changes.
+    /// Members of the topics led by this node. The next two gauges are their size, and the size of
+    /// their lists and changes.
     pub members: Gauge,
     pub member_bytes: Gauge,
     pub member_list_bytes: Gauge,
-    /// Claims of members that were not kept, for want of memory.
+    /// Member claims that were dropped for lack of memory.
     pub members_left_out: Counter,
-    /// Delivery and publish links that are open.
+    /// Open delivery and publish links.
     pub delivery_links: Gauge,
     pub publish_links: Gauge,
-    /// Rounds of asking a majority, and the reads they confirmed.
+    /// Confirmation rounds, and the reads that they confirmed.
     pub confirmations: Counter,
     pub confirmed_reads: Counter,
-    /// Positions above the head, confirmed by a majority (C17). Each means that data was lost.
+    /// Requests for a position beyond the head that a majority confirmed (C17). Each indicates lost
+    /// data.
     pub positions_ahead: Counter,
-    /// Leaderships of this node's replicas: begun and ended.
+    /// Leaderships started on this node. `abdications` counts those that ended.
     pub leaderships: Counter,
     pub abdications: Counter,
-    /// Leaderships that nobody handed over: the leader before was not heard any more.
+    /// Leaderships won without a handover, because the previous leader stopped responding.
     pub elections: Counter,
-    /// Trims for the node's budget, and the messages they dropped before their rules said so (C16).
+    /// Trims for the node's history budget, and the messages that they dropped before their
+    /// retention rules required it (C16).
     pub budget_trims: Counter,
     pub budget_trimmed: Counter,
-    /// Replicas found to differ from the majority of their shard, and those of this node whose memory
-    /// had changed what they retain.
+    /// Replicas found to differ from their shard's majority. `damaged` counts local replicas whose
+    /// retained messages were corrupted in memory.
     pub diverged: Counter,
     pub damaged: Counter,
     /// Actors that failed and were replaced.

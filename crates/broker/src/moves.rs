@@ -1,5 +1,5 @@
-//! What the view wants of a shard's group, and what its leader makes of how far the others are. The steps are
-//! `core::membership`.
+//! Derives a shard group's desired membership from the view, and judges how far its followers have
+//! caught up. `core::membership` chooses the steps.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +9,8 @@ use fanfare_core::membership::{self, Members, Wanted};
 pub(crate) use fanfare_core::membership::{CAUGHT_UP, Step};
 use fanfare_core::view::{Replica, ShardRow};
 
-/// What the leader, replica `me`, does next; `None`: all is as the view wants it, or who must vote
-/// has not caught up.
+/// Returns the next step for the leader `me`. Returns `None` if the group matches the view, or if a
+/// future voter has not caught up yet.
 pub(crate) fn next_step(row: &ShardRow, status: &Status, me: ReplicaId) -> Option<Step> {
     let planned: BTreeSet<_> = row.replicas.iter().map(|replica| replica.id).collect();
     if planned.is_empty() || !row.begun {
@@ -24,18 +24,21 @@ pub(crate) fn next_step(row: &ShardRow, status: &Status, me: ReplicaId) -> Optio
     membership::next_step(&Members::from(status), &wanted, me)
 }
 
-/// A learner that lacks what the leader had when it was looked after last, a second ago, is no
-/// nearer than one that lacks everything: it might never get there.
-pub(crate) fn temper(status: &mut Status, pace: Option<u64>) {
+/// Marks a learner as infinitely far behind if it lacks entries that the leader had at the last
+/// upkeep, a second ago (`previous_last_index`). Such a learner might never catch up.
+pub(crate) fn discount_slow_learners(status: &mut Status, previous_last_index: Option<u64>) {
     for (id, behind) in &mut status.behind {
         let has = status.last_index.saturating_sub(*behind);
-        if status.learners.contains(id) && pace.is_none_or(|pace| has < pace) {
+        if status.learners.contains(id)
+            && previous_last_index.is_none_or(|previous_last_index| has < previous_last_index)
+        {
             *behind = u64::MAX;
         }
     }
 }
 
-/// Those of `leaving` that their group has let go for good, as its leader sees it.
+/// Returns the replicas of `leaving` whose removal the group has committed, according to its
+/// leader.
 pub(crate) fn left<'a>(
     leaving: impl Iterator<Item = &'a Replica>,
     status: &Status,
@@ -48,7 +51,8 @@ pub(crate) fn left<'a>(
         .collect()
 }
 
-/// True if a replica that is not in its group any more may stop: the group knows of others only.
+/// Returns whether a removed replica may stop, which is when the membership that it knows consists
+/// only of other replicas.
 pub(crate) fn has_left(status: &Status, me: ReplicaId) -> bool {
     let known = !status.voters.is_empty();
     known && !status.joint && !status.voters.contains(&me) && !status.learners.contains(&me)
@@ -124,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_must_go_passes_over_who_does_not_answer() {
+    fn a_leaving_leader_skips_unresponsive_successors() {
         let mut row = row(&[2, 3, 4]);
         row.preferred = Some(NodeId(3));
         let mut all = status(&[1, 2, 3, 4], &[], &[(2, 0), (3, 0), (4, 0)]);
@@ -136,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_was_left_half_done_is_said_again() {
+    fn an_interrupted_joint_change_is_repeated() {
         let joint = Status {
             joint: true,
             ..status(&[1, 2, 3], &[], &[(2, 0), (3, 0)])
@@ -146,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn learners_nobody_wants_leave() {
+    fn unplanned_learners_are_removed() {
         let stray = status(&[1, 2, 3], &[9], &[]);
         let step = next_step(&row(&[1, 2, 3]), &stray, ReplicaId(1));
         assert_eq!(step, Some(Step::Leave(ids(&[9]))));
@@ -165,12 +169,12 @@ mod tests {
     }
 
     #[test]
-    fn who_lacks_what_was_there_a_second_ago_is_not_near() {
+    fn a_learner_more_than_a_second_behind_has_not_caught_up() {
         let mut of = status(&[1, 2, 3], &[4], &[(2, 900), (4, 10)]);
         of.last_index = 5_000;
-        let behind = |pace| {
+        let behind = |previous_last_index| {
             let mut of = of.clone();
-            temper(&mut of, pace);
+            discount_slow_learners(&mut of, previous_last_index);
             of.behind
         };
         assert_eq!(behind(Some(4_990))[1].1, 10);

@@ -1,4 +1,4 @@
-//! What a broker is built with, and what an operator may set of it.
+//! The dependencies of a broker, and the options that an operator can set.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,33 +16,36 @@ use tokio::sync::watch;
 
 use crate::metrics::Metrics;
 
-/// What a broker is built with.
+/// The dependencies of a broker.
 pub struct BrokerDeps {
-    /// This node.
+    /// The ID of this node.
     pub node: NodeId,
-    /// Store, server, wire, clock and tasks of its groups.
+    /// The store, server, transport, clock and tasks of the Raft groups.
     pub groups: GroupDeps,
     pub rng: Arc<dyn Rng>,
-    /// The cluster's metadata as this node knows it.
+    /// This node's copy of the cluster metadata.
     pub view: watch::Receiver<Arc<View>>,
-    /// The stored form of a shard's entries, and of the blocks of its snapshots.
+    /// The codecs for a shard's log entries and snapshot blocks.
     pub entries: Arc<dyn Codec<Entry>>,
     pub blocks: Arc<dyn Codec<Block>>,
-    /// Proposes a change of the view and does not wait: a shard has begun, replicas have left its group, or
-    /// lack what they had acknowledged and need other ids. Called again while the view does not say so.
+    /// Proposes a change to the view without waiting for the result.
+    ///
+    /// The broker reports that a shard has started, that replicas have left its group, or that
+    /// replicas have lost acknowledged data and need new IDs. It repeats the call until the view
+    /// reflects the change.
     pub propose: Arc<dyn Fn(Command) + Send + Sync>,
-    /// Nodes whose disk has no room, as far as this one has heard.
+    /// The nodes that are known to have a full disk.
     pub full: watch::Receiver<BTreeSet<NodeId>>,
-    /// What other nodes tell of the state of their replicas, as far as this one has heard.
+    /// The latest reports from other nodes about the state of their replicas.
     pub reports: watch::Receiver<Arc<Reports>>,
-    /// Told where a move is; for tests, which stop it there.
+    /// Hooks at which tests pause a replica move.
     pub barriers: Barriers,
     pub metrics: Arc<Metrics>,
     pub options: BrokerOptions,
 }
 
 impl BrokerDeps {
-    /// A move of a shard's replica is here.
+    /// Signals that a replica move has reached `barrier`, and waits if a test holds it there.
     pub(crate) async fn pass(&self, barrier: Barrier, shard: ShardId) {
         self.barriers.pass(barrier, Some(shard)).await;
     }
@@ -55,7 +58,7 @@ impl BrokerDeps {
         self.groups.clock.now()
     }
 
-    /// Has the view give other ids to replicas of a node.
+    /// Reports replicas of a node as lost, so that the view replaces them under new IDs.
     pub(crate) fn mark_lost(&self, node: NodeId, replicas: Vec<ReplicaId>) {
         (self.propose)(Command::ReplicasLost { node, replicas });
     }
@@ -65,27 +68,29 @@ impl BrokerDeps {
     }
 }
 
-/// Sizes and times of a broker.
+/// The limits and timeouts of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokerOptions {
-    /// Bytes of drafts that may be in flight for one shard; more are refused as overloaded.
+    /// The maximum bytes of drafts in flight per shard. Further drafts are refused as overloaded.
     /// Default: 8 MiB.
     pub shard_bytes: usize,
-    /// Bytes of history this node may hold over all its shards. Default: 1 GiB.
+    /// The maximum bytes of history across all shards on this node. Default: 1 GiB.
     pub history_budget: u64,
-    /// Bytes of members in the shards that this node leads, and as many of their lists. Default: 64 MiB.
+    /// The maximum bytes of members in the shards that this node leads. The same limit applies
+    /// separately to their lists. Default: 64 MiB.
     pub presence_bytes: u64,
-    /// Keys that a shard knows at a time; all nodes must have the same. Default: [`Dedup::MAX_ROWS`].
+    /// The maximum number of idempotency keys per shard. It must be the same on all nodes. Default:
+    /// [`Dedup::MAX_ROWS`].
     pub shard_keys: usize,
-    /// How long a topic's actor stays that nobody follows and that holds nothing. Default: 1 min.
+    /// How long a topic's actor is kept when it has no listeners and no messages. Default: 1 min.
     pub linger: Duration,
-    /// Silence of a shard's leader after which an election begins; each replica draws up to twice as
-    /// long. Default: 500 ms.
+    /// The election timeout. Each replica picks a random value of up to twice this. Default: 500
+    /// ms.
     pub election: Duration,
-    /// How long a replica may fail to run before another takes its place. Default: 3 min.
-    pub patience: Duration,
-    /// Pause between two looks at whether what is retained is still what was placed. Default: 250 ms.
-    pub verify_every: Duration,
+    /// How long a replica may keep failing before it is replaced. Default: 3 min.
+    pub replace_after: Duration,
+    /// The interval between integrity checks of retained messages. Default: 250 ms.
+    pub verify_interval: Duration,
 }
 
 impl Default for BrokerOptions {
@@ -97,8 +102,8 @@ impl Default for BrokerOptions {
             shard_keys: Dedup::MAX_ROWS,
             linger: Duration::from_secs(60),
             election: Duration::from_millis(500),
-            patience: Duration::from_secs(180),
-            verify_every: Duration::from_millis(250),
+            replace_after: Duration::from_secs(180),
+            verify_interval: Duration::from_millis(250),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What somebody wants of a topic and may have to wait for at its leader, with the way to answer it.
+//! A request for a topic that may have to wait at the leader, together with its reply channel.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use tokio::sync::oneshot;
 use crate::deliver::{AttachRequest, DeliveryLink};
 use crate::publish::Work;
 
-/// Answers a reader. One that has gone needs no answer.
+/// The reply channel of a read. Sending fails harmlessly if the reader is gone.
 pub(crate) type Reply<T> = oneshot::Sender<Result<T, ReadError>>;
 
-/// One request. Bounded by its permits.
+/// One request. Permits bound the number of these.
 pub(crate) enum Pending {
-    /// To follow the topic; answered in the link's outbox.
+    /// A request to follow the topic. The response is queued in the link's outbox.
     Attach(Arc<DeliveryLink>, AttachRequest),
     /// A draft, with the permits for its bytes.
     Publish(Box<Work>),
@@ -57,7 +57,7 @@ impl Pending {
         }
     }
 
-    /// What it wants of the topic.
+    /// Returns how the request uses the topic.
     pub(crate) fn to(&self) -> Use {
         match self {
             Self::Attach(..) => Use::Listen,
@@ -66,7 +66,7 @@ impl Pending {
         }
     }
 
-    /// True if it is this attachment.
+    /// Returns whether this is the attach request `id` of `link`.
     pub(crate) fn attaches(&self, link: LinkId, id: AttachId) -> bool {
         match self {
             Self::Attach(of, request) => of.id == link && request.attach.id == id,
@@ -81,7 +81,7 @@ impl Pending {
         self.end(why.to_listener(), to_publisher, to_reader);
     }
 
-    /// This replica does not lead the shard: it is sent to whoever does.
+    /// Redirects the request, because this replica does not lead the shard.
     pub(crate) fn reroute(self, to: Redirect) {
         self.end(
             Ended::NotLeader(to),

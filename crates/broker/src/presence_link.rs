@@ -1,5 +1,7 @@
-//! The leaders' end of a presence link: it asks a node for its members in each shard that is led here, and hands on what it
-//! claims. When the link ends, or falls silent, all of them have their grace.
+//! The leader's end of a presence link.
+//!
+//! It asks a node for its members in each shard that this node leads, and forwards the claims that
+//! come back. When the link closes or times out, the grace period of all those members starts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,38 +15,39 @@ use tokio_util::sync::CancellationToken;
 use crate::leadership::Leadership;
 use crate::shared::Shared;
 
-/// Questions that may wait for a node: several for each shard that a cluster can have. Beyond that the link ends.
-const QUESTIONS: usize = 8_192;
+/// The maximum number of questions queued for a node: several for each shard of the largest
+/// possible cluster. The link closes if the queue is full.
+const MAX_QUEUED_QUESTIONS: usize = 8_192;
 
-/// See the module.
+/// The presence link to one node.
 pub(crate) struct PresenceLink {
     shared: Arc<Shared>,
     node: NodeId,
     questions: mpsc::Sender<Question>,
-    asked: BTreeMap<ShardId, Asked>,
+    asked: BTreeMap<ShardId, OpenQuestion>,
 }
 
-/// A question that is being answered.
-struct Asked {
+/// An open question for one shard. Dropping it starts the grace period of the claimed members.
+struct OpenQuestion {
     lead: Arc<Leadership>,
     round: u64,
     claimant: Claimant,
 }
 
-impl Drop for Asked {
+impl Drop for OpenQuestion {
     fn drop(&mut self) {
         self.lead.lose(self.claimant);
     }
 }
 
 impl PresenceLink {
-    /// Serves a node's link, in place of the one that it had.
+    /// Starts serving a node's link, and closes its previous one.
     pub(crate) fn open(
         shared: &Arc<Shared>,
         node: NodeId,
         reports: mpsc::Receiver<Report>,
     ) -> mpsc::Receiver<Question> {
-        let (questions, asked) = mpsc::channel(QUESTIONS);
+        let (questions, asked) = mpsc::channel(MAX_QUEUED_QUESTIONS);
         let closed = shared.links.child_token();
         if let Some(before) = shared.presence_links.lock().insert(node, closed.clone()) {
             before.cancel();
@@ -66,22 +69,22 @@ impl PresenceLink {
     async fn serve(mut self, mut reports: mpsc::Receiver<Report>, closed: CancellationToken) {
         let clock = Arc::clone(&self.shared.deps.groups.clock);
         let mut leaders = self.shared.directory.leaders_changed();
-        let (mut heard, mut beat) = (clock.now(), clock.now());
+        let (mut last_report, mut next_heartbeat) = (clock.now(), clock.now());
         loop {
-            let goes_on = tokio::select! { biased;
+            let keep_running = tokio::select! { biased;
                 () = closed.cancelled() => false,
                 Ok(()) = leaders.changed() => self.ask(),
-                () = clock.sleep_until(beat) => {
-                    beat = clock.now() + HEARTBEAT;
-                    self.ask() && self.say(Question::Heartbeat)
+                () = clock.sleep_until(next_heartbeat) => {
+                    next_heartbeat = clock.now() + HEARTBEAT;
+                    self.ask() && self.send(Question::Heartbeat)
                 }
                 report = reports.recv() => {
-                    heard = clock.now();
+                    last_report = clock.now();
                     report.map(|report| self.take(report)).is_some()
                 }
-                () = clock.sleep_until(heard + LEASE) => false,
+                () = clock.sleep_until(last_report + LEASE) => false,
             };
-            if !goes_on {
+            if !keep_running {
                 return tracing::debug!(node = %self.node, "a presence link ended");
             }
         }
@@ -94,7 +97,7 @@ impl PresenceLink {
         let Claims {
             shard, claimant, ..
         } = claims;
-        // What answers an earlier question is claimed again.
+        // Ignore responses to an earlier question, because the node claims those members again.
         if let Some(asked) = self
             .asked
             .get(&shard)
@@ -104,7 +107,8 @@ impl PresenceLink {
         }
     }
 
-    /// Brings the questions up to what is led here. False if the node takes none.
+    /// Updates the open questions to match the shards that this node leads. Returns `false` if a
+    /// question could not be queued.
     fn ask(&mut self) -> bool {
         let leads = self.shared.directory.leads();
         let over = self
@@ -122,7 +126,7 @@ impl PresenceLink {
                 }
                 Some(_) | None => {
                     let claimant = Claimant(self.shared.claimants.fetch_add(1, Ordering::Relaxed));
-                    let asked = Asked {
+                    let asked = OpenQuestion {
                         lead,
                         round,
                         claimant,
@@ -133,10 +137,10 @@ impl PresenceLink {
             };
             questions.push(Question::Ask(shard, claimant));
         }
-        questions.into_iter().all(|question| self.say(question))
+        questions.into_iter().all(|question| self.send(question))
     }
 
-    fn say(&self, question: Question) -> bool {
+    fn send(&self, question: Question) -> bool {
         self.questions.try_send(question).is_ok()
     }
 }

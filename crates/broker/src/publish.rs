@@ -1,5 +1,7 @@
-//! Publish links: drafts come in with permits, verdicts go out; and the runs of (stream, shard)
-//! that a `Reroute` has closed. What becomes of a draft is decided by the shard's actor.
+//! The leader's end of a publish link.
+//!
+//! It reads drafts under a permit limit, writes their verdicts, and tracks which runs of each
+//! stream and shard a `Reroute` has closed. The shard's actor decides the outcome of each draft.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -19,20 +21,20 @@ use tokio_util::sync::CancellationToken;
 
 use crate::metrics::Metrics;
 
-/// Requests of one link that may be unanswered; then the link is read no further.
+/// The maximum number of unanswered requests per link. At the limit, the link stops reading.
 const MAX_IN_FLIGHT: u32 = 8_192;
 
-/// Which runs of one link are closed.
+/// The closed runs of one link.
 #[derive(Debug, Default)]
 struct ClosedRuns {
     /// The highest closed run of each (shard, stream).
     rows: BTreeMap<(ShardId, u64), u32>,
-    /// Rows in the order in which they came: the oldest goes first.
+    /// The keys in insertion order, so that the oldest is evicted first.
     age: VecDeque<(ShardId, u64)>,
 }
 
 impl ClosedRuns {
-    /// More than eight times what can be in flight, so that no request of a forgotten run is.
+    /// Far more than can be in flight, so that no request of an evicted run is still pending.
     const MAX_ROWS: usize = 8 * MAX_IN_FLIGHT as usize;
 
     fn is_closed(&self, shard: ShardId, stream: u64, run: u32) -> bool {
@@ -55,18 +57,18 @@ impl ClosedRuns {
     }
 }
 
-/// The stream, run and topic of drafts that keep their order here. Before a new run begins its edge has heard of all
-/// that was refused in the one before, and keeps the order itself.
-type Ordered = (u64, u32, TopicName);
+/// The stream, run and topic within which drafts keep their order. The edge keeps the order across
+/// runs, because it has received every refusal of one run before it starts the next.
+type OrderKey = (u64, u32, TopicName);
 
-/// One publish link: answers on their way to the edge.
+/// One publish link, with the responses waiting to be sent to the edge.
 pub(crate) struct PublishLink {
     answers: Mutex<Answers>,
-    news: Notify,
+    wake_writer: Notify,
     runs: Mutex<ClosedRuns>,
-    /// Topics of streams whose next drafts stay behind one that was refused.
-    holds: Mutex<Holds<Ordered>>,
-    /// Cancelled when nobody reads the answers any more.
+    /// The topics, per stream, whose later drafts are blocked behind a refused one.
+    holds: Mutex<Holds<OrderKey>>,
+    /// Cancelled when the edge stops reading responses.
     pub(crate) gone: CancellationToken,
     metrics: Arc<Metrics>,
 }
@@ -74,9 +76,9 @@ pub(crate) struct PublishLink {
 #[derive(Default)]
 struct Answers {
     queue: VecDeque<(PublishAnswer, OwnedSemaphorePermit)>,
-    /// Tickets given and not answered yet.
+    /// The number of tickets that have not been answered yet.
     open: usize,
-    /// No more requests come.
+    /// Set once no more requests can arrive.
     closed: bool,
 }
 
@@ -84,16 +86,17 @@ impl PublishLink {
     pub(crate) fn new(metrics: Arc<Metrics>) -> Self {
         Self {
             answers: Mutex::default(),
-            news: Notify::new(),
+            wake_writer: Notify::new(),
             runs: Mutex::default(),
-            // Needed until the edge has heard of the refusal: no more can be on their way.
+            // A hold is needed only until the edge receives the refusal, so the in-flight limit
+            // bounds their number.
             holds: Mutex::new(Holds::new(2 * MAX_IN_FLIGHT as usize)),
             gone: CancellationToken::new(),
             metrics,
         }
     }
 
-    /// Reads requests and gives each, with its ticket, to `take`, until the edge ends.
+    /// Reads requests and passes each, with its ticket, to `take`, until the edge disconnects.
     pub(crate) async fn read(
         self: &Arc<Self>,
         mut drafts: mpsc::Receiver<PublishRequest>,
@@ -110,10 +113,10 @@ impl PublishLink {
         }
     }
 
-    /// No more requests come: the link ends once all are answered.
+    /// Marks the end of the requests. The link closes once all of them are answered.
     pub(crate) fn close(&self) {
         self.answers.lock().closed = true;
-        self.news.notify_one();
+        self.wake_writer.notify_one();
     }
 
     fn accept(
@@ -124,11 +127,11 @@ impl PublishLink {
     ) -> Work {
         self.answers.lock().open += 1;
         let draft = request.draft;
-        let open = Open {
+        let open = PendingRequest {
             link: Arc::clone(self),
             slot,
             seq: request.seq,
-            of: (request.stream, request.run, draft.topic.clone()),
+            order_key: (request.stream, request.run, draft.topic.clone()),
             shard: request.shard,
             turn: Turn {
                 number: request.seq,
@@ -141,14 +144,14 @@ impl PublishLink {
             ticket: Ticket {
                 open: Some(open),
                 proposed: false,
-                room: None,
+                byte_permits: None,
             },
             arrived: now,
             deadline: now + Duration::from_millis(u64::from(request.timeout_ms)),
         }
     }
 
-    /// A request outside of a reader, for tests.
+    /// Accepts a request without running the read loop.
     #[cfg(test)]
     pub(crate) fn work(self: &Arc<Self>, request: PublishRequest, now: Duration) -> Work {
         let slots = Arc::new(Semaphore::new(1));
@@ -156,7 +159,8 @@ impl PublishLink {
         self.accept(request, slot, now)
     }
 
-    /// Writes answers until all requests are answered and no more come, or the edge is gone.
+    /// Writes responses until the link is closed and all requests are answered, or the edge
+    /// disconnects.
     pub(crate) async fn write(self: Arc<Self>, verdicts: mpsc::Sender<PublishAnswer>) {
         loop {
             let (next, done) = {
@@ -172,40 +176,42 @@ impl PublishLink {
                     drop(slot);
                 }
                 None if done => return,
-                None => self.news.notified().await,
+                None => self.wake_writer.notified().await,
             }
         }
     }
 }
 
-/// A draft and the right to answer it.
+/// A draft and the ticket for its response.
 pub(crate) type Work = leader::Work<Ticket>;
 
-/// The right to answer one request, once. Dropped unanswered it says what is true: sent back if it
-/// was not proposed, else unknown.
+/// The obligation to answer one request exactly once.
+///
+/// A ticket that is dropped unanswered redirects its draft if it was not proposed, and reports an
+/// unknown outcome if it was.
 pub(crate) struct Ticket {
-    open: Option<Open>,
+    open: Option<PendingRequest>,
     proposed: bool,
-    /// Bytes of the shard's room that its draft takes until it is answered.
-    pub(crate) room: Option<OwnedSemaphorePermit>,
+    /// The shard's byte permits, which the draft holds until it is answered.
+    pub(crate) byte_permits: Option<OwnedSemaphorePermit>,
 }
 
-struct Open {
+struct PendingRequest {
     link: Arc<PublishLink>,
     slot: OwnedSemaphorePermit,
     seq: u64,
-    of: Ordered,
+    order_key: OrderKey,
     shard: ShardId,
     turn: Turn,
 }
 
 impl Ticket {
-    /// The shard it is for, while it is not answered.
+    /// Returns the draft's shard, or `None` once it has been answered.
     pub(crate) fn shard(&self) -> Option<ShardId> {
         self.open.as_ref().map(|open| open.shard)
     }
 
-    /// Answers it for good.
+    /// Sends the final verdict.
     pub(crate) fn end(mut self, verdict: Verdict) {
         self.answer(verdict);
     }
@@ -222,7 +228,7 @@ impl Ticket {
         let Some(open) = self.open.take() else { return };
         let (link, seq) = (open.link, open.seq);
         if let Verdict::Refused(refusal) = &verdict {
-            link.holds.lock().note(&open.of, open.turn, refusal);
+            link.holds.lock().note(&open.order_key, open.turn, refusal);
         }
         match &verdict {
             Verdict::Placed(receipt) => {
@@ -242,7 +248,9 @@ impl Ticket {
             }
             Verdict::Reroute(_) => {
                 link.metrics.rerouted.inc();
-                link.runs.lock().close(open.shard, open.of.0, open.of.1);
+                link.runs
+                    .lock()
+                    .close(open.shard, open.order_key.0, open.order_key.1);
             }
         }
         let mut answers = link.answers.lock();
@@ -251,27 +259,31 @@ impl Ticket {
             .queue
             .push_back((PublishAnswer { seq, verdict }, open.slot));
         drop(answers);
-        link.news.notify_one();
+        link.wake_writer.notify_one();
     }
 }
 
 impl leader::Ticket for Ticket {
     fn must_reroute(&self) -> bool {
-        let closed = |open: &Open| {
+        let closed = |open: &PendingRequest| {
             let runs = open.link.runs.lock();
-            runs.is_closed(open.shard, open.of.0, open.of.1)
+            runs.is_closed(open.shard, open.order_key.0, open.order_key.1)
         };
         self.open.as_ref().is_some_and(closed)
     }
 
     fn check_order(&self) -> Result<(), Refusal> {
-        let check = |open: &Open| open.link.holds.lock().admit(&open.of, open.turn);
+        let check =
+            |open: &PendingRequest| open.link.holds.lock().admit(&open.order_key, open.turn);
         self.open.as_ref().map_or(Ok(()), check)
     }
 
     fn refuse_later(&self, refusal: &Refusal) {
         if let Some(open) = &self.open {
-            open.link.holds.lock().note(&open.of, open.turn, refusal);
+            open.link
+                .holds
+                .lock()
+                .note(&open.order_key, open.turn, refusal);
         }
     }
 
@@ -321,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_refused_holds_nobody_of_a_later_run() {
+    fn a_refusal_does_not_block_drafts_of_a_later_run() {
         let link = Arc::new(PublishLink::new(Arc::default()));
         let content = fanfare_core::message::Content {
             payload: bytes::Bytes::from_static(b"x"),
@@ -349,7 +361,7 @@ mod tests {
         let full = Refusal::of_publish(Code::StorageFull, "full");
         work(1, 1).ticket.refuse(full);
         assert!(work(2, 1).ticket.check_order().is_err());
-        // Another node has led meanwhile, and placed them.
+        // Another node has led in the meantime and appended those drafts.
         assert_eq!(work(3, 2).ticket.check_order(), Ok(()));
     }
 

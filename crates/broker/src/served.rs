@@ -1,4 +1,5 @@
-//! A topic as its actor serves it. Whoever publishes to an ephemeral one reaches it too, without the actor: see `at_once`.
+//! The state of an active topic. Its actor shares it with the publishers that use the ephemeral
+//! fast path (see `fast_path`).
 
 use std::sync::Arc;
 
@@ -10,94 +11,97 @@ use fanfare_core::receipt::Receipt;
 use fanfare_core::rule::Class;
 use parking_lot::Mutex;
 
-use crate::at_once::Place;
-use crate::audience::Audience;
+use crate::fanout::Fanout;
+use crate::fast_path::DirectPublish;
 use crate::leadership::Leadership;
 use crate::ledger::Account;
 use crate::watched::Reader;
 
-/// See the module.
+/// An active topic: its listeners and, if it is ephemeral, its stream.
 pub(crate) struct Served {
-    pub(crate) audience: Audience,
+    pub(crate) fanout: Fanout,
     lead: Arc<Leadership>,
-    /// Of how the ephemeral stream stands.
+    /// The ephemeral stream's entry in the ledger.
     account: Account,
-    takes: Takes,
-    /// Messages that came without the actor.
+    fast_path_state: FastPathState,
+    /// The number of messages appended on the fast path.
     placed: u64,
 }
 
-/// Whether messages are placed without the actor.
+/// Whether the topic accepts messages on the fast path.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Takes {
-    Yes,
-    /// One is being placed. Who finds it so under the lock knows that this has ended by a panic.
+enum FastPathState {
+    Open,
+    /// A message is being appended. Seeing this after taking the lock means that the append
+    /// panicked.
     Busy,
-    No,
+    Closed,
 }
 
 impl Served {
-    pub(crate) fn new(topic: TopicName, audience: Audience, lead: Arc<Leadership>) -> Self {
-        let takes = match audience.feed.class() {
-            Class::Ephemeral => Takes::Yes,
-            Class::Durable => Takes::No,
+    pub(crate) fn new(topic: TopicName, fanout: Fanout, lead: Arc<Leadership>) -> Self {
+        let fast_path_state = match fanout.feed.class() {
+            Class::Ephemeral => FastPathState::Open,
+            Class::Durable => FastPathState::Closed,
         };
         Self {
             account: Account::new(Arc::clone(&lead.ledger), topic),
-            audience,
+            fanout,
             lead,
-            takes,
+            fast_path_state,
             placed: 0,
         }
     }
 
-    /// Sequences a draft of an ephemeral topic, and says what its publisher is to be told; `None` if it is none any more.
+    /// Sequences a draft of an ephemeral topic and returns the verdict for its publisher. Returns
+    /// `None` if the topic is no longer ephemeral.
     pub(crate) fn publish(&mut self, draft: &Draft) -> Option<Verdict> {
-        let appended = self.audience.publish(draft)?;
+        let appended = self.fanout.publish(draft)?;
         if appended.message.is_some() {
             self.lead.deps.metrics.ephemeral.inc();
         }
-        // Before the ack: who has it may ask how the topic stands.
+        // Update the ledger before the ack, because the publisher may query the topic right after
+        // it.
         self.settle_account();
         leader::verdict(&draft.topic, &appended.outcome, Class::Ephemeral)
     }
 
     pub(crate) fn settle_account(&mut self) {
-        if let Some(history) = self.audience.feed.history() {
+        if let Some(history) = self.fanout.feed.history() {
             self.account.note(history.into());
         }
     }
 
-    /// Messages that came without the actor.
+    /// Returns the number of messages appended on the fast path.
     pub(crate) fn placed(&self) -> u64 {
         self.placed
     }
 
-    /// True if nothing is known of what it holds.
+    /// Returns whether a panic has left the topic in an unknown state.
     pub(crate) fn is_broken(&self) -> bool {
-        self.takes == Takes::Busy
+        self.fast_path_state == FastPathState::Busy
     }
 
-    /// From now on only the actor places messages.
+    /// Disables the fast path, so that only the actor appends messages.
     pub(crate) fn close(&mut self) {
-        if self.takes == Takes::Yes {
-            self.takes = Takes::No;
+        if self.fast_path_state == FastPathState::Open {
+            self.fast_path_state = FastPathState::Closed;
         }
     }
 
     fn place(&mut self, draft: &Draft) -> Option<Receipt> {
-        if self.takes != Takes::Yes || !self.may_take(draft) {
+        if self.fast_path_state != FastPathState::Open || !self.can_append(draft) {
             return None;
         }
-        let is_heard = !self.audience.is_empty();
-        self.takes = Takes::Busy;
-        let told = TellsOfPanic(Arc::clone(&self.audience.reader));
+        let had_listeners = !self.fanout.is_empty();
+        self.fast_path_state = FastPathState::Busy;
+        let guard = WakeOnPanic(Arc::clone(&self.fanout.reader));
         let verdict = self.publish(draft);
-        drop(told);
-        self.takes = Takes::Yes;
-        if is_heard && self.audience.is_empty() {
-            // Whoever listened was sent away: the actor sees to a topic that nobody uses.
-            self.audience.reader.wake();
+        drop(guard);
+        self.fast_path_state = FastPathState::Open;
+        if had_listeners && self.fanout.is_empty() {
+            // The last listener was dropped. Wake the actor, which retires unused topics.
+            self.fanout.reader.wake();
         }
         let Some(Verdict::Placed(receipt)) = verdict else {
             return None;
@@ -112,10 +116,11 @@ impl Served {
         Some(receipt)
     }
 
-    /// The rules may have changed, or the topic was deleted or made, and the actor not heard of it yet.
-    fn may_take(&self, draft: &Draft) -> bool {
+    /// Checks the draft against the shard's state. The rules may have changed, or the topic may
+    /// have been deleted or created, before the actor has been notified.
+    fn can_append(&self, draft: &Draft) -> bool {
         let topic = &draft.topic;
-        let Some(history) = self.audience.feed.history() else {
+        let Some(history) = self.fanout.feed.history() else {
             return false;
         };
         let shard = self.lead.replica.read();
@@ -128,10 +133,10 @@ impl Served {
     }
 }
 
-/// Has the actor look if its publisher's task fails: it then finds the topic broken.
-struct TellsOfPanic(Arc<Reader>);
+/// Wakes the actor if the publisher's task panics, so that it finds the topic broken.
+struct WakeOnPanic(Arc<Reader>);
 
-impl Drop for TellsOfPanic {
+impl Drop for WakeOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.0.wake();
@@ -139,7 +144,7 @@ impl Drop for TellsOfPanic {
     }
 }
 
-impl Place for Mutex<Served> {
+impl DirectPublish for Mutex<Served> {
     fn place(&self, draft: &Draft) -> Option<Receipt> {
         self.lock().place(draft)
     }

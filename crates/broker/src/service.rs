@@ -1,4 +1,5 @@
-//! What other nodes and the edge of this one ask of the broker: it finds the shard and hands on.
+//! The broker's implementation of [`Peer`]. It routes requests from the local edge and from other
+//! nodes to their shards.
 
 mod topics;
 
@@ -29,7 +30,7 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::deliver::{DeliveryLink, Shards};
-use crate::directory::{Directory, Local};
+use crate::directory::{Directory, LocalReplica};
 use crate::leader_handle::LeaderHandle;
 use crate::pending::{Pending, Reply};
 use crate::presence_link::PresenceLink;
@@ -37,15 +38,15 @@ use crate::publish::PublishLink;
 use crate::shared::Shared;
 use fanfare_host::Gauge;
 
-/// Answers that may wait in the channel of a link, beside what the link itself holds.
-const LINK_CHANNEL: usize = 256;
-/// How long a change of topics may take.
-const CHANGE_WITHIN: Duration = Duration::from_secs(10);
-/// How long an ephemeral topic may take to answer a read: it may have to reserve epochs.
-const READ_WITHIN: Duration = Duration::from_secs(5);
-/// Between two looks at an ephemeral stream whose head is waited for.
-const EPHEMERAL_LOOK: Duration = Duration::from_millis(50);
-/// Most messages and bytes of one page, whatever is asked.
+/// The capacity of a link's response channel, in addition to the link's own buffer.
+const LINK_CHANNEL_CAPACITY: usize = 256;
+/// The timeout for a change to a topic.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for a read of an ephemeral topic, which may first have to reserve epochs.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// The polling interval while waiting for the head of an ephemeral stream to advance.
+const EPHEMERAL_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The maximum messages and bytes per page, regardless of the request.
 const MAX_PAGE: (u32, u64) = (1_000, 1 << 20);
 
 /// This node's broker as a peer.
@@ -65,13 +66,13 @@ impl Service {
 
 impl Peer for Service {
     fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishAnswer> {
-        let (verdicts, answers) = mpsc::channel(LINK_CHANNEL);
+        let (verdicts, answers) = mpsc::channel(LINK_CHANNEL_CAPACITY);
         let shared = Arc::clone(&self.shared);
         let link = Arc::new(PublishLink::new(Arc::clone(&shared.deps.metrics)));
         let (reading, read, written) = (Arc::clone(&link), Arc::clone(&link), Arc::clone(&link));
         let tasks = self.shared.deps.tasks().apart();
         let reading = async move {
-            let _open = Counted::new(&shared.deps.metrics.publish_links);
+            let _open = GaugeGuard::new(&shared.deps.metrics.publish_links);
             let read = reading.read(
                 drafts,
                 || shared.deps.now(),
@@ -93,14 +94,14 @@ impl Peer for Service {
         edge: NodeId,
         messages: mpsc::Receiver<EdgeMessage>,
     ) -> mpsc::Receiver<LeaderMessage> {
-        let (to_edge, from_leader) = mpsc::channel(LINK_CHANNEL);
+        let (to_edge, from_leader) = mpsc::channel(LINK_CHANNEL_CAPACITY);
         let id = LinkId(self.links.fetch_add(1, Ordering::Relaxed));
         let link = Arc::new(DeliveryLink::new(id, edge, self.shared.links.child_token()));
         let shards: Arc<dyn Shards> = Arc::clone(&self.shared.directory) as Arc<dyn Shards>;
         let shared = Arc::clone(&self.shared);
         let reading = Arc::clone(&link);
         self.shared.deps.tasks().spawn(async move {
-            let _open = Counted::new(&shared.deps.metrics.delivery_links);
+            let _open = GaugeGuard::new(&shared.deps.metrics.delivery_links);
             reading.read(messages, shards).await;
         });
         let clock = Arc::clone(&self.shared.deps.groups.clock);
@@ -115,11 +116,11 @@ impl Peer for Service {
     fn members(&self, shard: ShardId, query: MemberQuery) -> Read<MemberList> {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
-            let lead = confirmed(&shared.directory, shard).await?.lead;
+            let lead = confirmed_leader(&shared.directory, shard).await?.lead;
             tokio::select! { biased;
                 () = lead.over.cancelled() => Err(ReadError::Reroute(lead.redirect())),
                 () = lead.presence.opened.cancelled() => Ok(lead.presence.list(&query)),
-                () = lead.clock.sleep(READ_WITHIN) => Err(too_slow()),
+                () = lead.clock.sleep(READ_TIMEOUT) => Err(read_timed_out()),
             }
         })
     }
@@ -132,7 +133,7 @@ impl Peer for Service {
     ) -> BoxFuture<'static, Vec<Result<Resumed, ReadError>>> {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
-            let leader = match confirmed(&shared.directory, shard).await {
+            let leader = match confirmed_leader(&shared.directory, shard).await {
                 Ok(leader) => leader,
                 Err(no) => return vec![Err(no); requests.len()],
             };
@@ -171,7 +172,7 @@ impl Peer for Service {
                 return Err(ReadError::Reroute(redirect));
             };
             let serving = local.leader.clone().filter(|leader| leader.lead.serves());
-            let needs_leader = request.leader || local.replica.is_doubted();
+            let needs_leader = request.leader || local.replica.is_quarantined();
             if needs_leader && serving.is_none() {
                 return Err(ReadError::Reroute(redirect));
             }
@@ -191,9 +192,9 @@ impl Peer for Service {
     ) -> BoxFuture<'static, Result<Vec<TopicRow>, ReadError>> {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
-            let leader = leading(&shared.directory, shard)?;
+            let leader = local_leader(&shared.directory, shard)?;
             let payload_limit = shared.deps.view.borrow().payload_limit;
-            topics::carry_out(&leader, payload_limit, command).await
+            topics::execute(&leader, payload_limit, command).await
         })
     }
 
@@ -204,26 +205,29 @@ impl Peer for Service {
     ) -> BoxFuture<'static, Result<Toll, ReadError>> {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
-            let leader = confirmed(&shared.directory, shard).await?;
+            let leader = confirmed_leader(&shared.directory, shard).await?;
             Ok(topics::weigh(&leader.lead, &change).await)
         })
     }
 }
 
-/// The shard's leader, if it is here.
-fn leading(directory: &Directory, shard: ShardId) -> Result<LeaderHandle, ReadError> {
+/// Returns the shard's leader if it is local, and a redirect otherwise.
+fn local_leader(directory: &Directory, shard: ShardId) -> Result<LeaderHandle, ReadError> {
     let leader = directory.leader_handle(shard);
     leader.ok_or_else(|| ReadError::Reroute(directory.redirect(shard)))
 }
 
-/// The same, once a majority has confirmed it.
-async fn confirmed(directory: &Directory, shard: ShardId) -> Result<LeaderHandle, ReadError> {
-    let leader = leading(directory, shard)?;
+/// Like [`local_leader`], but also confirms the leadership with a majority.
+async fn confirmed_leader(
+    directory: &Directory,
+    shard: ShardId,
+) -> Result<LeaderHandle, ReadError> {
+    let leader = local_leader(directory, shard)?;
     confirm(&leader).await?;
     Ok(leader)
 }
 
-/// Asks a majority, then looks at the term again.
+/// Confirms the leadership with a majority, then checks the term again.
 async fn confirm(leader: &LeaderHandle) -> Result<(), ReadError> {
     if leader.lead.is_halted() {
         return Err(ReadError::Refused(Refusal::new(
@@ -243,7 +247,7 @@ async fn confirm(leader: &LeaderHandle) -> Result<(), ReadError> {
     }
 }
 
-/// The answer to one request, once the head is as high as it asks.
+/// Serves one resume request, waiting until the head has reached the requested position.
 async fn resume_one(
     leader: &LeaderHandle,
     request: ResumeRequest,
@@ -260,15 +264,15 @@ async fn resume_one(
         let ResumeRequest {
             topic, since, poll, ..
         } = &request;
-        // Polls get an older head for a topic that does not exist, so that caches can share them. That head would never
-        // reach the one that a session was told.
+        // Polls get an older head for a topic that does not exist, so that caches can share the
+        // response. That head would never reach a position that a session was given.
         let cacheable = *poll && request.min_position.is_none();
         let read = in_shard(topic).and_then(|()| {
             lead.replica
                 .read()
                 .resume_from(topic, *since, cacheable, lead.term)
         });
-        // The messages of an ephemeral stream are not applied: it is looked at again and again.
+        // Ephemeral messages do not go through the log, so such a stream must be polled.
         let ephemeral = matches!(read, Err(Unreadable::Ephemeral));
         let resumed = match read {
             Ok(resumed) => Some(resumed),
@@ -282,7 +286,7 @@ async fn resume_one(
         let low = |head: Position| request.min_position.is_some_and(|min| head < min);
         if let Some(resumed) = resumed.filter(|resumed| !low(resumed.head)) {
             if let Answer::Gap(gap) = resumed.answer {
-                note_ahead(leader, &request.topic, gap);
+                record_position_ahead(leader, &request.topic, gap);
             }
             return Ok(resumed);
         }
@@ -299,12 +303,12 @@ async fn resume_one(
             () = lead.over.cancelled() => return Err(ReadError::Reroute(lead.redirect())),
             moved = applied.changed() => moved.is_err(),
             () = lead.clock.sleep_until(until) => true,
-            () = lead.clock.sleep(EPHEMERAL_LOOK), if ephemeral => false,
+            () = lead.clock.sleep(EPHEMERAL_POLL_INTERVAL), if ephemeral => false,
         };
     }
 }
 
-/// A read that the shard's actor hands to an ephemeral topic.
+/// Sends a read through the shard's actor to an ephemeral topic, and waits for the response.
 async fn ask<T>(
     leader: &LeaderHandle,
     request: impl FnOnce(Reply<T>) -> Pending,
@@ -314,18 +318,19 @@ async fn ask<T>(
     leader.ask(request(reply));
     tokio::select! { biased;
         answer = answer => answer.unwrap_or_else(|_| Err(ReadError::Reroute(lead.redirect()))),
-        () = lead.clock.sleep(READ_WITHIN) => Err(too_slow()),
+        () = lead.clock.sleep(READ_TIMEOUT) => Err(read_timed_out()),
     }
 }
 
-fn too_slow() -> ReadError {
+fn read_timed_out() -> ReadError {
     ReadError::Refused(Refusal::new(
         Code::NotReady,
         "the topic did not answer in time",
     ))
 }
 
-/// The shard knows nothing of `$members` topics, and would take them for topics that nobody has made yet.
+/// Treats `$members` topics as ephemeral. The shard's state does not contain them, and would report
+/// them as not created yet.
 fn in_shard(topic: &TopicName) -> Result<(), Unreadable> {
     match topic.is_members() {
         true => Err(Unreadable::Ephemeral),
@@ -333,9 +338,10 @@ fn in_shard(topic: &TopicName) -> Result<(), Unreadable> {
     }
 }
 
-/// A page of this replica. A position it has not reached is the leader's to judge.
+/// Reads a page from the local replica. Only the leader can judge a position that the replica has
+/// not reached.
 async fn page(
-    local: &Local,
+    local: &LocalReplica,
     serving: Option<LeaderHandle>,
     request: PageRequest,
     redirect: Redirect,
@@ -357,7 +363,7 @@ async fn page(
             return ephemeral_page(leader()?, request).await;
         }
         Err(Unreadable::NotBegun) => return Err(ReadError::Reroute(redirect)),
-        // A replica that lags, or a leader that is none any more, may not know it yet.
+        // A lagging replica or a deposed leader may not have the topic or position yet.
         Ok(_) | Err(Unreadable::TopicNotFound) => {}
     }
     let leader = leader()?;
@@ -368,14 +374,14 @@ async fn page(
     })?;
     if ahead(&page) {
         let gap = Gap::new(GapReason::PositionAhead, *after, page.head);
-        note_ahead(leader, topic, gap);
+        record_position_ahead(leader, topic, gap);
         page.gap = Some(gap);
     }
     Ok(page)
 }
 
-/// A page of an ephemeral stream. One that tells a position ahead is asked for again once a majority
-/// has confirmed the leader (C17).
+/// Reads a page of an ephemeral stream. If the position is ahead of the head, confirms the
+/// leadership with a majority and reads again (C17).
 async fn ephemeral_page(leader: &LeaderHandle, request: PageRequest) -> Result<Page, ReadError> {
     let once = || ask(leader, |reply| Pending::Page(request.clone(), reply));
     let first = once().await?;
@@ -389,17 +395,17 @@ async fn ephemeral_page(leader: &LeaderHandle, request: PageRequest) -> Result<P
     confirm(leader).await?;
     let page = once().await?;
     if let Some(gap) = ahead(&page) {
-        note_ahead(leader, &request.topic, gap);
+        record_position_ahead(leader, &request.topic, gap);
     }
     Ok(page)
 }
 
-/// C17: somebody presents more than a confirmed leader has. All are counted; a line a minute is
-/// enough, since anybody may make such a position up.
-fn note_ahead(leader: &LeaderHandle, topic: &TopicName, gap: Gap) {
+/// Records a request for a position beyond the head of a confirmed leader (C17). Each one is
+/// counted, but at most one a minute is logged, because any client can invent such a position.
+fn record_position_ahead(leader: &LeaderHandle, topic: &TopicName, gap: Gap) {
     if gap.reason == GapReason::PositionAhead {
         leader.lead.deps.metrics.positions_ahead.inc();
-        if !leader.lead.may_complain() {
+        if !leader.lead.may_log() {
             return;
         }
         let (shard, term) = (leader.lead.shard, leader.lead.term);
@@ -411,7 +417,7 @@ fn note_ahead(leader: &LeaderHandle, topic: &TopicName, gap: Gap) {
     }
 }
 
-/// Proposes a change of topics.
+/// Proposes a change to a topic and waits for the outcome.
 async fn change(leader: &LeaderHandle, command: Command) -> Result<Outcome, ReadError> {
     let lead = &leader.lead;
     if !lead.holds() {
@@ -425,7 +431,7 @@ async fn change(leader: &LeaderHandle, command: Command) -> Result<Outcome, Read
         running_ms: lead.running_ms(),
         command,
     };
-    match lead.group.propose(lead.term, entry, CHANGE_WITHIN).await {
+    match lead.group.propose(lead.term, entry, CHANGE_TIMEOUT).await {
         Ok((at, outcome)) if at.term == lead.term => Ok(outcome),
         Ok(_) | Err(ProposeError::Unknown) => {
             let why = "it is not known whether this was done: look at the topic to see";
@@ -447,17 +453,17 @@ fn not_found(topic: &TopicName) -> ReadError {
     ReadError::Refused(Refusal::new(code, code.title()).topic(topic.clone()))
 }
 
-/// Counts something while it is open.
-struct Counted<'a>(&'a Gauge);
+/// Keeps a gauge incremented until it is dropped.
+struct GaugeGuard<'a>(&'a Gauge);
 
-impl<'a> Counted<'a> {
+impl<'a> GaugeGuard<'a> {
     fn new(gauge: &'a Gauge) -> Self {
         gauge.inc();
         Self(gauge)
     }
 }
 
-impl Drop for Counted<'_> {
+impl Drop for GaugeGuard<'_> {
     fn drop(&mut self) {
         self.0.dec();
     }

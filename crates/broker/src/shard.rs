@@ -1,6 +1,8 @@
-//! The actor of one leadership over a shard. What becomes of drafts is decided by `core::leader::Drafts`: here
-//! they are proposed and answered. Attachments are in `active_topics`, its own proposals in `maintenance`, the way
-//! to a successor in `handover`.
+//! The actor for one leadership of a shard.
+//!
+//! `core::leader::Drafts` decides what happens to drafts, and this actor proposes and answers them.
+//! Attachments are handled in `active_topics`, the leader's own proposals in `maintenance`, and
+//! leadership transfer in `handover`.
 
 mod active_topics;
 mod handover;
@@ -26,8 +28,9 @@ use active_topics::ActiveTopics;
 use maintenance::Maintenance;
 use proposing::propose_in_order;
 
-/// Tasks without which the actor is not whole: if one panics it fails, and is begun anew.
-pub(crate) fn tasks_of(actor: &ShardRef, tasks: &Tasks) -> Tasks {
+/// Returns a spawner for tasks that the actor depends on. If one panics, the actor fails and is
+/// restarted.
+pub(crate) fn essential_tasks(actor: &ShardRef, tasks: &Tasks) -> Tasks {
     let actor = actor.clone();
     tasks.under(move |why| drop(actor.cast(Msg::Failed(why))))
 }
@@ -36,18 +39,19 @@ pub(crate) struct State {
     lead: Arc<Leadership>,
     tasks: Tasks,
     drafts: Drafts<Ticket>,
-    /// Takes batches with the running time at which they were closed.
+    /// Receives each batch with the running time at which it was closed.
     proposer: mpsc::Sender<(NextBatch, u64)>,
     topics: ActiveTopics,
     maintenance: Maintenance,
-    /// Came back from topics' actors since this node leads no more; answered when the leadership ends.
+    /// Drafts that topic actors returned because this node no longer leads. They are answered when
+    /// the leadership ends.
     returned: Vec<Work>,
     handover: Handover<Pending>,
-    /// True once the leadership is over and only the topics' actors are waited for.
+    /// Set once the leadership has ended and the actor only waits for its topic actors to stop.
     closing: bool,
 }
 
-/// The actor.
+/// The actor that serves a shard while this node leads it.
 pub(crate) struct ShardActor;
 
 impl Actor for ShardActor {
@@ -60,12 +64,12 @@ impl Actor for ShardActor {
         me: ShardRef,
         lead: Arc<Leadership>,
     ) -> Result<State, ActorProcessingErr> {
-        let tasks = tasks_of(&me, lead.deps.tasks());
+        let tasks = essential_tasks(&me, lead.deps.tasks());
         let wake = me.clone();
-        // An actor that has stopped hears no news.
-        let wake = move || drop(wake.cast(Msg::News));
-        let news = Arc::new(WatchedTopics::new(lead.term, Box::new(wake)));
-        lead.replica.watch(Some(Arc::clone(&news)));
+        // A stopped actor needs no notification.
+        let wake = move || drop(wake.cast(Msg::Changes));
+        let watched = Arc::new(WatchedTopics::new(lead.term, Box::new(wake)));
+        lead.replica.watch(Some(Arc::clone(&watched)));
         let (proposer, batches) = mpsc::channel(4);
         tasks.spawn(propose_in_order(
             Arc::clone(&lead),
@@ -73,10 +77,10 @@ impl Actor for ShardActor {
             me.clone(),
             tasks.clone(),
         ));
-        tasks.spawn(Arc::clone(&lead).keep_rooms());
+        tasks.spawn(Arc::clone(&lead).run_presence_timers());
         let mut state = State {
             drafts: Drafts::new(lead.term, lead.group.largest_entry()),
-            topics: ActiveTopics::new(Arc::clone(&lead), news, tasks.clone()),
+            topics: ActiveTopics::new(Arc::clone(&lead), watched, tasks.clone()),
             lead,
             tasks,
             proposer,
@@ -105,11 +109,11 @@ impl Actor for ShardActor {
             Msg::Ask(request) => state.on_request(request, &me).await,
             Msg::Returned(work) => state.on_returned(*work, &me).await,
             Msg::Settled(id, result) => {
-                state.drafts.record_end(id, end_of(result));
+                state.drafts.record_end(id, to_batch_end(result));
                 state.on_settled(&me).await;
             }
             Msg::Detach(link, gone) => state.on_detach(link, gone),
-            Msg::News => state.topics.on_news(&me).await,
+            Msg::Changes => state.topics.on_changes(&me).await,
             Msg::Tick => state.on_tick(&me).await,
             Msg::MaintenanceDone(done) => state.on_maintenance_done(done, &me).await,
             Msg::TopicIdle(idle) => state.topics.on_idle(&idle),
@@ -166,7 +170,7 @@ impl State {
 
     async fn on_draft(&mut self, work: Work, me: &ShardRef) {
         if self.handover.is_under_way() && !work.ticket.must_reroute() {
-            // Held, as one is under way.
+            // This always holds the draft, because a handover is in progress.
             self.handover.hold(Pending::Publish(Box::new(work))).ok();
             return;
         }
@@ -176,12 +180,12 @@ impl State {
             self.drafts.admit(work, now, &standing, &shard)
         };
         match decision {
-            Some(decision) => self.carry_out(decision, me).await,
+            Some(decision) => self.execute(decision, me).await,
             None => self.propose(),
         }
     }
 
-    async fn carry_out(&mut self, decision: Decision<Ticket>, me: &ShardRef) {
+    async fn execute(&mut self, decision: Decision<Ticket>, me: &ShardRef) {
         match decision {
             Decision::Answer(answer) => end(answer),
             Decision::Reroute(work) => work.ticket.reroute(self.lead.redirect()),
@@ -194,9 +198,10 @@ impl State {
         self.topics.serve(draft, me).await;
     }
 
-    /// A topic's actor could not take a draft. It is answered here, where those of its stream that
-    /// were proposed after it are known: a draft sent back closes the run, and so says that none of
-    /// them is in the log.
+    /// Handles a draft that a topic's actor could not accept.
+    ///
+    /// It is answered here because only this actor knows which later drafts of its stream were
+    /// proposed. A redirect closes the run, and so promises that none of them is in the log.
     async fn on_returned(&mut self, work: Work, me: &ShardRef) {
         if work.ticket.must_reroute() {
             work.ticket.reroute(self.lead.redirect());
@@ -207,7 +212,7 @@ impl State {
         }
     }
 
-    /// Proposes what may be proposed now.
+    /// Proposes all batches that are ready.
     fn propose(&mut self) {
         let (now, wall) = (self.lead.clock.now(), self.lead.clock.wall_ms());
         let mut refused = Vec::new();
@@ -218,7 +223,8 @@ impl State {
             metrics.batched_drafts.add(drafts as u64);
             let running_ms = self.lead.running_ms();
             if self.proposer.try_send((next, running_ms)).is_err() {
-                // The proposer ends with the node's tasks; what it never took is not in the log.
+                // The proposer ends with the node's tasks. A batch that it never received is not in
+                // the log.
                 self.drafts.record_end(id, BatchEnd::NotLeader);
             }
         }
@@ -227,7 +233,7 @@ impl State {
 
     async fn on_settled(&mut self, me: &ShardRef) {
         while let Some(answers) = self.drafts.next_answers(&self.lead.standing()) {
-            // Of each batch the first one.
+            // Sample the latency of the first acknowledged draft of each batch.
             let acked = answers.iter().find_map(|decision| match decision {
                 Decision::Answer(Answer {
                     work,
@@ -240,7 +246,7 @@ impl State {
                 self.lead.deps.metrics.acks.add(took);
             }
             for decision in answers {
-                self.carry_out(decision, me).await;
+                self.execute(decision, me).await;
             }
         }
         self.propose();
@@ -249,7 +255,7 @@ impl State {
 
     async fn on_tick(&mut self, me: &ShardRef) {
         let now = self.lead.clock.now();
-        // Looking at the clock keeps the running time going.
+        // Reading the running time keeps it advancing.
         self.lead.running_ms();
         self.drafts.expire(now).into_iter().for_each(end);
         self.topics.on_tick(now, me).await;
@@ -270,7 +276,8 @@ impl State {
         }
     }
 
-    /// Once the shard has begun, what waited for it is judged as if it had just come.
+    /// Once the shard is ready, admits the drafts that were waiting for it as if they had just
+    /// arrived.
     async fn readmit(&mut self, me: &ShardRef) {
         if !self.drafts.is_ready() && self.topics.is_ready() {
             for work in self.drafts.on_shard_ready() {
@@ -279,14 +286,15 @@ impl State {
         }
     }
 
-    /// After the leadership: works and reads are sent on, news is no news.
+    /// Handles a message after the leadership has ended. Requests are redirected, and the rest is
+    /// ignored.
     fn refuse(&self, msg: Msg) {
         let pending = match msg {
             Msg::Ask(pending) => pending,
             Msg::Returned(work) => Pending::Publish(work),
             Msg::Settled(..)
             | Msg::Detach(..)
-            | Msg::News
+            | Msg::Changes
             | Msg::Tick
             | Msg::MaintenanceDone(_)
             | Msg::TopicIdle(_)
@@ -314,8 +322,8 @@ fn end(Answer { work, verdict }: Answer<Ticket>) {
     work.ticket.end(verdict);
 }
 
-/// How a batch ended, as far as the group knows.
-fn end_of(result: BatchResult) -> BatchEnd {
+/// Converts the group's result into the outcome of a batch.
+fn to_batch_end(result: BatchResult) -> BatchEnd {
     match result {
         Ok((at, outcome)) => BatchEnd::Applied(at.term, outcome),
         Err(ProposeError::Unknown) => BatchEnd::Unknown,

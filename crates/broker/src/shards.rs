@@ -1,11 +1,11 @@
-//! The supervisor of the node's shards: it follows the view, starts a group for each replica placed
-//! here, and an actor for each leadership of one.
+//! The supervisor of the node's shards. It follows the view, and starts a Raft group for each
+//! replica placed on this node and an actor for each leadership.
 
+mod divergence;
 mod failures;
-mod likeness;
 mod repair;
+mod triggers;
 mod upkeep;
-mod wakes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 
 use crate::confirm::{Confirmer, Round};
-use crate::directory::Local;
+use crate::directory::LocalReplica;
 use crate::leader_handle::LeaderHandle;
 use crate::leadership::Leadership;
 use crate::machine::{Replica, ShardMachine};
@@ -32,79 +32,80 @@ use crate::messages;
 use crate::shard::{self, ShardActor};
 use crate::shared::Shared;
 use crate::snapshots::Snapshots;
-use likeness::Doubts;
-use repair::{begin_anew, drop_source};
-use wakes::{find_stored, follow_role, follow_view, tick};
+use divergence::DivergenceTracker;
+use repair::{create_repaired_replica, drop_source};
+use triggers::{find_stored, follow_role, follow_view, tick};
 
 pub(crate) type ShardsRef = ActorRef<Msg>;
 
-/// Ticks between two rounds of upkeep: a second.
+/// The number of ticks between upkeep rounds, which is one second.
 const UPKEEP_TICKS: u32 = 4;
-/// How long a leadership that was handed over waits for the successor's name, to send its edges there.
-const NAMED_WITHIN: Duration = Duration::from_millis(500);
+/// How long a leader that has handed over waits to learn the new leader, so that it can redirect
+/// its edges there.
+const NEW_LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) enum Msg {
-    /// The view is another.
+    /// The view has changed.
     View,
-    /// A group has started, or not.
+    /// A group has started or failed to start.
     Started(
         ShardId,
         ReplicaId,
         Arc<Replica>,
         Box<Result<Group<ShardMachine>, StartError>>,
     ),
-    /// The role of a shard's replica is another.
+    /// The role of a shard's replica has changed.
     Role(ShardId),
-    /// A replica has ended, stopped or by itself.
+    /// A replica has ended, either on request or by itself.
     Ended(ShardId, ReplicaId),
     Tick,
-    /// A step of a move has been taken, or not.
+    /// A step of a move has finished. The flag is set if the next step can follow immediately.
     Moved(ShardId, bool),
-    /// Memory has changed what a replica retains, of this topic if it is known.
+    /// A replica's retained data is corrupt in memory. The topic is given if it is known.
     Damaged(ShardId, ReplicaId, Option<TopicName>),
-    /// Replicas that had something on the disk when the node started.
+    /// The replicas that had data on disk when the node started.
     Stored(Vec<(ShardId, ReplicaId)>),
-    /// A snapshot has been written, or not.
+    /// A snapshot has been written or has failed.
     Written(Result<u64, SnapshotError>),
-    /// A replica has stopped for good.
+    /// A replica has stopped permanently.
     Retired(ShardId, ReplicaId),
-    /// End all leaderships, stop all groups.
+    /// Ends all leaderships and stops all groups.
     Shutdown(oneshot::Sender<()>),
 }
 
 pub(crate) struct State {
     shared: Arc<Shared>,
-    /// Replicas that start or run.
+    /// The replicas that are starting or running.
     placed: BTreeMap<ShardId, ReplicaId>,
-    leaderships: BTreeMap<ShardId, Sitting>,
-    /// Of these, those that did not start or have ended by themselves, and when each is started
-    /// again. `None`: its data is lost, and it waits for its successor.
+    leaderships: BTreeMap<ShardId, LeaderActorHandle>,
+    /// The placed replicas that failed to start or ended by themselves, with the time of their next
+    /// restart. `None` means that the data is lost and the replica waits for its replacement.
     failed: BTreeMap<ReplicaId, Option<Duration>>,
-    /// Shards of which a step of a move is out.
+    /// The shards with a move step in progress.
     moving: BTreeSet<ShardId>,
-    /// Last index of each led shard when it was looked after last.
-    paces: BTreeMap<ShardId, u64>,
+    /// The last log index of each led shard at the previous upkeep.
+    last_indexes: BTreeMap<ShardId, u64>,
     stored: Vec<(ShardId, ReplicaId)>,
     snapshots: Snapshots,
-    /// Of replicas that do not run though they are tried again and again.
+    /// The outages of replicas that keep failing to run.
     outages: BTreeMap<ReplicaId, Outage>,
-    /// Of the actors of each shard.
+    /// The recent actor failures of each shard.
     failures: BTreeMap<ShardId, Failures>,
-    doubts: Doubts,
+    divergence: DivergenceTracker,
     ticks: u32,
     stopping: bool,
 }
 
-/// A leadership's actor.
-struct Sitting {
+/// The running actor of a leadership.
+struct LeaderActorHandle {
     leader: LeaderHandle,
     ended: JoinHandle<()>,
-    /// When it began.
+    /// The time at which the leadership started.
     since: Duration,
-    /// Since when it is over, handed to a successor that is not named yet.
-    unnamed: Option<Duration>,
+    /// The time at which the leadership was handed over, while the new leader is still unknown.
+    handed_over_at: Option<Duration>,
 }
 
-/// The actor.
+/// The actor that supervises all shards on this node.
 pub(crate) struct ShardSupervisor;
 
 impl Actor for ShardSupervisor {
@@ -120,7 +121,7 @@ impl Actor for ShardSupervisor {
         follow_view(&shared, &me);
         tick(&shared, &me);
         find_stored(&shared, &me);
-        likeness::verify(&shared, &me);
+        divergence::verify(&shared, &me);
         let (placed, leaderships) = (BTreeMap::new(), BTreeMap::new());
         let mut state = State {
             shared,
@@ -128,12 +129,12 @@ impl Actor for ShardSupervisor {
             leaderships,
             failed: BTreeMap::new(),
             moving: BTreeSet::new(),
-            paces: BTreeMap::new(),
+            last_indexes: BTreeMap::new(),
             stored: Vec::new(),
             snapshots: Snapshots::default(),
             outages: BTreeMap::new(),
             failures: BTreeMap::new(),
-            doubts: Doubts::default(),
+            divergence: DivergenceTracker::default(),
             ticks: 0,
             stopping: false,
         };
@@ -185,20 +186,21 @@ impl Actor for ShardSupervisor {
 }
 
 impl State {
-    /// Starts what is placed here and does not run. What is placed here no more goes on until its
-    /// group has let it go: the view says where replicas should be, the group where they are.
+    /// Starts the replicas that are placed on this node but are not running.
+    ///
+    /// A replica that is no longer placed here keeps running until its group has removed it. The
+    /// view describes where replicas should be, and the group where they are.
     fn on_view(&mut self, me: &ShardsRef) {
         if self.stopping {
             return;
         }
-        // New rules are proposed at once.
-        for sitting in self.leaderships.values() {
-            // An actor that has failed is replaced.
-            sitting.leader.tell(messages::Msg::Tick);
+        // Tick immediately, so that new rules are proposed without delay.
+        for active in self.leaderships.values() {
+            active.leader.tell(messages::Msg::Tick);
         }
         let view = self.shared.deps.view();
         for row in &view.shards {
-            // One that leaves votes until its group has let it go.
+            // A leaving replica votes until its group has removed it.
             let mut present = row.present();
             let here = present.find(|replica| replica.node == self.shared.deps.node);
             match (here, self.placed.get(&row.id).copied()) {
@@ -227,18 +229,18 @@ impl State {
         let (shared, me) = (Arc::clone(&self.shared), me.clone());
         let config = GroupConfig::new(GroupId::Shard(shard), id);
         let config = config.electing_after(shared.deps.options.election);
-        let anew = view.shard(shard).and_then(|row| row.repaired);
-        let anew = anew.filter(|repaired| repaired.to == id);
+        let repair = view.shard(shard).and_then(|row| row.repaired);
+        let repair = repair.filter(|repaired| repaired.to == id);
         let machine = ShardMachine::new(&shared.deps, (shard, id), Arc::clone(&replica));
         let start = async move {
-            if let Some(repaired) = anew {
-                begin_anew(&shared, shard, repaired, shards).await?;
+            if let Some(repaired) = repair {
+                create_repaired_replica(&shared, shard, repaired, shards).await?;
             }
             let entries = Arc::clone(&shared.deps.entries);
             let started = Group::start(config, &shared.deps.groups, machine, entries).await;
             shared.deps.pass(Barrier::ReplicaStarted, shard).await;
             if started.is_ok()
-                && let Some(repaired) = anew
+                && let Some(repaired) = repair
             {
                 let tasks = shared.deps.tasks().apart();
                 tasks.spawn(async move { drop_source(&shared, shard, repaired).await });
@@ -248,7 +250,7 @@ impl State {
         let start = self.shared.stop.clone().run_until_cancelled_owned(start);
         self.shared.deps.tasks().spawn_for(start, move |started| {
             let failed = |why: Panicked| Some(Err(StartError::Stored(why.to_string())));
-            // A node that stops starts nothing.
+            // `None` means that the node is shutting down.
             if let Some(started) = started.unwrap_or_else(failed) {
                 let started = Msg::Started(shard, id, replica, Box::new(started));
                 me.cast(started).ok();
@@ -277,7 +279,7 @@ impl State {
         follow_role(&self.shared, (shard, id), role.clone(), me);
         self.shared.directory.put(
             shard,
-            Local {
+            LocalReplica {
                 id,
                 group,
                 replica,
@@ -289,8 +291,8 @@ impl State {
         self.initialize(shard);
     }
 
-    /// Makes the group's first members, while the view says that it has not begun and this
-    /// replica's log is empty. Every planned replica does; the group takes it once.
+    /// Sets the group's initial members if the view shows that the shard has not started and the
+    /// local log is empty. Every planned replica tries this, and the group accepts it once.
     fn initialize(&self, shard: ShardId) {
         let view = self.shared.deps.view();
         let Some(row) = view.shard(shard).filter(|row| !row.begun) else {
@@ -312,7 +314,8 @@ impl State {
         });
     }
 
-    /// Begins a leadership when the replica serves, and ends it when it does not.
+    /// Starts a leadership when the replica begins to serve, and ends it when the replica stops
+    /// serving.
     async fn on_role(&mut self, shard: ShardId, me: &ShardsRef) {
         let Some(local) = self.shared.directory.get(shard) else {
             return;
@@ -321,18 +324,18 @@ impl State {
         let same = self
             .leaderships
             .get(&shard)
-            .is_some_and(|sitting| sitting.leader.lead.term == role.term);
+            .is_some_and(|active| active.leader.lead.term == role.term);
         if role.serves && same {
             return;
         }
         let now = self.shared.deps.now();
-        let sitting = self.leaderships.get_mut(&shard);
-        if let Some(sitting) = sitting.filter(|sitting| sitting.leader.lead.is_handing_over())
+        let active = self.leaderships.get_mut(&shard);
+        if let Some(active) = active.filter(|active| active.leader.lead.is_handing_over())
             && role.leader.is_none()
         {
-            // What it holds goes the right way at once when it ends with the successor's name.
-            let since = *sitting.unnamed.get_or_insert(now);
-            if now.saturating_sub(since) < NAMED_WITHIN && !self.stopping {
+            // Wait briefly to learn the new leader, so that held requests go straight there.
+            let since = *active.handed_over_at.get_or_insert(now);
+            if now.saturating_sub(since) < NEW_LEADER_TIMEOUT && !self.stopping {
                 return;
             }
         }
@@ -361,21 +364,21 @@ impl State {
         let spawned = Actor::spawn_linked(None, ShardActor, args, me.get_cell()).await;
         let (actor, ended) = match spawned {
             Ok(spawned) => spawned,
-            // Tried again with the next upkeep.
+            // The next upkeep tries again.
             Err(error) => return self.note_failure(shard, &error.to_string()),
         };
         let since = shared.deps.now();
         let group = local.group.clone();
         let round: Round = Arc::new(move || {
             let group = group.clone();
-            Box::pin(async move { group.confirm(Confirmer::WITHIN).await.map(drop) })
+            Box::pin(async move { group.confirm(Confirmer::TIMEOUT).await.map(drop) })
         });
-        let tasks = shard::tasks_of(&actor, shared.deps.tasks());
+        let tasks = shard::essential_tasks(&actor, shared.deps.tasks());
         let confirmer = Confirmer::new(round, tasks, Arc::clone(&shared.deps.metrics));
         let leader = LeaderHandle {
             lead,
             actor,
-            room: Arc::new(Semaphore::new(shared.deps.options.shard_bytes)),
+            byte_permits: Arc::new(Semaphore::new(shared.deps.options.shard_bytes)),
             confirmer: Arc::new(confirmer),
         };
         shared.directory.set_leader(shard, leader.clone());
@@ -387,21 +390,22 @@ impl State {
         tracing::info!(%shard, %term, replica = %local.id, handed_over, "now leading a shard");
         self.leaderships.insert(
             shard,
-            Sitting {
+            LeaderActorHandle {
                 leader,
                 ended,
                 since,
-                unnamed: None,
+                handed_over_at: None,
             },
         );
     }
 
-    /// Ends a leadership, if there is one; what it gives ends with the leadership's actor.
+    /// Ends the shard's leadership, if any. The returned handle completes when its actor has
+    /// stopped.
     fn end_leadership(&mut self, shard: ShardId) -> Option<JoinHandle<()>> {
-        let Sitting { leader, ended, .. } = self.leaderships.remove(&shard)?;
+        let LeaderActorHandle { leader, ended, .. } = self.leaderships.remove(&shard)?;
         self.shared.directory.clear_leader(shard);
         leader.lead.replica.watch(None);
-        // An actor that has failed has answered all it had.
+        // An actor that has failed has already answered its requests.
         leader.tell(messages::Msg::StepDown);
         self.shared.deps.metrics.abdications.inc();
         let (term, leader) = (leader.lead.term, self.shared.directory.leader_name(shard));
@@ -410,19 +414,21 @@ impl State {
     }
 
     async fn on_tick(&mut self, me: &ShardsRef) {
-        let unnamed = self.leaderships.iter().filter(|(_, s)| s.unnamed.is_some());
-        let unnamed: Vec<_> = unnamed.map(|(shard, _)| *shard).collect();
-        for shard in unnamed {
+        let waiting = self
+            .leaderships
+            .iter()
+            .filter(|(_, s)| s.handed_over_at.is_some());
+        let waiting: Vec<_> = waiting.map(|(shard, _)| *shard).collect();
+        for shard in waiting {
             self.on_role(shard, me).await;
         }
         self.shared.directory.expire_early();
-        for sitting in self.leaderships.values() {
-            // An actor that has failed is replaced.
-            sitting.leader.tell(messages::Msg::Tick);
+        for active in self.leaderships.values() {
+            active.leader.tell(messages::Msg::Tick);
         }
         self.ticks = self.ticks.wrapping_add(1);
         if self.ticks.is_multiple_of(UPKEEP_TICKS) && !self.stopping {
-            self.lead_all(me).await;
+            self.start_missing_leaderships(me).await;
             self.upkeep(me);
         }
     }
@@ -437,7 +443,7 @@ impl State {
             .collect();
         let shared = Arc::clone(&self.shared);
         self.shared.deps.tasks().spawn(async move {
-            // A join error is that of an actor that failed: it has ended too.
+            // A join error means that the actor failed, so it has ended too.
             drop(join_all(leaderships).await);
             shared.links.cancel();
             let stops = shared.directory.all().into_iter().map(|(shard, local)| {
@@ -448,7 +454,7 @@ impl State {
                 }
             });
             join_all(stops).await;
-            // Nobody else waits if the caller does not.
+            // The caller may have stopped waiting.
             done.send(()).ok();
         });
     }

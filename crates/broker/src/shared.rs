@@ -1,4 +1,4 @@
-//! What the supervisor of the shards shares with the service.
+//! The state that the shard supervisor shares with the service.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,22 +11,23 @@ use tokio_util::sync::CancellationToken;
 use crate::directory::Directory;
 use crate::options::BrokerDeps;
 
-/// One broker's.
+/// The shared state of one broker.
 pub(crate) struct Shared {
     pub(crate) deps: Arc<BrokerDeps>,
     pub(crate) directory: Arc<Directory>,
-    /// Cancelled at shutdown: ends the tasks that watch and tick, and the reading of publish links.
+    /// Cancelled at shutdown, to stop the watch and tick tasks and the readers of publish links.
     pub(crate) stop: CancellationToken,
-    /// Cancelled once all leaderships have ended: ends the delivery and presence links.
+    /// Cancelled once all leaderships have ended, to close the delivery and presence links.
     pub(crate) links: CancellationToken,
-    /// Ends the presence link of each node: a node has one, or its guests would count twice.
+    /// The token that closes each node's presence link. A node may have only one link, or its
+    /// members would be counted twice.
     pub(crate) presence_links: Mutex<BTreeMap<NodeId, CancellationToken>>,
-    /// Numbers the questions on them.
+    /// The next claimant ID for a question on a presence link.
     pub(crate) claimants: AtomicU64,
 }
 
 impl Shared {
-    /// Begins a task that ends at shutdown.
+    /// Spawns a task that is cancelled at shutdown.
     #[track_caller]
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let task = self.stop.clone().run_until_cancelled_owned(task);

@@ -1,18 +1,19 @@
-//! Which replica's log a snapshot takes the place of next: one at a time a node, by what is due.
+//! Chooses the replica to snapshot next. A node writes one snapshot at a time, the most urgent
+//! first.
 
 use std::time::Duration;
 
 use fanfare_consensus::{Due, SnapshotError};
 use fanfare_core::id::ShardId;
 
-use crate::directory::{Directory, Local};
+use crate::directory::{Directory, LocalReplica};
 
-/// No other snapshot for so long after one for which there was no room.
-const NO_ROOM_FOR: Duration = Duration::from_secs(10);
-/// No other of the same shard for so long after one that was due because the node's log is at its
-/// bound: if it let nothing go, others may.
-const FULL_FOR: Duration = Duration::from_secs(10);
-/// The node's snapshots.
+/// The pause after a snapshot has failed for lack of disk space.
+const NO_ROOM_BACKOFF: Duration = Duration::from_secs(10);
+/// The pause for one shard after a snapshot that was triggered by a full log. If that snapshot
+/// freed nothing, those of other shards might.
+const FULL_LOG_BACKOFF: Duration = Duration::from_secs(10);
+/// The snapshot schedule of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
     writing: bool,
@@ -21,12 +22,12 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshots {
-    /// The next that is due, unless one is being written.
+    /// Returns the next snapshot that is due, unless one is being written.
     pub(crate) fn next(
         &mut self,
         directory: &Directory,
         now: Duration,
-    ) -> Option<(ShardId, Local, Due)> {
+    ) -> Option<(ShardId, LocalReplica, Due)> {
         if self.writing || now < self.quiet_until {
             return None;
         }
@@ -39,19 +40,19 @@ impl Snapshots {
         .max_by_key(|(_, _, why)| *why)
     }
 
-    /// One is being written from now on.
+    /// Records that a snapshot has started.
     pub(crate) fn begun(&mut self, shard: ShardId, why: Due, now: Duration) {
         self.writing = true;
         if why == Due::Full {
-            self.full = Some((shard, now + FULL_FOR));
+            self.full = Some((shard, now + FULL_LOG_BACKOFF));
         }
     }
 
-    /// It is written, or not.
+    /// Records that the snapshot has finished or failed.
     pub(crate) fn ended(&mut self, written: &Result<u64, SnapshotError>, now: Duration) {
         self.writing = false;
         if matches!(written, Err(SnapshotError::NoRoom)) {
-            self.quiet_until = now + NO_ROOM_FOR;
+            self.quiet_until = now + NO_ROOM_BACKOFF;
         }
     }
 }

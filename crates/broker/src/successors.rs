@@ -1,5 +1,5 @@
-//! Who takes the shards of a node that leaves: of each the best successor, spread over the other nodes, a
-//! few handovers at a time. The choice is a value; who goes, and when, is decided elsewhere.
+//! Chooses successors for the shards of a departing node, spread over the other nodes, and hands
+//! the shards over a few at a time. The callers decide whether and when a node departs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,21 +11,24 @@ use fanfare_core::view::{NodeState, ShardRow, View};
 use crate::messages::Msg;
 use crate::shared::Shared;
 
-/// Handovers under way at a time: each is an election of a few syncs on every replica.
-const AT_ONCE: usize = 4;
-/// Between two looks at what has become of them.
-const LOOK: Duration = Duration::from_millis(10);
+/// The maximum number of concurrent handovers. Each is an election, with a few syncs on every
+/// replica.
+const MAX_CONCURRENT_HANDOVERS: usize = 4;
+/// The interval between checks on the progress of the handovers.
+const HANDOVER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The nodes that shards were given to, so that they are spread.
+/// Counts the shards given to each node, so that they are spread evenly.
 #[derive(Debug, Default)]
 pub(crate) struct Successors {
     given: BTreeMap<NodeId, usize>,
 }
 
 impl Successors {
-    /// The replica that should lead in place of `me`'s: on a node that stays, near, the preferred
-    /// one if it is such, else where least was given. `near` says whether a replica could take over.
-    pub(crate) fn of(
+    /// Chooses the replica that should take over from node `me`.
+    ///
+    /// It must be on a node that stays, and `near` must report that it has caught up. The preferred
+    /// leader wins if it qualifies, and otherwise the node that has been given the fewest shards.
+    pub(crate) fn choose(
         &mut self,
         view: &View,
         row: &ShardRow,
@@ -42,16 +45,16 @@ impl Successors {
             .filter(|replica| replica.node != me && stays(replica.node) && near(replica.id));
         let given = |node| self.given.get(&node).copied().unwrap_or_default();
         let successor = fit.min_by_key(|replica| {
-            let wished = row.preferred == Some(replica.node);
-            (!wished, given(replica.node), replica.id)
+            let is_preferred = row.preferred == Some(replica.node);
+            (!is_preferred, given(replica.node), replica.id)
         })?;
         *self.given.entry(successor.node).or_default() += 1;
         Some(successor.id)
     }
 }
 
-/// Hands over all shards that this node leads and another one could lead, until it leads none of
-/// them. Those that nobody could take over stay.
+/// Hands over every shard that this node leads and another node could lead. Shards without a
+/// suitable successor stay.
 pub(crate) async fn hand_all_over(shared: &Shared) {
     let mut successors = Successors::default();
     loop {
@@ -65,21 +68,21 @@ pub(crate) async fn hand_all_over(shared: &Shared) {
             }
         }
         for (leader, row) in open {
-            if out >= AT_ONCE {
+            if out >= MAX_CONCURRENT_HANDOVERS {
                 break;
             }
             let group = &leader.lead.group;
             let near = |id| group.could_take_over(id, CAUGHT_UP);
-            if let Some(successor) = successors.of(&view, row, shared.deps.node, near) {
+            if let Some(successor) = successors.choose(&view, row, shared.deps.node, near) {
                 out += 1;
-                // An actor that has failed is replaced; the next look asks again.
+                // If the message is lost, the next iteration asks again.
                 leader.tell(Msg::Transfer(successor));
             }
         }
         if out == 0 {
             return;
         }
-        shared.deps.groups.clock.sleep(LOOK).await;
+        shared.deps.groups.clock.sleep(HANDOVER_POLL_INTERVAL).await;
     }
 }
 
@@ -132,7 +135,8 @@ mod tests {
     fn the_preferred_node_takes_over_else_they_are_spread() {
         let view = view(&[(1, Draining), (2, Active), (3, Active)]);
         let mut successors = Successors::default();
-        let mut successor = |preferred| successors.of(&view, &row(preferred), NodeId(1), |_| true);
+        let mut successor =
+            |preferred| successors.choose(&view, &row(preferred), NodeId(1), |_| true);
         assert_eq!(successor(3), Some(ReplicaId(13)));
         assert_eq!(successor(3), Some(ReplicaId(13)));
         for _ in 0..2 {
@@ -143,19 +147,22 @@ mod tests {
     }
 
     #[test]
-    fn nobody_who_leaves_too_or_is_far_behind_takes_over() {
+    fn leaving_or_lagging_replicas_do_not_take_over() {
         let all_leave = view(&[(1, Draining), (2, Draining), (3, Draining)]);
         let mut successors = Successors::default();
         assert_eq!(
-            successors.of(&all_leave, &row(2), NodeId(1), |_| true),
+            successors.choose(&all_leave, &row(2), NodeId(1), |_| true),
             None
         );
         let view = view(&[(1, Draining), (2, Active), (3, Active)]);
         let near = |id| id == ReplicaId(13);
         assert_eq!(
-            successors.of(&view, &row(2), NodeId(1), near),
+            successors.choose(&view, &row(2), NodeId(1), near),
             Some(ReplicaId(13))
         );
-        assert_eq!(successors.of(&view, &row(2), NodeId(1), |_| false), None);
+        assert_eq!(
+            successors.choose(&view, &row(2), NodeId(1), |_| false),
+            None
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! The actor of one watched topic, so that topics are served beside each other. What it decides is
-//! `core::leader::Feed`.
+//! The actor of one active topic, which lets topics be served concurrently. `core::leader::Feed`
+//! makes the decisions.
 
 use std::sync::Arc;
 
@@ -25,19 +25,19 @@ pub(crate) type TopicRef = ActorRef<Msg>;
 pub(crate) enum Msg {
     /// A request for the topic.
     Ask(Pending),
-    /// The attachment is over.
+    /// Ends an attachment.
     Detach(LinkId, AttachId),
-    /// Something was placed, made or ended: look.
-    News,
+    /// Messages were appended, or the topic was created or deleted.
+    Changes,
     /// The rules changed.
     Rules,
-    /// Drop so many bytes of the ephemeral stream, for the node's budget.
+    /// Drops this many bytes of the ephemeral stream, to meet the node's history budget.
     GiveBack(u64),
-    /// Send all away; who comes back may be served again.
-    SendAway(Ended),
-    /// Send all away and stop.
+    /// Ends all attachments. The actor keeps running and accepts new ones.
+    EndAttachments(Ended),
+    /// Ends all attachments and stops the actor.
     End(Ended),
-    /// The time to linger has passed.
+    /// The idle timer has expired.
     Idle,
 }
 
@@ -45,23 +45,24 @@ pub(crate) struct State {
     topic: TopicName,
     lead: Arc<Leadership>,
     shard: ShardRef,
-    /// Locked before the shard's state, never after.
+    /// Lock order: take this lock before the shard's state, never after it.
     served: Arc<Mutex<Served>>,
     tasks: Tasks,
-    /// Messages of the shard's actor so far: an idle actor goes only if none is under way.
+    /// The number of messages received from the shard's actor. An idle actor is stopped only if
+    /// none is in flight.
     received: u64,
-    /// How much had come when the timer was set, if one is.
-    timer: Option<Come>,
+    /// The activity count at the time that the idle timer was set, if it is set.
+    timer: Option<ActivityCount>,
 }
 
-/// Messages of the shard's actor, and drafts that came without it.
+/// Counts the messages from the shard's actor and the drafts appended on the fast path.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Come {
+struct ActivityCount {
     received: u64,
     placed: u64,
 }
 
-/// The actor.
+/// The actor that serves one topic.
 pub(crate) struct TopicActor;
 
 impl Actor for TopicActor {
@@ -71,10 +72,10 @@ impl Actor for TopicActor {
 
     async fn pre_start(&self, me: TopicRef, state: State) -> Result<State, ActorProcessingErr> {
         state.lead.deps.metrics.topics.inc();
-        // An actor that has stopped has no audience.
-        let wake = move || drop(me.cast(Msg::News));
-        let reader = Arc::clone(&state.served.lock().audience.reader);
-        reader.woken_by(Box::new(wake));
+        // A stopped actor has no listeners to update.
+        let wake = move || drop(me.cast(Msg::Changes));
+        let reader = Arc::clone(&state.served.lock().fanout.reader);
+        reader.set_waker(Box::new(wake));
         Ok(state)
     }
 
@@ -85,7 +86,7 @@ impl Actor for TopicActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         state.tasks.trial();
-        let counted = !matches!(msg, Msg::News | Msg::Idle);
+        let counted = !matches!(msg, Msg::Changes | Msg::Idle);
         state.received += u64::from(counted);
         if state.served.lock().is_broken() {
             return Err("a message was being placed when its publisher's task failed".into());
@@ -123,7 +124,7 @@ impl State {
         match msg {
             Msg::Ask(Pending::Attach(link, request)) => self.attach(&link, request),
             Msg::Ask(Pending::Publish(work)) => self.publish(*work),
-            // A reader that has gone needs no answer.
+            // A failed send only means that the reader is gone.
             Msg::Ask(Pending::Resume(ResumeRequest { since, .. }, reply)) => {
                 let term = self.lead.term;
                 drop(reply.send(self.read(|stream| stream.resume_from(since, term))));
@@ -132,17 +133,17 @@ impl State {
                 let (after, limit, bytes) = (request.after, request.limit, request.bytes);
                 drop(reply.send(self.read(|stream| stream.page(after, limit, bytes))));
             }
-            Msg::Detach(link, id) => self.served.lock().audience.detach(link, id),
-            Msg::News => self.served.lock().audience.look(),
+            Msg::Detach(link, id) => self.served.lock().fanout.detach(link, id),
+            Msg::Changes => self.served.lock().fanout.look(),
             Msg::Rules => {
                 let mut served = self.served.lock();
                 let rules = self.lead.replica.read().rules_of(&self.topic);
-                served.audience.on_rules(rules);
+                served.fanout.on_rules(rules);
             }
             Msg::GiveBack(bytes) => self.give_back(bytes),
-            Msg::SendAway(why) => self.served.lock().audience.end_all(&why),
+            Msg::EndAttachments(why) => self.served.lock().fanout.end_all(&why),
             Msg::End(why) => {
-                self.served.lock().audience.end_all(&why);
+                self.served.lock().fanout.end_all(&why);
                 return me.stop(None);
             }
             Msg::Idle => self.on_timer(me),
@@ -153,19 +154,20 @@ impl State {
 
     fn attach(&mut self, link: &Arc<DeliveryLink>, request: AttachRequest) {
         let mut served = self.served.lock();
-        served.audience.look();
+        served.fanout.look();
         if !self.lead.serves() {
             let ended = Ended::NotLeader(self.lead.redirect());
             return link.put(|outbox| outbox.end(request.attach.id, ended));
         }
         let shard = self.lead.replica.read();
-        served.audience.attach(link, request, &shard);
+        served.fanout.attach(link, request, &shard);
     }
 
     fn publish(&mut self, work: Work) {
         let mut served = self.served.lock();
-        // A pause may lie between admission and here, or the end of its run.
-        let is_ephemeral = served.audience.feed.class() == Class::Ephemeral;
+        // Since admission, the process may have been paused or the draft's run may have been
+        // closed.
+        let is_ephemeral = served.fanout.feed.class() == Class::Ephemeral;
         if !is_ephemeral || !self.lead.holds() || work.ticket.must_reroute() {
             return self.give_draft_back(work);
         }
@@ -184,7 +186,8 @@ impl State {
     }
 
     fn give_draft_back(&self, work: Work) {
-        // A shard's actor that has stopped has answered all it had: then dropping sends it back.
+        // If the shard's actor has stopped, it has answered all its drafts, and dropping this one
+        // redirects it.
         self.shard
             .cast(messages::Msg::Returned(Box::new(work)))
             .ok();
@@ -196,7 +199,7 @@ impl State {
             return Err(ReadError::Reroute(self.lead.redirect()));
         }
         let mut served = self.served.lock();
-        let stream = served.audience.feed.stream(self.lead.running_ms());
+        let stream = served.fanout.feed.stream(self.lead.running_ms());
         let refused = || Unserved::Durable.to_reader(self.topic.clone());
         stream
             .map(read)
@@ -204,38 +207,38 @@ impl State {
     }
 
     fn give_back(&mut self, bytes: u64) {
-        let dropped = self.served.lock().audience.give_back(bytes);
+        let dropped = self.served.lock().fanout.give_back(bytes);
         self.lead.deps.metrics.budget_trims.inc();
         self.lead.deps.metrics.budget_trimmed.add(dropped);
     }
 
     fn on_timer(&mut self, me: &TopicRef) {
         let mut served = self.served.lock();
-        let come = Come {
+        let activity = ActivityCount {
             received: self.received,
             placed: served.placed(),
         };
-        let quiet = self.timer.take() == Some(come);
-        let unused = served.audience.feed.unused(self.lead.running_ms());
+        let quiet = self.timer.take() == Some(activity);
+        let unused = served.fanout.feed.unused(self.lead.running_ms());
         if let Some(Unused { resume_at }) = unused.filter(|_| quiet) {
             let idle = Idle {
                 topic: self.topic.clone(),
                 actor: me.get_id(),
-                received: come.received,
-                placed: come.placed,
+                received: activity.received,
+                placed: activity.placed,
                 resume_at,
             };
-            // A shard's actor that has stopped ends this one.
+            // If the shard's actor has stopped, this one is stopped too.
             self.shard.cast(messages::Msg::TopicIdle(idle)).ok();
         }
     }
 
     fn set_timer(&mut self, me: &TopicRef) {
         let served = self.served.lock();
-        if self.timer.is_some() || !served.audience.is_empty() {
+        if self.timer.is_some() || !served.fanout.is_empty() {
             return;
         }
-        self.timer = Some(Come {
+        self.timer = Some(ActivityCount {
             received: self.received,
             placed: served.placed(),
         });

@@ -1,6 +1,8 @@
-//! What the leader of a shard hears of each applied entry: which of the topics that somebody
-//! follows have news, and the epochs set aside for its ephemeral streams. News is a mark, and beside it, as far
-//! as there is room, what was placed: a topic may keep less than one entry places.
+//! Tells a shard's leader about each applied entry: which watched topics have changed, and which
+//! epochs were reserved for ephemeral streams.
+//!
+//! A notification is only a flag. The new messages are also buffered, up to a limit, because a
+//! topic may retain fewer messages than one entry appends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,14 +15,14 @@ use fanfare_core::position::Epoch;
 use fanfare_core::shard::{Effects, EpochBlock};
 use parking_lot::Mutex;
 
-/// Wakes whoever reads the news. Casts, so it never blocks.
+/// A callback that wakes an actor. It only casts a message, so it never blocks.
 pub(crate) type Wake = Box<dyn Fn() + Send + Sync>;
 
-/// A mark that there is news, and the way to say so: at most one call is pending.
+/// Wakes an actor, with at most one wake-up pending.
 #[derive(Default)]
 struct Notifier {
     notified: AtomicBool,
-    /// Empty until there is somebody to wake.
+    /// Empty until there is an actor to wake.
     wake: OnceLock<Wake>,
 }
 
@@ -33,113 +35,116 @@ impl Notifier {
         }
     }
 
-    /// Call it before looking for news, never after.
-    pub(crate) fn answer(&self) {
+    /// Clears the pending flag. Call this before checking for changes, never after.
+    pub(crate) fn clear(&self) {
         self.notified.store(false, Ordering::Release);
     }
 }
 
-/// Most bytes that readers of one leadership have not taken yet. What comes beyond they read from the shard, as far
-/// as that retains it.
-const FRESH: u64 = 16 << 20;
+/// The maximum bytes buffered across all readers of one leadership. Beyond that, readers fall back
+/// to what the shard retains.
+const MAX_BUFFERED_BYTES: u64 = 16 << 20;
 
-/// What was placed in a topic since its actor looked, or since somebody has waited for the topic to be made.
+/// Buffers the messages appended to a topic since its actor last read them, or since listeners
+/// started to wait for the topic to be created.
 pub(crate) struct Reader {
     notifier: Notifier,
-    fresh: Mutex<Fresh>,
-    /// Bytes of all readers.
+    buffered: Mutex<Buffer>,
+    /// The bytes buffered by all readers.
     bytes: Arc<AtomicU64>,
 }
 
-/// Messages of the topic without a hole between them.
+/// Consecutive messages of the topic.
 #[derive(Default)]
-struct Fresh {
+struct Buffer {
     messages: Vec<Arc<Message>>,
     bytes: u64,
-    /// There was no room: what follows would begin behind a hole, or look like the topic's beginning.
-    lost: bool,
+    /// Set when the buffer has overflowed. Later messages are not buffered, because they would
+    /// follow a gap or look like the start of the topic.
+    overflowed: bool,
 }
 
 impl Reader {
-    /// From now on whoever reads is woken so: once at least, since something may have come before.
-    pub(crate) fn woken_by(&self, wake: Wake) {
+    /// Sets the wake callback and calls it once, because messages may already have arrived.
+    pub(crate) fn set_waker(&self, wake: Wake) {
         self.notifier.wake.set(wake).ok();
         self.notifier.notify();
     }
 
-    /// Has whoever reads look.
+    /// Wakes the reading actor.
     pub(crate) fn wake(&self) {
         self.notifier.notify();
     }
 
-    /// What was placed since the last call, or the end of it. Under the shard's read lock it ends where the shard
-    /// does.
-    pub(crate) fn answer(&self) -> Vec<Arc<Message>> {
-        self.notifier.answer();
-        let Fresh {
+    /// Takes the messages appended since the last call, or the last part of them. Under the shard's
+    /// read lock, they end at the topic's head.
+    pub(crate) fn take(&self) -> Vec<Arc<Message>> {
+        self.notifier.clear();
+        let Buffer {
             messages, bytes, ..
-        } = std::mem::take(&mut *self.fresh.lock());
+        } = std::mem::take(&mut *self.buffered.lock());
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         messages
     }
 
     fn place(&self, messages: &[Arc<Message>]) {
         let more: u64 = messages.iter().map(|one| one.content.cost()).sum();
-        let mut fresh = self.fresh.lock();
-        if fresh.lost {
-            // Read from the shard, with all that was lost.
-        } else if self.bytes.fetch_add(more, Ordering::Relaxed) + more <= FRESH {
-            fresh.messages.extend_from_slice(messages);
-            fresh.bytes += more;
+        let mut buffered = self.buffered.lock();
+        if buffered.overflowed {
+            // These are read from the shard, along with those that overflowed.
+        } else if self.bytes.fetch_add(more, Ordering::Relaxed) + more <= MAX_BUFFERED_BYTES {
+            buffered.messages.extend_from_slice(messages);
+            buffered.bytes += more;
         } else {
-            self.bytes.fetch_sub(more + fresh.bytes, Ordering::Relaxed);
-            *fresh = Fresh {
-                lost: true,
-                ..Fresh::default()
+            self.bytes
+                .fetch_sub(more + buffered.bytes, Ordering::Relaxed);
+            *buffered = Buffer {
+                overflowed: true,
+                ..Buffer::default()
             };
         }
-        drop(fresh);
+        drop(buffered);
         self.notifier.notify();
     }
 }
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        self.answer();
+        self.take();
     }
 }
 
-/// Who watches a topic: the actor of a durable one, or whoever waits for that. `None`: the shard's actor alone, which
-/// only wants to know that the topic was made or ended.
+/// The reader of a watched durable topic, which may not exist yet. `None` means that only the
+/// shard's actor is notified, when the topic is created or deleted.
 pub(crate) type Watcher = Option<Arc<Reader>>;
 
-/// The news of one leadership.
+/// The watched topics of one leadership, and their unprocessed changes.
 pub(crate) struct WatchedTopics {
     term: Term,
     notifier: Notifier,
     state: Mutex<State>,
-    /// Bytes that readers have not taken yet.
-    fresh: Arc<AtomicU64>,
+    /// The bytes that readers have not taken yet.
+    buffered: Arc<AtomicU64>,
 }
 
 #[derive(Default)]
 struct State {
     watchers: BTreeMap<TopicName, Watcher>,
-    news: News,
+    changes: Changes,
     block: Option<EpochBlock>,
 }
 
-/// What the shard's actor has not looked at yet. Bounded by the watchers.
+/// Changes that the shard's actor has not processed yet. The number of watchers bounds their size.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct News {
-    /// Watched topics that were made or ended.
+pub(crate) struct Changes {
+    /// Watched topics that were created or deleted.
     pub(crate) changed: BTreeSet<TopicName>,
     pub(crate) rules_changed: bool,
     pub(crate) repaired: bool,
 }
 
 impl WatchedTopics {
-    /// `notify` wakes the shard's actor.
+    /// Creates an empty set. `wake` wakes the shard's actor.
     pub(crate) fn new(term: Term, wake: Wake) -> Self {
         Self {
             term,
@@ -148,29 +153,29 @@ impl WatchedTopics {
                 wake: OnceLock::from(wake),
             },
             state: Mutex::default(),
-            fresh: Arc::default(),
+            buffered: Arc::default(),
         }
     }
 
-    /// A reader that wakes nobody yet.
+    /// Creates a reader that has no wake callback yet.
     pub(crate) fn reader(&self) -> Arc<Reader> {
         Arc::new(Reader {
             notifier: Notifier::default(),
-            fresh: Mutex::default(),
-            bytes: Arc::clone(&self.fresh),
+            buffered: Mutex::default(),
+            bytes: Arc::clone(&self.buffered),
         })
     }
 
-    /// Adds a watcher. Look at the topic after this, not before: what comes between is missed else.
+    /// Adds a watcher. Read the topic's state after this call, or changes in between are missed.
     pub(crate) fn watch(&self, topic: TopicName, watcher: Watcher) {
         self.state.lock().watchers.insert(topic, watcher);
     }
 
-    pub(crate) fn leave(&self, topic: &TopicName) {
+    pub(crate) fn unwatch(&self, topic: &TopicName) {
         self.state.lock().watchers.remove(topic);
     }
 
-    /// Takes what happened. Called under the shard's lock, in the order of the log.
+    /// Records the effects of an entry. This is called under the shard's lock, in log order.
     pub(crate) fn note(&self, term: Term, effects: &Effects) {
         if effects.is_empty() {
             return;
@@ -186,7 +191,7 @@ impl WatchedTopics {
         let made = effects.created.iter();
         for topic in made.chain(effects.deleted.iter().map(|(topic, _)| topic)) {
             if let Some(watcher) = state.watchers.get(topic) {
-                state.news.changed.insert(topic.clone());
+                state.changes.changed.insert(topic.clone());
                 if let Some(reader) = watcher {
                     reader.notifier.notify();
                 }
@@ -197,27 +202,27 @@ impl WatchedTopics {
                 reader.place(messages);
             }
         }
-        state.news.rules_changed |= effects.rules_changed;
-        state.news.repaired |= effects.repaired;
+        state.changes.rules_changed |= effects.rules_changed;
+        state.changes.repaired |= effects.repaired;
         if effects.repaired {
             let readers = state.watchers.values().flatten();
             readers.for_each(|reader| reader.notifier.notify());
         }
-        let wake = state.news != News::default();
+        let wake = state.changes != Changes::default();
         drop(guard);
         if wake {
             self.notifier.notify();
         }
     }
 
-    /// The news since the last call.
-    pub(crate) fn take(&self) -> News {
-        self.notifier.answer();
-        std::mem::take(&mut self.state.lock().news)
+    /// Takes the changes since the last call.
+    pub(crate) fn take(&self) -> Changes {
+        self.notifier.clear();
+        std::mem::take(&mut self.state.lock().changes)
     }
 
-    /// An epoch for a stream that begins now; `None` if a block must be reserved first. Call it
-    /// under the shard's read lock: so no delete is applied before and not seen here.
+    /// Returns an epoch for a new stream, or `None` if a block must be reserved first. Call this
+    /// under the shard's read lock, so that no deletion can be applied without being seen here.
     pub(crate) fn next_epoch(&self) -> Option<Epoch> {
         let mut state = self.state.lock();
         let EpochBlock { first, last } = state.block.take()?;
@@ -241,12 +246,12 @@ mod tests {
     use super::*;
 
     fn watched() -> (WatchedTopics, Arc<AtomicU32>) {
-        let rings = Arc::new(AtomicU32::new(0));
-        let counted = Arc::clone(&rings);
+        let wakeups = Arc::new(AtomicU32::new(0));
+        let counted = Arc::clone(&wakeups);
         let wake = move || {
             counted.fetch_add(1, Ordering::Relaxed);
         };
-        (WatchedTopics::new(Term(3), Box::new(wake)), rings)
+        (WatchedTopics::new(Term(3), Box::new(wake)), wakeups)
     }
 
     fn reserved(first: u64, last: u64) -> Effects {
@@ -280,9 +285,10 @@ mod tests {
         assert_eq!(watched.next_epoch(), None);
     }
 
-    /// Of a topic that is deleted and made again the second stream would look like its beginning.
+    /// Otherwise, if a topic is deleted and created again, its second stream would look like its
+    /// start.
     #[test]
-    fn whoever_was_handed_too_much_is_handed_nothing_until_it_has_looked() {
+    fn an_overflowed_reader_buffers_nothing_until_it_is_read() {
         let (watched, _) = watched();
         let reader = watched.reader();
         let message = |offset| {
@@ -297,33 +303,35 @@ mod tests {
                 content,
             })]
         };
-        watched.fresh.store(FRESH, Ordering::Relaxed);
+        watched
+            .buffered
+            .store(MAX_BUFFERED_BYTES, Ordering::Relaxed);
         reader.place(&message(1));
-        watched.fresh.store(0, Ordering::Relaxed);
+        watched.buffered.store(0, Ordering::Relaxed);
         reader.place(&message(2));
-        assert_eq!(reader.answer(), []);
+        assert_eq!(reader.take(), []);
         reader.place(&message(3));
-        assert_eq!(reader.answer(), message(3));
-        assert_eq!(watched.fresh.load(Ordering::Relaxed), 0);
+        assert_eq!(reader.take(), message(3));
+        assert_eq!(watched.buffered.load(Ordering::Relaxed), 0);
     }
 
     #[test]
-    fn news_of_an_attended_topic_rings_once_until_it_is_looked_at() {
-        let (watched, rings) = watched();
+    fn changes_to_a_watched_topic_wake_once_until_they_are_taken() {
+        let (watched, wakeups) = watched();
         let news: TopicName = "news".parse().unwrap();
         let created = Effects {
             created: vec![news.clone()],
             ..Effects::default()
         };
         watched.note(Term(3), &created);
-        assert_eq!(rings.load(Ordering::Relaxed), 0, "nobody attends it");
+        assert_eq!(wakeups.load(Ordering::Relaxed), 0, "nobody attends it");
         watched.watch(news.clone(), None);
         watched.note(Term(3), &created);
         watched.note(Term(3), &created);
-        assert_eq!(rings.load(Ordering::Relaxed), 1);
+        assert_eq!(wakeups.load(Ordering::Relaxed), 1);
         assert_eq!(watched.take().changed, BTreeSet::from([news.clone()]));
-        watched.leave(&news);
+        watched.unwatch(&news);
         watched.note(Term(3), &created);
-        assert_eq!(watched.take(), News::default());
+        assert_eq!(watched.take(), Changes::default());
     }
 }

@@ -1,22 +1,22 @@
-//! Streams that send what waits: everything that is queued leaves as one message, within bounds.
+//! Batches a stream of values: everything that is queued is sent as one message, up to a limit.
 
 use std::collections::VecDeque;
 
 use futures_util::Stream;
 use tokio::sync::mpsc;
 
-/// Most values of one message.
+/// The maximum number of values per message.
 const MAX_COUNT: usize = 512;
-/// A message is closed once its values cost this many bytes.
+/// A batch is closed once its values cost this many bytes.
 pub(crate) const MAX_BYTES: u64 = 1 << 20;
 
 struct State<T> {
     queue: mpsc::Receiver<T>,
-    /// Taken from the queue and not sent yet; fewer than `MAX_COUNT`.
+    /// Values taken from the queue but not sent yet, fewer than `MAX_COUNT`.
     taken: VecDeque<T>,
 }
 
-/// What comes out of `queue`, as batches in order. Ends when the queue does.
+/// Returns the values of `queue` in order, as a stream of batches that ends when the queue closes.
 pub(crate) fn batches<T: Send + 'static>(
     queue: mpsc::Receiver<T>,
     cost: fn(&T) -> u64,
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_waits_leaves_together_and_in_order() {
+    async fn queued_values_are_batched_in_order() {
         let (tx, rx) = mpsc::channel(10);
         for n in 0..3 {
             tx.send(n).await.unwrap();

@@ -1,4 +1,4 @@
-//! Who calls a public service.
+//! The caller of a public service.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -7,10 +7,10 @@ use std::sync::Arc;
 use fanfare_core::receipt::Refusal;
 use futures_util::future::BoxFuture;
 
-/// What a service answers, or why it refuses.
+/// The future result of a service method: a response or a refusal.
 pub type Reply<T> = BoxFuture<'static, Result<T, Refusal>>;
 
-/// What a service is for.
+/// The kind of access that a service provides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     Publish,
@@ -18,20 +18,22 @@ pub enum Purpose {
     Administer,
 }
 
-/// Refuses a caller that may not use a service at all. It is asked only about malformed requests, which never reach
-/// the service and its own checks, so that a missing credential is reported before a wrong argument.
+/// Rejects a caller that may not use a service at all.
+///
+/// It is consulted only for malformed requests, which never reach the service and its own checks.
+/// This way a missing credential is reported before an invalid argument.
 pub type Gate = Arc<dyn Fn(&Caller, Purpose) -> Result<(), Refusal> + Send + Sync>;
 
-/// Who calls, as far as the transport knows.
+/// What the transport knows about the caller.
 #[derive(Clone, Default)]
 pub struct Caller {
-    /// Metadata `authorization`, untouched. Never logged: `Debug` hides it.
+    /// The `authorization` metadata, unmodified. `Debug` hides it, so that it is never logged.
     pub authorization: Option<String>,
-    /// Metadata `user-agent`: which program calls, as it says itself.
+    /// The `user-agent` metadata, as the client reports it.
     pub agent: Option<String>,
-    /// Where the connection comes from: the [`Remote`] that the accept loop put into the request.
+    /// The peer address, from the [`Remote`] that the accept loop added to the request.
     pub remote: Option<SocketAddr>,
-    /// This request's id, for logs; errors carry it.
+    /// The request ID, which appears in logs and errors.
     pub request_id: String,
 }
 
@@ -46,6 +48,6 @@ impl fmt::Debug for Caller {
     }
 }
 
-/// Request extension by which the accept loop tells where a connection comes from.
+/// A request extension in which the accept loop passes the peer address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Remote(pub SocketAddr);

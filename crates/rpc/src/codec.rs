@@ -1,5 +1,5 @@
-//! The codec of sessions: answers leave as they were encoded, once for all sessions, and only the
-//! frame and the cursor are a session's own.
+//! The codec for `Subscribe` responses. Items are encoded once for all sessions, and only the
+//! framing and the cursor are encoded per session.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -18,19 +18,19 @@ const ITEMS: u32 = 2;
 /// Field number of `Items.cursor`.
 const CURSOR: u32 = 2;
 
-/// An answer of `Subscribe`.
+/// A response of `Subscribe`.
 #[derive(Clone, Debug)]
-pub(crate) enum Ready {
-    /// A rare one, encoded when it is sent.
+pub(crate) enum EncodedResponse {
+    /// An infrequent response, which is encoded when it is sent.
     Plain(pb::SubscribeResponse),
-    /// `SubscribeResponse.items`: encoded entries of `Items.items`, and the cursor after them.
+    /// `SubscribeResponse.items`: the encoded entries of `Items.items`, and the cursor after them.
     Items {
         encoded: Bytes,
         cursor: Option<Arc<str>>,
     },
 }
 
-impl Ready {
+impl EncodedResponse {
     fn put(&self, out: &mut impl BufMut) {
         match self {
             Self::Plain(answer) => answer.encode_raw(out),
@@ -53,23 +53,23 @@ impl Ready {
     }
 }
 
-/// Writes a [`Ready`], reads a protobuf message.
-pub(crate) struct ReadyCodec<T, U>(PhantomData<(T, U)>);
+/// Encodes a [`EncodedResponse`] and decodes an ordinary protobuf message.
+pub(crate) struct EncodedCodec<T, U>(PhantomData<(T, U)>);
 
-impl<T, U> Default for ReadyCodec<T, U> {
+impl<T, U> Default for EncodedCodec<T, U> {
     fn default() -> Self {
         Self(PhantomData)
     }
 }
 
-impl<U: Message + Default + Send + 'static> Codec for ReadyCodec<Ready, U> {
-    type Encode = Ready;
+impl<U: Message + Default + Send + 'static> Codec for EncodedCodec<EncodedResponse, U> {
+    type Encode = EncodedResponse;
     type Decode = U;
-    type Encoder = ReadyEncoder;
+    type Encoder = ResponseEncoder;
     type Decoder = ProstDecoder<U>;
 
-    fn encoder(&mut self) -> ReadyEncoder {
-        ReadyEncoder
+    fn encoder(&mut self) -> ResponseEncoder {
+        ResponseEncoder
     }
 
     fn decoder(&mut self) -> ProstDecoder<U> {
@@ -77,19 +77,19 @@ impl<U: Message + Default + Send + 'static> Codec for ReadyCodec<Ready, U> {
     }
 }
 
-/// Writes a [`Ready`].
-pub(crate) struct ReadyEncoder;
+/// Encodes a [`EncodedResponse`].
+pub(crate) struct ResponseEncoder;
 
-impl Encoder for ReadyEncoder {
-    type Item = Ready;
+impl Encoder for ResponseEncoder {
+    type Item = EncodedResponse;
     type Error = Status;
 
-    fn encode(&mut self, item: Ready, out: &mut EncodeBuf<'_>) -> Result<(), Status> {
+    fn encode(&mut self, item: EncodedResponse, out: &mut EncodeBuf<'_>) -> Result<(), Status> {
         item.put(out);
         Ok(())
     }
 
-    /// A session that waits holds this much: a small buffer that grows for what it carries.
+    /// Starts with a small buffer that grows on demand, because every idle session holds one.
     fn buffer_settings(&self) -> BufferSettings {
         BufferSettings::new(512, 32 << 10)
     }
@@ -113,7 +113,7 @@ mod tests {
         };
         let encoded = encode_gap(&"news".parse().unwrap(), &gap);
         for cursor in [None, Some(Arc::from("AQHOpqnAjq0BJAdk_dlU1A"))] {
-            let ready = Ready::Items {
+            let ready = EncodedResponse::Items {
                 encoded: encoded.clone(),
                 cursor: cursor.clone(),
             };

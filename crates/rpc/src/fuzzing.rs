@@ -1,22 +1,23 @@
-//! What nodes say to each other, read from any bytes: for `cargo fuzz` alone.
+//! Decodes arbitrary bytes as messages between nodes, for `cargo fuzz`.
 
 use fanfare_core::link::{EdgeMessage, LeaderMessage, PublishAnswer};
 use prost::Message as _;
 
-use crate::convert::content::Metas;
+use crate::convert::content::MetaCache;
 use crate::convert::{Malformed, link, membership};
 use crate::members::{Adopt, Heartbeat, NodeInfo};
 use crate::pb::peer as pb;
 
-/// Reads the bytes as each message that a node may be sent.
+/// Decodes the bytes as each kind of message that a node can receive.
 ///
 /// # Panics
-/// If what was read is said in other words than it is understood.
+///
+/// Panics if a decoded value does not survive a round trip.
 pub fn read(bytes: &[u8]) {
     if let Ok(raw) = pb::Draft::decode(bytes)
-        && let Ok(request) = link::request(raw, &mut Metas::default())
+        && let Ok(request) = link::request(raw, &mut MetaCache::default())
     {
-        let again = link::request(link::request_to_pb(&request), &mut Metas::default());
+        let again = link::request(link::request_to_pb(&request), &mut MetaCache::default());
         assert_eq!(again.as_ref(), Ok(&request));
     }
     same::<pb::EdgeWord, EdgeMessage>(bytes);

@@ -1,5 +1,5 @@
-//! Who calls whom: every call between nodes carries the sender's and the receiver's identity;
-//! the receiver refuses what is not for it and tells its own.
+//! Identity checks between nodes. Every call names its sender and receiver. A node refuses a call
+//! that is not meant for it, and responds with its own identity.
 
 use std::sync::Arc;
 
@@ -13,15 +13,15 @@ use tonic::metadata::{BinaryMetadataValue, MetadataMap};
 use crate::convert::{id_bytes, id128};
 use crate::pb::peer as pb;
 
-/// Versions of the protocol between nodes that this binary speaks.
+/// The versions of the protocol between nodes that this binary supports.
 pub const PROTOCOL: std::ops::RangeInclusive<u32> = 1..=1;
 
-/// Metadata of a call: `Header`.
+/// The metadata key of a call's `Header`.
 pub(crate) const HEADER: &str = "fanfare-peer-bin";
-/// Metadata of a refusal: `Misdirected`.
+/// The metadata key of a refusal's `Misdirected`.
 const REFUSED: &str = "fanfare-refused-bin";
 
-/// A node's identity, from its marker; its generation is of this start.
+/// A node's identity, from its marker file, with the generation of the current process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub cluster: ClusterId,
@@ -30,7 +30,7 @@ pub struct Identity {
     pub disk: DiskId,
 }
 
-/// What this node knows of itself and of the others, now.
+/// This node's current identity and view.
 #[derive(Clone, Debug)]
 pub struct Local {
     /// `None` until the node is a member of a cluster.
@@ -38,26 +38,27 @@ pub struct Local {
     pub view: watch::Receiver<Arc<View>>,
 }
 
-/// Why a node refused a call.
+/// The reason why a node refused a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// The receiver is no member of a cluster yet.
+    /// The receiver is not a member of a cluster yet.
     NoIdentity,
-    /// The call does not say who it is for and from.
+    /// The call has no valid identity header.
     BadHeader,
     OtherCluster,
     OtherNode,
-    /// The receiver has started again since, or not so often.
+    /// The call is for an earlier or later generation of the receiver.
     OtherGeneration,
-    /// The receiver's view has no such node, or another disk for it.
+    /// The receiver's view does not have the sender, or has a different disk for it.
     SenderUnknown,
-    /// The receiver knows a later start of the sender.
+    /// The receiver knows a later generation of the sender.
     SenderOld,
-    /// No version of the protocol is common.
+    /// The nodes have no protocol version in common.
     Protocol,
 }
 
-/// A call that was refused before it was looked at: it did nothing. Says who answered.
+/// A call that was refused before processing, and so had no effect. It identifies the node that
+/// responded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("refused ({reason:?}) by node {node}, generation {generation}, of cluster {cluster}")]
 pub struct Misdirected {
@@ -65,22 +66,22 @@ pub struct Misdirected {
     pub cluster: ClusterId,
     pub node: NodeId,
     pub generation: Generation,
-    /// Version of the receiver's view.
+    /// The version of the receiver's view.
     pub view: u64,
 }
 
 /// How strictly generations are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Check {
-    /// The caller must name this very start of this node.
+    /// The call must name this node's current generation.
     Exact,
-    /// Calls between replicas: either side may have started again without the other knowing, else
-    /// a cold start of all nodes would deadlock. The disk must be the known one.
+    /// For calls between replicas. Either side may have restarted without the other knowing,
+    /// because a cold start of all nodes would otherwise deadlock. The disk must still match.
     Raft,
 }
 
 impl Local {
-    /// The metadata of a call to `to`; `None` while this node has no identity.
+    /// Returns the header for a call to `to`, or `None` while this node has no identity.
     pub(crate) fn header(&self, to: NodeId, generation: Generation) -> Option<BinaryMetadataValue> {
         let Identity {
             cluster,
@@ -102,7 +103,8 @@ impl Local {
         Some(BinaryMetadataValue::from_bytes(&header.encode_to_vec()))
     }
 
-    /// The sender of a call, if the call is for this node. Boxed: a status is large and rare.
+    /// Checks that a call is meant for this node, and returns its sender. The status is boxed
+    /// because it is large and rare.
     pub(crate) fn check(
         &self,
         metadata: &MetadataMap,
@@ -110,10 +112,10 @@ impl Local {
     ) -> Result<NodeId, Box<tonic::Status>> {
         let identity = *self.identity.borrow();
         let view = self.view.borrow().clone();
-        judge(metadata, identity, &view, check).map_err(|reason| self.refuse(reason))
+        verify_header(metadata, identity, &view, check).map_err(|reason| self.refuse(reason))
     }
 
-    /// What a call is told that is refused.
+    /// Builds the status for a refused call.
     pub(crate) fn refuse(&self, reason: Reason) -> Box<tonic::Status> {
         let own = self.identity.borrow().unwrap_or(Identity {
             cluster: ClusterId(0),
@@ -132,7 +134,7 @@ impl Local {
     }
 }
 
-fn judge(
+fn verify_header(
     metadata: &MetadataMap,
     identity: Option<Identity>,
     view: &View,
@@ -157,7 +159,7 @@ fn judge(
     if id(&cluster)? != own.cluster.0 {
         return Err(Reason::OtherCluster);
     }
-    // Injected: a call is taken whoever it is for.
+    // Injected bug: accept a call that is meant for another node.
     if to != own.node.0 && !bug("B18") {
         return Err(Reason::OtherNode);
     }
@@ -172,8 +174,8 @@ fn judge(
         return Err(Reason::OtherGeneration);
     }
     let from = NodeId(from);
-    // A node that was given its id after this view may bring the newer one; nobody else will, if it
-    // leads. Ids are never given again, so an old view has judged all below.
+    // Accept a node that joined after this view: if it leads, it is the only source of the newer
+    // view. IDs are never reused, so even an old view is authoritative for all lower IDs.
     let later = matches!(check, Check::Raft) && from.0 >= view.next_node;
     if view.is_bootstrapped() && !later {
         let known = view
@@ -230,8 +232,8 @@ impl Misdirected {
         status
     }
 
-    /// The refusal that a status carries, if it is one.
-    pub(crate) fn of(status: &tonic::Status) -> Option<Self> {
+    /// Returns the refusal that a status carries, if any.
+    pub(crate) fn from_status(status: &tonic::Status) -> Option<Self> {
         let raw = status.metadata().get_bin(REFUSED)?.to_bytes().ok()?;
         let pb::Misdirected {
             reason,

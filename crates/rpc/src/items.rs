@@ -1,5 +1,5 @@
-//! Items in gRPC's format, encoded once for all sessions. Encoded items can be cut and joined at
-//! the borders of items; what is a session's own (frame, cursor) is added when it is sent.
+//! Encodes items for gRPC once for all sessions. Encoded items can be split and joined at item
+//! boundaries. The framing and the cursor are added per session when they are sent.
 
 use bytes::{Bytes, BytesMut};
 use fanfare_core::gap::Gap;
@@ -15,7 +15,7 @@ use crate::pb::v1 as pb;
 /// Field number of `Items.items`.
 const ITEMS: u32 = 1;
 
-/// A run in gRPC's format: whole items, one after the other.
+/// A run encoded for gRPC, as a sequence of whole items.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncodedRun {
     bytes: Bytes,
@@ -23,22 +23,22 @@ pub struct EncodedRun {
 }
 
 impl EncodedRun {
-    /// Number of messages.
+    /// Returns the number of messages.
     pub fn len(&self) -> usize {
         self.ends.len()
     }
 
-    /// True if there is no message.
+    /// Returns whether there are no messages.
     pub fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
 
-    /// All messages, for [`Items::encoded`](crate::public::Items::encoded).
+    /// Returns all messages, for [`Items::encoded`](crate::public::Items::encoded).
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// The messages from the `skip`-th on, at most `take`: a slice, nothing is copied.
+    /// Returns up to `take` messages after the first `skip`, without copying.
     pub fn cut(&self, skip: usize, take: usize) -> Bytes {
         let end_of = |count: usize| match count.min(self.ends.len()) {
             0 => 0,

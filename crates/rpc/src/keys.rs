@@ -1,5 +1,4 @@
-//! API keys and revoked tokens as operators see them: the part of `fanfare.v1.ClusterAdmin` that says who
-//! may use a cluster.
+//! The part of `fanfare.v1.ClusterAdmin` that manages API keys and revokes tokens.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,40 +7,40 @@ use fanfare_core::name::TopicPattern;
 
 use crate::caller::{Caller, Reply};
 
-/// Needs the grant `admin`, which the implementation checks.
+/// Manages credentials. The implementation must check that the caller has the `admin` grant.
 pub trait KeyAdmin: Send + Sync + 'static {
-    /// Makes an API key.
+    /// Creates an API key.
     fn create_key(&self, caller: Caller, request: NewKey) -> Reply<MadeKey>;
 
-    /// All API keys, by name.
+    /// Returns all API keys, sorted by name.
     fn keys(&self, caller: Caller) -> Reply<Vec<KeyRow>>;
 
-    /// Takes an API key back.
+    /// Revokes an API key.
     fn revoke_key(&self, caller: Caller, name: String) -> Reply<()>;
 
-    /// Refuses the tokens that a subject has by now. Answers with the wall clock, in ms, up to whose
-    /// second they were issued.
+    /// Revokes all tokens issued to a subject so far. Returns the cutoff in Unix milliseconds.
+    /// Tokens issued up to and including that second are refused.
     fn revoke_subject(&self, caller: Caller, subject: String) -> Reply<u64>;
 }
 
-/// An API key that is wanted.
+/// A request to create an API key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NewKey {
     pub name: String,
     pub subscribe: Vec<TopicPattern>,
     pub publish: Vec<TopicPattern>,
-    /// Polls and history pages alone.
+    /// Topics that may be read only with polls and history pages.
     pub history: Vec<TopicPattern>,
-    /// To join, and to see who has.
+    /// Topics that may be joined, and whose members may be listed.
     pub presence: Vec<TopicPattern>,
     pub admin: bool,
-    /// `None`: it has no end.
+    /// `None` if the key never expires.
     pub lifetime: Option<Duration>,
 }
 
 impl NewKey {
-    /// A key of this name that allows nothing yet.
+    /// Creates a request for a key with no permissions.
     pub fn new(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -55,7 +54,7 @@ impl NewKey {
     }
 }
 
-/// An API key that is there, without its text.
+/// An existing API key, without its secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KeyRow {
@@ -65,13 +64,13 @@ pub struct KeyRow {
     pub history: Vec<TopicPattern>,
     pub presence: Vec<TopicPattern>,
     pub admin: bool,
-    /// Wall clock, ms since 1970.
+    /// The creation time in Unix milliseconds.
     pub made_ms: u64,
-    /// `None`: it has no end.
+    /// `None` if the key never expires.
     pub expires_ms: Option<u64>,
 }
 
-/// A new API key. Nobody can show its text again. `Debug` hides it.
+/// A newly created API key. Its secret, `text`, cannot be retrieved again, and `Debug` hides it.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MadeKey {
@@ -80,7 +79,7 @@ pub struct MadeKey {
 }
 
 impl MadeKey {
-    /// A key and its text.
+    /// Pairs a key with its secret.
     pub fn new(text: String, row: KeyRow) -> Self {
         Self { text, row }
     }

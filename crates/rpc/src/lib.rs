@@ -1,4 +1,4 @@
-//! gRPC and nothing else: the only crate that knows prost and tonic. Its traits speak core types.
+//! The gRPC layer, and the only crate that uses prost and tonic. Its traits use core types.
 
 mod batch;
 mod caller;

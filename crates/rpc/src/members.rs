@@ -1,5 +1,6 @@
-//! What nodes ask of each other as members of a cluster, in core types: who are you, be one of us,
-//! pass this on to the metadata leader, I am alive. Served by `cluster`, carried over gRPC here.
+//! The calls between members of a cluster, in core types: identification, adoption, proposals to
+//! the metadata leader, and heartbeats. `cluster` implements them, and this crate carries them over
+//! gRPC.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,17 +12,18 @@ use fanfare_core::repair::Copy;
 use fanfare_core::view::{Addresses, Command, NodeState, Outcome, Refusal, StoreState, View};
 use futures_util::future::BoxFuture;
 
-/// A node as a member of a cluster: this one, or another over the network.
+/// The membership interface of a node, either local or remote.
 pub trait Members: Send + Sync + 'static {
-    /// Who the node is. `name`: of the node that asks, which is told what is known of it. The one
-    /// call that needs no membership on either side.
+    /// Returns the node's identity, and what it knows about the calling node `name`. This is the
+    /// only call that requires neither side to be a member.
     fn identify(&self, name: String) -> BoxFuture<'static, Result<NodeInfo, CallError>>;
 
-    /// Makes an empty node a member. Durable when it is answered; said again, it changes nothing.
+    /// Makes an empty node a member. The change is durable when the call returns, and the call is
+    /// idempotent.
     fn adopt(&self, adopt: Adopt) -> BoxFuture<'static, Result<(), AdoptError>>;
 
-    /// Asks to be let into the cluster: `info` is of the caller, which is empty. Answered once it
-    /// is adopted; said again, it changes nothing.
+    /// Asks to join the cluster. `info` describes the caller, which must be empty. The call returns
+    /// once the caller has been adopted, and is idempotent.
     fn join(&self, info: NodeInfo) -> BoxFuture<'static, Result<NodeId, JoinError>>;
 
     /// Proposes `command` to the metadata group, if this node leads it, and waits at most `within`.
@@ -32,126 +34,126 @@ pub trait Members: Send + Sync + 'static {
         within: Duration,
     ) -> BoxFuture<'static, Result<Outcome, ProposeError>>;
 
-    /// Tells how the sender is; answered by how the receiver is, without its replicas.
+    /// Sends the caller's status and returns that of the receiver, without its replicas.
     fn heartbeat(
         &self,
         envelope: Envelope,
         heartbeat: Heartbeat,
     ) -> BoxFuture<'static, Result<Heartbeat, CallError>>;
 
-    /// The newest view this node has applied; version 0 if none yet.
+    /// Returns the newest view that the node has applied, or version 0 if there is none yet.
     fn view(&self, envelope: Envelope) -> BoxFuture<'static, Result<Arc<View>, CallError>>;
 
-    /// The replicas of all groups on the node, and how far their logs go.
+    /// Returns the node's replicas of all groups, with the end of each log.
     fn copies(&self, envelope: Envelope) -> BoxFuture<'static, Result<Vec<Copy>, CallError>>;
 }
 
-/// Reaches the members at an address (`HOST:PORT` of a peer listener). Connects lazily: what
-/// cannot be reached answers [`CallError::Unreachable`].
+/// Creates a [`Members`] client for the `HOST:PORT` of a peer listener. It connects lazily, and
+/// calls to an unreachable address fail with [`CallError::Unreachable`].
 pub trait Dial: Send + Sync + 'static {
     fn members(&self, address: &str) -> Arc<dyn Members>;
 }
 
-/// Who calls whom. The receiver refuses what is not for it.
+/// The sender and receiver of a call. A node refuses a call that is not meant for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Envelope {
     pub cluster: ClusterId,
     pub to: NodeId,
     pub from: NodeId,
-    /// The sender's; 0 from a node that has lost its data.
+    /// The sender's generation, or 0 if it has lost its data.
     pub generation: Generation,
 }
 
-/// What a node says of itself.
+/// A node's description of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeInfo {
-    /// From its configuration.
+    /// The node name from its configuration.
     pub name: String,
-    /// The same of its cluster; empty: it does not tell.
+    /// The cluster name from its configuration, or empty if it reports none.
     pub cluster_name: String,
     pub addresses: Addresses,
-    /// Highest feature level its binary understands.
+    /// The highest feature level that its binary supports.
     pub level: u32,
     pub stage: Stage,
-    /// What its view says of the node that asks.
+    /// What its view records about the calling node.
     pub you: Option<Known>,
 }
 
-/// How far a node is in its life.
+/// Whether a node has joined a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// No marker on its disk: it waits to be adopted.
+    /// Its disk has no marker, and it waits to be adopted.
     Empty,
     /// Its disk has a marker.
     Member {
         cluster: ClusterId,
         node: NodeId,
         generation: Generation,
-        /// Version of the view it has applied; 0 if none yet.
+        /// The version of the view that it has applied, or 0 if there is none yet.
         view: u64,
     },
 }
 
-/// What a view says of a node that asks for itself by name.
+/// What a view records about a node that has looked itself up by name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Known {
     pub node: NodeId,
-    /// Of its last recorded start; 0 if it never started, and so has nothing to lose.
+    /// The last recorded generation. It is 0 if the node never started, and so has no data to lose.
     pub generation: Generation,
     pub disk: DiskId,
     pub store: StoreState,
     pub state: NodeState,
-    /// True if the node that answers hears from a node of this name now.
+    /// Whether the responding node is currently in contact with a node of this name.
     pub alive: bool,
-    /// How often the last start had renewed its data directory when it was heard last. Who has less is a
-    /// copy that was made before.
+    /// How often the last generation had renewed its data directory at its last heartbeat. A
+    /// directory with a lower count is an older copy.
     pub renewals: u64,
 }
 
-/// Membership, given to an empty node.
+/// The membership that is assigned to an empty node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Adopt {
     pub cluster: ClusterId,
-    /// Who the node is from now on.
+    /// The node's new ID.
     pub node: NodeId,
-    /// The identity of its disk from now on.
+    /// The new ID of its disk.
     pub disk: DiskId,
-    /// Where the members are, and which replica of the metadata group the node has. A hint where
-    /// to find the group, whose log is the truth.
+    /// The members' addresses and the node's replica of the metadata group. This is only a hint for
+    /// finding the group, whose log is authoritative.
     pub view: View,
 }
 
-/// How a node is.
+/// A node's periodic status report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Heartbeat {
     pub generation: Generation,
-    /// Version of the view it has applied.
+    /// The version of the view that it has applied.
     pub view: u64,
-    /// The metadata group's leader, as it sees it.
+    /// The leader of the metadata group, as far as this node knows.
     pub leader: Option<NodeId>,
-    /// One a shard replica that runs there, at most [`Heartbeat::MAX_REPLICAS`].
+    /// One entry per shard replica on the node, up to [`Heartbeat::MAX_REPLICAS`].
     pub replicas: Vec<ReplicaStatus>,
-    /// The free space of its disk is below its reserve.
+    /// Whether its free disk space is below the reserve.
     pub full: bool,
-    /// What the metadata group's leader wants of whoever leads that shard in that term.
+    /// A request from the metadata leader to the leader of a shard in a given term.
     pub hand_over: Option<HandOver>,
-    /// How long its disk took for a sync of late, if there was one. In whole µs on the wire.
+    /// The recent duration of a disk sync, if there was one. It is sent in whole microseconds.
     pub sync: Option<Duration>,
-    /// What it serves; `None` if clients should not be sent there, or an older binary runs.
+    /// What the node can serve. `None` if clients should not be sent to it, or from older versions.
     pub reach: Option<Reach>,
-    /// [`RULES`](fanfare_core::likeness::RULES) of its binary; 0 from one that tells none.
+    /// The [`RULES`](fanfare_core::likeness::RULES) of its binary, or 0 from older versions.
     pub rules: u64,
-    /// Its data directory is not where it was. It counts as `full`, too.
+    /// Whether its data directory has disappeared. The node then also counts as `full`.
     pub store_gone: bool,
-    /// Of its binary; empty from one that tells none.
+    /// The version of its binary, or empty from older versions.
     pub version: String,
-    /// Its wall clock, ms since 1970 UTC; 0 from a binary that tells none.
+    /// Its wall clock in Unix milliseconds, or 0 from older versions.
     pub wall_ms: u64,
-    /// How often this start has renewed its data directory, durably.
+    /// How often this generation has durably renewed its data directory.
     pub renewals: u64,
-    /// Equal on nodes that let in the same clients; 0 from a binary that tells none.
+    /// A value that is equal on nodes that admit the same clients, or 0 from older versions.
     pub access: u32,
-    /// `None` while its view is changing, and from a binary that sends none.
+    /// `None` while its view is changing, and from older versions.
     pub view_hash: Option<ViewHash>,
 }
 
@@ -162,65 +164,66 @@ pub struct ViewHash {
     pub crc: u32,
 }
 
-/// A leadership that should go to another replica.
+/// A request to move a shard's leadership to another replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HandOver {
     pub shard: ShardId,
-    /// Of the leadership that should end: said again later, it asks nobody for anything.
+    /// The term of the leadership to end, so that a late duplicate has no effect.
     pub term: Term,
     pub successor: ReplicaId,
 }
 
 impl Heartbeat {
-    /// Most replicas in one heartbeat; what is above is left out.
+    /// The maximum number of replicas per heartbeat. Any others are omitted.
     pub const MAX_REPLICAS: usize = 4_096;
 }
 
-/// A shard's replica, as its node sees it.
+/// The status of a shard's replica, as its node reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaStatus {
     pub shard: ShardId,
     pub replica: ReplicaId,
     pub term: Term,
-    /// True if it leads in `term`.
+    /// Whether it leads in `term`.
     pub leads: bool,
-    /// Index of the last entry it has applied.
+    /// The index of the last applied entry.
     pub applied: u64,
-    /// On the leader: entries each other replica is behind.
+    /// On the leader, the number of entries by which each other replica lags.
     pub behind: Vec<(ReplicaId, u64)>,
-    /// Its state beside that of the others.
+    /// Its state checksums, and how they compare with those of the other replicas.
     pub likeness: Likeness,
-    /// On the leader: who votes, and nobody while that changes. `None`: not known, or an older binary.
+    /// On the leader, the voters, which is empty during a membership change. `None` if they are
+    /// unknown, or from older versions.
     pub voters: Option<Vec<ReplicaId>>,
 }
 
-/// A call that gave no answer of its kind.
+/// A membership call that did not get a proper response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// Another node, or a member of another cluster, answers at that address.
+    /// A different node, or a member of another cluster, responded at that address.
     #[error("another node answered than the one that was called")]
     NotForMe {
         cluster: Option<ClusterId>,
         node: Option<NodeId>,
     },
-    /// The receiver knows a later start of the sender: the sender is a leftover.
+    /// The receiver knows a later generation of the sender, so the sender is a stale process.
     #[error("a later start of this node is known: generation {known}")]
     OldGeneration { known: Generation },
-    /// Not sent.
+    /// The call was not sent.
     #[error("cannot reach the node: {0}")]
     Unreachable(String),
-    /// Sent, and no answer: it may have been done.
+    /// The call was sent but got no response, so it may have taken effect.
     #[error("no answer from the node")]
     NoAnswer,
 }
 
-/// Why a node was not adopted.
+/// The reason why a node was not adopted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdoptError {
-    /// It is a member already, and not this one.
+    /// The node is already a member under a different identity.
     #[error("the node is a member of cluster {cluster}, as node {node}")]
     Member { cluster: ClusterId, node: NodeId },
-    /// The view has no such node, or one with another name, disk or without a replica.
+    /// The view lacks the node, has a different name or disk for it, or gives it no replica.
     #[error("the cluster does not know this node")]
     NotInView,
     #[error("the node's disk failed: {0}")]
@@ -229,38 +232,39 @@ pub enum AdoptError {
     Call(#[from] CallError),
 }
 
-/// Why a node was not let into a cluster.
+/// The reason why a node was not admitted to a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinError {
-    /// For good, as things are.
+    /// The refusal is permanent unless the cluster changes.
     #[error("the cluster refuses the node")]
     Refused(#[source] Refusal),
-    /// Nobody is let in without a credential.
+    /// The cluster admits no node without a credential.
     #[error("the cluster does not accept new nodes by itself")]
     Closed,
-    /// Ask again.
+    /// The caller should try again later.
     #[error("not accepted yet: {0}")]
     Later(String),
     #[error(transparent)]
     Call(#[from] CallError),
 }
 
-/// Why a proposal to the metadata group gave no outcome.
+/// The reason why a proposal to the metadata group has no outcome.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Not proposed; ask `leader`.
+    /// The command was not proposed, and should be sent to `leader`.
     #[error("this node does not lead the metadata group; the leader is {leader:?}")]
     NotLeader { leader: Option<NodeId> },
-    /// Not proposed; the leader has no majority, or does not run the group.
+    /// The command was not proposed, because the leader has no majority or is not running the
+    /// group.
     #[error("the metadata group has no leader with a majority")]
     NoQuorum,
-    /// Not proposed: the call was for another node, or another start of this one.
+    /// The command was not proposed, because the call was for another node or generation.
     #[error("another node answered than the one that was called")]
     NotForMe,
-    /// Not sent.
+    /// The call was not sent.
     #[error("cannot reach the node: {0}")]
     Unreachable(String),
-    /// It may be placed, now or later.
+    /// The command may have been committed, or may be committed later.
     #[error("sent, but the result is not known")]
     Unknown,
 }

@@ -1,5 +1,5 @@
-//! What nodes ask of each other, in core types: the seam between `edge` and `broker`. One
-//! implementation calls the broker in this process, the other goes over gRPC.
+//! The interface between `edge` and `broker`, in core types. One implementation calls the broker in
+//! this process, and the other uses gRPC.
 
 use std::sync::Arc;
 
@@ -19,24 +19,25 @@ use tokio::sync::mpsc;
 
 use crate::topics::{TopicCommand, TopicRow};
 
-/// What a shard's replica tells or does, or who may know better.
+/// The future result of a request to a shard's replica. The error may redirect to another node.
 pub type Read<T> = BoxFuture<'static, Result<T, ReadError>>;
 
-/// A node's broker, as edges use it: its own or another node's.
+/// A node's broker, either local or remote, as edges use it.
 pub trait Peer: Send + Sync + 'static {
-    /// Opens a publish link. Drafts go in, verdicts come out; both are bounded. The end of the
-    /// verdicts leaves all that is unanswered unknown. Dropping the sender half-closes: what was
-    /// sent is still answered.
+    /// Opens a publish link, which takes drafts and returns verdicts over bounded channels.
+    ///
+    /// If the verdicts end, the outcome of every unanswered draft is unknown. Dropping the sender
+    /// half-closes the link, and the drafts that were sent are still answered.
     fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishAnswer>;
 
-    /// Opens a delivery link. Its end ends all attachments on it.
+    /// Opens a delivery link. When it closes, all its attachments end.
     fn deliver(
         &self,
         edge: NodeId,
         messages: mpsc::Receiver<EdgeMessage>,
     ) -> mpsc::Receiver<LeaderMessage>;
 
-    /// Opens a presence link. Its end is that of all that was claimed on it.
+    /// Opens a presence link. When it closes, all claims made on it end.
     fn presence(
         &self,
         _edge: NodeId,
@@ -45,15 +46,17 @@ pub trait Peer: Send + Sync + 'static {
         mpsc::channel(1).1
     }
 
-    /// Who is in a topic, as the leader of its `$members` knows, once a majority has confirmed that it leads.
+    /// Returns the members of a topic from the leader of its `$members` topic, after a majority has
+    /// confirmed that leader.
     fn members(&self, _shard: ShardId, _query: MemberQuery) -> Read<MemberList> {
         Box::pin(std::future::ready(Err(ReadError::Reroute(
             Redirect::default(),
         ))))
     }
 
-    /// The resume answer of subscribers to topics of one shard, confirmed by a majority (C21–C23).
-    /// Waits up to `wait_ms` for a `min_position`. One result for each request, in order.
+    /// Resolves where subscribers resume in topics of one shard, confirmed by a majority (C21–C23).
+    ///
+    /// Waits up to `wait_ms` for a `min_position`. Returns one result per request, in order.
     fn resume_from(
         &self,
         shard: ShardId,
@@ -61,32 +64,33 @@ pub trait Peer: Send + Sync + 'static {
         wait_ms: u32,
     ) -> BoxFuture<'static, Vec<Result<Resumed, ReadError>>>;
 
-    /// The same for one subscriber, at once, if this node alone can say it.
+    /// Resolves one resume request immediately, if this node can do so without asking others.
     fn look(&self, _shard: ShardId, _request: &ResumeRequest) -> Option<Resumed> {
         None
     }
 
-    /// Places a message of an ephemeral topic at once, if this node leads the topic's shard and nothing is in the way.
-    /// `None`: send it over a publish link, which also says why not.
+    /// Appends a message to an ephemeral topic immediately, if this node leads its shard and the
+    /// fast path is open. On `None`, send the draft over a publish link, which also reports any
+    /// error.
     fn place(&self, _shard: ShardId, _draft: &Draft) -> Option<Receipt> {
         None
     }
 
-    /// A page of history: of any replica up to what it has applied, or of the leader.
+    /// Returns a page of history, either from the leader or from what any replica has applied.
     fn page(&self, request: PageRequest) -> Read<Page>;
 
-    /// Who leads the shard, as this node's replica sees it.
+    /// Returns the shard's leader, according to this node's replica.
     fn leader(&self, shard: ShardId) -> BoxFuture<'static, Redirect>;
 
     /// Creates, deletes or describes topics of one shard, on its leader.
     fn topics(&self, shard: ShardId, command: TopicCommand) -> Read<Vec<TopicRow>>;
 
-    /// What a change of rules would do to topics of one shard, as its leader knows.
+    /// Returns the impact of a rule change on the topics of one shard, from its leader.
     fn weigh(&self, shard: ShardId, change: RuleChange) -> Read<Toll>;
 }
 
-/// Finds the peer of a node: the local broker for this node's id, a channel for others. `None` if
-/// the view has no such node.
+/// Finds the peer for a node: the local broker for this node's ID, and a gRPC client for others.
+/// Returns `None` if the view has no such node.
 pub trait Peers: Send + Sync + 'static {
     fn peer(&self, node: NodeId) -> Option<Arc<dyn Peer>>;
 }

@@ -1,5 +1,5 @@
-//! Nodes that have proven who they are: over a connection with a certificate a call is taken from the node that
-//! this names, and from nobody else.
+//! Binds calls between nodes to TLS certificates. On a connection with a certificate, only calls
+//! from the node that it names are accepted.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use tonic::metadata::MetadataMap;
 use crate::identity::{HEADER, Local, Reason};
 use crate::pb::peer as pb;
 
-/// Tells whether the other end of a connection has proven to be the node of a name. A call without it came over a
-/// connection on which nobody proves anything.
+/// Checks whether the other end of a connection has proven to be the node with a given name. A call
+/// without a `Proof` arrived on a connection that does not authenticate nodes.
 #[derive(Clone)]
 pub struct Proof(pub Arc<dyn Fn(&str) -> bool + Send + Sync>);
 
@@ -23,9 +23,9 @@ impl fmt::Debug for Proof {
 }
 
 impl Proof {
-    /// Refuses a call of a node that has proven to be another. Who is not in the view has proven no more than to
-    /// be of the cluster.
-    pub(crate) fn of(&self, local: &Local, from: NodeId) -> Result<(), Box<tonic::Status>> {
+    /// Refuses a call whose sender is not the node that the connection authenticated. A node that
+    /// is not in the view has only proven that it belongs to the cluster.
+    pub(crate) fn check(&self, local: &Local, from: NodeId) -> Result<(), Box<tonic::Status>> {
         let view = local.view.borrow().clone();
         match view.nodes.get(&from) {
             Some(node) if !(self.0)(&node.name) => Err(local.refuse(Reason::SenderUnknown)),
@@ -35,13 +35,14 @@ impl Proof {
 }
 
 impl Local {
-    /// The refusal of a call whose header names another sender than its connection has proven.
+    /// Returns a refusal if a call's header names a different sender than its connection has
+    /// proven.
     pub fn impostor<B: Default>(
         &self,
         headers: &http::HeaderMap,
         proof: &Proof,
     ) -> Option<http::Response<B>> {
-        // Without a header, or with a strange one, the services judge.
+        // A missing or invalid header is left for the services to reject.
         let header = headers.get(HEADER)?.clone();
         let only = http::HeaderMap::from_iter([(http::HeaderName::from_static(HEADER), header)]);
         let raw = MetadataMap::from_headers(only)
@@ -49,7 +50,7 @@ impl Local {
             .to_bytes()
             .ok()?;
         let from = pb::Header::decode(raw).ok()?.from;
-        let refused = proof.of(self, NodeId(from)).err()?;
+        let refused = proof.check(self, NodeId(from)).err()?;
         Some(refused.into_http())
     }
 }
@@ -92,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_speaks_for_itself_alone() {
+    fn a_node_cannot_call_under_another_identity() {
         let proof = Proof(Arc::new(|name| name == "n2"));
         let refused = |from: u64| {
             let mut call = MetadataMap::new();
@@ -103,9 +104,9 @@ mod tests {
             answer.map(|answer| tonic::Status::from_header_map(answer.headers()).unwrap())
         };
         assert!(refused(2).is_none());
-        let told = Misdirected::of(&refused(1).unwrap()).unwrap();
+        let told = Misdirected::from_status(&refused(1).unwrap()).unwrap();
         assert_eq!(told.reason, Reason::SenderUnknown);
-        // It is newer than the view.
+        // Node 7 joined after this view.
         assert!(refused(7).is_none());
     }
 }

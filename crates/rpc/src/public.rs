@@ -1,5 +1,5 @@
-//! The services of the public gRPC listener, in core types: what `edge` and `server` implement and
-//! this crate serves (protocol section 9). Nothing of protobuf or HTTP is in here.
+//! The public gRPC services as traits over core types (protocol section 9). `edge` and `server`
+//! implement them, and this crate serves them. They expose no protobuf or HTTP types.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,18 +31,21 @@ use crate::topics::TopicRow;
 
 /// `fanfare.v1.Publisher`.
 pub trait Publisher: Send + Sync + 'static {
-    /// Largest payload the cluster takes now, in bytes. What is above never gets here.
+    /// Returns the cluster's current payload limit in bytes. Larger payloads are rejected before
+    /// they reach this trait.
     fn payload_limit(&self) -> u64;
 
-    /// Places one draft, or says why not and what is known of its outcome. `within` is what is
-    /// left of the caller's deadline.
+    /// Publishes one draft. A refusal gives the reason and what is known about the outcome.
+    /// `within` is the time remaining until the caller's deadline.
     fn publish(&self, caller: Caller, draft: Draft, within: Duration) -> Reply<Receipt>;
 
-    /// Opens a publish stream (C3). Drafts of one topic must be placed and answered in the order
-    /// they come; topics are independent. The end of `drafts` is the client's half-close: what was
-    /// sent is still answered. The end of the answers leaves all that is unanswered unknown; an error is
-    /// told as the reason. At
-    /// most [`STREAM_DRAFTS`] and [`STREAM_BYTES`] are unanswered, which the caller sees to.
+    /// Opens a publish stream (C3).
+    ///
+    /// Drafts of one topic must be appended and answered in arrival order, and topics are
+    /// independent. `drafts` ends when the client half-closes, and the drafts that were sent must
+    /// still be answered. If the responses end, every unanswered draft has an unknown outcome, and
+    /// an error is reported as the reason. The caller keeps the unanswered drafts within
+    /// [`STREAM_DRAFTS`] and [`MAX_STREAM_BYTES`].
     fn publish_stream(
         &self,
         caller: Caller,
@@ -50,27 +53,28 @@ pub trait Publisher: Send + Sync + 'static {
     ) -> Reply<StreamAnswers>;
 }
 
-/// Most drafts of a publish stream without an answer; then reading stops.
+/// The maximum number of unanswered drafts on a publish stream. At the limit, reading pauses.
 pub const STREAM_DRAFTS: usize = 1_024;
-/// Most bytes, by [`Draft::cost`], of a publish stream without an answer; then reading stops.
-pub const STREAM_BYTES: u64 = 8 << 20;
+/// The maximum total [`Draft::cost`] of unanswered drafts on a publish stream. At the limit,
+/// reading pauses.
+pub const MAX_STREAM_BYTES: u64 = 8 << 20;
 
 /// One draft of a publish stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamDraft {
-    /// Number of the draft in its stream: unique, ascending. Not the client's id.
+    /// The draft's unique, ascending number in its stream. This is not the client's ID.
     pub seq: u64,
     pub draft: Draft,
-    /// The publisher's patience, from its arrival on.
+    /// The publisher's timeout, counted from the draft's arrival.
     pub within: Duration,
-    /// Refused if the one before it of its topic was, for something that may pass.
+    /// Whether to refuse this draft if the previous one of its topic failed with a temporary error.
     pub in_order: bool,
 }
 
-/// What becomes of the drafts of a publish stream. A refusal ends it.
+/// The responses of a publish stream. A refusal ends the stream.
 pub type StreamAnswers = mpsc::Receiver<Result<StreamAnswer, Refusal>>;
 
-/// What became of the draft `seq` of a publish stream.
+/// The result of draft `seq` of a publish stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamAnswer {
     pub seq: u64,
@@ -79,85 +83,88 @@ pub struct StreamAnswer {
 
 /// `fanfare.v1.Subscriber`.
 pub trait Subscriber: Send + Sync + 'static {
-    /// Opens a session, or refuses all of it. The session ends when the events do, after an
-    /// [`Event::Disconnect`] if there was time, or when the receiver is dropped (the client left).
-    /// The channel is bounded: a full one is a slow consumer's socket.
+    /// Opens a session, or refuses it as a whole.
+    ///
+    /// The session ends when the events end, after an [`Event::Disconnect`] if there was time, or
+    /// when the receiver is dropped because the client left. The channel is bounded, and a full
+    /// channel acts like the socket of a slow consumer.
     fn subscribe(&self, caller: Caller, request: SubscribeRequest) -> Reply<mpsc::Receiver<Event>>;
 }
 
-/// A request for a session. Topics are not repeated, nor are two of equal hash.
+/// A request to open a session. Its topics are distinct and have distinct hashes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SubscribeRequest {
-    /// At least one, unless there are joins. How many are allowed is the edge's to say.
+    /// At least one topic, unless there are joins. The edge enforces the upper limit.
     pub topics: Vec<Start>,
-    /// Positions of topics whose `since` is `None`.
+    /// The positions of the topics whose `since` is `None`.
     pub cursor: Option<Cursor>,
-    /// Silence after which a heartbeat is wanted, 5–55 s; `None`: the edge's default.
+    /// The idle time after which to send a heartbeat, 5–55 s, or `None` for the edge's default.
     pub heartbeat: Option<Duration>,
-    /// True: `Items` carry a cursor with several topics too.
+    /// Whether `Items` carry a cursor even if the session has several topics.
     pub cursors: bool,
-    /// Topics to be a member of while it lasts. Whether their data is JSON is the edge's to say.
+    /// The topics to join for the duration of the session. The edge checks that their data is JSON.
     pub joins: Vec<Join<String>>,
     /// The client's name, which operators see.
     pub client: Option<String>,
 }
 
-/// From where one topic is wanted.
+/// The starting point for one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Start {
     pub topic: TopicName,
-    /// Wins over the cursor; `None`: the cursor, else the head.
+    /// Overrides the cursor. With `None`, the cursor applies, or else the head.
     pub since: Option<Since>,
-    /// C23: attach only with a head at or above this.
+    /// Attach only once the head is at or above this position (C23).
     pub min_position: Option<Position>,
 }
 
-/// What a session hears.
+/// An event sent to a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The topic's answer (C13), before its items.
+    /// The result of subscribing to a topic (C13), which precedes its items.
     Subscribed(Subscribed),
-    /// 1–256 items, at most 256 KiB or one.
+    /// 1–256 items. They total at most 256 KiB, unless there is only one.
     Items(Items),
     Heartbeat,
-    /// The session's end: the last event. The call's status says the same.
+    /// The last event of a session. The call's status carries the same error.
     Disconnect(Disconnect),
 }
 
-/// How a subscription began.
+/// The result of subscribing to a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscribed {
     pub topic: TopicName,
     pub class: Class,
     pub answer: Answer,
     pub head: Position,
-    /// Cursor of the session from here on, in text form.
+    /// The session's cursor at this point, in text form.
     pub cursor: String,
 }
 
-/// Items in this wire's format, made by [`crate::items`]: encoded once, shared by all sessions.
+/// Items encoded by [`crate::items`], once for all sessions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Items {
-    /// One or more whole items, one after the other.
+    /// One or more whole items.
     pub encoded: Bytes,
-    /// Cursor after the last of them, in text form: of a session with one topic, or if asked for.
+    /// The cursor after the last item, in text form. It is set if the session has one topic or
+    /// requested cursors.
     pub cursor: Option<Arc<str>>,
 }
 
-/// Why a session ends and what to do next.
+/// The reason why a session ends, and what the client should do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Disconnect {
     pub code: Code,
     pub advice: Advice,
     pub retry_after_ms: Option<u64>,
-    /// Cursor after the last item sent, in text form.
+    /// The cursor after the last item sent, in text form.
     pub cursor: Option<String>,
     pub detail: String,
 }
 
 /// `fanfare.v1.History`.
 pub trait History: Send + Sync + 'static {
-    /// A page of what is retained of a topic.
+    /// Returns a page of a topic's retained history.
     fn page(&self, caller: Caller, request: HistoryRequest) -> Reply<HistoryPage>;
 }
 
@@ -165,45 +172,46 @@ pub trait History: Send + Sync + 'static {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistoryRequest {
     pub topic: TopicName,
-    /// `None`: from the oldest retained message. [`Position::NONE`]: as [`Since::FIRST`].
+    /// `None` starts at the oldest retained message. [`Position::NONE`] acts like [`Since::FIRST`].
     pub after: Option<Position>,
-    /// Most items, 1–1000.
+    /// The maximum number of items, 1–1000.
     pub limit: u32,
     pub min_position: Option<Position>,
     /// How long to wait for a first item or for `min_position`, at most 50 s.
     pub wait: Duration,
 }
 
-/// A page and where the next one begins.
+/// A page, and the position at which the next one starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistoryPage {
     pub page: Page,
     pub next: Position,
-    /// True if more follows now.
+    /// Whether more items are available now.
     pub more: bool,
 }
 
 /// `fanfare.v1.Presence`.
 pub trait Presence: Send + Sync + 'static {
-    /// Who is in a topic.
+    /// Returns the members of a topic.
     fn list(&self, caller: Caller, query: MemberQuery) -> Reply<MemberList>;
 }
 
-/// `fanfare.v1.TopicAdmin`. Needs the grant `admin`, which the implementation checks.
+/// `fanfare.v1.TopicAdmin`. The implementation must check that the caller has the `admin` grant.
 pub trait TopicAdmin: Send + Sync + 'static {
-    /// Makes a topic; `topic_exists` if it is there with other rules.
+    /// Creates a topic. Fails with `topic_exists` if it already exists with different rules.
     fn create(&self, caller: Caller, name: TopicName, rules: RuleLayer) -> Reply<TopicRow>;
 
     /// Describes a topic.
     fn get(&self, caller: Caller, name: TopicName) -> Reply<TopicRow>;
 
-    /// Topics in the order of their names.
+    /// Lists topics, sorted by name.
     fn list(&self, caller: Caller, request: ListTopics) -> Reply<Vec<TopicRow>>;
 
-    /// Ends a topic; only if its epoch is `epoch`, if given.
+    /// Deletes a topic. If `epoch` is given, the topic must be in that epoch.
     fn delete(&self, caller: Caller, name: TopicName, epoch: Option<Epoch>) -> Reply<()>;
 
-    /// Changes the rules of a topic's own: all of them, or those that are said.
+    /// Changes a topic's own rules. With `whole`, replaces all of them, and otherwise only those
+    /// that are set in `rules`.
     fn set_rules(
         &self,
         caller: Caller,
@@ -212,156 +220,161 @@ pub trait TopicAdmin: Send + Sync + 'static {
         whole: bool,
     ) -> Reply<TopicRow>;
 
-    /// What a change of rules would do to the topics that are there.
+    /// Returns the impact that a rule change would have on existing topics.
     fn weigh_rules(&self, caller: Caller, change: RuleChange) -> Reply<Toll>;
 
-    /// Sets the rules of all topics that match.
+    /// Sets the rules for all topics that match `pattern`.
     fn put_rule(&self, caller: Caller, pattern: TopicPattern, rules: PatternRules) -> Reply<()>;
 
-    /// Forgets the rules of a pattern; no error if there were none.
+    /// Deletes the rules of a pattern. It is not an error if there are none.
     fn delete_rule(&self, caller: Caller, pattern: TopicPattern) -> Reply<()>;
 
-    /// All patterns, from the least to the most specific.
+    /// Returns all patterns and their rules, from the least to the most specific.
     fn list_rules(&self, caller: Caller) -> Reply<Vec<(TopicPattern, PatternRules)>>;
 }
 
-/// Which topics to list.
+/// A request to list topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListTopics {
-    /// `None`: all.
+    /// `None` matches all topics.
     pub pattern: Option<TopicPattern>,
-    /// Only names above this one.
+    /// Only list names that sort after this one.
     pub after: Option<TopicName>,
-    /// Most topics, 1–1000. Fewer than that are answered only if there are no more.
+    /// The maximum number of topics, 1–1000. Fewer are returned only if there are no more.
     pub limit: u32,
 }
 
-/// A cluster as it changes, or why no more of it is told.
+/// A stream of cluster statuses. A refusal gives the reason why it ends.
 pub type Statuses = mpsc::Receiver<Result<ClusterStatus, Refusal>>;
 
-/// `fanfare.v1.ClusterAdmin`. Needs the grant `admin`, which the implementation checks.
+/// `fanfare.v1.ClusterAdmin`. The implementation must check that the caller has the `admin` grant.
 pub trait ClusterAdmin: KeyAdmin {
-    /// The cluster as this node sees it.
+    /// Returns the cluster as this node sees it.
     fn view(&self, caller: Caller) -> Reply<ClusterStatus>;
 
-    /// The same, now and on each change. A slow reader misses states, never the newest. A refusal ends it.
+    /// Streams the cluster's status, now and after each change. A slow reader may skip states, but
+    /// always gets the newest. A refusal ends the stream.
     fn watch_view(&self, caller: Caller) -> Reply<Statuses>;
 
-    /// Where topics stand; those that do not exist are left out.
+    /// Returns the positions of the given topics. Topics that do not exist are omitted.
     fn sample(&self, caller: Caller, topics: Vec<TopicName>) -> Reply<Vec<Sample>>;
 
-    /// Raises the feature level by one step; refused while a node's binary does not know it.
+    /// Raises the feature level by one step. Fails while any node's binary does not support that
+    /// level.
     fn upgrade(&self, caller: Caller) -> Reply<Upgraded>;
 
-    /// All rows of a shard on this node, for comparison with other replicas.
+    /// Streams all rows of this node's replica of a shard, for comparison with other replicas.
     fn dump_shard(&self, caller: Caller, shard: ShardId) -> Reply<mpsc::Receiver<TopicDump>>;
 
-    /// Changes who is in the cluster or who leads. Answered once the change is recorded.
+    /// Changes the cluster's membership or a shard's leader. Returns once the change is recorded.
     fn change(&self, caller: Caller, change: ClusterChange) -> Reply<Changed>;
 
-    /// What is left of a group that lost its majority; begins it anew if the request accepts that.
+    /// Reports what is left of a group that has lost its majority, and rebuilds the group if the
+    /// request accepts the data loss.
     fn repair(&self, caller: Caller, request: RepairRequest) -> Reply<Repair>;
 
-    /// A page of this node's sessions.
+    /// Returns a page of this node's sessions.
     fn sessions(&self, caller: Caller, asked: SessionsAsked) -> Reply<SessionsPage<SessionInfo>>;
 
-    /// Ends sessions of this node with `disconnected`; says how many were told.
+    /// Ends sessions on this node with `disconnected`, and returns how many were notified.
     fn disconnect(&self, caller: Caller, target: Target) -> Reply<u64>;
 
-    /// Who uses this node: the first `limit` in this order.
+    /// Returns this node's top `limit` clients in the given order.
     fn clients(&self, caller: Caller, order: ClientOrder, limit: usize) -> Reply<ClientsPage>;
 
-    /// What this node counts.
+    /// Returns this node's metrics.
     fn counts(&self, caller: Caller) -> Reply<NodeCounts>;
 }
 
-/// What an operator wants of the cluster's nodes. Nodes are named, or told by their id.
+/// An operator's change to the cluster. Nodes are identified by name or ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterChange {
-    /// The node is to lead nothing and have no sessions until it is started again.
+    /// Moves all leaderships and sessions off the node until it is restarted.
     Drain { node: String },
-    /// The node's replicas are to move away, and then it is removed for ever.
+    /// Moves the node's replicas away, then removes it permanently.
     Remove { node: String },
-    /// The node is removed at once, though shards have fewer replicas then.
+    /// Removes the node immediately, even if shards are left with fewer replicas.
     RemoveNow { node: String },
-    /// The node is to stay after all.
+    /// Cancels the node's removal.
     Stay { node: String },
-    /// As `Remove`, with the node that takes the replicas over.
+    /// Like `Remove`, but moves the replicas to the node `new`.
     Replace { old: String, new: String },
-    /// The node is to lead the shard.
+    /// Makes the node the leader of the shard.
     Transfer { shard: ShardId, node: String },
 }
 
-/// What an operator asks about a group that lost its majority.
+/// A request to inspect or repair a group that has lost its majority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RepairRequest {
-    /// `None`: the metadata.
+    /// The shard, or `None` for the metadata group.
     pub shard: Option<ShardId>,
-    /// What only the lost copies had is lost. Else nothing is changed.
+    /// Whether to repair, giving up the data that only the lost copies had. Otherwise nothing
+    /// changes.
     pub accept_data_loss: bool,
-    /// Silent nodes, by name or id, that will never come back with their data.
+    /// The names or IDs of unreachable nodes that will never return with their data.
     pub lost: Vec<String>,
 }
 
-/// What was found of the group, and whether it began anew.
+/// The findings about a group, and whether it was repaired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Repair {
     pub findings: Findings,
-    /// The new beginning is recorded.
+    /// Whether the repair has been recorded.
     pub done: bool,
 }
 
-/// A change that is recorded.
+/// A change that has been recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Changed {
     pub node: NodeId,
-    /// The view that holds it.
+    /// The version of the view that contains the change.
     pub version: u64,
 }
 
-/// What a request to raise the feature level came to.
+/// The result of a request to raise the feature level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Upgraded {
-    /// The cluster's level now.
+    /// The cluster's current level.
     pub level: u32,
-    /// The highest that the node that answers knows.
+    /// The highest level that the responding node supports.
     pub known: u32,
-    /// False if nothing was changed: the level is `known` already.
+    /// `false` if nothing changed, because the level was already `known`.
     pub raised: bool,
 }
 
-/// The view, and of each shard what its replicas say.
+/// The view, together with the live status of nodes and shards.
 #[derive(Clone, Debug)]
 pub struct ClusterStatus {
     pub view: Arc<View>,
-    /// In the order of `view.shards`.
+    /// The shards, in the order of `view.shards`.
     pub shards: Vec<ShardStatus>,
-    /// Nodes that this node hears, itself among them.
+    /// The nodes that this node is in contact with, including itself.
     pub alive: BTreeSet<NodeId>,
-    /// Nodes whose disk has no room, by what they told last.
+    /// The nodes that last reported a full disk.
     pub full: BTreeSet<NodeId>,
-    /// Nodes whose disks are much slower than most.
+    /// The nodes whose disks are much slower than most.
     pub slow: BTreeSet<NodeId>,
-    /// The node that answers, and why clients should not be sent to it, if so.
+    /// The responding node. `not_ready` is the reason, if any, why clients should not be sent to
+    /// it.
     pub node: NodeId,
     pub not_ready: Option<Reason>,
-    /// Nodes that run without their data directory.
+    /// The nodes that are running without their data directory.
     pub data_gone: BTreeSet<NodeId>,
-    /// Of their binaries, as far as they are known.
+    /// The version of each node's binary, where known.
     pub versions: BTreeMap<NodeId, String>,
-    /// How far their wall clocks are ahead of most, in ms, as far as that is known.
+    /// How far each node's wall clock is ahead of most others in milliseconds, where known.
     pub ahead: BTreeMap<NodeId, i64>,
     pub metadata: Metadata,
-    /// What an operator should look at.
+    /// Problems that an operator should look at.
     pub remarks: Vec<String>,
 }
 
-/// The group that keeps the view, as a node sees it.
+/// The status of the metadata group, as one node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
-    /// Who leads it, if that node is reached.
+    /// The leader, if it is reachable.
     pub leader: Option<NodeId>,
-    /// Who votes in it; nobody while that changes.
+    /// The voters. The list is empty during a membership change.
     pub voters: Vec<NodeId>,
 }
 
@@ -370,13 +383,13 @@ pub struct Metadata {
 pub struct ShardStatus {
     pub leader: Option<NodeId>,
     pub term: Term,
-    /// Entries each replica is behind; known on the leader alone.
+    /// The number of entries by which each replica lags. Only the leader knows this.
     pub behind: Vec<(ReplicaId, u64)>,
-    /// Who votes, and nobody while that changes; `None` if it is not known.
+    /// The voters, or `None` if they are unknown. The list is empty during a membership change.
     pub voters: Option<Vec<ReplicaId>>,
 }
 
-/// Where a topic stands.
+/// The epoch, start and head of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sample {
     pub topic: TopicName,
@@ -394,8 +407,8 @@ pub struct TopicDump {
     pub epoch: Epoch,
     pub start: Position,
     pub head: Position,
-    /// Running hash over all slots below `start`.
+    /// The running hash over all slots below `start`.
     pub chain: u128,
-    /// What is retained: offset and xxh3-128 of the payload.
+    /// The offset and the xxh3-128 payload hash of each retained message.
     pub rows: Vec<(Offset, u128)>,
 }

@@ -1,5 +1,5 @@
-//! The opaque calls between replicas: bodies that this crate carries and does not read. `server`
-//! joins them to consensus.
+//! Opaque calls between replicas. This crate carries their bodies without decoding them, and
+//! `server` connects them to `consensus`.
 
 use bytes::Bytes;
 use fanfare_core::id::NodeId;
@@ -8,30 +8,30 @@ use tokio::sync::mpsc;
 
 use crate::identity::Misdirected;
 
-/// Between which replicas a call goes, and what it is.
+/// The group, sender, receiver and kind of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RaftRoute {
-    /// The shard's group; `None`: the metadata group.
+    /// The shard, or `None` for the metadata group.
     pub shard: Option<u32>,
-    /// Replica ids.
+    /// The IDs of the sending and receiving replicas.
     pub from: u64,
     pub to: u64,
-    /// Consensus' number of this kind of call.
+    /// The kind of call, as `consensus` numbers it.
     pub kind: u32,
 }
 
-/// One call.
+/// One Raft call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftCall {
     pub route: RaftRoute,
     pub body: Bytes,
-    /// True: over the connection of large transfers, so that no heartbeat waits behind it.
+    /// Whether to use the connection for large transfers, so that the call delays no heartbeat.
     pub bulk: bool,
 }
 
-/// The receiving end of a node. Neither method is cancelled but by the caller's leaving.
+/// Handles incoming Raft calls. Its futures are cancelled only when the caller disconnects.
 pub trait RaftHandler: Send + Sync + 'static {
-    /// Answers a call of node `sender`.
+    /// Handles a call from node `sender`.
     fn serve(
         &self,
         sender: NodeId,
@@ -39,8 +39,8 @@ pub trait RaftHandler: Send + Sync + 'static {
         body: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, RaftError>>;
 
-    /// Answers a pipeline of calls on `route`: bodies come in, their answers go out in the same
-    /// order. An error ends it. Ends when the bodies do and all are answered.
+    /// Handles a pipeline of calls on `route`, and responds in the order of `bodies`. It ends after
+    /// an error, or once `bodies` has closed and all calls are answered.
     fn serve_pipeline(
         &self,
         sender: NodeId,
@@ -50,7 +50,7 @@ pub trait RaftHandler: Send + Sync + 'static {
     ) -> BoxFuture<'static, ()>;
 }
 
-/// A call without an answer. Raft tries again by itself.
+/// A call that got no response. Raft retries by itself.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RaftError {
     /// The replica does not run on the called node.
@@ -61,7 +61,7 @@ pub enum RaftError {
     UnknownNode,
     #[error(transparent)]
     Misdirected(Misdirected),
-    /// Not connected, or the connection broke.
+    /// The connection could not be made, or broke.
     #[error("no connection: {0}")]
     Unreachable(String),
     #[error("no answer in time")]

@@ -1,5 +1,5 @@
-//! What a client of the public services hears, in core types: answers, events of sessions, the
-//! cluster as an administrator sees it. Values of a newer server are kept as "other".
+//! What a client of the public services receives, in core types: errors, session events and the
+//! cluster overview. Unknown values from a newer server are kept as `Other`.
 
 use std::collections::BTreeMap;
 
@@ -15,31 +15,32 @@ use fanfare_core::view::{Addresses, NodeState, StoreState};
 
 pub use crate::public::Metadata;
 
-/// Why a call was not done.
+/// The reason why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// The node refused: act by the code's advice. The outcome is that of a publish.
+    /// The node refused the call. Follow the code's advice. The outcome applies to a publish.
     #[error("{}: {}", .0.code, .0.detail)]
     Refused(Refusal),
-    /// The node refused by a code that a newer version has: act by its advice.
+    /// The node refused the call with a code from a newer version. Follow its advice.
     #[error("{}: {}", .0.code, .0.detail)]
     Other(OtherRefusal),
-    /// There was no connection, so nothing was sent: another address may do.
+    /// There was no connection, so nothing was sent. Another address may work.
     #[error("not connected: {0}")]
     NotSent(String),
-    /// Sent, and not answered by a node: a publish is unknown, another call may be repeated.
+    /// The call was sent, but no node responded. A publish has an unknown outcome, and any other
+    /// call may be repeated.
     #[error("no answer: {0}")]
     NoAnswer(String),
 }
 
-/// A refusal by a code that this version does not know.
+/// A refusal with a code that this version does not know.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OtherRefusal {
-    /// As the protocol spells codes: lower case.
+    /// The code in lower case, as the protocol spells it.
     pub code: String,
-    /// Of a publish; `None` if the status said none, which is unknown.
+    /// The outcome of a publish. `None` if the status gave none, which means that it is unknown.
     pub outcome: Option<Outcome>,
-    /// `None`: none, or one of a newer version.
+    /// `None` if the advice is missing or from a newer version.
     pub advice: Option<Advice>,
     pub detail: String,
     pub retry_after_ms: Option<u64>,
@@ -49,24 +50,24 @@ pub struct OtherRefusal {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GrpcEvent {
     Subscribed(GrpcSubscribed),
-    /// Items, and where the session stands after the last of them, if that was said.
+    /// Items, and the session's cursor after the last one if the server sent it.
     Items {
         items: Vec<GrpcItem>,
         cursor: Option<String>,
     },
     Heartbeat,
     Disconnect(GrpcDisconnect),
-    /// An event of a newer server: passed over.
+    /// An event from a newer server, which should be ignored.
     Other,
 }
 
-/// The answer to attaching a topic.
+/// The result of subscribing to a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GrpcSubscribed {
     pub topic: TopicName,
-    /// `None`: one of a newer server.
+    /// `None` for an unknown value from a newer server.
     pub class: Option<Class>,
-    /// `None`: one of a newer server.
+    /// `None` for an unknown value from a newer server.
     pub answer: Option<GrpcAnswer>,
     /// Absent with `Latest`.
     pub from: Option<Position>,
@@ -74,7 +75,7 @@ pub struct GrpcSubscribed {
     pub cursor: Option<String>,
 }
 
-/// Which answer attaching a topic got (C13).
+/// How a subscription started (C13).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GrpcAnswer {
     Recovered,
@@ -87,11 +88,11 @@ pub enum GrpcAnswer {
 pub enum GrpcItem {
     Message(TopicName, Message),
     Gap(GrpcGap),
-    /// An item of a newer server: passed over.
+    /// An item from a newer server, which should be ignored.
     Other,
 }
 
-/// All slots after `from` up to and including `to` are left out.
+/// A gap: the slots after `from`, up to and including `to`, are not delivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GrpcGap {
     pub topic: TopicName,
@@ -101,13 +102,13 @@ pub struct GrpcGap {
     pub missed: Option<u64>,
 }
 
-/// Why slots are left out.
+/// The reason for a gap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GrpcReason {
     Known(GapReason),
-    /// Trimmed, by a limit of a newer server.
+    /// Trimmed by a limit that only a newer server knows.
     TrimmedByOther,
-    /// A reason of a newer server, by its number.
+    /// The number of a reason that only a newer server knows.
     Other(i32),
 }
 
@@ -122,7 +123,7 @@ pub struct GrpcDisconnect {
 }
 
 impl GrpcDisconnect {
-    /// The code, if it is one of this version.
+    /// Returns the code, if this version knows it.
     pub fn known(&self) -> Option<Code> {
         Code::by_name(&self.code)
     }
@@ -132,11 +133,11 @@ impl GrpcDisconnect {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GrpcPage {
     pub items: Vec<GrpcItem>,
-    /// Where the next page begins.
+    /// The position at which the next page starts.
     pub next: Position,
     pub start: Position,
     pub head: Position,
-    /// True if more follows now.
+    /// Whether more items are available now.
     pub more: bool,
 }
 
@@ -145,22 +146,23 @@ pub struct GrpcPage {
 pub struct Overview {
     pub version: u64,
     pub nodes: Vec<NodeOverview>,
-    /// By shard id, from 0.
+    /// The shards, indexed by ID.
     pub shards: Vec<ShardOverview>,
 }
 
-/// The cluster, and what nodes say of themselves.
+/// The cluster overview, together with the status that nodes report about themselves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Survey {
     pub overview: Overview,
-    /// Of each node that told: why clients should not be sent there, `None` if they should.
+    /// For each responding node, the reason why clients should not be sent to it, or `None` if it
+    /// is ready.
     pub readiness: BTreeMap<NodeId, Option<String>>,
-    /// The version of the view that each node has that answered.
+    /// The view version of each responding node.
     pub views: BTreeMap<NodeId, u64>,
-    /// The group that keeps the view; `None`: an older binary answered.
+    /// The status of the metadata group, or `None` if an older version responded.
     pub metadata: Option<Metadata>,
-    /// What an operator should look at, as each node sees it that answered.
+    /// Problems that an operator should look at, as each responding node reports them.
     pub remarks: BTreeMap<NodeId, Vec<String>>,
 }
 
@@ -168,33 +170,33 @@ pub struct Survey {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeOverview {
     pub id: NodeId,
-    /// Empty if the server does not say it.
+    /// Empty if the server does not report it.
     pub name: String,
     pub generation: Generation,
-    /// `None`: a state of a newer server.
+    /// `None` for an unknown state from a newer server.
     pub state: Option<NodeState>,
     pub addresses: Addresses,
-    /// `None`: a state of a newer server, or an older one that does not say it.
+    /// `None` for an unknown state from a newer server, or if an older server does not report it.
     pub store: Option<StoreState>,
-    /// To be removed once others have its replicas.
+    /// Whether the node will be removed once others have its replicas.
     pub departing: bool,
-    /// Who is to take its replicas over.
+    /// The node that will take over its replicas.
     pub heir: Option<NodeId>,
-    /// The node that answers hears it, or is it.
+    /// Whether this is the responding node, or is in contact with it.
     pub alive: bool,
-    /// It should vote in the metadata group.
+    /// Whether it should be a voter in the metadata group.
     pub meta_voter: bool,
-    /// The free space of its disk is below its reserve.
+    /// Whether its free disk space is below the reserve.
     pub full: bool,
-    /// Its disk is much slower than most: others lead.
+    /// Whether its disk is much slower than most, in which case other nodes lead.
     pub slow_disk: bool,
-    /// Its data directory was deleted, moved or replaced while it runs.
+    /// Whether its data directory was deleted, moved or replaced while it was running.
     pub data_gone: bool,
-    /// Of its binary; empty if it is not known.
+    /// The version of its binary, or empty if that is unknown.
     pub version: String,
-    /// Highest feature level of its binary; 0 if the node asked does not say it.
+    /// The highest feature level of its binary, or 0 if the responding node does not report it.
     pub level: u32,
-    /// How far its wall clock is ahead of most, if that is known.
+    /// How far its wall clock is ahead of most others, if known.
     pub clock_ahead_ms: Option<i64>,
 }
 
@@ -204,7 +206,7 @@ pub struct ShardOverview {
     pub leader: Option<NodeId>,
     pub term: Term,
     pub replicas: Vec<ReplicaOverview>,
-    /// Planned no more, and not let go by the group yet.
+    /// Replicas that are no longer planned but that the group has not removed yet.
     pub leaving: Vec<ReplicaOverview>,
 }
 
@@ -213,8 +215,8 @@ pub struct ShardOverview {
 pub struct ReplicaOverview {
     pub id: ReplicaId,
     pub node: NodeId,
-    /// Entries behind the leader; `None` if the node asked does not know it.
+    /// The number of entries by which it lags the leader, if the responding node knows.
     pub behind: Option<u64>,
-    /// It has a vote that is not about to change; `None` if the node asked does not know it.
+    /// Whether it is a voter with no membership change pending, if the responding node knows.
     pub votes: Option<bool>,
 }

@@ -1,5 +1,5 @@
-//! Sessions of a node as an operator sees them, and what a node counts: in core types, the same for
-//! who serves and who asks.
+//! A node's sessions, clients and metrics as operators see them. Servers and clients share these
+//! types.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,31 +13,31 @@ use fanfare_core::network::Network;
 use fanfare_core::pace::Pace;
 use fanfare_core::position::Position;
 
-/// Which sessions to list.
+/// A request to list sessions by subject or topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionsWish {
-    /// Only sessions with a number above this.
+    /// Only list sessions with a number above this.
     pub after: Option<u64>,
-    /// Most rows, 1–500.
+    /// The maximum number of rows, 1–500.
     pub limit: usize,
     pub subject: Option<String>,
     pub topic: Option<TopicName>,
 }
 
-/// Whom an operator means: all that is given holds. Nothing given: everybody.
+/// A filter for sessions. All given conditions must hold, so an empty filter matches every session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Whom {
     pub subject: Option<String>,
-    /// Who follows it.
+    /// A topic that the session is subscribed to.
     pub topic: Option<TopicName>,
     pub address: Option<Network>,
-    /// Part of what the client calls itself (its `User-Agent` or its name), in any case.
+    /// A case-insensitive substring of the client's `User-Agent` or name.
     pub agent: Option<String>,
 }
 
 impl Whom {
-    /// True if it means this client, whatever it follows.
+    /// Returns whether a client matches this filter, ignoring `topic`.
     pub fn means(
         &self,
         subject: Option<&str>,
@@ -55,7 +55,7 @@ impl Whom {
     }
 }
 
-/// `subject alice, address 10.0.0.0/8`.
+/// Formats the filter like `subject alice, address 10.0.0.0/8`.
 impl fmt::Display for Whom {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
@@ -78,12 +78,12 @@ impl fmt::Display for Whom {
     }
 }
 
-/// A page that an operator asks for.
+/// A request for a page of sessions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionsAsked {
-    /// Only sessions with a number above this.
+    /// Only list sessions with a number above this.
     pub after: Option<u64>,
-    /// Most rows, 1–500.
+    /// The maximum number of rows, 1–500.
     pub limit: usize,
     pub whom: Whom,
 }
@@ -105,17 +105,16 @@ impl From<SessionsWish> for SessionsAsked {
     }
 }
 
-/// Most rows of a page.
+/// The maximum number of rows per page.
 pub const SESSIONS_PAGE: u32 = 500;
-/// Topics of a session that are named.
+/// The maximum number of topics listed per session.
 pub const NAMED_TOPICS: usize = 10;
 
-/// A page of sessions in the order of their numbers. It may be short, and empty, while there are
-/// more.
+/// A page of sessions, sorted by number. It may be short or even empty although more follow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionsPage<S = SessionRow> {
     pub sessions: Vec<S>,
-    /// What `after` is for the next page; `None`: no more.
+    /// The `after` value for the next page, or `None` if this is the last.
     pub next: Option<u64>,
 }
 
@@ -126,20 +125,21 @@ impl<S> Default for SessionsPage<S> {
     }
 }
 
-/// A session with all that is told of it.
+/// A session with all its details.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SessionInfo {
     pub row: SessionRow,
-    /// Where the client is; behind a trusted proxy, what that says.
+    /// The client's address. Behind a trusted proxy, this is the address that the proxy reports.
     pub address: Option<IpAddr>,
-    /// The beginning of its `User-Agent`.
+    /// The start of its `User-Agent`.
     pub agent: Option<String>,
     /// The name that the application gave its client.
     pub name: Option<String>,
     /// The topics that it has joined.
     pub joins: Vec<TopicName>,
-    /// For how long nothing came from it, heartbeats included; `None`: its transport only takes.
+    /// The time since anything arrived from the client, including heartbeats. `None` if the
+    /// transport is one-way.
     pub quiet: Option<Duration>,
 }
 
@@ -167,17 +167,17 @@ impl From<SessionRow> for SessionInfo {
 /// One session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionRow {
-    /// As `welcome` said it.
+    /// The session ID, as sent in `welcome`.
     pub session: String,
     pub node: NodeId,
     pub transport: String,
     pub subject: Option<String>,
-    /// The first [`NAMED_TOPICS`], and how many there are.
+    /// The first [`NAMED_TOPICS`] topics. `topic_count` is the total.
     pub topics: Vec<SessionTopic>,
     pub topic_count: u32,
-    /// Messages that it has not got yet, over all topics, as far as the node knows.
+    /// The messages not yet delivered across all topics, as far as the node knows.
     pub lag: u64,
-    /// Bytes that its transport has not taken.
+    /// The bytes that its transport has not accepted yet.
     pub waiting_bytes: u64,
     /// Messages handed to its transport.
     pub delivered: u64,
@@ -188,26 +188,26 @@ pub struct SessionRow {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionTopic {
     pub topic: TopicName,
-    /// All up to here was handed to the transport.
+    /// The last position that was handed to the transport.
     pub position: Position,
-    /// `None`: the node does not know the topic's head now.
+    /// `None` if the node does not currently know the topic's head.
     pub lag: Option<u64>,
 }
 
-/// Whose sessions are to end.
+/// The session, or the subject of the sessions, to disconnect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DisconnectWish {
-    /// The name that `welcome` said.
+    /// A session ID, as sent in `welcome`.
     Session(String),
     Subject(String),
 }
 
-/// Which sessions of a node are to end.
+/// The sessions to disconnect on a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// The name that `welcome` said.
+    /// A session ID, as sent in `welcome`.
     Session(String),
-    /// All of these; never everybody.
+    /// All sessions that match a filter, which must not be empty.
     All(Whom),
 }
 
@@ -223,17 +223,17 @@ impl From<DisconnectWish> for Target {
     }
 }
 
-/// Who uses a node, the loudest first.
+/// The clients of a node, most active first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClientsPage {
     pub clients: Vec<ClientRow>,
-    /// How many there are, listed or not.
+    /// The total number of clients, including those not listed.
     pub total: u64,
 }
 
 impl ClientsPage {
-    /// The first `limit` of them in this order.
+    /// Returns a page with the top `limit` clients in the given order.
     #[must_use]
     pub fn first(mut clients: Vec<ClientRow>, order: ClientOrder, limit: usize) -> Self {
         clients.sort_by_key(|row| std::cmp::Reverse(order.of(row)));
@@ -243,22 +243,23 @@ impl ClientsPage {
     }
 }
 
-/// What clients are listed by: who has the most is first.
+/// The value by which clients are sorted, highest first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientOrder {
-    /// Messages published lately.
+    /// Messages published recently.
     #[default]
     Published,
-    /// Bytes published lately.
+    /// Bytes published recently.
     Bytes,
     Sessions,
 }
 
 impl ClientOrder {
-    /// A rate, so that who began a moment ago is not overlooked; then what else there is.
+    /// Returns the sort key and a tiebreaker. Publishing is compared by rate, so that a client that
+    /// has just started is not overlooked.
     pub fn of(self, row: &ClientRow) -> (u64, u64) {
         let (messages, bytes) = row.published.per_second();
-        // Thousandths: who sends seldom is told apart too.
+        // Scale to thousandths, so that clients with low rates are ordered too.
         let whole = |rate: f64| (rate * 1_000.0) as u64;
         match self {
             Self::Published => (whole(messages), row.sessions),
@@ -272,24 +273,25 @@ impl ClientOrder {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClientRow {
-    /// `None` without the others: publishers that a node does not tell apart.
+    /// If the address, agent and subject are all `None`, the row sums up the publishers that the
+    /// node does not track individually.
     pub address: Option<IpAddr>,
     pub agent: Option<String>,
     /// The name that the application gave its sessions.
     pub name: Option<String>,
     pub subject: Option<String>,
-    /// Sessions that are open.
+    /// The number of open sessions.
     pub sessions: u64,
-    /// Messages handed to them.
+    /// The messages handed to those sessions.
     pub delivered: u64,
-    /// Bytes that their transports have not taken.
+    /// The bytes that their transports have not accepted yet.
     pub waiting_bytes: u64,
-    /// What it published lately.
+    /// What the client has published recently.
     pub published: Pace,
 }
 
 impl ClientRow {
-    /// Nothing is known of it yet.
+    /// Creates a row with all counts at zero.
     #[must_use]
     pub fn named(address: Option<IpAddr>, agent: Option<String>, subject: Option<String>) -> Self {
         Self {
@@ -301,12 +303,12 @@ impl ClientRow {
     }
 }
 
-/// What a node counts.
+/// The metrics of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeCounts {
     pub node: NodeId,
-    /// Running time of the node, for rates.
+    /// The node's running time, for computing rates.
     pub at: Duration,
-    /// By the name of the metric, without the prefix.
+    /// The values by metric name, without the prefix.
     pub values: BTreeMap<String, u64>,
 }

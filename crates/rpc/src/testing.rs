@@ -1,4 +1,4 @@
-//! What tests of both ends share: routes served on loopback, and a cluster's view.
+//! Helpers shared by the client and server tests: a loopback server and a cluster view.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use crate::identity::{Identity, Local};
 use crate::server::Routes;
 
-/// Routes served until this is dropped.
+/// A server that runs until it is dropped.
 pub(crate) struct Served {
     pub(crate) address: SocketAddr,
     _accepting: AbortOnDropHandle<()>,
@@ -46,7 +46,7 @@ pub(crate) async fn serve(routes: Routes) -> Served {
     }
 }
 
-/// An address where nobody listens.
+/// Returns an address on which nothing listens.
 pub(crate) async fn nowhere() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     listener.local_addr().unwrap().to_string()
@@ -61,7 +61,7 @@ pub(crate) fn identity(node: u64) -> Identity {
     }
 }
 
-/// A view of nodes in generation 3, by id and peer address.
+/// Returns a view of nodes in generation 3, given their IDs and peer addresses.
 pub(crate) fn view(nodes: &[(u64, String)]) -> View {
     let node = |(id, peer): &(u64, String)| Node {
         id: NodeId(*id),
@@ -85,17 +85,17 @@ pub(crate) fn view(nodes: &[(u64, String)]) -> View {
     }
 }
 
-/// Node `node` and what it knows, with the ends by which it learns more.
-pub(crate) struct Knows {
+/// A node's identity and view, with the senders that update them.
+pub(crate) struct LocalState {
     pub(crate) local: Local,
     pub(crate) identity: watch::Sender<Option<Identity>>,
     pub(crate) view: watch::Sender<Arc<View>>,
 }
 
-pub(crate) fn knows(node: u64, view: View) -> Knows {
+pub(crate) fn local_state(node: u64, view: View) -> LocalState {
     let (identity, own) = watch::channel(Some(self::identity(node)));
     let (view, views) = watch::channel(Arc::new(view));
-    Knows {
+    LocalState {
         local: Local {
             identity: own,
             view: views,

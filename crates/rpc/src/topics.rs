@@ -1,4 +1,4 @@
-//! Administration of topics of one shard, in core types.
+//! Commands and results for administering the topics of one shard, in core types.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -7,20 +7,21 @@ use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::{Epoch, Position};
 use fanfare_core::rule::{Class, RuleLayer, Rules};
 
-/// What an administrator wants of a shard's topics.
+/// An administrative command for a shard's topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TopicCommand {
-    /// Make a topic; `topic_exists` if it is there with other rules.
+    /// Creates a topic. Fails with `topic_exists` if it already exists with different rules.
     Create {
         name: TopicName,
         rules: RuleLayer,
     },
-    /// End a topic; only if its epoch is this one, if given.
+    /// Deletes a topic. If `epoch` is given, the topic must be in that epoch.
     Delete {
         name: TopicName,
         epoch: Option<Epoch>,
     },
-    /// Change rules of a topic's own: all of them, or those that are said.
+    /// Changes a topic's own rules. With `whole`, replaces all of them, and otherwise only those
+    /// that are set in `rules`.
     SetOwn {
         name: TopicName,
         rules: RuleLayer,
@@ -29,7 +30,7 @@ pub enum TopicCommand {
     Get {
         name: TopicName,
     },
-    /// Topics after `after` in the order of names, at most `limit`.
+    /// Lists up to `limit` topics after `after`, sorted by name.
     List {
         pattern: Option<TopicPattern>,
         after: Option<TopicName>,
@@ -37,22 +38,22 @@ pub enum TopicCommand {
     },
 }
 
-/// A topic with all that is told of it.
+/// A topic with all its details.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TopicRow {
     pub info: TopicInfo,
-    /// Running time without a publish after which it is forgotten, once nothing is retained; `None`:
-    /// never.
+    /// The running time without a publish after which the topic is forgotten, provided that it
+    /// retains nothing. `None` means never.
     pub forget_after: Option<Duration>,
-    /// The rules of its own, which win over patterns.
+    /// The topic's own rules, which override patterns.
     pub own: RuleLayer,
-    /// Time since its last message, if it was forgotten.
+    /// The time since the last message, if the topic was forgotten.
     pub forgotten: Option<Duration>,
 }
 
 impl TopicRow {
-    /// Messages retained.
+    /// Returns the number of retained messages.
     pub fn retained(&self) -> u64 {
         let next = self.info.head.offset.next().0;
         next.saturating_sub(self.info.start.offset.0)
@@ -78,16 +79,16 @@ impl From<TopicInfo> for TopicRow {
     }
 }
 
-/// A topic as its shard knows it.
+/// The state of a topic in its shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicInfo {
     pub name: TopicName,
     pub class: Class,
     pub epoch: Epoch,
-    /// Lowest retained slot, or the one after head.
+    /// The lowest retained slot, or the one after `head` if nothing is retained.
     pub start: Position,
     pub head: Position,
-    /// Bytes retained.
+    /// The number of bytes retained.
     pub bytes: u64,
     pub rules: Rules,
 }

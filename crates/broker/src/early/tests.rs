@@ -1,4 +1,4 @@
-//! Stories of drafts that come too early.
+//! Tests for drafts that arrive before the leader can serve.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,7 @@ fn work(link: &Arc<PublishLink>, seq: u64, bytes: usize) -> Work {
     link.work(request, Duration::ZERO)
 }
 
-/// The numbers of the drafts that were sent back to `redirect`.
+/// Returns the sequence numbers of the drafts that were rerouted to `redirect`.
 async fn sent_back(link: Arc<PublishLink>, redirect: Redirect) -> Vec<u64> {
     let (verdicts, mut answers) = mpsc::channel(16);
     link.close();
@@ -56,7 +56,7 @@ async fn sent_back(link: Arc<PublishLink>, redirect: Redirect) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn who_waits_in_vain_is_sent_on_in_order() {
+async fn queued_drafts_are_redirected_in_order() {
     let (early, link) = (EarlyRequests::default(), link());
     assert_eq!(early.since(), None);
     for seq in 1..=3 {
@@ -73,7 +73,7 @@ async fn who_waits_in_vain_is_sent_on_in_order() {
 }
 
 #[tokio::test]
-async fn what_has_no_room_is_given_back_and_so_is_all_that_follows_in_its_run() {
+async fn a_draft_that_does_not_fit_is_returned_with_the_rest_of_its_run() {
     let (early, link) = (EarlyRequests::default(), link());
     assert!(early.draft(work(&link, 1, 7 << 20)).is_none());
     let Some(large) = early.draft(work(&link, 2, 2 << 20)) else {

@@ -1,5 +1,8 @@
-//! Who is in the topics whose `$members` are of a shard that is led here. What is decided is `core::presence::Rooms`; it is
-//! behind a lock, and not in the shard's actor, so that a publish waits for one batch of claims at most, not for a crowd.
+//! Tracks the members of the topics whose `$members` topic belongs to a shard led by this node.
+//!
+//! `core::presence::Rooms` makes the decisions. It is behind a lock instead of in the shard's
+//! actor, so that a publish waits for at most one batch of claims, however many clients are
+//! joining.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -24,24 +27,24 @@ use crate::metrics::Metrics;
 use crate::options::BrokerDeps;
 use crate::pending::Pending;
 
-/// Rooms that write a message under one lock.
-const ROOMS_AT_ONCE: usize = 32;
-/// Between two looks whether a majority is heard again. Until then time rests.
-const LOOK: Duration = Duration::from_millis(250);
+/// The maximum number of rooms that write a message per lock acquisition.
+const MAX_ROOMS_PER_TICK: usize = 32;
+/// The interval between checks for a majority. The running time is paused until there is one.
+const MAJORITY_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The rooms of one leadership.
 pub(crate) struct Presence {
     state: Mutex<State>,
-    /// Something is due sooner than was known.
-    sooner: Notify,
-    /// Cancelled once there are lists and answers.
+    /// Signals that the next deadline has moved earlier.
+    deadline_changed: Notify,
+    /// Cancelled once the member lists are ready to be served.
     pub(crate) opened: CancellationToken,
     metrics: Arc<Metrics>,
 }
 
 struct State {
     rooms: Rooms,
-    /// On which listeners came.
+    /// The delivery links of the listeners.
     links: BTreeMap<LinkId, Weak<DeliveryLink>>,
 }
 
@@ -54,13 +57,13 @@ impl Presence {
         };
         Self {
             state: Mutex::new(state),
-            sooner: Notify::new(),
+            deadline_changed: Notify::new(),
             opened: CancellationToken::new(),
             metrics: Arc::clone(&deps.metrics),
         }
     }
 
-    /// See [`Rooms::round`].
+    /// Returns the current round. See [`Rooms::round`].
     pub(crate) fn round(&self) -> u64 {
         self.state.lock().rooms.round()
     }
@@ -80,16 +83,17 @@ impl Drop for Presence {
 }
 
 impl Leadership {
-    /// Changes the rooms at the shard's running time, within what the node's other shards leave of its memory.
-    fn in_rooms<T>(&self, change: impl FnOnce(&mut State, u64) -> T) -> T {
-        let (metrics, most) = (&self.deps.metrics, self.deps.options.presence_bytes);
+    /// Modifies the rooms at the shard's running time, limited to the presence memory that the
+    /// node's other shards leave free.
+    fn with_rooms<T>(&self, change: impl FnOnce(&mut State, u64) -> T) -> T {
+        let (metrics, limit) = (&self.deps.metrics, self.deps.options.presence_bytes);
         let now = self.running_ms();
         let mut state = self.presence.state.lock();
         let rooms = &mut state.rooms;
         let (had, members, due) = (rooms.memory(), rooms.members(), rooms.due_ms());
         rooms.allow(Memory {
-            members: (most + had.members).saturating_sub(metrics.member_bytes.get()),
-            streams: (most + had.streams).saturating_sub(metrics.member_list_bytes.get()),
+            members: (limit + had.members).saturating_sub(metrics.member_bytes.get()),
+            streams: (limit + had.streams).saturating_sub(metrics.member_list_bytes.get()),
         });
         let result = change(&mut state, now);
         let rooms = &state.rooms;
@@ -109,38 +113,38 @@ impl Leadership {
             .due_ms()
             .is_some_and(|next| due.is_none_or(|due| next < due))
         {
-            self.presence.sooner.notify_one();
+            self.presence.deadline_changed.notify_one();
         }
         result
     }
 
     pub(crate) fn claim(&self, node: NodeId, claims: Claims) {
         injected::remember(&claims);
-        let left_out = self.in_rooms(|state, now| state.rooms.claim(node, claims, now));
+        let left_out = self.with_rooms(|state, now| state.rooms.claim(node, claims, now));
         if left_out == 0 {
             return;
         }
         self.deps.metrics.members_left_out.add(left_out);
-        if self.may_complain() {
+        if self.may_log() {
             tracing::warn!(shard = %self.shard, "members are left out of lists for want of memory: raise `presence.bytes`");
         }
     }
 
     pub(crate) fn lose(&self, claimant: Claimant) {
         if !self.over.is_cancelled() {
-            self.in_rooms(|state, now| state.rooms.lose(claimant, now));
+            self.with_rooms(|state, now| state.rooms.lose(claimant, now));
         }
     }
 
-    /// Ends graces and writes messages when they are due, until the leadership is over.
-    pub(crate) async fn keep_rooms(self: Arc<Self>) {
-        if let Some(claims) = injected::hearsay(self.shard) {
+    /// Expires grace periods and writes messages when they are due, until the leadership ends.
+    pub(crate) async fn run_presence_timers(self: Arc<Self>) {
+        if let Some(claims) = injected::inherited_claims(self.shard) {
             self.claim(self.deps.node, claims);
         }
         loop {
             let wait = match self.serves() {
-                true => self.in_rooms(|state, now| self.tick_rooms(state, now)),
-                false => Some(LOOK),
+                true => self.with_rooms(|state, now| self.tick_rooms(state, now)),
+                false => Some(MAJORITY_POLL_INTERVAL),
             };
             let due = async {
                 match wait {
@@ -152,16 +156,19 @@ impl Leadership {
             tokio::select! { biased;
                 () = self.over.cancelled() => break,
                 () = due => {}
-                () = self.presence.sooner.notified() => {}
+                () = self.presence.deadline_changed.notified() => {}
             }
         }
-        self.send_followers_away(&Ended::NotLeader(self.redirect()));
+        self.end_member_attachments(&Ended::NotLeader(self.redirect()));
     }
 
-    /// Returns the time until more is due.
+    /// Does the work that is due, and returns the time until the next deadline.
     fn tick_rooms(&self, state: &mut State, now: u64) -> Option<Duration> {
-        for (topic, notices) in state.rooms.tick(now, self.clock.wall_ms(), ROOMS_AT_ONCE) {
-            for gone in state.tell(notices, self.clock.now()) {
+        for (topic, notices) in state
+            .rooms
+            .tick(now, self.clock.wall_ms(), MAX_ROOMS_PER_TICK)
+        {
+            for gone in state.dispatch(notices, self.clock.now()) {
                 state.rooms.detach(&topic, gone, now);
             }
         }
@@ -172,28 +179,29 @@ impl Leadership {
         Some(Duration::from_millis(due.saturating_sub(now)))
     }
 
-    /// Answers a request for the `$members` of `joined`, or gives it back.
+    /// Serves a request for the `$members` topic of `joined`, or returns it with the reason why it
+    /// cannot be served.
     pub(crate) fn serve_members(
         &self,
         joined: &TopicName,
         request: Pending,
         next_epoch: impl FnOnce() -> Option<Epoch>,
     ) -> Option<(Pending, NoStream)> {
-        // An older node may ask, and could not read the answer.
+        // The request may come from an older node that could not decode the response.
         if self.deps.view.borrow().level < PRESENCE {
             return Some((request, NoStream::NoRoom));
         }
-        self.in_rooms(|State { rooms, links }, now| {
+        self.with_rooms(|State { rooms, links }, now| {
             let mut request = Some(request);
             let at = (now, self.clock.wall_ms());
             let served = rooms.with_stream(joined, at, next_epoch, |stream| match request.take() {
                 Some(Pending::Attach(link, request)) => {
                     let attach = request.attach;
-                    let who = Listener {
+                    let listener = Listener {
                         link: link.id,
                         id: attach.id,
                     };
-                    let attached = stream.attach(who, attach.after);
+                    let attached = stream.attach(listener, attach.after);
                     links.retain(|_, link| link.strong_count() > 0);
                     links.insert(link.id, Arc::downgrade(&link));
                     link.put(|outbox| outbox.attached(self.shard, attach.topic.hash64(), attached));
@@ -204,18 +212,18 @@ impl Leadership {
                 Some(Pending::Page(page, reply)) => {
                     drop(reply.send(Ok(stream.page(page.after, page.limit, page.bytes))));
                 }
-                // No edge sends a draft for a topic of the system.
+                // Edges never publish to a system topic.
                 Some(Pending::Publish(_)) | None => {}
             });
             request.zip(served.err())
         })
     }
 
-    /// An attachment to the `$members` of `joined` is over.
+    /// Ends an attachment to the `$members` topic of `joined`.
     pub(crate) fn detach_follower(&self, joined: &TopicName, link: LinkId, id: AttachId) {
-        self.in_rooms(|state, now| {
+        self.with_rooms(|state, now| {
             state.rooms.detach(joined, Listener { link, id }, now);
-            // The edge may have said so before its request was answered.
+            // The edge may have detached before its attach request was answered.
             if let Some(link) = state.link(link) {
                 link.put(|outbox| outbox.detach(id));
             }
@@ -223,10 +231,10 @@ impl Leadership {
     }
 
     /// Ends all attachments to `$members` topics.
-    pub(crate) fn send_followers_away(&self, why: &Ended) {
-        self.in_rooms(|state, now| {
+    pub(crate) fn end_member_attachments(&self, why: &Ended) {
+        self.with_rooms(|state, now| {
             let notices = state.rooms.end_all(why, now);
-            state.tell(notices, self.clock.now());
+            state.dispatch(notices, self.clock.now());
         });
     }
 }
@@ -236,19 +244,20 @@ impl State {
         self.links.get(&id)?.upgrade()
     }
 
-    /// Returns those who listen no more.
-    fn tell(&self, notices: Vec<Notice>, now: Duration) -> Vec<Listener> {
+    /// Queues the notices on their links, and returns the listeners that are gone.
+    fn dispatch(&self, notices: Vec<Notice>, now: Duration) -> Vec<Listener> {
         let mut gone = Vec::new();
         for notice in notices {
             match notice {
-                Notice::Run(who, run) => {
-                    let link = self.link(who.link);
-                    let pushed = link.map(|link| link.put(|outbox| outbox.run(who.id, run, now)));
-                    gone.extend((pushed != Some(Pushed::Queued)).then_some(who));
+                Notice::Run(listener, run) => {
+                    let link = self.link(listener.link);
+                    let pushed =
+                        link.map(|link| link.put(|outbox| outbox.run(listener.id, run, now)));
+                    gone.extend((pushed != Some(Pushed::Queued)).then_some(listener));
                 }
-                Notice::Ended(who, why) => {
-                    if let Some(link) = self.link(who.link) {
-                        link.put(|outbox| outbox.end(who.id, why));
+                Notice::Ended(listener, why) => {
+                    if let Some(link) = self.link(listener.link) {
+                        link.put(|outbox| outbox.end(listener.id, why));
                     }
                 }
             }

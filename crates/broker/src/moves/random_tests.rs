@@ -1,5 +1,5 @@
-//! Moves under random plans, elections, crashes and lost messages: a group's members as a value, its
-//! leader's steps as they are taken in earnest.
+//! Tests replica moves under random plans, elections, crashes and lost messages. The group's
+//! membership is modelled as a value, and the leader's steps come from the production code.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,8 @@ type Ids = BTreeSet<ReplicaId>;
 const NODES: u64 = 5;
 const FAR: u64 = 1_000_000;
 
-/// Members as one log entry says them: voters, the voters to come while the change is joint, who learns.
+/// The membership in one log entry: the voters, the next voters during a joint change, and the
+/// learners.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Members {
     voters: Ids,
@@ -44,7 +45,7 @@ impl Members {
             .collect()
     }
 
-    /// True if `up` are a majority of each half.
+    /// Returns whether `up` contains a majority of each voter set.
     fn quorum(&self, up: &Ids) -> bool {
         let majority = |voters: &Ids| voters.intersection(up).count() > voters.len() / 2;
         majority(&self.voters) && self.next.as_ref().is_none_or(majority)
@@ -55,12 +56,12 @@ struct World {
     view: View,
     rng: SeededRng,
     members: Members,
-    /// The committed members, while a later entry is not.
+    /// The committed membership, while a later one is uncommitted.
     committed: Option<Members>,
     leader: ReplicaId,
-    /// Replicas that have all entries; a learner begins with none.
+    /// Replicas that have all entries. A learner starts with none.
     full: Ids,
-    /// Replicas whose files are gone.
+    /// Replicas whose files were deleted.
     deleted: Ids,
     moves: usize,
 }
@@ -142,7 +143,7 @@ impl World {
         }
     }
 
-    /// Three other nodes, at random; what is refused changes nothing.
+    /// Places the shard on three random nodes. A rejected placement changes nothing.
     fn place(&mut self) {
         let mut nodes: BTreeSet<NodeId> = BTreeSet::new();
         while nodes.len() < 3 {
@@ -160,7 +161,7 @@ impl World {
         self.moves += usize::from(matches!(self.view.apply(&place), Outcome::Done { .. }));
     }
 
-    /// Appends new members; `commits`: they come through at once.
+    /// Appends a new membership, and tries to commit it immediately if `commits` is set.
     fn change(&mut self, members: Members, commits: bool) {
         let before = std::mem::replace(&mut self.members, members);
         if commits {
@@ -170,17 +171,17 @@ impl World {
         }
     }
 
-    /// What the leader has appended is committed, if those that are there are enough.
+    /// Commits the appended membership if enough replicas have caught up.
     fn commit(&mut self) {
         if self.members.quorum(&self.full) {
             self.committed = None;
         }
     }
 
-    /// The leader takes its next step; it may die on the way.
+    /// Takes the leader's next step. With `dies`, the leader crashes partway.
     fn step(&mut self, dies: bool) -> bool {
         if self.committed.is_some() {
-            // Another change is under way.
+            // Another change is in progress.
             self.commit();
             return true;
         }
@@ -190,7 +191,7 @@ impl World {
         let mut next = self.members.clone();
         match step {
             Step::Learn(id) => {
-                // One that was taken back missed what came while it was out.
+                // A replica that is added again has missed entries in the meantime.
                 self.full.remove(&id);
                 next.learners.insert(id);
                 self.change(next, !dies);
@@ -222,7 +223,7 @@ impl World {
         true
     }
 
-    /// The leader dies; another one has the uncommitted members, or has not.
+    /// Replaces the leader. The new one may or may not have the uncommitted membership.
     fn elect(&mut self) {
         if let Some(before) = self.committed.take()
             && self.draw(2) == 0
@@ -235,14 +236,14 @@ impl World {
         self.leader = able[drawn];
     }
 
-    /// The leader's word reaches the metadata.
+    /// Reports the removed replicas to the metadata group.
     fn tell(&mut self) {
         let replicas = left(self.row().leaving.iter(), &self.status());
         let shard = ShardId(0);
         self.view.apply(&Command::Left { shard, replicas });
     }
 
-    /// Every node deletes what the view lets it.
+    /// Deletes the replicas that the view allows to be deleted.
     fn delete(&mut self) {
         let given = (1..self.view.next_replica).map(ReplicaId);
         let shard_ids = given.filter(|id| id.0 > NODES);
@@ -289,7 +290,7 @@ impl World {
         self.check();
     }
 
-    /// Calm: everybody does what is to be done.
+    /// Runs without faults until nothing is left to do.
     fn settle(&mut self) {
         for _ in 0..50 {
             self.catch_up();
@@ -306,7 +307,7 @@ impl World {
 }
 
 #[test]
-fn moves_end_where_the_view_wants_them_whoever_dies_on_the_way() {
+fn moves_reach_the_planned_membership_despite_crashes() {
     let mut moves = 0;
     for seed in 0..400 {
         let mut world = World::new(seed);

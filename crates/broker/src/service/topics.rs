@@ -1,5 +1,7 @@
-//! Topics as those see them who administer them: a durable one by its row; an ephemeral one by the
-//! stream that its leader holds, and without a row once something was published to it.
+//! Topic administration at the shard's leader.
+//!
+//! A durable topic is described by its row in the shard's state. An ephemeral topic is described by
+//! the leader's stream, and exists without a row once a message has been published to it.
 
 use std::collections::BTreeMap;
 
@@ -18,32 +20,32 @@ use crate::leader_handle::LeaderHandle;
 use crate::leadership::Leadership;
 use crate::ledger::Ledger;
 
-/// Most topics of one list.
+/// The maximum number of topics in one list response.
 const MAX_LIST: u32 = 1_000;
-/// Ephemeral streams looked at together, while none of them goes on.
-const STREAMS: usize = 1_000;
+/// The number of ephemeral streams read per lock of the ledger, which blocks their updates.
+const LEDGER_BATCH: usize = 1_000;
 
-/// Does what an administrator wants of the shard's topics.
-pub(super) async fn carry_out(
+/// Executes an administrative command on the shard's topics.
+pub(super) async fn execute(
     leader: &LeaderHandle,
     payload_limit: u64,
     command: TopicCommand,
 ) -> Result<Vec<TopicRow>, ReadError> {
     let (name, command) = match command {
         TopicCommand::Create { name, rules } => {
-            within_range(&rules, payload_limit)?;
+            check_ranges(&rules, payload_limit)?;
             let (topic, own) = (name.clone(), rules);
             (name, Command::Create { topic, own })
         }
         TopicCommand::SetOwn { name, rules, whole } => {
-            within_range(&rules, payload_limit)?;
-            may_set_own(&leader.lead, &name, &rules)?;
+            check_ranges(&rules, payload_limit)?;
+            check_own_rules(&leader.lead, &name, &rules)?;
             let (topic, own) = (name.clone(), rules);
             (name, Command::SetOwn { topic, own, whole })
         }
         TopicCommand::Delete { name, epoch } => {
             if let Some(epoch) = epoch {
-                expect(leader, &name, epoch).await?;
+                check_epoch(leader, &name, epoch).await?;
             }
             let topic = name.clone();
             (name, Command::Delete { topic, epoch })
@@ -51,7 +53,7 @@ pub(super) async fn carry_out(
         TopicCommand::Get { name } => {
             confirm(leader).await?;
             let info = get(&leader.lead, &name);
-            return Ok(vec![info_of(info.ok_or_else(|| not_found(&name))?)]);
+            return Ok(vec![to_row(info.ok_or_else(|| not_found(&name))?)]);
         }
         TopicCommand::List {
             pattern,
@@ -61,14 +63,14 @@ pub(super) async fn carry_out(
             confirm(leader).await?;
             let limit = usize::try_from(limit.min(MAX_LIST)).unwrap_or(0);
             let infos = list(&leader.lead, pattern.as_ref(), after.as_ref(), limit);
-            return Ok(infos.into_iter().map(info_of).collect());
+            return Ok(infos.into_iter().map(to_row).collect());
         }
     };
-    // The topic as it is now, if there is one.
+    // Respond with the current state of the topic, if it still exists.
     match change(leader, command).await? {
         Outcome::Created(Ok(info)) => {
             let now = get(&leader.lead, &name);
-            Ok(vec![info_of(now.unwrap_or(*info))])
+            Ok(vec![to_row(now.unwrap_or(*info))])
         }
         Outcome::Deleted(Ok(_)) => Ok(Vec::new()),
         Outcome::Created(Err(refused)) | Outcome::Deleted(Err(refused)) => {
@@ -85,14 +87,14 @@ pub(super) async fn carry_out(
     }
 }
 
-fn within_range(rules: &RuleLayer, payload_limit: u64) -> Result<(), ReadError> {
+fn check_ranges(rules: &RuleLayer, payload_limit: u64) -> Result<(), ReadError> {
     rules.check(payload_limit).map_err(|bad| {
         let refusal = Refusal::new(Code::InvalidArgument, bad.to_string());
         ReadError::Refused(refusal.field(bad.rule))
     })
 }
 
-fn info_of(info: TopicInfo) -> TopicRow {
+fn to_row(info: TopicInfo) -> TopicRow {
     let mut row = TopicRow::from(topics::TopicInfo {
         name: info.name,
         class: info.rules.class,
@@ -108,14 +110,14 @@ fn info_of(info: TopicInfo) -> TopicRow {
     row
 }
 
-/// How a topic stands, if there is one.
+/// Returns the current state of a topic, if it exists.
 fn get(lead: &Leadership, name: &TopicName) -> Option<TopicInfo> {
     let shard = lead.replica.read();
     let row = shard.get(name);
-    seen(&shard, &lead.ledger, name, row)
+    merge_stream(&shard, &lead.ledger, name, row)
 }
 
-/// Topics after `after` that match, ascending, at most `limit`.
+/// Returns up to `limit` matching topics after `after`, in ascending order.
 fn list(
     lead: &Leadership,
     pattern: Option<&TopicPattern>,
@@ -124,7 +126,7 @@ fn list(
 ) -> Vec<TopicInfo> {
     let shard = lead.replica.read();
     let of = |name: TopicName, row| {
-        let info = seen(&shard, &lead.ledger, &name, row)?;
+        let info = merge_stream(&shard, &lead.ledger, &name, row)?;
         Some((name, info))
     };
     let rows = shard.list(pattern, after, limit).into_iter();
@@ -133,7 +135,7 @@ fn list(
         .collect();
     let (mut last, mut rowless) = (after.cloned(), 0);
     while rowless < limit {
-        let streams = lead.ledger.published(last.as_ref(), STREAMS);
+        let streams = lead.ledger.published(last.as_ref(), LEDGER_BATCH);
         let Some(name) = streams.last() else {
             break;
         };
@@ -150,8 +152,9 @@ fn list(
     found.into_values().take(limit).collect()
 }
 
-/// A topic by its row and its stream. A stream that is over may be in the ledger a little longer.
-fn seen(
+/// Combines a topic's row with its stream. A stream that has ended may briefly remain in the
+/// ledger, and is ignored.
+fn merge_stream(
     shard: &Shard,
     ledger: &Ledger,
     name: &TopicName,
@@ -169,7 +172,7 @@ fn seen(
     else {
         return row;
     };
-    // Reading makes no topic.
+    // Reading alone does not create a topic.
     let used = stream.head.offset.0 > 0;
     let (own, rules) = match row {
         Some(row) => (row.own, row.rules),
@@ -188,13 +191,13 @@ fn seen(
     })
 }
 
-/// What a change of rules would do to the topics of the shard.
+/// Computes the impact that a rule change would have on the shard's topics.
 pub(super) async fn weigh(lead: &Leadership, change: &RuleChange) -> Toll {
-    /// Topics looked at before others have their turn.
-    const LOOKS: usize = 1_000;
+    /// The number of topics examined before yielding to other tasks.
+    const TOPICS_PER_YIELD: usize = 1_000;
     let mut toll = Toll::default();
     let table = lead.replica.read().table_after(change);
-    // Each by itself: nothing is applied while a topic's messages are counted.
+    // Lock per topic, because no entry can be applied while a topic's messages are counted.
     let of = |info: &TopicInfo| lead.replica.read().toll(change, &table, info);
     if let Some(topic) = change.topic() {
         if let Some(info) = get(lead, &topic) {
@@ -207,18 +210,23 @@ pub(super) async fn weigh(lead: &Leadership, change: &RuleChange) -> Toll {
     };
     let mut after = None;
     loop {
-        let infos = list(lead, Some(pattern), after.as_ref(), LOOKS);
+        let infos = list(lead, Some(pattern), after.as_ref(), TOPICS_PER_YIELD);
         infos.iter().for_each(|info| toll += of(info));
         after = infos.last().map(|info| info.name.clone());
-        if infos.len() < LOOKS {
+        if infos.len() < TOPICS_PER_YIELD {
             return toll;
         }
         tokio::task::yield_now().await;
     }
 }
 
-/// Refuses to change rules of a topic's own that cannot be: of its class, or before all can follow.
-fn may_set_own(lead: &Leadership, name: &TopicName, rules: &RuleLayer) -> Result<(), ReadError> {
+/// Rejects a change to a topic's own rules if it alters the class, or if the shard has not reached
+/// the required feature level.
+fn check_own_rules(
+    lead: &Leadership,
+    name: &TopicName,
+    rules: &RuleLayer,
+) -> Result<(), ReadError> {
     let shard = lead.replica.read();
     if !shard.sets_own() {
         let why = "the shard has not reached feature level 6 yet: try again";
@@ -237,9 +245,13 @@ fn may_set_own(lead: &Leadership, name: &TopicName, rules: &RuleLayer) -> Result
     Ok(())
 }
 
-/// Refuses to end another stream than that of `epoch`. A durable topic's row tells it to apply; that
-/// of an ephemeral stream only its leader knows.
-async fn expect(leader: &LeaderHandle, name: &TopicName, epoch: Epoch) -> Result<(), ReadError> {
+/// Checks that an ephemeral topic is in `epoch` before it is deleted. Only the leader knows that
+/// epoch, whereas a durable topic's epoch is checked when the entry is applied.
+async fn check_epoch(
+    leader: &LeaderHandle,
+    name: &TopicName,
+    epoch: Epoch,
+) -> Result<(), ReadError> {
     let class = leader.lead.replica.read().class_of(name);
     if class == Class::Durable {
         return Ok(());

@@ -1,5 +1,8 @@
-//! The topics of a shard that somebody uses: `core::leader::ActiveTopics` says which they are and what waits for them.
-//! Here each gets its actor, but for those that nobody made yet (C27): there may be many, with nothing to do.
+//! The topics of a shard that are in use.
+//!
+//! `core::leader::ActiveTopics` tracks them and the requests that wait for them. This module gives
+//! each an actor, except for topics that do not exist yet (C27), which may be numerous and have
+//! nothing to do.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -17,7 +20,7 @@ use ractor::ActorId;
 
 use super::ShardRef;
 use super::maintenance::secret;
-use crate::audience::Audience;
+use crate::fanout::Fanout;
 use crate::leadership::Leadership;
 use crate::messages::Idle;
 use crate::pending::Pending;
@@ -25,9 +28,9 @@ use crate::served::Served;
 use crate::topic::{self, TopicActor, TopicRef};
 use crate::watched::WatchedTopics;
 
-/// Topics of one shard that may have an actor.
+/// The maximum number of topic actors per shard.
 const MAX_TOPICS: usize = 100_000;
-/// Topics that do not exist and have listeners, a shard.
+/// The maximum number of topics per shard that have listeners but do not exist.
 const MAX_ABSENT: usize = 1_000_000;
 
 pub(super) struct ActiveTopics {
@@ -35,22 +38,22 @@ pub(super) struct ActiveTopics {
     watched: Arc<WatchedTopics>,
     tasks: Tasks,
     value: leader::ActiveTopics<Feed, Pending>,
-    /// Of those with an actor.
+    /// The topic of each actor.
     names: HashMap<ActorId, TopicName>,
     patience: ListenerPatience,
 }
 
-/// Where the feed of a topic is.
+/// The owner of a topic's feed.
 enum Feed {
     Actor(FeedActor),
-    /// Nobody made the topic: here are those who wait for it.
-    Absent(Box<Audience>),
+    /// The topic does not exist yet, and these listeners wait for it.
+    Absent(Box<Fanout>),
 }
 
 struct FeedActor {
     actor: TopicRef,
     served: Weak<Mutex<Served>>,
-    /// Messages sent to it, but news.
+    /// The number of messages sent to the actor, excluding `Changes`.
     sent: u64,
 }
 
@@ -70,18 +73,18 @@ impl ActiveTopics {
         self.lead.deps.view.borrow().rules.version > 0
     }
 
-    /// True once topics may be made and used.
+    /// Returns whether topics may be created and used.
     pub(super) fn is_ready(&self) -> bool {
         let has_rules = self.cluster_has_rules();
         self.lead.replica.read().takes_topics(has_rules)
     }
 
-    /// True if a block of epochs must be reserved.
+    /// Returns whether a block of epochs must be reserved.
     pub(super) fn wants_epochs(&self) -> bool {
         self.value.wants_epochs()
     }
 
-    /// Hands a request to its topic's feed, which begins with that if there is none.
+    /// Passes a request to its topic's feed, and starts the feed if there is none.
     pub(super) async fn serve(&mut self, request: Pending, me: &ShardRef) {
         if request.to() == Use::Listen && !self.lead.serves() {
             return request.reroute(self.lead.redirect());
@@ -107,7 +110,8 @@ impl ActiveTopics {
         }
     }
 
-    /// A `$members` topic has no feed and no rules. It shares the epochs, and the wait for them.
+    /// Serves a request for a `$members` topic. Such a topic has no feed or rules, but it takes
+    /// epochs from the same block and may have to wait for them.
     fn serve_members(&mut self, joined: &TopicName, request: Pending) {
         if !self.lead.serves() {
             return request.reroute(self.lead.redirect());
@@ -127,9 +131,9 @@ impl ActiveTopics {
     fn hand_over(&mut self, topic: &TopicName, request: Pending) {
         match (self.value.get_mut(topic), request) {
             (Some(Feed::Actor(feed)), request) => feed.tell(topic::Msg::Ask(request)),
-            (Some(Feed::Absent(audience)), Pending::Attach(link, request)) => {
+            (Some(Feed::Absent(fanout)), Pending::Attach(link, request)) => {
                 let shard = self.lead.replica.read();
-                audience.attach(&link, request, &shard);
+                fanout.attach(&link, request, &shard);
                 drop(shard);
                 self.forget_if_idle(topic);
             }
@@ -148,10 +152,10 @@ impl ActiveTopics {
         }
         let reader = self.watched.reader();
         let watcher = (class == Class::Durable).then(|| Arc::clone(&reader));
-        // Before it is looked where the topic stands: else what comes between is missed.
+        // Watch before reading the topic's state, so that no change in between is missed.
         self.watched.watch(topic.clone(), watcher);
         let (begun, is_absent) = {
-            // A delete is seen by the watcher or here.
+            // A deletion is seen either by the watcher or here.
             let shard = self.lead.replica.read();
             let is_absent = class == Class::Durable && shard.get(topic).is_none();
             let (now, epoch) = (self.lead.running_ms(), || self.watched.next_epoch());
@@ -161,14 +165,14 @@ impl ActiveTopics {
             };
             (begun, is_absent)
         };
-        let feed = begun.inspect_err(|_| self.watched.leave(topic))?;
-        let audience = Audience::new(feed, Arc::clone(&self.lead), reader);
+        let feed = begun.inspect_err(|_| self.watched.unwatch(topic))?;
+        let fanout = Fanout::new(feed, Arc::clone(&self.lead), reader);
         if is_absent {
-            let feed = Feed::Absent(Box::new(audience));
+            let feed = Feed::Absent(Box::new(fanout));
             self.value.insert(topic.clone(), class, feed);
             return Ok(());
         }
-        self.spawn(topic, class, audience, me).await
+        self.spawn(topic, class, fanout, me).await
     }
 
     fn has_room(&self, is_absent: bool) -> bool {
@@ -178,28 +182,28 @@ impl ActiveTopics {
         }
     }
 
-    /// Gives a watched topic its actor.
+    /// Starts the actor of a watched topic.
     async fn spawn(
         &mut self,
         topic: &TopicName,
         class: Class,
-        audience: Audience,
+        fanout: Fanout,
         me: &ShardRef,
     ) -> Result<(), Blocked> {
         let (lead, tasks) = (Arc::clone(&self.lead), self.tasks.clone());
-        let served = Served::new(topic.clone(), audience, Arc::clone(&lead));
+        let served = Served::new(topic.clone(), fanout, Arc::clone(&lead));
         let served = Arc::new(Mutex::new(served));
         let shared = Arc::downgrade(&served);
         let state = topic::State::new(topic.clone(), lead, served, me.clone(), tasks);
         let spawned = ractor::Actor::spawn_linked(None, TopicActor, state, me.get_cell()).await;
         let Ok((actor, _)) = spawned else {
-            self.watched.leave(topic);
+            self.watched.unwatch(topic);
             return Err(Blocked::Refused(Unserved::NoRoom));
         };
         self.names.insert(actor.get_id(), topic.clone());
         if class == Class::Ephemeral {
             let place = Weak::clone(&shared);
-            self.lead.at_once.open(topic.clone(), place);
+            self.lead.fast_path.open(topic.clone(), place);
         }
         let feed = Feed::Actor(FeedActor {
             actor,
@@ -213,13 +217,13 @@ impl ActiveTopics {
     fn end(&mut self, topic: &TopicName, feed: Feed, why: &Ended) {
         match feed {
             Feed::Actor(mut feed) => {
-                self.lead.at_once.close(topic);
+                self.lead.fast_path.close(topic);
                 feed.end(why.clone());
                 self.names.remove(&feed.actor.get_id());
             }
-            Feed::Absent(mut audience) => audience.end_all(why),
+            Feed::Absent(mut fanout) => fanout.end_all(why),
         }
-        self.watched.leave(topic);
+        self.watched.unwatch(topic);
     }
 
     pub(super) fn detach(&mut self, link: LinkId, gone: Vec<(TopicName, AttachId)>) {
@@ -230,8 +234,8 @@ impl ActiveTopics {
             }
             match self.value.get_mut(&topic) {
                 Some(Feed::Actor(feed)) => feed.tell(topic::Msg::Detach(link, id)),
-                Some(Feed::Absent(audience)) => {
-                    audience.detach(link, id);
+                Some(Feed::Absent(fanout)) => {
+                    fanout.detach(link, id);
                     self.forget_if_idle(&topic);
                 }
                 None => {}
@@ -239,13 +243,13 @@ impl ActiveTopics {
         }
     }
 
-    /// Forgets a topic that does not exist if nobody waits for it any more.
+    /// Forgets a nonexistent topic once it has no listeners.
     fn forget_if_idle(&mut self, topic: &TopicName) {
-        if let Some(Feed::Absent(audience)) = self.value.get(topic)
-            && audience.is_empty()
+        if let Some(Feed::Absent(fanout)) = self.value.get(topic)
+            && fanout.is_empty()
         {
             self.value.remove(topic);
-            self.watched.leave(topic);
+            self.watched.unwatch(topic);
         }
     }
 
@@ -255,18 +259,18 @@ impl ActiveTopics {
         }
     }
 
-    /// Topics were made or ended, or the rules are others.
-    pub(super) async fn on_news(&mut self, me: &ShardRef) {
-        let news = self.watched.take();
-        for (topic, feed) in self.value.on_changed(&news.changed) {
+    /// Handles topics that were created or deleted, and rule changes.
+    pub(super) async fn on_changes(&mut self, me: &ShardRef) {
+        let changes = self.watched.take();
+        for (topic, feed) in self.value.on_changed(&changes.changed) {
             self.end(&topic, feed, &Ended::StreamEnded);
         }
-        if news.rules_changed {
+        if changes.rules_changed {
             self.on_rules();
         }
-        let changed = match news.repaired {
+        let changed = match changes.repaired {
             true => self.absent(),
-            false => news.changed.into_iter().collect(),
+            false => changes.changed.into_iter().collect(),
         };
         for topic in changed {
             self.look(&topic, me).await;
@@ -279,19 +283,20 @@ impl ActiveTopics {
         absent.map(|(topic, _)| topic.clone()).collect()
     }
 
-    /// Tells those who wait for a topic what has become of it; if there is one now, it gets its actor.
+    /// Updates the listeners that wait for a topic, and starts its actor if it now exists.
     async fn look(&mut self, topic: &TopicName, me: &ShardRef) {
-        let Some(Feed::Absent(audience)) = self.value.get_mut(topic) else {
+        let Some(Feed::Absent(fanout)) = self.value.get_mut(topic) else {
             return;
         };
         if self.lead.replica.read().get(topic).is_none() {
-            audience.look();
+            fanout.look();
             return self.forget_if_idle(topic);
         }
         match self.value.remove(topic) {
-            Some(Feed::Absent(audience)) if self.has_room(false) => {
-                // Without an actor they are sent away, and told why when they come back.
-                self.spawn(topic, Class::Durable, *audience, me).await.ok();
+            Some(Feed::Absent(fanout)) if self.has_room(false) => {
+                // If the actor cannot start, the listeners are detached, and get the error when
+                // they attach again.
+                self.spawn(topic, Class::Durable, *fanout, me).await.ok();
             }
             Some(feed) => self.end(topic, feed, &Ended::StreamEnded),
             None => {}
@@ -307,16 +312,16 @@ impl ActiveTopics {
         for (topic, feed) in self.value.iter_mut() {
             match feed {
                 Feed::Actor(feed) => feed.tell(topic::Msg::Rules),
-                Feed::Absent(audience) => {
+                Feed::Absent(fanout) => {
                     let rules = lead.replica.read().rules_of(topic);
-                    audience.on_rules(rules);
+                    fanout.on_rules(rules);
                 }
             }
         }
         self.forget_idle();
     }
 
-    /// Takes up again what waited for the beginning or for epochs.
+    /// Retries the requests that were waiting for the shard to become ready or for epochs.
     pub(super) async fn retry(&mut self, me: &ShardRef) {
         if self.is_ready() {
             for pending in self.value.retry() {
@@ -327,7 +332,7 @@ impl ActiveTopics {
 
     pub(super) async fn on_tick(&mut self, now: Duration, me: &ShardRef) {
         if self.patience.update(now, self.lead.group.hears_majority()) {
-            self.send_listeners_away();
+            self.end_all_attachments();
         }
         let (late, may_go_on) = self.value.on_tick(now);
         for late in late {
@@ -340,16 +345,16 @@ impl ActiveTopics {
         }
     }
 
-    /// No majority is heard, see [`ListenerPatience`].
-    fn send_listeners_away(&mut self) {
+    /// Ends all attachments after contact with the majority was lost. See [`ListenerPatience`].
+    fn end_all_attachments(&mut self) {
         let why = Ended::NotLeader(self.lead.redirect());
         tracing::info!(shard = %self.lead.shard, "lost contact with the majority: subscribers move to other \
                                                   nodes");
-        self.lead.send_followers_away(&why);
+        self.lead.end_member_attachments(&why);
         for (_, feed) in self.value.iter_mut() {
             match feed {
-                Feed::Actor(feed) => feed.tell(topic::Msg::SendAway(why.clone())),
-                Feed::Absent(audience) => audience.end_all(&why),
+                Feed::Actor(feed) => feed.tell(topic::Msg::EndAttachments(why.clone())),
+                Feed::Absent(fanout) => fanout.end_all(&why),
             }
         }
         self.forget_idle();
@@ -366,7 +371,7 @@ impl ActiveTopics {
         }
     }
 
-    /// Has ephemeral streams drop so many bytes each.
+    /// Tells each of the given ephemeral streams to drop the given number of bytes.
     pub(super) fn give_back(&mut self, gives: Vec<(TopicName, u64)>) {
         for (topic, bytes) in gives {
             if let Some(Feed::Actor(feed)) = self.value.get_mut(&topic) {
@@ -375,30 +380,32 @@ impl ActiveTopics {
         }
     }
 
-    /// An actor is gone; if it failed, its audience was sent away when its state was dropped.
+    /// Cleans up after a topic's actor has ended. If it failed, dropping its state has already
+    /// ended its attachments.
     pub(super) fn on_gone(&mut self, actor: ActorId) {
         if let Some(topic) = self.names.remove(&actor) {
-            self.lead.at_once.close(&topic);
+            self.lead.fast_path.close(&topic);
             self.value.remove(&topic);
-            self.watched.leave(&topic);
+            self.watched.unwatch(&topic);
         }
     }
 
-    /// True if no topic has an actor.
+    /// Returns whether no topic has an actor.
     pub(super) fn is_empty(&self) -> bool {
         self.names.is_empty()
     }
 
-    /// The leadership is over: all are sent away. The actors end by themselves.
+    /// Redirects all listeners and waiting requests at the end of the leadership. The actors then
+    /// stop.
     pub(super) fn close(&mut self, redirect: Redirect) {
         let why = Ended::NotLeader(redirect);
-        self.lead.send_followers_away(&why);
+        self.lead.end_member_attachments(&why);
         let (feeds, waiting) = self.value.close();
-        self.lead.at_once.close_all();
+        self.lead.fast_path.close_all();
         for feed in feeds {
             match feed {
                 Feed::Actor(mut feed) => feed.end(why.clone()),
-                Feed::Absent(mut audience) => audience.end_all(&why),
+                Feed::Absent(mut fanout) => fanout.end_all(&why),
             }
         }
         for pending in waiting {
@@ -415,7 +422,7 @@ impl FeedActor {
         self.tell(topic::Msg::End(why));
     }
 
-    /// True if no draft has come to it without its actor since it had so many; then none comes any more.
+    /// Returns whether the fast-path count is still `placed`, and if so closes the fast path.
     fn is_quiet_since(&self, placed: u64) -> bool {
         let Some(served) = self.served.upgrade() else {
             return true;
@@ -430,7 +437,8 @@ impl FeedActor {
 
     fn tell(&mut self, msg: topic::Msg) {
         self.sent += 1;
-        // An actor that has just failed has sent its audience away; works answer when dropped.
+        // An actor that has just failed has ended its attachments, and a dropped draft answers
+        // itself.
         self.actor.cast(msg).ok();
     }
 }

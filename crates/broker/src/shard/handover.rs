@@ -1,5 +1,5 @@
-//! The way to a successor: `core::leader::Handover` says when it is asked, what is held, and when the leadership goes
-//! on after all.
+//! Transfers a leadership to a successor. `core::leader::Handover` decides when to ask the
+//! successor, which requests to hold, and when to abandon the transfer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,8 @@ use super::{Msg, ShardRef, State};
 use crate::pending::Pending;
 
 impl State {
-    /// Begins to hand over once the successor could take over at once; drafts are taken until then.
+    /// Requests a handover. It starts once the successor has caught up, and drafts are accepted
+    /// until then.
     pub(super) fn on_transfer(&mut self, successor: ReplicaId, me: &ShardRef) {
         self.handover.want(self.lead.clock.now(), successor);
         self.begin_handover(me);
@@ -26,7 +27,7 @@ impl State {
         let Some(successor) = self.handover.wanted(now) else {
             return;
         };
-        // One whose state is not that of the others hands over, too, though it serves nobody.
+        // A leader whose state has diverged must be able to hand over, although it does not serve.
         let leads = self.lead.holds() && self.lead.group.hears_majority();
         let group = &self.lead.group;
         if !leads || !group.could_take_over(successor, MAX_BEHIND) {
@@ -39,7 +40,7 @@ impl State {
         self.advance_handover(me);
     }
 
-    /// Asks the successor once nothing of this leadership is pending.
+    /// Asks the successor to take over once no proposals are pending.
     pub(super) fn advance_handover(&mut self, me: &ShardRef) {
         let now = self.lead.clock.now();
         let Some((successor, within)) = self.handover.ask(now, self.drafts.none_in_flight()) else {
@@ -48,7 +49,7 @@ impl State {
         let (lead, me) = (Arc::clone(&self.lead), me.clone());
         self.tasks.spawn(async move {
             let done = lead.group.hand_over(successor, within).await;
-            // A stopped actor holds nothing.
+            // A stopped actor holds no requests.
             me.cast(Msg::HandedOver(done)).ok();
         });
     }
@@ -66,7 +67,7 @@ impl State {
         }
     }
 
-    /// Ends what has waited too long, the handover too.
+    /// Expires held requests, and the handover itself, if they have waited too long.
     pub(super) async fn check_handover(&mut self, now: Duration, me: &ShardRef) {
         self.begin_handover(me);
         for held in self.handover.expire(now) {
@@ -79,7 +80,7 @@ impl State {
         }
     }
 
-    /// The leadership goes on: what was held is judged as if it had just come.
+    /// Abandons the handover, and processes the held requests as if they had just arrived.
     async fn resume(&mut self, now: Duration, why: &str, me: &ShardRef) {
         let Some(Finished {
             successor, held, ..
@@ -94,7 +95,7 @@ impl State {
         }
     }
 
-    /// The leadership is over: what was held goes where the redirect says.
+    /// Redirects the held requests at the end of the leadership.
     pub(super) fn end_handover(&mut self, redirect: Redirect) {
         let Some(over) = self.handover.end(self.lead.clock.now()) else {
             return;

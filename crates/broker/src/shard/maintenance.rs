@@ -1,4 +1,4 @@
-//! Carries out what `core::leader::Maintenance` finds due, and counts it.
+//! Runs the maintenance that `core::leader::Maintenance` schedules, and records its metrics.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,19 +13,19 @@ use fanfare_host::Rng;
 use super::{Msg, ShardRef, State};
 use crate::leadership::Leadership;
 
-/// Epochs reserved at once for ephemeral streams.
-const EPOCHS: u32 = 1_000;
-/// Ephemeral streams that drop messages at once.
-const STREAMS: usize = 4_096;
-/// How long a proposal may take.
-const WITHIN: Duration = Duration::from_secs(10);
+/// The number of epochs reserved at once for ephemeral streams.
+const EPOCH_BLOCK_SIZE: u32 = 1_000;
+/// The maximum number of ephemeral streams trimmed at once.
+const MAX_TRIMMED_STREAMS: usize = 4_096;
+/// The timeout for a proposal.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// 2026-01-01 in ms since 1970: the origin of epoch counters.
 const EPOCH_ORIGIN_MS: u64 = 1_767_225_600_000;
 
 #[derive(Default)]
 pub(super) struct Maintenance {
     value: leader::Maintenance,
-    /// The shard's share, with the version of the view that says so.
+    /// The view version, and the shard's share of the history budget in that view.
     share: Option<(u64, u64)>,
 }
 
@@ -49,7 +49,7 @@ impl Maintenance {
         }
     }
 
-    /// Has the view marked once the shard has begun.
+    /// Reports to the metadata group that the shard has started.
     fn mark(&mut self, now: Duration, lead: &Leadership) {
         let view = lead.deps.view();
         let is_known = view.shard(lead.shard).is_none_or(|row| row.begun);
@@ -65,7 +65,7 @@ impl Maintenance {
             level: view.level,
             rules: &view.rules,
             share: self.share(&view, lead),
-            epochs: if wants_epochs { EPOCHS } else { 0 },
+            epochs: if wants_epochs { EPOCH_BLOCK_SIZE } else { 0 },
         };
         let begin = || {
             let epoch_counter = lead.clock.wall_ms().saturating_sub(EPOCH_ORIGIN_MS).max(1);
@@ -90,7 +90,7 @@ impl Maintenance {
 }
 
 impl State {
-    /// Does what is due, unless something is out or has just failed.
+    /// Runs the maintenance that is due, unless a proposal is pending or has just failed.
     pub(super) fn maintain(&mut self, me: &ShardRef) {
         let now = self.lead.clock.now();
         self.maintenance.mark(now, &self.lead);
@@ -101,8 +101,11 @@ impl State {
         let command = match self.maintenance.next(now, &self.lead, wants_epochs) {
             None => return,
             Some(Due::GiveBack { bytes, share }) => {
-                // Seen to have done so by the next tick, else asked again.
-                let gives = self.lead.ledger.giving_way(bytes, share, STREAMS);
+                // If the streams have not shrunk by the next tick, they are asked again.
+                let gives = self
+                    .lead
+                    .ledger
+                    .choose_trims(bytes, share, MAX_TRIMMED_STREAMS);
                 return self.topics.give_back(gives);
             }
             Some(Due::Propose(command)) => command,
@@ -113,7 +116,7 @@ impl State {
             command,
         };
         self.tasks.spawn(async move {
-            let done = lead.group.propose(lead.term, entry, WITHIN).await;
+            let done = lead.group.propose(lead.term, entry, PROPOSAL_TIMEOUT).await;
             // A stopped actor needs no maintenance.
             me.cast(Msg::MaintenanceDone(done.map(|(_, outcome)| outcome)))
                 .ok();
@@ -121,7 +124,7 @@ impl State {
     }
 }
 
-/// A key that nobody outside can guess.
+/// Generates a random secret key.
 pub(super) fn secret(rng: &dyn Rng) -> Secret {
     let mut secret = [0; 32];
     let (low, high) = secret.split_at_mut(16);

@@ -1,4 +1,4 @@
-//! Batches on their way from a shard's actor to its group, in their order.
+//! Submits batches from a shard's actor to its Raft group, in order.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,30 +13,31 @@ use tokio::sync::mpsc;
 use super::{BatchResult, Msg, ShardRef};
 use crate::leadership::Leadership;
 
-/// Submits batches in their order, so that a stream's drafts are placed in theirs (C3), and waits
-/// for their outcomes meanwhile.
+/// Submits batches in order, so that the drafts of a stream are appended in order (C3). Their
+/// outcomes are awaited concurrently.
 pub(super) async fn propose_in_order(
     lead: Arc<Leadership>,
     mut next: mpsc::Receiver<(NextBatch, u64)>,
     shard: ShardRef,
     tasks: Tasks,
 ) {
-    // A batch was refused for want of a majority.
-    let lapsed = Arc::new(AtomicBool::new(false));
-    let settled = |lapsed: &AtomicBool, shard: &ShardRef, id, outcome: BatchResult| {
+    // Set once a batch has been refused for lack of a quorum.
+    let quorum_lost = Arc::new(AtomicBool::new(false));
+    let settled = |quorum_lost: &AtomicBool, shard: &ShardRef, id, outcome: BatchResult| {
         if matches!(outcome, Err(ProposeError::NoQuorum)) {
-            lapsed.store(true, Ordering::Relaxed);
+            quorum_lost.store(true, Ordering::Relaxed);
         }
-        // A stopped actor has answered its drafts already.
+        // A stopped actor has already answered its drafts.
         shard.cast(Msg::Settled(id, outcome)).ok();
     };
     while let Some((next, running_ms)) = next.recv().await {
         let (id, within, shard) = (next.id, next.within, shard.clone());
-        // The lease may be back by now, but what is in here would overtake what was refused without it.
+        // The lease may have been renewed by now, but a queued batch must not overtake one that was
+        // refused.
         if next.is_alone {
-            lapsed.store(false, Ordering::Relaxed);
-        } else if lapsed.load(Ordering::Relaxed) {
-            settled(&lapsed, &shard, id, Err(ProposeError::NoQuorum));
+            quorum_lost.store(false, Ordering::Relaxed);
+        } else if quorum_lost.load(Ordering::Relaxed) {
+            settled(&quorum_lost, &shard, id, Err(ProposeError::NoQuorum));
             continue;
         }
         let command = Command::Place(next.batch);
@@ -45,23 +46,23 @@ pub(super) async fn propose_in_order(
             command,
         };
         if bug("B2")
-            && let Some(guess) = crate::injected::guess(&lead, &entry)
+            && let Some(predicted) = crate::injected::predict(&lead, &entry)
         {
             crate::injected::place(&lead, entry, within, || {
-                shard.cast(Msg::Settled(id, Ok(guess))).ok();
+                shard.cast(Msg::Settled(id, Ok(predicted))).ok();
             })
             .await;
             continue;
         }
         match lead.group.submit(lead.term, entry).await {
             Ok(proposal) => {
-                let lapsed = Arc::clone(&lapsed);
+                let quorum_lost = Arc::clone(&quorum_lost);
                 tasks.spawn(async move {
                     let outcome = proposal.outcome(within).await;
-                    settled(&lapsed, &shard, id, outcome);
+                    settled(&quorum_lost, &shard, id, outcome);
                 });
             }
-            Err(error) => settled(&lapsed, &shard, id, Err(error)),
+            Err(error) => settled(&quorum_lost, &shard, id, Err(error)),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Actors of shards that fail or do not start: they are made anew from the replica, though not for ever.
+//! Restarts shard actors that fail or do not start, up to a limit.
 
 use fanfare_core::id::ShardId;
 use ractor::{ActorId, ActorProcessingErr};
@@ -6,7 +6,7 @@ use ractor::{ActorId, ActorProcessingErr};
 use super::{ShardsRef, State};
 
 impl State {
-    /// A failed shard's actor is made anew from the replica.
+    /// Restarts a failed shard actor from the replica's state.
     pub(super) async fn on_failed(
         &mut self,
         child: ActorId,
@@ -16,13 +16,13 @@ impl State {
         let failed = self
             .leaderships
             .iter()
-            .find(|(_, sitting)| sitting.leader.actor.get_id() == child);
+            .find(|(_, active)| active.leader.actor.get_id() == child);
         let Some(shard) = failed.map(|(shard, _)| *shard) else {
             return;
         };
         self.note_failure(shard, &cause.to_string());
-        if let Some(sitting) = self.leaderships.remove(&shard) {
-            let lead = sitting.leader.lead;
+        if let Some(active) = self.leaderships.remove(&shard) {
+            let lead = active.leader.lead;
             lead.over.cancel();
             self.shared.directory.clear_leader(shard);
             if lead.holds() {
@@ -31,7 +31,8 @@ impl State {
         }
     }
 
-    /// Not for ever: a node whose shard fails again and again leaves it to others.
+    /// Records an actor failure. If the shard fails too often, the node stops so that others take
+    /// over.
     pub(super) fn note_failure(&mut self, shard: ShardId, why: &str) {
         tracing::error!(%shard, why, "a shard's actor failed");
         self.shared.deps.metrics.restarts.inc();
@@ -42,8 +43,8 @@ impl State {
         }
     }
 
-    /// Begins the leaderships that are not there though they should be: their actors did not start.
-    pub(super) async fn lead_all(&mut self, me: &ShardsRef) {
+    /// Starts the leaderships that are missing because their actors failed to start.
+    pub(super) async fn start_missing_leaderships(&mut self, me: &ShardsRef) {
         let mut missing = self.shared.directory.all();
         missing.retain(|(shard, local)| {
             !self.leaderships.contains_key(shard) && local.role.borrow().serves

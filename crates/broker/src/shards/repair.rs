@@ -1,6 +1,8 @@
-//! A shard that begins anew after an operator accepted the loss of its majority: its first replica is
-//! made here from the copy that was left, and what is of the group before stops. And a replica whose
-//! data turns out bad while it runs.
+//! Rebuilds a shard after an operator has accepted the loss of its majority, and handles replicas
+//! that cannot run.
+//!
+//! The first replica of the new group is created from the surviving copy, and replicas of the old
+//! group stop.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,16 +17,16 @@ use fanfare_core::shard::{Command, Entry};
 use fanfare_core::view::{Repaired, View};
 
 use super::{Msg, ShardsRef, State};
-use crate::directory::Local;
+use crate::directory::LocalReplica;
 use crate::machine::{Replica, ShardMachine};
 use crate::shared::Shared;
 
-/// How long a replica rests that could not run.
-const AGAIN_AFTER: Duration = Duration::from_secs(5);
+/// The delay before a replica that could not run is restarted.
+const RESTART_DELAY: Duration = Duration::from_secs(5);
 
-/// Makes the first replica of a shard that begins anew, unless it is there already. `shards`: of the
-/// cluster.
-pub(super) async fn begin_anew(
+/// Creates the first replica of a repaired shard, unless it already exists. `shards` is the number
+/// of shards in the cluster.
+pub(super) async fn create_repaired_replica(
     shared: &Shared,
     shard: ShardId,
     repaired: Repaired,
@@ -40,7 +42,7 @@ pub(super) async fn begin_anew(
     }
     let replica = Arc::new(Replica::new(shards, shared.deps.options.shard_keys));
     let machine = ShardMachine::new(&shared.deps, (shard, to), replica);
-    // The first thing of the new group: whoever follows the shard is told of the loss.
+    // This is the new group's first entry, so that subscribers are notified of the loss.
     let repair = move |machine: &mut ShardMachine, at: LogPosition| {
         let entry = Entry {
             running_ms: 0,
@@ -64,7 +66,7 @@ pub(super) async fn begin_anew(
     Ok(())
 }
 
-/// An error and its source in one line.
+/// Formats an error and its source on one line.
 fn with_source(error: &RebootstrapError) -> String {
     match std::error::Error::source(error) {
         Some(source) => format!("{error}: {source}"),
@@ -72,7 +74,7 @@ fn with_source(error: &RebootstrapError) -> String {
     }
 }
 
-/// Removes the copy that a shard began anew from: the new replica has all of it.
+/// Removes the copy that a shard was repaired from. The new replica contains all its data.
 pub(super) async fn drop_source(shared: &Shared, shard: ShardId, repaired: Repaired) {
     let (store, group) = (&shared.deps.groups.store, GroupId::Shard(shard));
     let from = repaired.from;
@@ -85,8 +87,8 @@ pub(super) async fn drop_source(shared: &Shared, shard: ShardId, repaired: Repai
 }
 
 impl State {
-    /// A replica cannot run. It stays placed until the view has another in its place, or until it is
-    /// started again.
+    /// Handles a replica that cannot run. It stays placed until it is restarted or the view
+    /// replaces it.
     pub(super) fn on_start_failed(
         &mut self,
         shard: ShardId,
@@ -95,21 +97,22 @@ impl State {
         me: &ShardsRef,
     ) {
         tracing::error!(%shard, replica = %id, %error, "a replica cannot run");
-        let again = match error {
+        let restart_at = match error {
             StartError::Lost(_) => None,
             StartError::Running(_) | StartError::Stored(_) | StartError::Config(_) => {
                 let now = self.shared.deps.now();
                 self.note_outage(shard, id, now);
-                Some(now + AGAIN_AFTER)
+                Some(now + RESTART_DELAY)
             }
         };
-        self.failed.insert(id, again);
-        // Its successor may be in the view already.
+        self.failed.insert(id, restart_at);
+        // Its replacement may already be in the view.
         self.on_view(me);
     }
 
-    /// Whatever keeps a replica from running: after a while its shard gets another in its place, if it has a
-    /// majority without it. What it has on the disk stays until that one votes, and it is tried on until then.
+    /// Tracks how long a replica has been unable to run, and eventually asks for a replacement,
+    /// which the shard gets if it has a majority without this replica. Until the replacement votes,
+    /// the files are kept and restarts continue.
     fn note_outage(&mut self, shard: ShardId, id: ReplicaId, now: Duration) {
         self.outages.retain(|_, outage| !outage.is_over(now));
         let outage = self.outages.entry(id).or_insert_with(|| Outage::new(now));
@@ -117,14 +120,14 @@ impl State {
         let view = self.shared.deps.view();
         let node = self.shared.deps.node;
         let lost = view.given_up.get(&shard).into_iter().flatten();
-        // If its successor does not run either, a third one would not.
+        // If this replica is itself a replacement, a third one would fail too.
         let is_successor = lost.into_iter().any(|replica| replica.node == node);
         let is_planned = view
             .shard(shard)
             .is_some_and(|row| row.on(node) == Some(id));
-        // Older binaries give a lost replica up even if the others are no majority.
+        // Older versions give up a lost replica even if the others are not a majority.
         let may = view.level >= level::SUCCEEDED && is_planned && !is_successor;
-        if may && lasts >= self.shared.deps.options.patience {
+        if may && lasts >= self.shared.deps.options.replace_after {
             tracing::error!(
                 %shard, replica = %id, ?lasts,
                 "a replica cannot run: another one will replace it"
@@ -133,8 +136,9 @@ impl State {
         }
     }
 
-    /// Starts again what could not run a while ago: a full volume may have room by now.
-    pub(super) fn start_again(&mut self, view: &View, now: Duration, me: &ShardsRef) {
+    /// Restarts the failed replicas whose delay has passed. A full volume may have free space by
+    /// now.
+    pub(super) fn restart_failed(&mut self, view: &View, now: Duration, me: &ShardsRef) {
         let placed = self.placed.iter().map(|(shard, id)| (*shard, *id));
         let is_due = |(shard, id): &(ShardId, ReplicaId)| {
             let due = self.failed.get(id).copied().flatten();
@@ -148,8 +152,8 @@ impl State {
         }
     }
 
-    /// A replica that ended though nobody stopped it met bad bytes in its log: it is given up, and
-    /// the metadata, told of the loss, puts another in its place.
+    /// Handles a replica that ended without being stopped, which means that its log is corrupt. The
+    /// replica is given up, and the metadata group replaces it once the loss is reported.
     pub(super) fn on_ended(&mut self, shard: ShardId, id: ReplicaId, me: &ShardsRef) {
         let local = self.shared.directory.get(shard);
         let Some(local) = local.filter(|local| local.id == id && !self.stopping) else {
@@ -162,15 +166,20 @@ impl State {
         let ended = async move { local.group.give_up().await };
         self.shared.deps.tasks().spawn_for(ended, move |why| {
             let why = why.unwrap_or_else(|why| StartError::Stored(why.to_string()));
-            // A supervisor that has stopped needs no successor.
+            // A stopped supervisor needs no replacement.
             me.cast(Msg::Started(shard, id, replica, Box::new(Err(why))))
                 .ok();
         });
     }
 
-    /// Stops a replica that has a successor and keeps what it has on the disk: of a group that is over it
-    /// may have messages that the operator gave up, and of a lost one others may lack something.
-    pub(super) fn set_aside(&mut self, shard: ShardId, local: Local, me: &ShardsRef) {
+    /// Stops a replaced replica but keeps its files. A replica of a repaired group may hold
+    /// messages that the operator gave up, and a lost replica may hold data that the others lack.
+    pub(super) fn stop_and_keep_files(
+        &mut self,
+        shard: ShardId,
+        local: LocalReplica,
+        me: &ShardsRef,
+    ) {
         drop(self.end_leadership(shard));
         self.shared.directory.remove(shard);
         let (id, me) = (local.id, me.clone());
@@ -180,7 +189,7 @@ impl State {
         );
         let stop = async move { local.group.stop().await };
         self.shared.deps.tasks().spawn_for(stop, move |_| {
-            // A supervisor that has stopped starts no other.
+            // A stopped supervisor starts no more replicas.
             me.cast(Msg::Retired(shard, id)).ok();
         });
     }

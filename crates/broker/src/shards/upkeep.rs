@@ -1,5 +1,5 @@
-//! What the supervisor looks after once a second: snapshots, moves of replicas, who leads, and
-//! replicas that are placed here no more.
+//! The supervisor's work once a second: snapshots, replica moves, leadership transfers, and the
+//! removal of replicas that are no longer placed on this node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,21 +14,21 @@ use fanfare_core::level;
 use fanfare_core::view::{Command, NodeState, View};
 
 use super::{Msg, ShardsRef, State};
-use crate::directory::Local;
+use crate::directory::LocalReplica;
 use crate::machine::ShardMachine;
 use crate::messages;
-use crate::moves::{CAUGHT_UP, Step, has_left, left, next_step, temper};
+use crate::moves::{CAUGHT_UP, Step, discount_slow_learners, has_left, left, next_step};
 use crate::shared::Shared;
 use crate::successors::Successors;
 
-/// Moves of this node's shards at a time.
+/// The maximum number of concurrent move steps for this node's shards.
 const MAX_MOVES: usize = 2;
-/// How long a step is waited for; later it is taken again.
-const STEP_WITHIN: Duration = Duration::from_secs(30);
-/// How long a node whose disk is full has led a shard before it gives it away.
-const FULL_AFTER: Duration = Duration::from_secs(2);
-/// Leaderships given away in one round by a node that is leaving; else it is one.
-const LEAVING: usize = 8;
+/// The timeout for a step. A step that times out is retried later.
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The minimum time that a node with a full disk leads a shard before handing it over.
+const FULL_DISK_HANDOVER_DELAY: Duration = Duration::from_secs(2);
+/// The maximum handovers per round on a node that is leaving or full. Otherwise the limit is one.
+const MAX_HANDOVERS_PER_ROUND: usize = 8;
 
 impl State {
     pub(super) fn upkeep(&mut self, me: &ShardsRef) {
@@ -37,12 +37,12 @@ impl State {
         for shard in self.placed.keys() {
             self.initialize(*shard);
         }
-        self.start_again(&view, now, me);
+        self.restart_failed(&view, now, me);
         self.snapshot(now, me);
-        self.tell_losses(&view);
+        self.report_losses(&view);
         self.compare(&view, now);
         self.move_replicas(&view, me);
-        self.give_away(&view, now);
+        self.shed_leaderships(&view, now);
         self.retire(&view, me);
     }
 
@@ -61,17 +61,18 @@ impl State {
                     tracing::warn!(%shard, %replica, ?why, %error, "no snapshot of a shard was written");
                 }
                 if matches!(written, Err(SnapshotError::Unsound)) {
-                    // First, for another snapshot would be none either.
+                    // Send this first, because another snapshot would be corrupt too.
                     me.cast(Msg::Damaged(shard, replica, None)).ok();
                 }
-                // A supervisor that has stopped writes no other.
+                // A stopped supervisor writes no more snapshots.
                 me.cast(Msg::Written(written)).ok();
             });
             self.snapshots.begun(shard, why, now);
         }
     }
 
-    /// The next one follows at once if it is due: logs may grow faster than rounds come.
+    /// Starts the next snapshot immediately if one is due, because logs may grow faster than one
+    /// snapshot per round can handle.
     pub(super) fn on_written(&mut self, written: &Result<u64, SnapshotError>, me: &ShardsRef) {
         let now = self.shared.deps.now();
         self.snapshots.ended(written, now);
@@ -80,12 +81,12 @@ impl State {
         }
     }
 
-    /// A follower whose disk has forgotten what it acknowledged is lost as one whose bytes are bad:
-    /// it gets a successor under a fresh id.
-    fn tell_losses(&self, view: &View) {
+    /// Reports followers whose disks have lost acknowledged entries. Like corrupt replicas, they
+    /// are replaced under a new ID.
+    fn report_losses(&self, view: &View) {
         let mut lost: BTreeMap<NodeId, Vec<ReplicaId>> = BTreeMap::new();
-        for (shard, sitting) in &self.leaderships {
-            let went_back = sitting.leader.lead.group.went_back();
+        for (shard, active) in &self.leaderships {
+            let went_back = active.leader.lead.group.went_back();
             let rows = view.shard(*shard).into_iter();
             let placed = rows.flat_map(|row| &row.replicas);
             for replica in placed.filter(|replica| went_back.contains(&replica.id)) {
@@ -97,8 +98,8 @@ impl State {
         }
     }
 
-    /// Takes a step for each led shard that is not where the view wants it, and tells the metadata
-    /// whom its group has let go.
+    /// Takes one step for each led shard whose membership differs from the view, and reports the
+    /// replicas that its group has removed.
     fn move_replicas(&mut self, view: &View, me: &ShardsRef) {
         let led: Vec<ShardId> = self.leaderships.keys().copied().collect();
         for shard in &led {
@@ -108,10 +109,10 @@ impl State {
             let local = self.shared.directory.get(shard)?;
             Some((shard, local.group.status().last_index))
         };
-        self.paces = led.into_iter().filter_map(last).collect();
+        self.last_indexes = led.into_iter().filter_map(last).collect();
     }
 
-    /// A step was taken, or not: the next one follows at once.
+    /// Handles the end of a step, and starts the next one immediately if it succeeded.
     pub(super) fn on_moved(&mut self, shard: ShardId, taken: bool, me: &ShardsRef) {
         self.moving.remove(&shard);
         if taken && !self.stopping && self.leaderships.contains_key(&shard) {
@@ -127,12 +128,12 @@ impl State {
         let (Some(row), Some(local)) = (view.shard(shard), self.shared.directory.get(shard)) else {
             return;
         };
-        // Without a majority no step is taken, and others may wait for the place.
+        // No step can succeed without a majority, and it would take a slot from other shards.
         if !local.group.hears_majority() {
             return;
         }
         let mut status = local.group.status();
-        temper(&mut status, self.paces.get(&shard).copied());
+        discount_slow_learners(&mut status, self.last_indexes.get(&shard).copied());
         status.pass_over(|id| local.group.could_take_over(id, CAUGHT_UP));
         let lost = view.given_up.get(&shard).into_iter().flatten();
         let left = left(row.leaving.iter().chain(lost), &status);
@@ -152,7 +153,7 @@ impl State {
             let Some(step) = step else {
                 return false;
             };
-            let time = clock.sleep(STEP_WITHIN);
+            let time = clock.sleep(STEP_TIMEOUT);
             let taken = tokio::select! { biased;
                 taken = take(&shared, shard, &local, step.clone()) => taken,
                 () = time => Err(ChangeError::Unknown),
@@ -166,27 +167,28 @@ impl State {
             taken.is_ok() && !matches!(step, Step::HandOver(_))
         };
         self.shared.deps.tasks().spawn_for(moved, move |again| {
-            // A supervisor that has stopped moves nothing.
+            // A stopped supervisor moves no replicas.
             me.cast(Msg::Moved(shard, again.unwrap_or(false))).ok();
         });
     }
 
-    /// A node that is leaving, or whose disk is full, gives its shards away.
-    fn give_away(&self, view: &View, now: Duration) {
+    /// Hands over leaderships if this node is leaving or its disk is full.
+    fn shed_leaderships(&self, view: &View, now: Duration) {
         let node = self.shared.deps.node;
         let row = view.nodes.get(&node);
         let leaving = row.is_some_and(|row| row.state != NodeState::Active)
             || view.departing.contains_key(&node);
-        let hurries = leaving || !self.shared.deps.groups.store.log().has_room();
-        let mut left = if hurries { LEAVING } else { 1 };
-        let roomless = self.shared.deps.full.borrow().clone();
+        let urgent = leaving || !self.shared.deps.groups.store.log().has_room();
+        let mut left = if urgent { MAX_HANDOVERS_PER_ROUND } else { 1 };
+        let full_nodes = self.shared.deps.full.borrow().clone();
         let mut successors = Successors::default();
-        for (shard, sitting) in &self.leaderships {
-            let group = &sitting.leader.lead.group;
-            let reigned = now.saturating_sub(sitting.since);
-            // Who has no room for drafts does not lead, unless nobody has.
-            let full = !group.has_room() && reigned >= FULL_AFTER;
-            let takes = |to: NodeId| leaving || !roomless.contains(&to);
+        for (shard, active) in &self.leaderships {
+            let group = &active.leader.lead.group;
+            let led_for = now.saturating_sub(active.since);
+            // A node that cannot store drafts should not lead, unless no other node can store them
+            // either.
+            let full = !group.has_room() && led_for >= FULL_DISK_HANDOVER_DELAY;
+            let takes = |to: NodeId| leaving || !full_nodes.contains(&to);
             let Some(row) = view.shard(*shard).filter(|_| (leaving || full) && left > 0) else {
                 continue;
             };
@@ -195,20 +197,21 @@ impl State {
                 let takes = view.node_of(id).is_some_and(takes);
                 takes && !joint && group.could_take_over(id, MAX_BEHIND)
             };
-            if let Some(successor) = successors.of(view, row, node, near) {
+            if let Some(successor) = successors.choose(view, row, node, near) {
                 left -= 1;
-                // An actor that has failed is replaced; the next round asks again.
-                sitting.leader.tell(messages::Msg::Transfer(successor));
+                // If the message is lost, the next round asks again.
+                active.leader.tell(messages::Msg::Transfer(successor));
             }
         }
     }
 
-    /// Stops and removes what is to be here no more: once its group has let it go, or at once if
-    /// another replica takes its place on this node; and what a crash left of such.
+    /// Stops and removes the replicas that no longer belong on this node, once their group has
+    /// removed them or as soon as another replica replaces them here. Also deletes files that a
+    /// crash left behind.
     fn retire(&mut self, view: &View, me: &ShardsRef) {
         let node = self.shared.deps.node;
-        let mut gone: Vec<(ShardId, Local)> = Vec::new();
-        let mut over: Vec<(ShardId, Local)> = Vec::new();
+        let mut gone: Vec<(ShardId, LocalReplica)> = Vec::new();
+        let mut over: Vec<(ShardId, LocalReplica)> = Vec::new();
         for (shard, id) in &self.placed {
             let given_up = view.is_given_up(*shard, *id);
             let no_more = given_up || view.has_left(*shard, *id);
@@ -227,7 +230,7 @@ impl State {
         }
         for (shard, local) in over {
             self.keep(shard, local.id);
-            self.set_aside(shard, local, me);
+            self.stop_and_keep_files(shard, local, me);
         }
         for (shard, local) in gone {
             drop(self.end_leadership(shard));
@@ -244,28 +247,29 @@ impl State {
                     .is_none_or(|row| !row.is_over(stored.1))
                 && !running.contains(stored)
         };
-        // The last copy but for its successor's: it goes early only if the log has no room for it.
-        let pressed = |stored: &(ShardId, ReplicaId)| {
+        // This is the last copy apart from its replacement, so delete it early only if the log has
+        // no room for it.
+        let needs_space = |stored: &(ShardId, ReplicaId)| {
             view.is_given_up(stored.0, stored.1)
                 && !running.contains(stored)
                 && self.shared.deps.groups.store.is_full_of(stored.1)
         };
         let left = self.stored.iter().copied();
-        let left: Vec<_> = left.filter(|s| over(s) || pressed(s)).collect();
+        let left: Vec<_> = left.filter(|s| over(s) || needs_space(s)).collect();
         for stored in left {
             self.stored.retain(|other| *other != stored);
             self.remove(stored.0, stored.1, None, me);
         }
     }
 
-    /// Notes files that stay until the view has let their replica go.
+    /// Records that a replica's files must be kept until the view has removed the replica.
     pub(super) fn keep(&mut self, shard: ShardId, id: ReplicaId) {
         if !self.stored.contains(&(shard, id)) {
             self.stored.push((shard, id));
         }
     }
 
-    /// Stops a replica, if it runs, and deletes what it has on the disk.
+    /// Stops a replica if it is running, and deletes its files.
     pub(super) fn remove(
         &self,
         shard: ShardId,
@@ -297,7 +301,7 @@ impl State {
             }
         };
         self.shared.deps.tasks().spawn_for(remove, move |_| {
-            // A supervisor that has stopped starts no other.
+            // A stopped supervisor starts no more replicas.
             me.cast(Msg::Retired(shard, id)).ok();
         });
     }
@@ -313,7 +317,7 @@ impl State {
 async fn take(
     shared: &Shared,
     shard: ShardId,
-    local: &Local,
+    local: &LocalReplica,
     step: Step,
 ) -> Result<(), ChangeError> {
     let group: &Group<ShardMachine> = &local.group;
@@ -332,12 +336,12 @@ async fn take(
         Step::Leave(gone) => group.remove_learners(gone).await?,
         Step::HandOver(to) => {
             pass(Barrier::HandingOver).await;
-            // As it is now: the leadership may have ended meanwhile.
+            // Look the leader up again, because the leadership may have ended meanwhile.
             let leader = shared
                 .directory
                 .leader_handle(shard)
                 .ok_or(ChangeError::Stopped)?;
-            // An actor that has failed is replaced; the next round asks again.
+            // If the actor has failed, it is replaced and the next round asks again.
             if !leader.tell(messages::Msg::Transfer(to)) {
                 return Err(ChangeError::Stopped);
             }

@@ -1,4 +1,5 @@
-//! Attachments on one replica: live runs, catching up, topics that do not exist yet, endings.
+//! Tests for attachments on one replica: live runs, catching up, topics that do not exist yet, and
+//! detaching.
 
 use std::time::Duration;
 
@@ -9,8 +10,8 @@ use fanfare_core::position::Position;
 use fanfare_core::rule::RuleLayer;
 use fanfare_rpc::topics::TopicCommand;
 
-use crate::people::{Edge, Publisher, draft, texts};
-use crate::world::{SHARD, World, eventually, in_time};
+use crate::clients::{Edge, Publisher, draft, texts};
+use crate::world::{SHARD, World, eventually, with_timeout};
 
 #[tokio::test]
 async fn an_attachment_at_the_head_gets_what_follows() {
@@ -32,7 +33,7 @@ async fn an_attachment_at_the_head_gets_what_follows() {
 }
 
 #[tokio::test]
-async fn who_is_there_gets_all_of_a_topic_that_keeps_only_the_last() {
+async fn a_live_edge_gets_every_message_of_a_topic_that_retains_one() {
     let world = World::new(1).await;
     let create = TopicCommand::Create {
         name: "score".parse().unwrap(),
@@ -42,12 +43,12 @@ async fn who_is_there_gets_all_of_a_topic_that_keeps_only_the_last() {
         },
     };
     let made = world.node(1).peer.topics(SHARD, create);
-    in_time("the topic", made).await.unwrap();
+    with_timeout("the topic", made).await.unwrap();
     let mut alice = Publisher::of(&world.node(1).peer);
     let head = alice.place(draft("score", "0:0")).await.position.unwrap();
     let mut edge = Edge::of(&world.node(1).peer);
     edge.attach("score", None).await;
-    // Many are placed by one entry, and one of them is retained.
+    // One entry appends many messages, and only one of them is retained.
     for n in 0..100 {
         alice.send(draft("score", &n.to_string())).await;
     }
@@ -56,7 +57,7 @@ async fn who_is_there_gets_all_of_a_topic_that_keeps_only_the_last() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_waits_for_topics_that_keep_only_the_last_gets_all_they_begin_with() {
+async fn a_waiting_edge_gets_the_first_messages_of_topics_that_retain_one() {
     let world = World::new(1).await;
     world.change(|view| {
         let one = RuleLayer {
@@ -106,7 +107,7 @@ async fn an_attachment_behind_is_caught_up_or_sent_to_pages() {
 }
 
 #[tokio::test]
-async fn who_waits_for_a_topic_gets_it_from_its_first_message() {
+async fn a_waiting_edge_gets_a_new_topic_from_its_first_message() {
     let world = World::new(1).await;
     let mut edge = Edge::of(&world.node(1).peer);
     let attached = edge.attach("news", None).await;
@@ -124,7 +125,7 @@ async fn who_waits_for_a_topic_gets_it_from_its_first_message() {
     let (at, payloads) = edge.payloads(attached.head, 2).await;
     assert_eq!(payloads, ["first", "second"]);
     assert!(at.epoch > attached.head.epoch);
-    // Later ones attach at the old head of the topic that did not exist, and miss nothing.
+    // An edge that attaches later, at the head from before the topic existed, misses nothing.
     let mut late = Edge::of(&world.node(1).peer);
     let Live::Yes(run) = late.attach("news", Some(attached.head)).await.live else {
         panic!("nothing was deleted since");
@@ -143,7 +144,7 @@ async fn deleting_a_topic_ends_its_attachments_and_those_who_wait_again_get_the_
         name: "news".parse().unwrap(),
         epoch: None,
     };
-    in_time("delete", world.node(1).peer.topics(SHARD, delete))
+    with_timeout("delete", world.node(1).peer.topics(SHARD, delete))
         .await
         .unwrap();
     assert_eq!(edge.ended().await, (attached.id, Ended::StreamEnded));
@@ -168,7 +169,7 @@ async fn a_detached_topic_is_silent_and_the_digest_counts_the_live() {
     let a = edge.attach("a", None).await;
     let b = edge.attach("b", None).await;
     edge.message(EdgeMessage::Detach(vec![a.id])).await;
-    // An answered request says that the detach before it was seen.
+    // The response to this request shows that the earlier detach was processed.
     let c = edge.attach("c", None).await;
     alice.place(draft("a", "unheard")).await;
     alice.place(draft("b", "heard")).await;
@@ -210,7 +211,7 @@ async fn a_link_that_dies_leaves_no_listener() {
     let mut other = Edge::of(&world.node(1).peer);
     other.attach("news", None).await;
     alice.place(draft("news", "c")).await;
-    assert!(matches!(other.hear().await, LeaderMessage::Run(_, run, _) if texts(&run) == ["c"]));
+    assert!(matches!(other.recv().await, LeaderMessage::Run(_, run, _) if texts(&run) == ["c"]));
     assert_eq!(metrics.runs.get(), runs + 1);
 }
 
@@ -225,7 +226,7 @@ async fn a_node_that_does_not_lead_says_so() {
 }
 
 #[tokio::test]
-async fn the_actor_of_a_topic_nobody_attends_goes_and_comes_back() {
+async fn the_actor_of_an_unused_topic_stops_and_restarts() {
     let options = BrokerOptions {
         linger: Duration::from_millis(50),
         ..BrokerOptions::default()
@@ -248,7 +249,7 @@ async fn the_actor_of_a_topic_nobody_attends_goes_and_comes_back() {
 }
 
 #[tokio::test]
-async fn a_leader_that_hears_no_majority_sends_its_listeners_away() {
+async fn a_leader_without_a_majority_ends_its_attachments() {
     let world = World::new(3).await;
     let leader = world.leader().await;
     let mut alice = Publisher::of(&world.node(leader.0).peer);

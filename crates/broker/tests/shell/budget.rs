@@ -1,4 +1,4 @@
-//! Shards that retain more than the nodes' budgets of history give them.
+//! Tests for shards that retain more than the nodes' history budgets allow.
 
 use fanfare_broker::{BrokerOptions, ShardDump};
 use fanfare_core::gap::{Gap, GapReason, TrimmedBy};
@@ -6,7 +6,7 @@ use fanfare_core::id::{DiskId, Generation, NodeId};
 use fanfare_core::position::{Offset, Position};
 use fanfare_core::view::{Addresses, Node, NodeState, StoreState};
 
-use crate::people::{Publisher, draft, page};
+use crate::clients::{Publisher, draft, page};
 use crate::world::{SHARD, World, eventually};
 
 const BUDGET: u64 = 16 << 10;
@@ -37,7 +37,7 @@ fn retained(dump: &ShardDump) -> u64 {
     records.map(|record| record.message.content.cost()).sum()
 }
 
-/// Publishes so many messages of about 300 bytes each; the position of the last one.
+/// Publishes `count` messages of about 300 bytes each, and returns the last position.
 async fn publish(world: &World, topic: &str, count: u64) -> Position {
     let leader = world.leader().await;
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
@@ -49,7 +49,7 @@ async fn publish(world: &World, topic: &str, count: u64) -> Position {
     last
 }
 
-/// The gap of a reader from the beginning, by what a node's own replica has.
+/// Returns the gap that a reader gets from the node's own replica when it starts at the beginning.
 async fn from_start(world: &World, id: u64, topic: &str, head: Position) -> Gap {
     let start = Position {
         offset: Offset(0),
@@ -81,13 +81,13 @@ async fn all_replicas_keep_the_same_share_and_say_what_is_missed() {
     let leader = world.leader().await;
     let metrics = world.metrics(leader);
     assert_eq!(metrics.budget_trimmed.get(), gap.to.offset.0);
-    // What fits was not touched.
+    // Messages that fit in the budget were kept.
     let kept = retained(&world.node(1).broker.dump(SHARD).unwrap());
     assert!(kept > BUDGET * 3 / 4, "{kept} of {BUDGET}");
 }
 
 #[tokio::test]
-async fn the_smallest_budget_that_the_view_tells_counts() {
+async fn the_smallest_budget_in_the_view_applies() {
     let world = World::with(2, small()).await;
     let all = retained_after(&world, 40).await;
     assert!(all > BUDGET / 2, "nothing is trimmed yet: {all}");

@@ -1,4 +1,5 @@
-//! Three brokers in a process: the leader goes, the next serves, nothing acked is lost.
+//! Tests with three brokers in one process: when the leader fails, the next one serves, and no
+//! acknowledged message is lost.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,11 +12,11 @@ use fanfare_core::position::Position;
 use fanfare_core::view::Replica;
 use fanfare_host::{Disk as _, Open, RealDisk};
 
-use crate::people::{Edge, Publisher, draft, keyed, page, refused};
+use crate::clients::{Edge, Publisher, draft, keyed, page, refused};
 use crate::world::{SHARD, World, eventually};
 
-/// Publishes with a key until it is acked, whoever leads.
-async fn insist(world: &World, topic: &str, text: &str) -> Position {
+/// Publishes with a key, trying each node until the message is acknowledged.
+async fn publish_until_acked(world: &World, topic: &str, text: &str) -> Position {
     let mut nodes = world.nodes.values().cycle();
     loop {
         let mut publisher = Publisher::of(&nodes.next().unwrap().peer);
@@ -27,7 +28,7 @@ async fn insist(world: &World, topic: &str, text: &str) -> Position {
     }
 }
 
-/// What a node's replica retains of the one topic.
+/// Returns the messages that a node's replica retains of its only topic.
 fn retained(world: &World, node: NodeId) -> BTreeMap<Position, String> {
     let dump = world.nodes[&node].broker.dump(SHARD).unwrap();
     let records = dump.topics.iter().flat_map(|topic| &topic.records);
@@ -43,7 +44,7 @@ async fn nothing_acked_is_lost_when_the_leader_stops() {
     let mut acked = BTreeMap::new();
     for n in 0..40 {
         let text = format!("before-{n}");
-        acked.insert(insist(&world, "news", &text).await, text);
+        acked.insert(publish_until_acked(&world, "news", &text).await, text);
     }
     let old = world.leader().await;
     let mut edge = Edge::of(&world.nodes[&old].peer);
@@ -54,7 +55,7 @@ async fn nothing_acked_is_lost_when_the_leader_stops() {
     assert_ne!(new, old);
     for n in 0..40 {
         let text = format!("after-{n}");
-        acked.insert(insist(&world, "news", &text).await, text);
+        acked.insert(publish_until_acked(&world, "news", &text).await, text);
     }
     let epochs: BTreeSet<_> = acked.keys().map(|p| p.epoch).collect();
     assert_eq!(epochs.len(), 1, "a failover keeps the stream");
@@ -72,7 +73,7 @@ async fn nothing_acked_is_lost_when_the_leader_stops() {
 async fn a_follower_sends_to_the_leader_and_serves_pages() {
     let world = World::new(3).await;
     let leader = world.leader().await;
-    let position = insist(&world, "news", "a").await;
+    let position = publish_until_acked(&world, "news", "a").await;
     let follower = *world.nodes.keys().find(|node| **node != leader).unwrap();
     let peer = &world.nodes[&follower].peer;
     eventually("the follower knows the leader", || {
@@ -121,7 +122,7 @@ async fn a_leader_cut_off_leaves_what_it_proposed_unknown_and_refuses_the_rest()
         Verdict::Placed(receipt) => panic!("acked without a majority: {receipt:?}"),
     }
     world.net.heal(leader);
-    insist(&world, "news", "d").await;
+    publish_until_acked(&world, "news", "d").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -145,7 +146,7 @@ async fn a_leader_that_shuts_down_answers_what_is_pending_as_unknown() {
 async fn leadership_is_handed_over_without_a_loss() {
     let world = World::new(3).await;
     let old = world.leader().await;
-    let before = insist(&world, "news", "a").await;
+    let before = publish_until_acked(&world, "news", "a").await;
     let (to, replica) = {
         let row = &world.view.borrow().shards[0];
         let other = row
@@ -157,14 +158,14 @@ async fn leadership_is_handed_over_without_a_loss() {
     };
     assert!(world.nodes[&old].broker.transfer(SHARD, replica));
     assert_eq!(world.leader_among(&[to]).await, to);
-    let after = insist(&world, "news", "b").await;
+    let after = publish_until_acked(&world, "news", "b").await;
     assert_eq!(after, before.next());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shard_moves_to_another_node_and_its_streams_go_on() {
     let mut world = World::new(3).await;
-    let before = insist(&world, "news", "a").await;
+    let before = publish_until_acked(&world, "news", "a").await;
     world.start(NodeId(4)).await;
     let moved = ReplicaId(4);
     world.change(|view| {
@@ -183,7 +184,7 @@ async fn a_shard_moves_to_another_node_and_its_streams_go_on() {
             .any(|s| s.group.role.serves && s.group.voters == wanted && !s.group.joint)
     })
     .await;
-    let after = insist(&world, "news", "b").await;
+    let after = publish_until_acked(&world, "news", "b").await;
     assert_eq!(after, before.next());
     eventually("the new replica has it all", || {
         world.node(4).broker.dump(SHARD).is_some() && retained(&world, NodeId(4)).len() == 2
@@ -191,8 +192,8 @@ async fn a_shard_moves_to_another_node_and_its_streams_go_on() {
     .await;
 }
 
-/// An edge's end of one publish stream: it keeps what is unanswered and sends it again, in order,
-/// in the next run when a draft is sent back.
+/// An edge's end of one publish stream. When a draft is redirected, it resends all unanswered
+/// drafts in order, in the next run.
 struct Stream<'a> {
     world: &'a World,
     publisher: Publisher,
@@ -217,7 +218,7 @@ impl<'a> Stream<'a> {
         self.unanswered.push_back((seq, n));
     }
 
-    /// Takes one answer.
+    /// Processes one response.
     async fn settle(&mut self, placed: &mut Vec<(u64, Position)>) {
         let answer = self.publisher.answer().await.unwrap();
         let Some(at) = self
@@ -305,7 +306,7 @@ async fn a_stream_keeps_its_order_over_handovers() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_could_not_start_is_started_again() {
     let mut world = World::unplaced(1, BrokerOptions::default()).await;
-    // A file where its directory should be: the disk says no for a while.
+    // A file in place of the replica's directory simulates a temporary disk failure.
     let of_replica = world.disk(NodeId(1)).join("replicas/shard-0-1");
     drop(RealDisk.open(&of_replica, Open::Create).unwrap());
     world.place(1);

@@ -1,4 +1,5 @@
-//! Ephemeral topics: sequenced by the leader, in no log, with an epoch for each leadership.
+//! Tests for ephemeral topics, which the leader sequences without a log, in a new epoch for each
+//! leadership.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use fanfare_core::receipt::Reached;
 use fanfare_core::rule::{Class, RuleLayer};
 use fanfare_rpc::topics::TopicCommand;
 
-use crate::people::{Edge, Publisher, draft, keyed, page, placed, request, resume_from, texts};
-use crate::world::{SHARD, World, eventually, in_time};
+use crate::clients::{Edge, Publisher, draft, keyed, page, placed, request, resume_from, texts};
+use crate::world::{SHARD, World, eventually, with_timeout};
 
 #[tokio::test]
 async fn messages_are_placed_and_delivered_without_the_log() {
@@ -80,7 +81,7 @@ async fn deleting_ends_the_stream_and_the_next_epoch_is_higher() {
         name: "live.a".parse().unwrap(),
         epoch: None,
     };
-    in_time("delete", world.node(1).peer.topics(SHARD, delete))
+    with_timeout("delete", world.node(1).peer.topics(SHARD, delete))
         .await
         .unwrap();
     assert_eq!(edge.ended().await, (attached.id, Ended::StreamEnded));
@@ -90,10 +91,10 @@ async fn deleting_ends_the_stream_and_the_next_epoch_is_higher() {
 }
 
 #[tokio::test]
-async fn who_administers_an_ephemeral_topic_sees_its_stream() {
+async fn admin_commands_see_the_stream_of_an_ephemeral_topic() {
     let world = World::new(1).await;
     let peer = &world.node(1).peer;
-    let topics = |command| in_time("topics", peer.topics(SHARD, command));
+    let topics = |command| with_timeout("topics", peer.topics(SHARD, command));
     let get = |name: &str| TopicCommand::Get {
         name: name.parse().unwrap(),
     };
@@ -106,7 +107,7 @@ async fn who_administers_an_ephemeral_topic_sees_its_stream() {
         rules: RuleLayer::default(),
     };
     topics(create).await.unwrap();
-    // Read, and never published to: there is no such topic.
+    // A topic that was only read, and never published to, does not exist.
     resume_from(peer, request("live.read", Since::Latest), 0)
         .await
         .unwrap();
@@ -150,8 +151,8 @@ async fn who_administers_an_ephemeral_topic_sees_its_stream() {
     }
 }
 
-/// Each delete ends the block of epochs, so the first drafts of each round wait for another one,
-/// while those behind them find it there.
+/// Each deletion ends the block of epochs, so the first drafts of each round wait for a new block,
+/// while later drafts find it ready.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn drafts_that_wait_for_an_epoch_are_not_overtaken() {
     let world = World::new(1).await;
@@ -172,7 +173,7 @@ async fn drafts_that_wait_for_an_epoch_are_not_overtaken() {
             epoch: None,
         };
         let deleted = world.node(1).peer.topics(SHARD, delete);
-        in_time("delete", deleted).await.unwrap();
+        with_timeout("delete", deleted).await.unwrap();
     }
 }
 
@@ -222,14 +223,14 @@ async fn rules_that_make_a_topic_durable_end_its_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_hears_no_majority_takes_and_serves_nothing() {
+async fn a_leader_without_a_majority_accepts_and_serves_nothing() {
     let world = World::new(3).await;
     let leader = world.leader().await;
     let peer = &world.nodes[&leader].peer;
     let mut alice = Publisher::of(peer);
     alice.place(draft("live.a", "x")).await;
     world.net.cut(leader);
-    // Until an election timeout has passed it may go on.
+    // The leader may keep accepting drafts until an election timeout has passed.
     let refused = loop {
         match alice.publish(draft("live.a", "y")).await {
             Verdict::Placed(_) => tokio::task::yield_now().await,
@@ -262,7 +263,7 @@ async fn a_quiet_topic_costs_nothing_and_its_stream_goes_on() {
     edge.message(EdgeMessage::Detach(vec![attached.id])).await;
     let quiet = || metrics.topics.get() == 0;
     eventually("nobody holds the stream", quiet).await;
-    // Polls that come rarely: who has everything is told so, who has not what is missing.
+    // An infrequent poll learns either that it is up to date or what it has missed.
     let told = async |after| {
         let answer = resume_from(peer, request("live.a", Since::After(after)), 0).await;
         eventually("nobody holds the stream again", quiet).await;
@@ -294,7 +295,9 @@ async fn a_stream_that_was_ended_while_it_was_quiet_does_not_go_on() {
         name: "live.a".parse().unwrap(),
         epoch: None,
     };
-    in_time("delete", peer.topics(SHARD, delete)).await.unwrap();
+    with_timeout("delete", peer.topics(SHARD, delete))
+        .await
+        .unwrap();
     let resumed = resume_from(peer, request("live.a", Since::After(head)), 0).await;
     let resumed = resumed.unwrap();
     assert!(resumed.head.epoch > head.epoch);
@@ -302,7 +305,7 @@ async fn a_stream_that_was_ended_while_it_was_quiet_does_not_go_on() {
 }
 
 #[tokio::test]
-async fn whoever_is_beside_the_leader_places_a_message_at_once() {
+async fn a_publisher_on_the_leaders_node_uses_the_fast_path() {
     let world = World::new(1).await;
     let peer = &world.node(1).peer;
     let place = |topic: &str| peer.place(SHARD, &draft(topic, "at once"));
@@ -326,7 +329,9 @@ async fn whoever_is_beside_the_leader_places_a_message_at_once() {
         name: "live.a".parse().unwrap(),
         epoch: None,
     };
-    in_time("delete", peer.topics(SHARD, delete)).await.unwrap();
+    with_timeout("delete", peer.topics(SHARD, delete))
+        .await
+        .unwrap();
     assert_eq!(place("live.a"), None, "its stream has ended");
     let anew = alice.place(draft("live.a", "x")).await.position.unwrap();
     assert!(anew.epoch > attached.head.epoch);
@@ -339,10 +344,10 @@ async fn a_topic_whose_last_edge_lags_too_far_becomes_quiet() {
     let peer = &world.node(1).peer;
     let mut edge = Edge::of(peer);
     edge.attach("live.a", None).await;
-    // The timer of its beginning is over, and nothing but the last edge's end sets another.
+    // Let the initial idle timer expire, so that only losing the last edge can start another.
     tokio::time::sleep(50 * moment).await;
     let large = draft("live.a", &"x".repeat(60_000));
-    // More than a link may have on its way and waiting.
+    // This is more than a link may have in flight and queued.
     for _ in 0..200 {
         peer.place(SHARD, &large).expect("the topic is in use");
     }
@@ -351,7 +356,8 @@ async fn a_topic_whose_last_edge_lags_too_far_becomes_quiet() {
     eventually("nobody holds the stream", || metrics.topics.get() == 0).await;
 }
 
-/// A node whose topics in memory keep messages for `retain_age`, and stay for `linger` when nobody uses them.
+/// Starts a node whose ephemeral topics keep messages for `retain_age`, and stay for `linger` when
+/// unused.
 async fn forgetful(linger: Duration, retain_age: Duration) -> World {
     let options = BrokerOptions {
         linger,
@@ -371,14 +377,15 @@ async fn forgetful(linger: Duration, retain_age: Duration) -> World {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_that_becomes_quiet_keeps_what_is_placed_at_once() {
+async fn a_topic_that_goes_idle_keeps_its_fast_path_messages() {
     let moment = Duration::from_millis(1);
     let world = forgetful(moment, moment).await;
     let peer = &world.node(1).peer;
     let mut alice = Publisher::of(peer);
     let mut last = alice.place(draft("live.a", "x")).await.position.unwrap();
     let (mut at_once, mut over_link) = (0, 0);
-    // Shorter and longer pauses than a topic lingers: some come while it is about to go.
+    // Pause for both less and more than the linger time, so that some drafts arrive while the topic
+    // is being retired.
     for pause in (0..3_000).step_by(15).map(Duration::from_micros) {
         let receipt = if let Some(receipt) = peer.place(SHARD, &draft("live.a", "x")) {
             at_once += 1;

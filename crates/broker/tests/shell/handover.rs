@@ -1,5 +1,5 @@
-//! Stories of a shard that changes hands on purpose: who waits meanwhile, where they are sent, and
-//! what happens if nobody takes over.
+//! Tests for deliberate leadership transfers: which requests wait, where they are redirected, and
+//! what happens if the successor does not take over.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use fanfare_core::id::{DiskId, Generation, NodeId, ReplicaId, Term};
 use fanfare_core::link::{Ended, Verdict};
 use fanfare_core::view::{Addresses, Node, NodeState, StoreState};
 
-use crate::people::{Edge, Publisher, draft, keyed};
+use crate::clients::{Edge, Publisher, draft, keyed};
 use crate::world::{SHARD, World, eventually};
 
-/// The next node after this one, with its replica.
+/// Returns the node after `of`, and its replica.
 fn successor(of: NodeId) -> (NodeId, ReplicaId) {
     let next = of.0 % 3 + 1;
     (NodeId(next), ReplicaId(next))
@@ -20,7 +20,7 @@ fn term(world: &World, node: NodeId) -> Term {
     world.nodes[&node].broker.status()[0].group.role.term
 }
 
-/// Puts rows of the three nodes into the view: all active, but these leave.
+/// Adds the three nodes to the view. All are active except those in `leaving`.
 fn know_nodes(world: &World, leaving: &[NodeId]) {
     let row = |id: NodeId| Node {
         id,
@@ -63,7 +63,7 @@ async fn publishers_and_edges_of_the_old_leader_are_told_the_new_one_and_its_ter
         panic!("the old leader places nothing");
     };
     assert_eq!(to.leader, Some(new));
-    // Whoever comes at once waits at the successor until it may answer.
+    // A request that arrives immediately waits at the successor until that can serve.
     Publisher::of(&world.nodes[&new].peer)
         .place(draft("news", "b"))
         .await;
@@ -85,7 +85,7 @@ async fn a_successor_that_is_cut_off_costs_nothing() {
         if let Verdict::Placed(receipt) = alice.publish(keyed("news", &text, &text)).await {
             assert!(!receipt.duplicate);
         } else {
-            // It was heard a moment ago, and so was asked: another one leads now.
+            // The successor had responded recently enough to be asked, so another node leads now.
             assert!(n < 20, "it was silent long enough");
             return;
         }
@@ -94,7 +94,7 @@ async fn a_successor_that_is_cut_off_costs_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wish_for_a_leadership_that_is_over_asks_for_nothing() {
+async fn a_transfer_request_for_an_old_term_has_no_effect() {
     let world = World::new(3).await;
     let old = world.leader().await;
     let lead = term(&world, old);
@@ -107,7 +107,7 @@ async fn a_wish_for_a_leadership_that_is_over_asks_for_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_leaves_hands_all_over_and_waits_for_nobody_who_leaves_too() {
+async fn a_leaving_node_hands_over_and_does_not_wait_for_other_leaving_nodes() {
     let world = World::new(3).await;
     let old = world.leader().await;
     know_nodes(&world, &[old]);

@@ -1,16 +1,16 @@
-//! The broker's shells over real consensus: one replica on a temporary disk, and three brokers in
-//! a process.
+//! Tests the broker over real consensus, with one replica on a temporary disk or three brokers in
+//! one process.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod attach;
 mod budget;
+mod clients;
 mod cluster;
+mod divergence;
 mod ephemeral;
+mod fast_path;
 mod handover;
-mod immediate;
-mod likeness;
-mod people;
 mod publish;
 mod reads;
 mod snapshots;

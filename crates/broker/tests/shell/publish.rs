@@ -1,4 +1,4 @@
-//! Publishing on one replica: receipts, keys, expectations, batches, runs, permits.
+//! Tests for publishing on one replica: receipts, keys, expectations, batches, runs and permits.
 
 use fanfare_broker::BrokerOptions;
 use fanfare_core::code::{Code, Outcome};
@@ -8,7 +8,7 @@ use fanfare_core::message::Draft;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Reached;
 
-use crate::people::{Publisher, draft, keyed, placed, refused};
+use crate::clients::{Publisher, draft, keyed, placed, refused};
 use crate::world::{SHARD, World, eventually};
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Resume answers, pages and topics on one replica.
+//! Tests for resuming, pages and topic administration on one replica.
 
 use fanfare_broker::BrokerOptions;
 use fanfare_core::code::Code;
@@ -9,8 +9,8 @@ use fanfare_core::position::Position;
 use fanfare_core::rule::{Class, RuleLayer, Slow};
 use fanfare_rpc::topics::TopicCommand;
 
-use crate::people::{Edge, Publisher, draft, page, request, resume_from};
-use crate::world::{SHARD, World, in_time};
+use crate::clients::{Edge, Publisher, draft, page, request, resume_from};
+use crate::world::{SHARD, World, with_timeout};
 
 fn code(no: ReadError) -> Code {
     match no {
@@ -20,7 +20,7 @@ fn code(no: ReadError) -> Code {
 }
 
 #[tokio::test]
-async fn a_standing_waits_for_the_wanted_position_and_not_for_ever() {
+async fn a_resume_waits_for_its_minimum_position_until_the_timeout() {
     let world = World::new(1).await;
     let peer = &world.node(1).peer;
     let mut alice = Publisher::of(peer);
@@ -39,7 +39,7 @@ async fn a_standing_waits_for_the_wanted_position_and_not_for_ever() {
 }
 
 #[tokio::test]
-async fn a_position_above_the_head_is_told_and_counted() {
+async fn a_position_above_the_head_is_reported_and_counted() {
     let world = World::new(1).await;
     let peer = &world.node(1).peer;
     let mut alice = Publisher::of(peer);
@@ -88,10 +88,10 @@ async fn pages_bring_a_reader_to_the_head() {
 }
 
 #[tokio::test]
-async fn topics_are_made_listed_and_ended() {
+async fn topics_are_created_listed_and_deleted() {
     let world = World::new(1).await;
     let peer = &world.node(1).peer;
-    let topics = |command| in_time("topics", peer.topics(SHARD, command));
+    let topics = |command| with_timeout("topics", peer.topics(SHARD, command));
     let rules = RuleLayer {
         retain_count: Some(5),
         ..RuleLayer::default()
@@ -165,7 +165,7 @@ async fn a_topics_own_rules_change_once_every_replica_can_follow() {
             rules: rules.clone(),
             whole: false,
         };
-        in_time("set", peer.topics(SHARD, command))
+        with_timeout("set", peer.topics(SHARD, command))
     };
     let few = RuleLayer {
         retain_count: Some(3),
@@ -180,7 +180,7 @@ async fn a_topics_own_rules_change_once_every_replica_can_follow() {
     };
     assert_eq!(retained(), 10);
     world.change(|view| view.level = SETS_OWN);
-    // The shard learns it by an entry of its own.
+    // The shard learns the new level through an entry in its own log.
     let changed = async {
         loop {
             match set(&few).await {
@@ -190,7 +190,7 @@ async fn a_topics_own_rules_change_once_every_replica_can_follow() {
             tokio::task::yield_now().await;
         }
     };
-    let changed = in_time("the shard's level", changed).await;
+    let changed = with_timeout("the shard's level", changed).await;
     assert_eq!((changed[0].own.clone(), retained()), (few, 3));
     assert_eq!(edge.ended().await, (attached.id, Ended::StreamEnded));
     let none = RuleLayer {

@@ -1,5 +1,5 @@
-//! A broker that was away while the others purged the log it needs: it comes back by a snapshot,
-//! and knows what its clients knew of it.
+//! Tests for a broker that was down while the others purged the log that it needs. It recovers from
+//! a snapshot, with all the state that clients have seen.
 
 use fanfare_broker::BrokerOptions;
 use fanfare_core::gap::{Answer, GapReason, Since};
@@ -8,10 +8,10 @@ use fanfare_core::position::Position;
 use fanfare_host::{Disk as _, RealDisk};
 use fanfare_rpc::topics::TopicCommand;
 
-use crate::people::{Publisher, draft, keyed, page, request, resume_from};
+use crate::clients::{Publisher, draft, keyed, page, request, resume_from};
 use crate::world::{SHARD, World, eventually};
 
-/// Three nodes, small logs.
+/// Starts three nodes with small logs.
 async fn world() -> World {
     let mut world = World::unplaced(0, BrokerOptions::default()).await;
     world.snapshot_after = 64 << 10;
@@ -23,7 +23,7 @@ async fn world() -> World {
     world
 }
 
-/// What a node has of the shard: index, chain over all entries.
+/// Returns a node's applied index and hash chain for the shard.
 fn state(world: &World, node: NodeId) -> Option<(u64, u128)> {
     let dump = world.nodes[&node].broker.dump(SHARD)?;
     Some((dump.applied, dump.chain))
@@ -50,7 +50,7 @@ async fn a_broker_that_comes_back_by_a_snapshot_knows_keys_ends_and_positions() 
     };
     world.nodes[&leader].peer.topics(SHARD, end).await.unwrap();
     let text = "x".repeat(2_000);
-    // For a while the log is kept for who was here just now.
+    // The log is kept for a while for a follower that has only just left.
     let purged = |world: &World| {
         let mut others = world.nodes.values();
         others.all(|node| node.broker.status()[0].group.purged > had)
@@ -72,7 +72,7 @@ async fn a_broker_that_comes_back_by_a_snapshot_knows_keys_ends_and_positions() 
     let status = world.nodes[&away].broker.status();
     assert!(status[0].group.purged > had, "not by its own log");
 
-    // It can lead, and be asked what it was never told entry by entry.
+    // It can lead, and serve data that it never received as log entries.
     let to = status[0].replica;
     eventually("it leads", || {
         world.nodes[&leader].broker.transfer(SHARD, to);
@@ -102,11 +102,12 @@ async fn a_broker_that_comes_back_by_a_snapshot_knows_keys_ends_and_positions() 
 }
 
 #[tokio::test]
-async fn a_full_disk_gets_back_what_no_rule_keeps() {
+async fn a_full_disk_reclaims_messages_that_are_not_retained() {
     let mut world = World::new(1).await;
     let mut alice = Publisher::of(&world.node(1).peer);
     let text = "x".repeat(50_000);
-    // Several segments, of which the topic keeps a part, and far less than makes a snapshot due.
+    // Fill several segments, of which the topic retains a part. This is far too little to make a
+    // snapshot due.
     for _ in 0..200 {
         alice.place(draft("news", &text)).await;
     }
@@ -116,7 +117,7 @@ async fn a_full_disk_gets_back_what_no_rule_keeps() {
     };
     assert_eq!(purged(&world), 0);
     world.stop(NodeId(1)).await;
-    // Below the reserve, of which snapshots may use a half.
+    // Free space is now below the reserve, half of which snapshots may use.
     let free = RealDisk.space(&world.disk(NodeId(1))).unwrap().free;
     world.reserve = free / 2 * 3;
     world.start(NodeId(1)).await;

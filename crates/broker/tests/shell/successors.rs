@@ -1,4 +1,4 @@
-//! A replica that does not run, for whatever reason, is not waited for without end.
+//! Tests that a replica that cannot run, for whatever reason, is eventually replaced.
 
 use std::time::Duration;
 
@@ -6,13 +6,13 @@ use fanfare_broker::BrokerOptions;
 use fanfare_core::id::NodeId;
 use fanfare_host::{Disk, RealDisk};
 
-use crate::people::{Publisher, draft};
+use crate::clients::{Publisher, draft};
 use crate::world::{SHARD, World, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_cannot_start_for_long_gets_a_successor_that_has_all() {
     let options = BrokerOptions {
-        patience: Duration::from_secs(4),
+        replace_after: Duration::from_secs(4),
         ..BrokerOptions::default()
     };
     let mut world = World::with(3, options).await;
@@ -22,7 +22,7 @@ async fn a_replica_that_cannot_start_for_long_gets_a_successor_that_has_all() {
     let away = NodeId(leader.0 % 3 + 1);
     let old = world.nodes[&away].broker.status()[0].replica;
     world.stop(away).await;
-    // What a start clears away cannot be removed: it is a directory.
+    // Startup deletes this file, and fails because it is a directory.
     let files = world.disk(away).join(format!("replicas/shard-0-{old}"));
     RealDisk.create_dir_all(&files.join("written.new")).unwrap();
     world.start(away).await;
@@ -59,7 +59,7 @@ async fn a_lost_replica_keeps_its_files_until_its_successor_votes() {
     let away = NodeId(leader.0 % 3 + 1);
     let old = world.nodes[&away].broker.status()[0].replica;
     let files = world.disk(away).join(format!("replicas/shard-0-{old}"));
-    // Nobody reaches the successor, so it cannot vote.
+    // The successor is unreachable, so it cannot become a voter.
     world.net.cut(away);
     world.give_up(old);
     eventually("a successor that runs", || {

@@ -1,5 +1,5 @@
-//! Brokers in one process: stores on a temporary disk, raft over an in-memory wire that can be cut,
-//! a view that tests change.
+//! A test cluster in one process, with stores on a temporary disk, Raft over an in-memory network
+//! that can be partitioned, and a view that the tests modify.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -30,18 +30,18 @@ use tokio::sync::{mpsc, watch};
 
 pub(crate) const SHARD: ShardId = ShardId(0);
 
-/// Waits for a condition; fails after half a minute.
+/// Waits for a condition, and panics after 30 seconds.
 pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let met = async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    in_time(what, met).await;
+    with_timeout(what, met).await;
 }
 
-/// Fails if it takes half a minute.
-pub(crate) async fn in_time<T>(what: &str, work: impl Future<Output = T>) -> T {
+/// Awaits a future, and panics after 30 seconds.
+pub(crate) async fn with_timeout<T>(what: &str, work: impl Future<Output = T>) -> T {
     let done = tokio::time::timeout(Duration::from_secs(30), work).await;
     done.unwrap_or_else(|_| panic!("not in time: {what}"))
 }
@@ -74,7 +74,7 @@ impl Codec<Block> for Blocks {
     }
 }
 
-/// The wire between all nodes.
+/// The network between all nodes.
 #[derive(Default)]
 pub(crate) struct Net {
     servers: Mutex<BTreeMap<NodeId, RaftServer>>,
@@ -82,7 +82,7 @@ pub(crate) struct Net {
 }
 
 impl Net {
-    /// Nothing reaches or leaves the node any more.
+    /// Drops all traffic to and from the node.
     pub(crate) fn cut(&self, node: NodeId) {
         self.cut.lock().insert(node);
     }
@@ -160,7 +160,7 @@ impl Wire for Wires {
     }
 }
 
-/// Replica ids tell their node: 100 × shard + node.
+/// Returns a replica's node. Replica IDs are 100 × shard + node.
 fn node_of(replica: ReplicaId) -> NodeId {
     NodeId(replica.0 % 100)
 }
@@ -180,7 +180,7 @@ fn row(shard: u32, nodes: u64) -> ShardRow {
     }
 }
 
-/// A view with one shard on so many nodes; topics `live.*` are ephemeral.
+/// Returns a view with one shard on `nodes` nodes. Topics that match `live.*` are ephemeral.
 fn view(nodes: u64) -> View {
     let mut rules = RuleTable::default();
     rules.version = 1;
@@ -214,7 +214,7 @@ pub(crate) struct Node {
     tasks: Tasks,
 }
 
-type Spoilers = Arc<Mutex<BTreeMap<ReplicaId, fn(&mut Shard)>>>;
+type Corruptions = Arc<Mutex<BTreeMap<ReplicaId, fn(&mut Shard)>>>;
 
 fn change(view: &watch::Sender<Arc<View>>, act: impl FnOnce(&mut View)) {
     view.send_modify(|shared| {
@@ -225,7 +225,7 @@ fn change(view: &watch::Sender<Arc<View>>, act: impl FnOnce(&mut View)) {
     });
 }
 
-/// As the metadata does: each lost replica gets a successor on its node, if the others are a majority.
+/// Replaces each lost replica on its node if the others are a majority, as the metadata group does.
 fn succeed(view: &mut View, lost: &[ReplicaId]) {
     let View {
         shards,
@@ -242,29 +242,29 @@ fn succeed(view: &mut View, lost: &[ReplicaId]) {
     }
 }
 
-/// Brokers of one cluster.
+/// The brokers of one cluster.
 pub(crate) struct World {
     pub(crate) net: Arc<Net>,
     pub(crate) view: watch::Sender<Arc<View>>,
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     pub(crate) options: BrokerOptions,
-    /// Free space the log wants, in bytes.
+    /// The free disk space that the log requires, in bytes.
     pub(crate) reserve: u64,
-    /// Bytes of a shard's log after which a snapshot takes its place, from a node's next start.
+    /// The log size in bytes that triggers a snapshot. It applies from a node's next start.
     pub(crate) snapshot_after: u64,
-    /// What all nodes have heard of the state of replicas.
+    /// The reports on replica state that all nodes have received.
     pub(crate) reports: watch::Sender<Arc<Reports>>,
-    /// Of the binaries that run.
+    /// The rules version that the nodes report.
     pub(crate) rules: u64,
-    spoilers: Spoilers,
-    /// How often a node tried to start its replica.
+    corruptions: Corruptions,
+    /// The number of attempts to start a replica.
     pub(crate) tries: Arc<AtomicU64>,
     dir: TempDir,
     starts: u64,
 }
 
 impl World {
-    /// A cluster of so many nodes whose shard has a leader.
+    /// Starts a cluster of `nodes` nodes, and waits until its shard has a leader.
     pub(crate) async fn new(nodes: u64) -> Self {
         Self::with(nodes, BrokerOptions::default()).await
     }
@@ -276,7 +276,7 @@ impl World {
         world
     }
 
-    /// A cluster whose shard is placed nowhere yet.
+    /// Starts a cluster whose shard is not placed yet.
     pub(crate) async fn unplaced(nodes: u64, options: BrokerOptions) -> Self {
         let mut empty = view(nodes);
         empty.shards[0].replicas.clear();
@@ -290,7 +290,7 @@ impl World {
             options,
             reports: watch::Sender::new(Arc::default()),
             rules: RULES,
-            spoilers: Arc::default(),
+            corruptions: Arc::default(),
             tries: Arc::default(),
             dir,
             starts: 0,
@@ -303,7 +303,7 @@ impl World {
         world
     }
 
-    /// Places the shard on the first so many nodes.
+    /// Places the shard on the first `nodes` nodes.
     pub(crate) fn place(&mut self, nodes: u64) {
         self.change(|view| view.shards = vec![row(0, nodes)]);
     }
@@ -312,17 +312,17 @@ impl World {
         change(&self.view, act);
     }
 
-    /// Changes the state of a replica behind the next entry that it applies.
-    /// The replica gets a successor on its node.
+    /// Replaces a replica with a new one on the same node.
     pub(crate) fn give_up(&self, replica: ReplicaId) {
         self.change(|view| succeed(view, &[replica]));
     }
 
-    pub(crate) fn spoil(&self, replica: ReplicaId, how: fn(&mut Shard)) {
-        self.spoilers.lock().insert(replica, how);
+    /// Corrupts a replica's state after the next entry that it applies.
+    pub(crate) fn corrupt(&self, replica: ReplicaId, how: fn(&mut Shard)) {
+        self.corruptions.lock().insert(replica, how);
     }
 
-    /// All nodes hear what all tell of their replicas.
+    /// Delivers every node's replica reports to all nodes.
     pub(crate) fn tell(&self) {
         let mut reports = Reports::default();
         for row in self.nodes.values().flat_map(|node| node.broker.status()) {
@@ -331,7 +331,7 @@ impl World {
         self.reports.send_replace(Arc::new(reports));
     }
 
-    /// Starts a node on whatever its disk holds.
+    /// Starts a node with whatever is on its disk.
     pub(crate) async fn start(&mut self, node: NodeId) {
         self.starts += 1;
         let tasks = Tasks::default();
@@ -367,7 +367,7 @@ impl World {
             tasks: tasks.clone(),
             pace: Pace::default(),
         };
-        let (tries, spoilers) = (Arc::clone(&self.tries), Arc::clone(&self.spoilers));
+        let (tries, corruptions) = (Arc::clone(&self.tries), Arc::clone(&self.corruptions));
         let view = self.view.clone();
         let propose = move |command| {
             change(&view, |view| {
@@ -400,8 +400,8 @@ impl World {
                 std::future::ready(())
             })
             .spoiling(move |_, replica, state| {
-                let spoiler = spoilers.lock().remove(&replica);
-                spoiler.into_iter().for_each(|spoil| spoil(state));
+                let spoiler = corruptions.lock().remove(&replica);
+                spoiler.into_iter().for_each(|corrupt| corrupt(state));
             }),
             metrics: Arc::new(Metrics::default()),
             options: self.options,
@@ -419,28 +419,28 @@ impl World {
         );
     }
 
-    /// The data directory of a node.
+    /// Returns the data directory of a node.
     pub(crate) fn disk(&self, node: NodeId) -> PathBuf {
         self.dir.path().join(node.to_string())
     }
 
-    /// Stops a node; its disk stays.
+    /// Stops a node, and keeps its disk.
     pub(crate) async fn stop(&mut self, node: NodeId) {
         let gone = self.nodes.remove(&node).unwrap();
         self.net.servers.lock().remove(&node);
-        in_time("shutdown", gone.broker.shutdown()).await;
+        with_timeout("shutdown", gone.broker.shutdown()).await;
         gone.tasks.close();
-        in_time("the node's tasks", gone.tasks.wait()).await;
+        with_timeout("the node's tasks", gone.tasks.wait()).await;
         gone.store.close().await;
     }
 
-    /// The node whose broker serves the shard, once one does.
+    /// Waits until a broker serves the shard, and returns its node.
     pub(crate) async fn leader(&self) -> NodeId {
         self.leader_among(&self.nodes.keys().copied().collect::<Vec<_>>())
             .await
     }
 
-    /// True if the node's broker serves the shard.
+    /// Returns whether the node's broker serves the shard.
     pub(crate) fn leads(&self, node: NodeId) -> bool {
         let status = self.nodes[&node].broker.status();
         status.iter().any(|shard| shard.begun && shard.leads)

@@ -1,5 +1,5 @@
-//! HTTP/2 connections to a target, made lazily through the node's connector. Three for each
-//! target, so that neither bulk nor messages delay a heartbeat.
+//! Lazy HTTP/2 connections, opened through the node's connector. Each target gets three, so that
+//! neither bulk transfers nor messages delay a heartbeat.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,21 +12,21 @@ use super::failure::NotConnected;
 use super::heartbeat_queue::Heartbeats;
 use super::lane::Lane;
 
-/// Times and sizes of connections to other nodes.
+/// The timeouts of connections to other nodes.
 #[derive(Clone, Debug)]
 pub struct ClientSettings {
-    /// How long connecting may take; shorter than any question, or what was not sent looks as if
-    /// it had been. Default: 1 s.
+    /// The connect timeout. It must be shorter than every request timeout, or a request that was
+    /// never sent would look as if it had been. Default: 1 s.
     pub connect_timeout: Duration,
-    /// A connection on which nothing came for so long is asked for a sign of life. Default: 2 s.
+    /// How long a connection may receive nothing before it is pinged. Default: 2 s.
     pub keep_alive: Duration,
-    /// It is given up without an answer after so long. Default: 5 s.
+    /// How long to wait for the reply to a ping before closing the connection. Default: 5 s.
     pub keep_alive_timeout: Duration,
-    /// How long a short question may take: leader, resume answer beyond its own wait, the opening of a
-    /// link, any answer to heartbeats. Default: 2 s.
-    pub question: Duration,
-    /// How long a page, a change of topics or an adoption may take. Default: 10 s.
-    pub work: Duration,
+    /// The timeout for short requests: a leader lookup, a resume (in addition to its own wait),
+    /// opening a link, and any response to heartbeats. Default: 2 s.
+    pub short_timeout: Duration,
+    /// The timeout for a history page, a topic change or an adoption. Default: 10 s.
+    pub long_timeout: Duration,
 }
 
 impl Default for ClientSettings {
@@ -35,22 +35,22 @@ impl Default for ClientSettings {
             connect_timeout: Duration::from_secs(1),
             keep_alive: Duration::from_secs(2),
             keep_alive_timeout: Duration::from_secs(5),
-            question: Duration::from_secs(2),
-            work: Duration::from_secs(10),
+            short_timeout: Duration::from_secs(2),
+            long_timeout: Duration::from_secs(10),
         }
     }
 }
 
-/// Largest message between nodes: an append is at most 4 MiB and an entry more.
+/// The maximum size of a message between nodes. An append is at most 4 MiB plus one entry.
 pub(crate) const MAX_MESSAGE: usize = 32 << 20;
 
-/// What a connection says of its program, for the logs of who is called.
+/// The `User-Agent` of all connections, which the server logs.
 const AGENT: &str = concat!("fanfare/", env!("CARGO_PKG_VERSION"));
 
 const STREAM_WINDOW: u32 = 2 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
 
-/// What connections need of the node.
+/// The node's dependencies for opening connections.
 #[derive(Clone)]
 pub(crate) struct Dialer {
     pub(crate) connector: Arc<dyn Connector>,
@@ -58,20 +58,20 @@ pub(crate) struct Dialer {
     pub(crate) settings: ClientSettings,
 }
 
-/// Connections to one start of one node at one address.
+/// The connections to one generation of a node at one address.
 #[derive(Clone)]
 pub(crate) struct Lanes {
     pub(crate) raft: Lane,
-    /// Deliveries, publishes, questions.
+    /// Delivery links, publish links and short requests.
     pub(crate) links: Lane,
-    /// Pages and snapshots.
+    /// History pages and snapshots.
     pub(crate) bulk: Lane,
-    /// Heartbeats, over `raft`.
+    /// Heartbeats, which use the `raft` connection.
     pub(crate) heartbeats: Heartbeats,
 }
 
 impl Dialer {
-    /// Connections to `address`, none of them made yet; `None` if it is no `HOST:PORT`.
+    /// Creates lazy connections to `address`. Returns `None` if it is not `HOST:PORT`.
     pub(crate) fn lanes(&self, address: &str) -> Option<Lanes> {
         Some(Lanes {
             raft: self.lane(address)?,
@@ -81,15 +81,16 @@ impl Dialer {
         })
     }
 
-    /// A connection to the node at `address`, which is also made again if another process responds on it.
+    /// Creates a connection to the node at `address` that is reopened if the wrong process
+    /// responds.
     pub(crate) fn lane(&self, address: &str) -> Option<Lane> {
         let endpoint = self.endpoint(address)?;
         let (dialer, address) = (self.clone(), address.to_owned());
         Some(Lane::new(move || dialer.lazy(&endpoint, &address)))
     }
 
-    /// One connection to `address`, not made yet and made again when it broke. What stands before `://` in it
-    /// is for the connector alone.
+    /// Creates a lazy connection to `address` that reconnects after a failure. Only the connector
+    /// uses the scheme before `://`.
     pub(crate) fn channel(&self, address: &str) -> Option<Channel> {
         Some(self.lazy(&self.endpoint(address)?, address))
     }
@@ -111,11 +112,11 @@ impl Dialer {
 
     fn lazy(&self, endpoint: &Endpoint, address: &str) -> Channel {
         let (connector, address) = (self.connector.clone(), address.to_owned());
-        let patience = self.settings.connect_timeout;
+        let timeout = self.settings.connect_timeout;
         let dial = tower::service_fn(move |_| {
             let connecting = connector.connect(&address);
             async move {
-                match tokio::time::timeout(patience, connecting).await {
+                match tokio::time::timeout(timeout, connecting).await {
                     Ok(Ok(stream)) => Ok::<TokioIo<Stream>, NotConnected>(TokioIo::new(stream)),
                     Ok(Err(error)) => Err(NotConnected(error.to_string())),
                     Err(_) => Err(NotConnected("no connection in time".to_owned())),
@@ -126,8 +127,8 @@ impl Dialer {
     }
 }
 
-/// Runs the connections' tasks on the node's tracker. One that panicked would leave a way to a node
-/// closed for good, so the node answers for them.
+/// Spawns the connections' tasks on the node's tracker. A panic in one would cut off a peer
+/// permanently, so it stops this node instead.
 #[derive(Clone)]
 struct Tracked(Tasks);
 

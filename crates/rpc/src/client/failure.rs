@@ -1,11 +1,12 @@
-//! A call to another node that got no answer, and its deadline.
+//! Errors and timeouts of calls to other nodes.
 
 use std::time::Duration;
 
 use crate::convert::Malformed;
 use crate::identity::Misdirected;
 
-/// Why a call got no answer. The first three are definite: the call did nothing.
+/// The reason why a call got no response. With the first three variants, it definitely had no
+/// effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Failure {
     #[error("this node has no identity yet")]
@@ -14,20 +15,20 @@ pub(crate) enum Failure {
     Misdirected(Misdirected),
     #[error("not sent: {0}")]
     NotSent(String),
-    /// Sent, maybe done.
+    /// The call was sent and may have taken effect.
     #[error("no answer: {0}")]
     NoAnswer(String),
-    /// Sent, maybe done.
+    /// The call was sent and may have taken effect.
     #[error("no answer in time")]
     Timeout,
 }
 
 impl From<tonic::Status> for Failure {
     fn from(status: tonic::Status) -> Self {
-        if let Some(refused) = Misdirected::of(&status) {
+        if let Some(refused) = Misdirected::from_status(&status) {
             return Self::Misdirected(refused);
         }
-        // tonic ends a call at the deadline that the other node was told, in these words.
+        // tonic reports an expired request deadline only through this message.
         if status.message() == tonic::TimeoutExpired(()).to_string() {
             return Self::Timeout;
         }
@@ -38,7 +39,7 @@ impl From<tonic::Status> for Failure {
     }
 }
 
-/// An answer that nobody understands is none.
+/// A response that cannot be decoded counts as no response.
 impl From<Malformed> for Failure {
     fn from(bad: Malformed) -> Self {
         Self::NoAnswer(bad.to_string())
@@ -46,7 +47,7 @@ impl From<Malformed> for Failure {
 }
 
 impl Failure {
-    /// True if the call did nothing.
+    /// Returns whether the call definitely had no effect.
     pub(crate) fn is_definite(&self) -> bool {
         match self {
             Self::NoIdentity | Self::Misdirected(_) | Self::NotSent(_) => true,
@@ -55,7 +56,7 @@ impl Failure {
     }
 }
 
-/// The answer of a unary call, within `within`.
+/// Awaits the response to a unary call, for at most `within`.
 pub(crate) async fn answer<T>(
     within: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
@@ -67,15 +68,15 @@ pub(crate) async fn answer<T>(
     }
 }
 
-/// There is no connection: what was to go over it was not sent. tonic keeps of an error its text
-/// alone, hence the mark.
+/// A failure to connect, which means that the request was not sent. tonic keeps only the text of an
+/// error, so this one is recognized by its prefix.
 #[derive(Debug, thiserror::Error)]
 #[error("{NOT_CONNECTED}{0}")]
 pub(super) struct NotConnected(pub(super) String);
 
 const NOT_CONNECTED: &str = "not connected: ";
 
-/// Why there was no connection, if a call failed for that.
+/// Returns the reason if a call failed because no connection could be made.
 pub(crate) fn not_connected(status: &tonic::Status) -> Option<&str> {
     let unavailable = status.code() == tonic::Code::Unavailable && status.details().is_empty();
     status

@@ -1,4 +1,4 @@
-//! Where heartbeats wait for the task that has their stream.
+//! The queue of Raft heartbeats for the task that owns their stream.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -10,23 +10,23 @@ use tokio::sync::{mpsc, oneshot};
 use crate::pb::peer as pb;
 use crate::raft::RaftError;
 
-/// `None`: the other node does not know the stream.
+/// The response to a heartbeat. `None` means that the other node does not support the stream.
 pub(super) type Answer = Option<Result<Bytes, RaftError>>;
 
-/// A heartbeat on its way, and who waits for its answer.
-pub(super) struct Waiting {
+/// A pending heartbeat and its reply channel.
+pub(super) struct QueuedHeartbeat {
     pub(super) call: pb::RaftCall,
     pub(super) answer: oneshot::Sender<Answer>,
 }
 
-/// The heartbeats to one start of a node. A clone is the same.
+/// The heartbeats to one generation of a node. Clones share the same queue.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Heartbeats(pub(super) Arc<Inner>);
 
 #[derive(Debug, Default)]
 pub(super) struct Inner {
-    /// The way to the task that has the stream; closed when that has ended.
-    pub(super) queue: Mutex<Option<mpsc::Sender<Waiting>>>,
-    /// That start of the node does not know the stream.
-    pub(super) unknown: AtomicBool,
+    /// The channel to the task that owns the stream. It closes when that task ends.
+    pub(super) queue: Mutex<Option<mpsc::Sender<QueuedHeartbeat>>>,
+    /// Set if this generation of the node does not support the stream.
+    pub(super) unsupported: AtomicBool,
 }

@@ -1,5 +1,5 @@
-//! Heartbeats of all replicas of this node to those of another: one stream, on which what is ready
-//! together goes as one message.
+//! Sends the Raft heartbeats of all local replicas to another node over one stream. Heartbeats that
+//! are ready at the same time share a message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,58 +10,59 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Streaming};
 
-use crate::convert::raft::answer_of;
+use crate::convert::raft::answer_from_pb;
 use crate::pb::peer as pb;
 use crate::pb::peer::raft_client::RaftClient;
 use crate::raft::RaftError;
 
 use super::failure::Failure;
-use super::heartbeat_queue::{Answer, Heartbeats, Waiting};
+use super::heartbeat_queue::{Answer, Heartbeats, QueuedHeartbeat};
 use super::lane::Connection;
 use super::remote::Remote;
 
-/// Heartbeats that wait to be sent; one more is refused, as if it had been lost.
-const QUEUE: usize = 2_048;
-/// Heartbeats sent and not answered, also those that their callers gave up; one more is refused.
-const UNANSWERED: usize = 4_096;
-/// Heartbeats in one message.
-const TOGETHER: usize = 512;
-/// Messages handed to the connection and not sent yet.
-const MESSAGES: usize = 2;
-/// How often other tasks go first, so that what they are about to send travels along.
-const GATHER: usize = 4;
+/// The maximum number of queued heartbeats. Further ones fail as if they had been lost.
+const MAX_QUEUED: usize = 2_048;
+/// The maximum number of unanswered heartbeats, including those that their callers have abandoned.
+/// Further ones fail.
+const MAX_UNANSWERED: usize = 4_096;
+/// The maximum number of heartbeats per message.
+const MAX_BATCH: usize = 512;
+/// The maximum number of messages buffered for the connection.
+const MAX_BUFFERED_MESSAGES: usize = 2;
+/// The maximum number of yields to other tasks, so that their heartbeats can join the batch.
+const MAX_YIELDS: usize = 4;
 
 impl Remote {
-    /// Sends a heartbeat and waits for its answer. `None`: the other node does not know heartbeats
-    /// that travel together, and this one was not sent.
+    /// Sends a heartbeat and waits for the response. Returns `None`, without sending it, if the
+    /// other node does not support batched heartbeats.
     pub(super) async fn heartbeat(&self, call: pb::RaftCall) -> Answer {
         let Heartbeats(inner) = &self.lanes.heartbeats;
-        if inner.unknown.load(Ordering::Acquire) {
+        if inner.unsupported.load(Ordering::Acquire) {
             return None;
         }
         let (answer, answered) = oneshot::channel();
-        if let Err(error) = self.hand_over(Waiting { call, answer }) {
+        if let Err(error) = self.enqueue(QueuedHeartbeat { call, answer }) {
             return Some(Err(error));
         }
         answered.await.unwrap_or_else(|_| Some(Err(ended())))
     }
 
-    /// Gives a heartbeat to the task that has the stream, to a new one if there is none.
-    fn hand_over(&self, waiting: Waiting) -> Result<(), RaftError> {
+    /// Queues a heartbeat for the task that owns the stream, and starts that task if necessary.
+    fn enqueue(&self, waiting: QueuedHeartbeat) -> Result<(), RaftError> {
         let Heartbeats(inner) = &self.lanes.heartbeats;
         let mut queue = inner.queue.lock();
         let waiting = match queue.as_ref().map(mpsc::Sender::try_reserve) {
-            Some(Ok(place)) => {
-                place.send(waiting);
+            Some(Ok(permit)) => {
+                permit.send(waiting);
                 return Ok(());
             }
             Some(Err(mpsc::error::TrySendError::Full(()))) => return Err(too_many()),
             Some(Err(mpsc::error::TrySendError::Closed(()))) | None => waiting,
         };
-        let (frames, messages) = mpsc::channel(MESSAGES);
+        let (frames, messages) = mpsc::channel(MAX_BUFFERED_MESSAGES);
         let request = self.request(ReceiverStream::new(messages))?;
-        let (sender, receiver) = mpsc::channel(QUEUE);
-        // The channel is new and empty.
+        let (sender, receiver) = mpsc::channel(MAX_QUEUED);
+        // This cannot fail, because the channel is new and empty.
         drop(sender.try_send(waiting));
         *queue = Some(sender);
         let task = Task {
@@ -69,14 +70,14 @@ impl Remote {
             frames,
             unanswered: BTreeMap::new(),
             number: 0,
-            patience: self.dialer.settings.question,
+            timeout: self.dialer.settings.short_timeout,
         };
-        // Not the whole of `self`: it would keep the queue open.
+        // Do not capture `self`, which would keep the queue open.
         let (client, inner) = (self.raft(false), Arc::downgrade(inner));
         self.dialer.tasks.apart().spawn(async move {
             task.run(client, request, || {
                 if let Some(inner) = inner.upgrade() {
-                    inner.unknown.store(true, Ordering::Release);
+                    inner.unsupported.store(true, Ordering::Release);
                 }
             })
             .await;
@@ -85,29 +86,29 @@ impl Remote {
     }
 }
 
-/// What the task of one stream has.
+/// The state of the task that owns one stream.
 struct Task {
-    queue: mpsc::Receiver<Waiting>,
+    queue: mpsc::Receiver<QueuedHeartbeat>,
     frames: mpsc::Sender<pb::RaftCalls>,
     unanswered: BTreeMap<u64, oneshot::Sender<Answer>>,
     number: u64,
-    /// How long the other node may say nothing, though it owes an answer.
-    patience: Duration,
+    /// How long the other node may stay silent while a response is outstanding.
+    timeout: Duration,
 }
 
 impl Task {
-    /// Until the stream ends or nobody can send any more. Who waits still is told.
+    /// Runs until the stream ends or all senders are gone, then fails the remaining heartbeats.
     async fn run(
         mut self,
         mut client: RaftClient<Connection>,
         request: Request<ReceiverStream<pb::RaftCalls>>,
-        note_unknown: impl FnOnce(),
+        mark_unsupported: impl FnOnce(),
     ) {
-        let opening = tokio::time::timeout(self.patience, client.heartbeats(request));
+        let opening = tokio::time::timeout(self.timeout, client.heartbeats(request));
         let answer: Answer = match opening.await {
             Ok(Ok(opened)) => Some(Err(self.exchange(opened.into_inner()).await)),
             Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => {
-                note_unknown();
+                mark_unsupported();
                 None
             }
             Ok(Err(status)) => Some(Err(Failure::from(status).into())),
@@ -115,48 +116,48 @@ impl Task {
         };
         self.queue.close();
         while let Some(waiting) = self.queue.recv().await {
-            tell(waiting.answer, answer.clone());
+            respond(waiting.answer, answer.clone());
         }
         for (_, waiting) in self.unanswered {
-            tell(waiting, answer.clone());
+            respond(waiting, answer.clone());
         }
     }
 
-    /// Sends what is ready together and tells answers, until the stream ends, for the reason that
-    /// it returns, or nobody can send any more.
+    /// Sends batches and delivers responses until the stream ends or all senders are gone. Returns
+    /// the error for the remaining heartbeats.
     async fn exchange(&mut self, mut answers: Streaming<pb::RaftAnswers>) -> RaftError {
         let frames = self.frames.clone();
-        let mut next = Vec::with_capacity(TOGETHER);
-        // One look at a time, and none while nothing is owed.
-        let mut look = std::pin::pin!(tokio::time::sleep(self.patience));
-        let (mut looks, mut heard) = (false, false);
+        let mut next = Vec::with_capacity(MAX_BATCH);
+        // A single timer checks for progress, and runs only while responses are outstanding.
+        let mut timer = std::pin::pin!(tokio::time::sleep(self.timeout));
+        let (mut timer_running, mut got_response) = (false, false);
         loop {
-            if !looks && !self.unanswered.is_empty() {
-                look.set(tokio::time::sleep(self.patience));
-                (looks, heard) = (true, false);
+            if !timer_running && !self.unanswered.is_empty() {
+                timer.set(tokio::time::sleep(self.timeout));
+                (timer_running, got_response) = (true, false);
             }
             tokio::select! { biased;
                 incoming = answers.message() => match incoming {
                     Ok(Some(message)) => {
-                        heard = true;
+                        got_response = true;
                         self.answered(message);
                     }
                     Ok(None) => return ended(),
                     Err(status) => return Failure::from(status).into(),
                 },
-                () = &mut look, if looks => {
-                    if !heard && !self.unanswered.is_empty() {
+                () = &mut timer, if timer_running => {
+                    if !got_response && !self.unanswered.is_empty() {
                         return RaftError::Timeout;
                     }
-                    looks = false;
+                    timer_running = false;
                 }
-                place = frames.reserve(), if !next.is_empty() => {
-                    let Ok(place) = place else { return ended() };
+                permit = frames.reserve(), if !next.is_empty() => {
+                    let Ok(permit) = permit else { return ended() };
                     let calls = next.drain(..).filter_map(|waiting| self.numbered(waiting));
                     let calls = calls.collect();
-                    place.send(pb::RaftCalls { calls });
+                    permit.send(pb::RaftCalls { calls });
                 }
-                count = self.queue.recv_many(&mut next, TOGETHER), if next.is_empty() => {
+                count = self.queue.recv_many(&mut next, MAX_BATCH), if next.is_empty() => {
                     if count == 0 {
                         return ended();
                     }
@@ -166,12 +167,12 @@ impl Task {
         }
     }
 
-    /// Lets those go first who are about to send too.
-    async fn gather(&mut self, next: &mut Vec<Waiting>) {
-        for _ in 0..GATHER {
+    /// Yields to other tasks that are about to send, and adds their heartbeats to the batch.
+    async fn gather(&mut self, next: &mut Vec<QueuedHeartbeat>) {
+        for _ in 0..MAX_YIELDS {
             let known = next.len();
             tokio::task::yield_now().await;
-            while next.len() < TOGETHER
+            while next.len() < MAX_BATCH
                 && let Ok(more) = self.queue.try_recv()
             {
                 next.push(more);
@@ -182,14 +183,16 @@ impl Task {
         }
     }
 
-    /// The call as it is sent; `None` if its caller gave it up meanwhile, or too many are on their
-    /// way.
-    fn numbered(&mut self, Waiting { call, answer }: Waiting) -> Option<pb::raft_calls::Numbered> {
+    /// Assigns the call a number. Returns `None` if its caller has gone or too many are in flight.
+    fn numbered(
+        &mut self,
+        QueuedHeartbeat { call, answer }: QueuedHeartbeat,
+    ) -> Option<pb::raft_calls::Numbered> {
         if answer.is_closed() {
             return None;
         }
-        if self.unanswered.len() >= UNANSWERED {
-            tell(answer, Some(Err(too_many())));
+        if self.unanswered.len() >= MAX_UNANSWERED {
+            respond(answer, Some(Err(too_many())));
             return None;
         }
         self.number += 1;
@@ -202,17 +205,17 @@ impl Task {
 
     fn answered(&mut self, pb::RaftAnswers { answers }: pb::RaftAnswers) {
         for pb::raft_answers::Numbered { number, answer } in answers {
-            // Each number is answered once; what comes beyond is nobody's.
+            // Each number is answered once. Ignore unknown and repeated ones.
             if let Some(waiting) = self.unanswered.remove(&number) {
                 let answer = answer.unwrap_or(pb::RaftAnswer { result: None });
-                tell(waiting, Some(answer_of(answer)));
+                respond(waiting, Some(answer_from_pb(answer)));
             }
         }
     }
 }
 
-/// Who gave up needs no answer.
-fn tell(waiting: oneshot::Sender<Answer>, answer: Answer) {
+/// Delivers a response, unless the caller has gone.
+fn respond(waiting: oneshot::Sender<Answer>, answer: Answer) {
     drop(waiting.send(answer));
 }
 

@@ -1,5 +1,7 @@
-//! A connection to another node that is replaced when the wrong process responds on it. Nodes that restart together
-//! can get each other's addresses while DNS is stale, and a name is only resolved when a connection is made.
+//! A connection to another node that is replaced when the wrong process responds on it.
+//!
+//! Nodes that restart together can get each other's addresses while DNS is stale, and a name is
+//! only resolved when a connection is made.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +17,7 @@ use tower::Service;
 
 use crate::identity::{Misdirected, Reason};
 
-/// A connection is kept at least this long. The time doubles while each new one is wrong, too.
+/// The minimum lifetime of a connection. It doubles for as long as each new one is also wrong.
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// The back-off starts over after a connection that lasted this long.
@@ -38,7 +40,7 @@ struct Current {
 }
 
 impl Lane {
-    /// `dial` returns a new channel, which connects at its first request.
+    /// Creates a lane. `dial` returns a new channel, which connects on its first request.
     pub(super) fn new(dial: impl Fn() -> Channel + Send + Sync + 'static) -> Self {
         let clock = RealClock::new();
         let current = Current {
@@ -53,7 +55,8 @@ impl Lane {
         }))
     }
 
-    /// The connection for the next request. One that is replaced closes when its last request has ended.
+    /// Returns the connection for the next request. A replaced one closes when its last request
+    /// ends.
     pub(super) fn connection(&self) -> Connection {
         let mut current = self.0.current.lock();
         if current.connection.wrong.load(Ordering::Relaxed) {
@@ -88,7 +91,7 @@ impl Connection {
         Self { channel, wrong }
     }
 
-    /// Makes its lane dial the address again.
+    /// Makes the lane dial the address again.
     pub(super) fn mark_wrong(&self) {
         self.wrong.store(true, Ordering::Relaxed);
     }
@@ -116,16 +119,17 @@ impl Service<http::Request<Body>> for Connection {
     }
 }
 
-/// True for a refusal by another node, by a node that is in no cluster yet, or by a server that is not a node.
+/// Returns whether the response comes from another node, from a node that is not in a cluster yet,
+/// or from a server that is not a node.
 fn is_from_wrong_process(response: &http::Response<Body>) -> bool {
     if !response.status().is_success() {
         return true;
     }
-    // A request that is refused at once has its status in the headers.
+    // A request that is refused immediately has its status in the headers.
     let Some(status) = tonic::Status::from_header_map(response.headers()) else {
         return false;
     };
-    match Misdirected::of(&status) {
+    match Misdirected::from_status(&status) {
         Some(refused) => matches!(
             refused.reason,
             Reason::OtherNode | Reason::OtherCluster | Reason::NoIdentity

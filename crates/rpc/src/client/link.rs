@@ -1,5 +1,5 @@
-//! The sending end of publish, delivery and presence links: what waits leaves as one message, and what never
-//! left is told from what may have been seen.
+//! The edge's end of publish, delivery and presence links. Queued values are sent in batches, and
+//! drafts that were never sent are distinguished from those that the leader may have received.
 
 use std::collections::VecDeque;
 
@@ -19,18 +19,18 @@ use crate::pb::peer as pb;
 use super::failure::Failure;
 use super::remote::Remote;
 
-/// Values waiting on either side of a link, beside what the connection holds.
+/// The queue capacity on each side of a link, in addition to the connection's buffers.
 pub(crate) const LINK_QUEUE: usize = 256;
 
-/// Carries a publish link until either side ends it. Drafts that never left get `Reroute`: they
-/// are not placed by this sending.
+/// Runs a publish link until either side closes it. Drafts that were never sent get `Reroute`,
+/// because this attempt cannot have published them.
 pub(super) async fn publish(
     remote: Remote,
     mut drafts: mpsc::Receiver<PublishRequest>,
     answers: mpsc::Sender<PublishAnswer>,
 ) {
     let (uplink, body) = mpsc::channel(1);
-    // The answer's head comes before any draft is taken: so a call that fails has sent nothing.
+    // No draft is taken before the response headers arrive, so a call that fails has sent nothing.
     let mut taken = VecDeque::new();
     let opened = match remote.request(ReceiverStream::new(body)) {
         Ok(call) => remote.open(remote.links().publish(call)).await,
@@ -43,7 +43,8 @@ pub(super) async fn publish(
             let receiving = forward_verdicts(verdicts, &answers);
             tokio::select! { biased;
                 () = exchange(sending, receiving) => {}
-                // Nobody waits for verdicts any more, and the other node may never end the link.
+                // The receiver of the verdicts is gone, and the other node may never close the
+                // link.
                 () = answers.closed() => {}
             }
         }
@@ -67,7 +68,7 @@ pub(super) async fn publish(
     }
 }
 
-/// Until nothing more comes.
+/// Drives both directions until the receiving one ends.
 async fn exchange(sending: impl Future<Output = ()>, receiving: impl Future<Output = ()>) {
     let mut receiving = std::pin::pin!(receiving);
     tokio::select! { biased;
@@ -76,7 +77,7 @@ async fn exchange(sending: impl Future<Output = ()>, receiving: impl Future<Outp
     }
 }
 
-/// `taken` holds what was taken from the queue and has not left.
+/// Sends drafts in batches. `taken` holds those that have left the queue but were not sent yet.
 async fn forward_drafts(
     drafts: &mut mpsc::Receiver<PublishRequest>,
     taken: &mut VecDeque<PublishRequest>,
@@ -131,11 +132,11 @@ fn malformed(link: &'static str, bad: &Malformed) {
     tracing::warn!(link, %bad, "a node sent something that this one does not understand");
 }
 
-/// Carries a delivery link until either side ends it.
+/// Runs a delivery link until either side closes it.
 pub(super) async fn deliver(
     remote: Remote,
     messages: mpsc::Receiver<EdgeMessage>,
-    heard: mpsc::Sender<LeaderMessage>,
+    to_edge: mpsc::Sender<LeaderMessage>,
 ) {
     let words = batches(messages, |_| 0).map(|batch| pb::EdgeSays {
         words: batch.into_iter().map(Into::into).collect(),
@@ -153,7 +154,7 @@ pub(super) async fn deliver(
     };
     loop {
         let pb::LeaderSays { words } = tokio::select! { biased;
-            () = heard.closed() => return,
+            () = to_edge.closed() => return,
             batch = incoming.message() => match batch {
                 Ok(Some(batch)) => batch,
                 Ok(None) => return,
@@ -166,7 +167,7 @@ pub(super) async fn deliver(
         for word in words {
             match LeaderMessage::try_from(word) {
                 Ok(word) => {
-                    if heard.send(word).await.is_err() {
+                    if to_edge.send(word).await.is_err() {
                         return;
                     }
                 }
@@ -176,7 +177,7 @@ pub(super) async fn deliver(
     }
 }
 
-/// Carries a presence link until either side ends it.
+/// Runs a presence link until either side closes it.
 pub(super) async fn presence(
     remote: Remote,
     reports: mpsc::Receiver<Report>,

@@ -1,4 +1,4 @@
-//! Members at an address, over gRPC.
+//! The gRPC client for [`Members`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,11 +22,11 @@ use super::failure::{Failure, answer};
 use super::lane::{Connection, Lane};
 use super::pool::PeerClients;
 
-/// What a proposal may take beyond its own time.
+/// The time allowed for a proposal's round trip, in addition to its own timeout.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// How long letting a node in may take: a proposal, and its adoption.
-const JOIN: Duration = Duration::from_secs(15);
+/// The timeout for a join, which covers a proposal and the node's adoption.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Dial for PeerClients {
     fn members(&self, address: &str) -> Arc<dyn Members> {
@@ -41,7 +41,7 @@ impl Dial for PeerClients {
 #[derive(Clone)]
 struct RemoteMembers {
     address: String,
-    /// `None`: the address is none.
+    /// `None` if the address is invalid.
     lane: Option<Lane>,
     settings: ClientSettings,
 }
@@ -59,9 +59,10 @@ fn client(connection: &Connection) -> MembersClient<Connection> {
         .max_encoding_message_size(MAX_MESSAGE)
 }
 
-/// An error of a membership request. These come in the response's body, which the connection does not inspect.
+/// An error of a membership request. These arrive in the response body, which the connection does
+/// not inspect.
 trait MemberError: From<CallError> {
-    /// True if the request was meant for another node than the one that responded.
+    /// Returns whether the request was meant for a different node than the one that responded.
     fn is_wrong_node(&self) -> bool;
 }
 
@@ -129,8 +130,8 @@ impl From<CallError> for ProposeError {
     }
 }
 
-/// What a member answered.
-async fn heard<Raw, T, E>(
+/// Awaits and decodes a response, and marks the connection if the wrong node responded.
+async fn decode_response<Raw, T, E>(
     connection: &Connection,
     within: Duration,
     call: impl Future<Output = Result<tonic::Response<Raw>, tonic::Status>>,
@@ -149,12 +150,14 @@ where
 
 impl Members for RemoteMembers {
     fn identify(&self, name: String) -> BoxFuture<'static, Result<NodeInfo, CallError>> {
-        let (to, within) = (self.clone(), self.settings.question);
+        let (to, within) = (self.clone(), self.settings.short_timeout);
         async move {
             let call = request(pb::IdentifyRequest { name }, within);
             let via = to.connection()?;
-            let info: Result<NodeInfo, _> = heard(&via, within, client(&via).identify(call)).await;
-            // Any node responds to this. Only the address that it advertises shows that it may be the wrong one.
+            let info: Result<NodeInfo, _> =
+                decode_response(&via, within, client(&via).identify(call)).await;
+            // Any node responds to this. Only its advertised address shows that it may be the wrong
+            // one.
             if matches!(&info, Ok(info) if info.addresses.peer != to.address) {
                 via.mark_wrong();
             }
@@ -164,11 +167,11 @@ impl Members for RemoteMembers {
     }
 
     fn adopt(&self, adopt: Adopt) -> BoxFuture<'static, Result<(), AdoptError>> {
-        let (to, within) = (self.clone(), self.settings.work);
+        let (to, within) = (self.clone(), self.settings.long_timeout);
         async move {
             let call = request(adopt.into(), within);
             let via = to.connection()?;
-            heard(&via, within, client(&via).adopt(call)).await
+            decode_response(&via, within, client(&via).adopt(call)).await
         }
         .boxed()
     }
@@ -177,9 +180,9 @@ impl Members for RemoteMembers {
         let to = self.clone();
         async move {
             let card = Some(info.into());
-            let call = request(pb::JoinRequest { card }, JOIN);
+            let call = request(pb::JoinRequest { card }, JOIN_TIMEOUT);
             let via = to.connection()?;
-            heard(&via, JOIN, client(&via).join(call)).await
+            decode_response(&via, JOIN_TIMEOUT, client(&via).join(call)).await
         }
         .boxed()
     }
@@ -196,7 +199,7 @@ impl Members for RemoteMembers {
             let within = within + GRACE;
             let call = request(call, within);
             let via = to.connection()?;
-            heard(&via, within, client(&via).propose(call)).await
+            decode_response(&via, within, client(&via).propose(call)).await
         }
         .boxed()
     }
@@ -206,7 +209,7 @@ impl Members for RemoteMembers {
         envelope: Envelope,
         heartbeat: Heartbeat,
     ) -> BoxFuture<'static, Result<Heartbeat, CallError>> {
-        let (to, within) = (self.clone(), self.settings.question);
+        let (to, within) = (self.clone(), self.settings.short_timeout);
         async move {
             let call = pb::HeartbeatRequest {
                 envelope: Some(envelope.into()),
@@ -214,29 +217,29 @@ impl Members for RemoteMembers {
             };
             let call = request(call, within);
             let via = to.connection()?;
-            heard(&via, within, client(&via).heartbeat(call)).await
+            decode_response(&via, within, client(&via).heartbeat(call)).await
         }
         .boxed()
     }
 
     fn copies(&self, envelope: Envelope) -> BoxFuture<'static, Result<Vec<Copy>, CallError>> {
-        let (to, within) = (self.clone(), self.settings.question);
+        let (to, within) = (self.clone(), self.settings.short_timeout);
         async move {
             let envelope = Some(envelope.into());
             let call = request(pb::CopiesRequest { envelope }, within);
             let via = to.connection()?;
-            heard(&via, within, client(&via).copies(call)).await
+            decode_response(&via, within, client(&via).copies(call)).await
         }
         .boxed()
     }
 
     fn view(&self, envelope: Envelope) -> BoxFuture<'static, Result<Arc<View>, CallError>> {
-        let (to, within) = (self.clone(), self.settings.work);
+        let (to, within) = (self.clone(), self.settings.long_timeout);
         async move {
             let envelope = Some(envelope.into());
             let call = request(pb::ViewRequest { envelope }, within);
             let via = to.connection()?;
-            heard(&via, within, client(&via).view(call)).await
+            decode_response(&via, within, client(&via).view(call)).await
         }
         .boxed()
     }

@@ -1,9 +1,10 @@
-//! The way to other nodes: connections by target, and over them `Peer`, raft calls and `Members`;
-//! and, for clients, the public services.
+//! gRPC clients: pooled connections to other nodes for `Peer`, Raft and `Members` calls, and a
+//! client for the public services.
 
 mod admin;
 mod channel;
 mod failure;
+mod generations;
 mod heartbeat_queue;
 mod heartbeats;
 mod lane;
@@ -14,15 +15,14 @@ mod pool;
 mod public;
 mod raft;
 mod remote;
-mod starts;
 
 pub use admin::Overviews;
 pub use channel::ClientSettings;
 pub(crate) use channel::MAX_MESSAGE;
 pub(crate) use failure::not_connected;
+pub use generations::At;
 pub use pool::PeerClients;
 pub use public::{Answers, Events, PublicClient};
-pub use starts::At;
 
 #[cfg(test)]
 mod tests;

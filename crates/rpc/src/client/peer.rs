@@ -1,4 +1,4 @@
-//! Another node's broker, over gRPC.
+//! The gRPC client for another node's broker.
 
 use std::time::Duration;
 
@@ -27,21 +27,22 @@ use super::link::{self, LINK_QUEUE};
 use super::remote::Remote;
 
 impl Remote {
-    /// What a node told that was asked; another may know what it did not answer.
+    /// Awaits and decodes the response to a read. A transport failure becomes a redirect, because
+    /// another node may be able to serve the read.
     async fn read<Raw, T>(
         &self,
         what: &'static str,
-        asked: impl Future<Output = Result<Raw, Failure>>,
+        call_result: impl Future<Output = Result<Raw, Failure>>,
     ) -> Result<T, ReadError>
     where
         Result<T, ReadError>: TryFrom<Raw, Error = Malformed>,
     {
-        let told = asked
+        let response = call_result
             .await
             .and_then(|raw| Ok(<Result<T, ReadError>>::try_from(raw)?));
-        told.unwrap_or_else(|failure| {
+        response.unwrap_or_else(|failure| {
             self.log(what, &failure);
-            Err(elsewhere())
+            Err(no_known_leader())
         })
     }
 
@@ -58,7 +59,7 @@ impl Peer for Remote {
         rx
     }
 
-    /// The receiver takes the edge's id from the call's header.
+    /// The receiver takes the edge's ID from the call's header.
     fn deliver(
         &self,
         _edge: NodeId,
@@ -78,15 +79,15 @@ impl Peer for Remote {
     }
 
     fn members(&self, shard: ShardId, query: MemberQuery) -> Read<MemberList> {
-        let (remote, within) = (self.clone(), self.dialer.settings.work);
+        let (remote, within) = (self.clone(), self.dialer.settings.long_timeout);
         async move {
-            let asked = async {
-                let call = remote.question((shard, query).into(), within)?;
+            let call_result = async {
+                let call = remote.request_with_timeout((shard, query).into(), within)?;
                 remote
                     .answer(within, remote.links().list_members(call))
                     .await
             };
-            remote.read("members", asked).await
+            remote.read("members", call_result).await
         }
         .boxed()
     }
@@ -100,16 +101,17 @@ impl Peer for Remote {
         let remote = self.clone();
         async move {
             let count = requests.len();
-            let within = remote.dialer.settings.question + Duration::from_millis(wait_ms.into());
-            let asked = async {
+            let within =
+                remote.dialer.settings.short_timeout + Duration::from_millis(wait_ms.into());
+            let call_result = async {
                 let call = pb::StandRequests {
                     shard: shard.0,
                     requests: requests.into_iter().map(Into::into).collect(),
                     wait_ms,
                 };
-                let call = remote.question(call, within)?;
-                let told = remote.answer(within, remote.links().stand(call)).await?;
-                let results = told.results.into_iter().map(Result::try_from);
+                let call = remote.request_with_timeout(call, within)?;
+                let response = remote.answer(within, remote.links().stand(call)).await?;
+                let results = response.results.into_iter().map(Result::try_from);
                 let results = results.collect::<Result<Vec<_>, Malformed>>()?;
                 match results.len() == count {
                     true => Ok(results),
@@ -120,35 +122,35 @@ impl Peer for Remote {
                     )),
                 }
             };
-            asked.await.unwrap_or_else(|failure: Failure| {
+            call_result.await.unwrap_or_else(|failure: Failure| {
                 remote.log("stand", &failure);
-                vec![Err(elsewhere()); count]
+                vec![Err(no_known_leader()); count]
             })
         }
         .boxed()
     }
 
     fn page(&self, request: PageRequest) -> Read<Page> {
-        let (remote, within) = (self.clone(), self.dialer.settings.work);
+        let (remote, within) = (self.clone(), self.dialer.settings.long_timeout);
         async move {
-            let asked = async {
-                let call = remote.question(request.into(), within)?;
+            let call_result = async {
+                let call = remote.request_with_timeout(request.into(), within)?;
                 remote.answer(within, remote.bulk().page(call)).await
             };
-            remote.read("page", asked).await
+            remote.read("page", call_result).await
         }
         .boxed()
     }
 
     fn leader(&self, ShardId(shard): ShardId) -> BoxFuture<'static, Redirect> {
-        let (remote, within) = (self.clone(), self.dialer.settings.question);
+        let (remote, within) = (self.clone(), self.dialer.settings.short_timeout);
         async move {
-            let asked = async {
-                let call = remote.question(pb::LeaderRequest { shard }, within)?;
-                let told = remote.answer(within, remote.links().leader(call)).await?;
-                Ok(Redirect::try_from(told)?)
+            let call_result = async {
+                let call = remote.request_with_timeout(pb::LeaderRequest { shard }, within)?;
+                let response = remote.answer(within, remote.links().leader(call)).await?;
+                Ok(Redirect::try_from(response)?)
             };
-            asked.await.unwrap_or_else(|failure: Failure| {
+            call_result.await.unwrap_or_else(|failure: Failure| {
                 remote.log("leader", &failure);
                 Redirect::default()
             })
@@ -157,7 +159,7 @@ impl Peer for Remote {
     }
 
     fn topics(&self, shard: ShardId, command: TopicCommand) -> Read<Vec<TopicRow>> {
-        let (remote, within) = (self.clone(), self.dialer.settings.work);
+        let (remote, within) = (self.clone(), self.dialer.settings.long_timeout);
         let changes = match command {
             TopicCommand::Create { .. }
             | TopicCommand::SetOwn { .. }
@@ -165,19 +167,19 @@ impl Peer for Remote {
             TopicCommand::Get { .. } | TopicCommand::List { .. } => false,
         };
         async move {
-            let asked = async {
-                let call = remote.question((shard, command).into(), within)?;
-                let told = remote.answer(within, remote.links().topics(call)).await?;
-                Ok(told.try_into()?)
+            let call_result = async {
+                let call = remote.request_with_timeout((shard, command).into(), within)?;
+                let response = remote.answer(within, remote.links().topics(call)).await?;
+                Ok(response.try_into()?)
             };
-            asked.await.unwrap_or_else(|failure: Failure| {
+            call_result.await.unwrap_or_else(|failure: Failure| {
                 remote.log("topics", &failure);
                 Err(match changes && !failure.is_definite() {
                     true => ReadError::Refused(Refusal {
                         outcome: Outcome::Unknown,
                         ..Refusal::new(Code::OutcomeUnknown, "the shard's leader did not answer")
                     }),
-                    false => elsewhere(),
+                    false => no_known_leader(),
                 })
             })
         }
@@ -185,19 +187,19 @@ impl Peer for Remote {
     }
 
     fn weigh(&self, shard: ShardId, change: RuleChange) -> Read<Toll> {
-        let (remote, within) = (self.clone(), self.dialer.settings.work);
+        let (remote, within) = (self.clone(), self.dialer.settings.long_timeout);
         async move {
-            let asked = async {
-                let call = remote.question(weigh_to_pb(shard, &change), within)?;
+            let call_result = async {
+                let call = remote.request_with_timeout(weigh_to_pb(shard, &change), within)?;
                 remote.answer(within, remote.links().weigh(call)).await
             };
-            remote.read("weigh", asked).await
+            remote.read("weigh", call_result).await
         }
         .boxed()
     }
 }
 
-/// The node did not answer, and so does not know who could.
-fn elsewhere() -> ReadError {
+/// Returns a redirect that names no leader, for a node that did not respond.
+fn no_known_leader() -> ReadError {
     ReadError::Reroute(Redirect::default())
 }

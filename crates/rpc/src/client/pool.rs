@@ -1,4 +1,4 @@
-//! Finds the way to a node: connections by (node, generation, address).
+//! The pool of connections to other nodes, keyed by node, generation and address.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,20 +13,20 @@ use crate::identity::Local;
 use crate::peer::{Peer, Peers};
 
 use super::channel::{ClientSettings, Dialer, Lanes};
+use super::generations::{At, Generations};
 use super::lane::Lane;
 use super::remote::Remote;
-use super::starts::{At, Starts};
 
-/// Addresses asked for members at one time; beyond, the first is forgotten.
+/// The maximum number of addresses with a membership connection. Beyond it, the first is evicted.
 const MAX_DIALED: usize = 512;
-/// Nodes connected to; beyond, the first is forgotten.
+/// The maximum number of connected nodes. Beyond it, the first is evicted.
 const MAX_NODES: usize = 1_024;
-/// Starts and addresses of one node connected to: what the view says and what raft's routes say
-/// may differ for a while.
-const MAX_STARTS: usize = 2;
+/// The maximum number of generations and addresses connected per node. The view and Raft's routes
+/// may disagree for a while.
+const MAX_GENERATIONS: usize = 2;
 
-/// Connections to other nodes. Those that are not used any more are dropped when newer ones of
-/// the same node are. A clone is the same.
+/// Connections to other nodes. Newer connections to a node evict its least recently used ones.
+/// Clones share the same pool.
 #[derive(Clone)]
 pub struct PeerClients {
     inner: Arc<Inner>,
@@ -36,17 +36,19 @@ struct Inner {
     own: Arc<dyn Peer>,
     local: Local,
     dialer: Dialer,
-    starts: Starts,
-    /// Of each node the last used connections, the most recently used last.
+    generations: Generations,
+    /// The connections to each node, with the most recently used last.
     nodes: Mutex<BTreeMap<NodeId, Vec<(At, Lanes)>>>,
     addresses: Mutex<BTreeMap<String, Lane>>,
-    /// No connections are made any more.
+    /// Set once no more connections may be opened.
     closed: AtomicBool,
 }
 
 impl PeerClients {
-    /// `own` is this node's broker, reached without gRPC. Connections' tasks run on `tasks`; they
-    /// end after [`close`](Self::close), with the last call or link that uses them.
+    /// Creates a pool. `own` is this node's broker, which is called without gRPC.
+    ///
+    /// The connections' tasks run on `tasks`. After [`close`](Self::close), they end with the last
+    /// call or link that uses them.
     pub fn new(
         own: Arc<dyn Peer>,
         local: Local,
@@ -62,7 +64,7 @@ impl PeerClients {
                 tasks: tasks.into(),
                 settings,
             },
-            starts: Starts::default(),
+            generations: Generations::default(),
             nodes: Mutex::default(),
             addresses: Mutex::default(),
             closed: AtomicBool::new(false),
@@ -72,22 +74,21 @@ impl PeerClients {
         }
     }
 
-    /// The node as the view has it now, or a later start of it that it told of itself; `None` if
-    /// there is none or it is gone.
+    /// Returns the node's address and its latest generation, from the view or as the node itself
+    /// has reported it. Returns `None` if the node is unknown or gone.
     pub fn at(&self, node: NodeId) -> Option<At> {
         let view = self.inner.local.view.borrow();
         let row = view.nodes.get(&node)?;
         (row.state != NodeState::Gone).then(|| At {
             node,
-            generation: self.inner.starts.latest(node, row.generation),
+            generation: self.inner.generations.latest(node, row.generation),
             address: row.addresses.peer.clone(),
         })
     }
 
-    /// Lets go of all connections and makes no more. Calls and links that are open go on; others
-    /// find no node any more.
+    /// Drops all connections and opens no more. Open calls and links continue, and new ones fail.
     pub fn close(&self) {
-        // Under each lock: who made a connection before has put it where it is dropped now.
+        // Take each lock, so that a connection that is being added concurrently is dropped too.
         let mut nodes = self.inner.nodes.lock();
         self.inner.closed.store(true, Ordering::Release);
         nodes.clear();
@@ -99,7 +100,7 @@ impl PeerClients {
         self.inner.closed.load(Ordering::Acquire)
     }
 
-    /// For calls and links, whose users see that they have ended.
+    /// Returns the spawner for calls and links. Their users notice if such a task ends.
     pub(super) fn calls(&self) -> Tasks {
         self.inner.dialer.tasks.apart()
     }
@@ -108,12 +109,13 @@ impl PeerClients {
         &self.inner.dialer
     }
 
-    /// Connections to that start of the node; `None` if the address is no `HOST:PORT`.
+    /// Returns the connections to that generation of the node, or `None` if the address is not
+    /// `HOST:PORT`.
     pub(super) fn remote_at(&self, at: &At) -> Option<Remote> {
         let Inner {
             local,
             dialer,
-            starts,
+            generations,
             nodes,
             ..
         } = &*self.inner;
@@ -131,7 +133,7 @@ impl PeerClients {
         };
         let lanes = used.1.clone();
         known.push(used);
-        if known.len() > MAX_STARTS {
+        if known.len() > MAX_GENERATIONS {
             known.remove(0);
         }
         Some(Remote {
@@ -140,11 +142,12 @@ impl PeerClients {
             lanes,
             local: local.clone(),
             dialer: dialer.clone(),
-            starts: starts.clone(),
+            generations: generations.clone(),
         })
     }
 
-    /// The connection for membership calls to an address; `None` if it is no `HOST:PORT`.
+    /// Returns the connection for membership calls to `address`, or `None` if that is not
+    /// `HOST:PORT`.
     pub(super) fn to_members(&self, address: &str) -> Option<Lane> {
         let addresses = &self.inner.addresses;
         let mut known = addresses.lock();

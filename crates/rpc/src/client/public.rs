@@ -1,5 +1,5 @@
-//! A client of the public services at one address, in core types: publish, read, administer. It
-//! asks once and tells what it heard; when and where to ask again is its user's.
+//! A client for the public services at one address, using core types. It never retries: the caller
+//! decides when and where to try again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,11 +26,11 @@ use crate::received::{CallError, GrpcEvent, GrpcPage};
 
 use super::channel::{ClientSettings, Dialer, MAX_MESSAGE};
 
-/// What a call may take beyond the time that the server has for it.
+/// The time allowed for a call in addition to the server's deadline.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// The public services at one address. A clone shares the connection, which is made when it is
-/// first needed and again when it broke.
+/// A client for the public services at one address. Clones share the connection, which is opened on
+/// first use and reopened after a failure.
 #[derive(Clone, Debug)]
 pub struct PublicClient {
     pub(super) channel: Channel,
@@ -39,8 +39,10 @@ pub struct PublicClient {
 }
 
 impl PublicClient {
-    /// A client of `address`; `None` if it is no `HOST:PORT`, maybe after a scheme that the connector knows. The connection's tasks run on `tasks`
-    /// and end with the last clone.
+    /// Creates a client for `address`, which is `HOST:PORT` with an optional scheme that the
+    /// connector supports. Returns `None` if the address is invalid.
+    ///
+    /// The connection's tasks run on `tasks`, and end when the last clone is dropped.
     pub fn connect(
         address: &str,
         connector: Arc<dyn Connector>,
@@ -59,8 +61,8 @@ impl PublicClient {
         })
     }
 
-    /// The same client with metadata `authorization`, such as `Bearer X`; `None` if that is no
-    /// header's value.
+    /// Sets the `authorization` metadata, such as `Bearer X`. Returns `None` if it is not a valid
+    /// header value.
     pub fn authorized(self, authorization: &str) -> Option<Self> {
         let mut value: MetadataValue<Ascii> = authorization.parse().ok()?;
         value.set_sensitive(true);
@@ -80,7 +82,7 @@ impl PublicClient {
         request
     }
 
-    /// Places one draft within `within`. Without an answer it is unknown.
+    /// Publishes one draft with a timeout of `within`. Without a response, the outcome is unknown.
     pub async fn publish(&self, draft: Draft, within: Duration) -> Result<Receipt, CallError> {
         let draft = Some(draft.into());
         let mut request = self.request(pb::PublishRequest { draft });
@@ -90,9 +92,11 @@ impl PublicClient {
         Ok(required(receipt, "receipt")?.try_into()?)
     }
 
-    /// Opens a publish stream (C3). Drafts put into `drafts` before this returns may leave before
-    /// the node has accepted the call; put later, an error here has sent nothing. The end of
-    /// `drafts` half-closes: the rest is still answered.
+    /// Opens a publish stream (C3).
+    ///
+    /// Drafts queued before this method returns may be sent before the node has accepted the call.
+    /// If they are queued only afterwards, an error from this method means that nothing was sent.
+    /// Closing `drafts` half-closes the stream, and the remaining responses still arrive.
     pub async fn publish_stream(
         &self,
         drafts: mpsc::Receiver<StreamDraft>,
@@ -101,11 +105,11 @@ impl PublicClient {
         let mut client =
             PublisherClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE);
         let call = client.publish_stream(self.request(drafts));
-        let incoming = answer(self.settings.work, call).await?;
+        let incoming = answer(self.settings.long_timeout, call).await?;
         Ok(Answers { incoming })
     }
 
-    /// Opens a session. `cursor` is the text as it was received; it takes the place of
+    /// Opens a session. `cursor` is a cursor in text form as it was received, and overrides
     /// `request.cursor`.
     pub async fn subscribe(
         &self,
@@ -119,13 +123,13 @@ impl PublicClient {
         let mut client =
             SubscriberClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE);
         let call = client.subscribe(self.request(call));
-        let incoming = answer(self.settings.work, call).await?;
+        let incoming = answer(self.settings.long_timeout, call).await?;
         Ok(Events { incoming })
     }
 
-    /// A page of what is retained of a topic.
+    /// Returns a page of a topic's retained history.
     pub async fn page(&self, request: HistoryRequest) -> Result<GrpcPage, CallError> {
-        let within = self.settings.work.saturating_add(request.wait);
+        let within = self.settings.long_timeout.saturating_add(request.wait);
         let mut call = self.request(pb::PageRequest::from(request));
         call.set_timeout(within);
         let mut client =
@@ -134,9 +138,9 @@ impl PublicClient {
         Ok(page.try_into()?)
     }
 
-    /// Who is in a topic.
+    /// Returns the members of a topic.
     pub async fn members(&self, query: MemberQuery) -> Result<MemberList, CallError> {
-        let within = self.settings.work;
+        let within = self.settings.long_timeout;
         let mut call = self.request(pb::ListMembersRequest::from(query));
         call.set_timeout(within);
         let mut client = PresenceClient::new(self.channel.clone());
@@ -159,8 +163,8 @@ fn stream_request(sent: StreamDraft) -> pb::PublishStreamRequest {
     }
 }
 
-/// The answer of a call, or its first word if it is a stream, within `within` and a little more:
-/// the server's deadline is not the later one.
+/// Awaits the response to a call, or the headers of a stream. It waits slightly longer than
+/// `within`, so that the server's deadline expires first.
 pub(super) async fn answer<T>(
     within: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
@@ -172,15 +176,17 @@ pub(super) async fn answer<T>(
     }
 }
 
-/// The answers of a publish stream.
+/// The responses of a publish stream.
 #[derive(Debug)]
 pub struct Answers {
     incoming: tonic::Streaming<pb::PublishStreamResponse>,
 }
 
 impl Answers {
-    /// The next answer: which draft, and what became of it. `None` is the end after a half-close;
-    /// an error is any other. Either leaves unanswered drafts unknown. Safe to cancel.
+    /// Returns the next draft's sequence number and result.
+    ///
+    /// `None` is the normal end after a half-close, and an error is any other end. In both cases,
+    /// the outcome of unanswered drafts is unknown. This method is cancel safe.
     pub async fn next(&mut self) -> Result<Option<(u64, Result<Receipt, CallError>)>, CallError> {
         use pb::publish_stream_response::Result as Of;
         let Some(raw) = self.incoming.message().await? else {
@@ -201,7 +207,7 @@ pub struct Events {
 }
 
 impl Events {
-    /// The next event; `None` is an end in order, an error any other. Safe to cancel.
+    /// Returns the next event, or `None` if the stream ended normally. This method is cancel safe.
     pub async fn next(&mut self) -> Result<Option<GrpcEvent>, CallError> {
         match self.incoming.message().await? {
             Some(raw) => Ok(Some(raw.try_into()?)),

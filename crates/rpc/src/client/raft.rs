@@ -1,4 +1,4 @@
-//! Opaque raft calls to other nodes.
+//! Sends opaque Raft calls to other nodes.
 
 use std::time::Duration;
 
@@ -8,16 +8,16 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::convert::raft::answer_of;
+use crate::convert::raft::answer_from_pb;
 use crate::pb::peer as pb;
 use crate::raft::{RaftCall, RaftError, RaftRoute};
 
 use super::failure::{Failure, answer};
+use super::generations::At;
 use super::pool::PeerClients;
 use super::remote::Remote;
-use super::starts::At;
 
-/// Answers of a pipeline waiting to be taken.
+/// The capacity of a pipeline's response queue.
 const PIPELINE: usize = 64;
 
 impl From<Failure> for RaftError {
@@ -32,7 +32,7 @@ impl From<Failure> for RaftError {
 }
 
 impl PeerClients {
-    /// One call to the replica `call.route.to`, which runs on the node `at`; at most `within`.
+    /// Sends one call to replica `call.route.to` on node `at`, with a timeout of `within`.
     pub fn raft(
         &self,
         at: &At,
@@ -44,15 +44,16 @@ impl PeerClients {
             let remote = remote.ok_or(RaftError::UnknownNode)?;
             let RaftCall { route, body, bulk } = call;
             let mut client = remote.raft(bulk);
-            let call = remote.question((route, body).into(), within)?;
-            answer_of(answer(within, client.call(call)).await?)
+            let call = remote.request_with_timeout((route, body).into(), within)?;
+            answer_from_pb(answer(within, client.call(call)).await?)
         }
         .boxed()
     }
 
-    /// A heartbeat to the replica `route.to`, which runs on the node `at`; sent together with those
-    /// that other replicas send there now. The caller gives up by dropping it, or after `within`
-    /// where the other node knows no heartbeats that travel together.
+    /// Sends a heartbeat to replica `route.to` on node `at`, batched with those of other replicas.
+    ///
+    /// Drop the future to cancel it. `within` applies only if the other node does not support
+    /// batching.
     pub fn raft_heartbeat(
         &self,
         at: &At,
@@ -75,8 +76,9 @@ impl PeerClients {
         .boxed()
     }
 
-    /// A pipeline of calls on `route` to the node `at`: bodies go in, answers come out in the same order.
-    /// An error is the last answer. `bulk`: over the connection of large transfers.
+    /// Opens a pipeline of calls on `route` to node `at`. Responses arrive in the order of
+    /// `bodies`, and an error is the last one. With `bulk`, it uses the connection for large
+    /// transfers.
     pub fn raft_pipeline(
         &self,
         at: &At,
@@ -126,7 +128,7 @@ async fn pipeline(
             next = incoming.message() => next.map_err(Failure::from)?,
         };
         let Some(raw) = next else { return Ok(()) };
-        let answer = answer_of(raw)?;
+        let answer = answer_from_pb(raw)?;
         if answers.send(Ok(answer)).await.is_err() {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! One start of another node: its connections, and calls with this node's header.
+//! The connections to one generation of another node, and requests that carry this node's identity.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use crate::pb::peer::raft_client::RaftClient;
 
 use super::channel::{Dialer, Lanes, MAX_MESSAGE};
 use super::failure::{Failure, answer};
+use super::generations::Generations;
 use super::lane::Connection;
-use super::starts::Starts;
 
-/// One start of one node at one address.
+/// One generation of a node at one address.
 #[derive(Clone)]
 pub(super) struct Remote {
     pub(super) node: NodeId,
@@ -22,7 +22,7 @@ pub(super) struct Remote {
     pub(super) lanes: Lanes,
     pub(super) local: Local,
     pub(super) dialer: Dialer,
-    pub(super) starts: Starts,
+    pub(super) generations: Generations,
 }
 
 impl Remote {
@@ -30,7 +30,7 @@ impl Remote {
         self.node
     }
 
-    /// A call with this node's header.
+    /// Builds a request with this node's identity header.
     pub(super) fn request<T>(&self, body: T) -> Result<tonic::Request<T>, Failure> {
         let header = self
             .local
@@ -41,8 +41,8 @@ impl Remote {
         Ok(request)
     }
 
-    /// The same, with a deadline that the other node is told.
-    pub(super) fn question<T>(
+    /// Builds a request with the identity header and a deadline for the other node.
+    pub(super) fn request_with_timeout<T>(
         &self,
         body: T,
         within: Duration,
@@ -52,8 +52,8 @@ impl Remote {
         Ok(request)
     }
 
-    /// The other node's answer, within `within`. If it refuses because it has started again, that
-    /// is remembered.
+    /// Awaits a response for at most `within`. If the node refuses the call because it has
+    /// restarted, records its new generation.
     pub(super) async fn answer<T>(
         &self,
         within: Duration,
@@ -61,17 +61,18 @@ impl Remote {
     ) -> Result<T, Failure> {
         let answered = answer(within, call).await;
         if let Err(Failure::Misdirected(refused)) = &answered {
-            self.starts.told(self.node, refused, &self.local);
+            self.generations
+                .record_refusal(self.node, refused, &self.local);
         }
         answered
     }
 
-    /// Opens a link: what a node that serves it answers at once.
+    /// Awaits the response headers of a link, which a serving node sends immediately.
     pub(super) async fn open<T>(
         &self,
         call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     ) -> Result<T, Failure> {
-        self.answer(self.dialer.settings.question, call).await
+        self.answer(self.dialer.settings.short_timeout, call).await
     }
 
     pub(super) fn links(&self) -> PeerClient<Connection> {
@@ -82,7 +83,7 @@ impl Remote {
         BulkClient::new(self.lanes.bulk.connection()).max_decoding_message_size(MAX_MESSAGE)
     }
 
-    /// Calls of raft. `bulk`: over the connection of large transfers.
+    /// Returns a Raft client. With `bulk`, it uses the connection for large transfers.
     pub(super) fn raft(&self, bulk: bool) -> RaftClient<Connection> {
         let lane = match bulk {
             true => &self.lanes.bulk,

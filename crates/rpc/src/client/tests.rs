@@ -1,4 +1,4 @@
-//! Two nodes over loopback: the second serves a scripted broker, the first calls it.
+//! Tests with two nodes over loopback. The second serves a scripted broker, and the first calls it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ use crate::members::{
 use crate::peer::{Peer, Peers as _};
 use crate::raft::{RaftCall, RaftError, RaftHandler, RaftRoute};
 use crate::server::{PeerServices, peer_routes};
-use crate::testing::{Knows, Served, identity, knows, nowhere, serve, view};
+use crate::testing::{LocalState, Served, identity, local_state, nowhere, serve, view};
 use crate::topics::{TopicCommand, TopicRow};
 
 mod heartbeats;
@@ -44,7 +44,8 @@ mod members;
 mod moved;
 mod raft;
 
-/// Answers every draft with its place in the link, one topic each; shard 99 never answers.
+/// A scripted broker that acknowledges each draft with its position in the link. Shard 99 never
+/// responds.
 #[derive(Default)]
 struct Script {
     edges: Mutex<BTreeSet<NodeId>>,
@@ -117,7 +118,7 @@ impl Peer for Script {
         rx
     }
 
-    /// Sends a run of three after each attach, and ends when the edge does.
+    /// Sends a run of three messages after each attach, until the edge closes the link.
     fn deliver(
         &self,
         edge: NodeId,
@@ -213,7 +214,7 @@ impl Peer for Script {
     }
 }
 
-/// Gives every body back; replica 99 is elsewhere.
+/// Echoes every body. Replica 99 is not on this node.
 impl RaftHandler for Script {
     fn serve(
         &self,
@@ -231,7 +232,7 @@ impl RaftHandler for Script {
         .boxed()
     }
 
-    /// One at a time; the first error ends it.
+    /// Serves one call at a time, and stops at the first error.
     fn serve_pipeline(
         &self,
         sender: NodeId,
@@ -361,11 +362,11 @@ impl Members for Script {
     }
 }
 
-/// Node 2 serves; node 1 calls it.
+/// A server, node 2, and its client, node 1.
 struct Pair {
     clients: PeerClients,
-    caller: Knows,
-    callee: Knows,
+    caller: LocalState,
+    callee: LocalState,
     script: Arc<Script>,
     served: Served,
 }
@@ -376,7 +377,7 @@ impl Pair {
     }
 }
 
-fn services(script: &Arc<Script>, callee: &Knows) -> PeerServices {
+fn services(script: &Arc<Script>, callee: &LocalState) -> PeerServices {
     PeerServices {
         local: callee.local.clone(),
         peer: script.clone(),
@@ -389,9 +390,9 @@ fn services(script: &Arc<Script>, callee: &Knows) -> PeerServices {
 
 async fn pair() -> Pair {
     let script = Arc::new(Script::default());
-    let callee = knows(2, view(&[(1, nowhere().await), (2, nowhere().await)]));
+    let callee = local_state(2, view(&[(1, nowhere().await), (2, nowhere().await)]));
     let served = serve(peer_routes(services(&script, &callee))).await;
-    let caller = knows(
+    let caller = local_state(
         1,
         view(&[
             (1, nowhere().await),
@@ -400,8 +401,8 @@ async fn pair() -> Pair {
         ]),
     );
     let settings = ClientSettings {
-        question: Duration::from_millis(300),
-        work: Duration::from_millis(600),
+        short_timeout: Duration::from_millis(300),
+        long_timeout: Duration::from_millis(600),
         ..Default::default()
     };
     let clients = PeerClients::new(

@@ -1,4 +1,4 @@
-//! The cluster for administrators: view, samples, dumps.
+//! Conversions for cluster administration: the view, samples and dumps.
 
 use fanfare_core::id::NodeId;
 use fanfare_core::placement::meta_voters;
@@ -11,7 +11,7 @@ use crate::pb::v1 as pb;
 use crate::public::{Changed, ClusterStatus, Sample, ShardStatus, TopicDump, Upgraded};
 use crate::received::{NodeOverview, ReplicaOverview, ShardOverview};
 
-/// Rows of one message of a dump: well below any limit of a message.
+/// The rows per message of a dump, well below any message size limit.
 const DUMP_ROWS: usize = 10_000;
 
 wire! {
@@ -90,7 +90,7 @@ fn shard(row: &ShardRow, now: &ShardStatus) -> ShardOverview {
     }
 }
 
-/// A topic's dump, in messages of a bounded number of rows; at least one.
+/// Splits a topic's dump into one or more messages with a bounded number of rows.
 pub(crate) fn dump_to_pb(dump: &TopicDump) -> Vec<pb::TopicDump> {
     let TopicDump {
         node: NodeId(node),

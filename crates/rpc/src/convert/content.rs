@@ -1,5 +1,5 @@
-//! What entries, snapshots and links between nodes share: positions, payloads with what describes
-//! them, rules. Payloads are slices of the bytes they were read from.
+//! Conversions shared by log entries, snapshots and links between nodes: positions, payloads with
+//! their metadata, and rules. Decoded payloads are slices of the input buffer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,14 +54,14 @@ impl From<&Meta> for pb::Meta {
     }
 }
 
-/// Reads descriptions of payloads. Many messages of a publisher have equal ones, so each is
-/// compared with the one before and shared with it.
+/// Decodes message metadata. A publisher's messages often have equal metadata, so each value shares
+/// the allocation of the previous one if they are equal.
 #[derive(Default)]
-pub(crate) struct Metas {
+pub(crate) struct MetaCache {
     last: Option<(pb::Meta, Arc<Meta>)>,
 }
 
-impl Metas {
+impl MetaCache {
     pub(crate) fn read(&mut self, raw: Option<pb::Meta>) -> Result<Arc<Meta>, Malformed> {
         let raw = raw.unwrap_or_default();
         if let Some((known, meta)) = &self.last
@@ -114,7 +114,7 @@ pub(crate) fn message_to_pb(message: &Message) -> pb::Message {
     }
 }
 
-pub(crate) fn message(raw: pb::Message, metas: &mut Metas) -> Result<Message, Malformed> {
+pub(crate) fn message(raw: pb::Message, metas: &mut MetaCache) -> Result<Message, Malformed> {
     let pb::Message {
         epoch,
         offset,
@@ -138,20 +138,20 @@ impl Wire<Vec<pb::Message>> for Vec<Arc<Message>> {
         self.iter().map(|message| message_to_pb(message)).collect()
     }
 
-    fn of_wire(raw: Vec<pb::Message>) -> Result<Self, Malformed> {
+    fn from_wire(raw: Vec<pb::Message>) -> Result<Self, Malformed> {
         messages(raw)
     }
 
-    /// What is wrong is named from the message on.
-    fn of_field(raw: Vec<pb::Message>, _: &str) -> Result<Self, Malformed> {
+    /// Error paths start at the message, without the name of this field.
+    fn from_field(raw: Vec<pb::Message>, _: &str) -> Result<Self, Malformed> {
         messages(raw)
     }
 }
 
-/// Messages of one field, in order. They are kept for long: each has its payload for itself, and not
-/// the whole buffer that it came in with many others.
+/// Decodes a list of messages. They are retained for a long time, so each payload is copied instead
+/// of keeping the whole input buffer alive.
 pub(crate) fn messages(raw: Vec<pb::Message>) -> Result<Vec<Arc<Message>>, Malformed> {
-    let mut metas = Metas::default();
+    let mut metas = MetaCache::default();
     let own = |raw: pb::Message| pb::Message {
         payload: Bytes::copy_from_slice(&raw.payload),
         ..raw
@@ -184,7 +184,7 @@ pub(crate) fn draft_to_pb(draft: &Draft) -> pb::Draft {
     }
 }
 
-pub(crate) fn draft(raw: pb::Draft, metas: &mut Metas) -> Result<Draft, Malformed> {
+pub(crate) fn draft(raw: pb::Draft, metas: &mut MetaCache) -> Result<Draft, Malformed> {
     let pb::Draft {
         topic: name,
         payload,
@@ -203,7 +203,7 @@ pub(crate) fn draft(raw: pb::Draft, metas: &mut Metas) -> Result<Draft, Malforme
         },
         key: (!key.is_empty()).then(|| read_key(key)).transpose()?,
         key_age_ms,
-        ack: Wire::of_wire(unacked)?,
+        ack: Wire::from_wire(unacked)?,
         expect: expect.map(Into::into),
     })
 }
@@ -216,7 +216,7 @@ wire! {
     }
 }
 
-/// What is stored as a number; 0 is none.
+/// Implements [`Wire`] for enums that are stored as numbers, with 0 for `None`.
 macro_rules! numbered {
     ($($core:ident { $($name:ident = $number:literal),* })*) => { $(
         impl Wire<u32> for Option<$core> {
@@ -227,7 +227,7 @@ macro_rules! numbered {
                 }
             }
 
-            fn of_wire(raw: u32) -> Result<Self, Malformed> {
+            fn from_wire(raw: u32) -> Result<Self, Malformed> {
                 match raw {
                     0 => Ok(None),
                     $($number => Ok(Some($core::$name)),)*
@@ -250,13 +250,13 @@ impl Wire<u32> for Class {
         Some(*self).to_wire()
     }
 
-    fn of_wire(raw: u32) -> Result<Self, Malformed> {
-        Option::of_wire(raw)?.ok_or(Malformed::unknown(""))
+    fn from_wire(raw: u32) -> Result<Self, Malformed> {
+        Option::from_wire(raw)?.ok_or(Malformed::unknown(""))
     }
 }
 
-/// What is told as `false` or `true`.
-macro_rules! switches {
+/// Implements [`Wire`] for enums with two variants that are encoded as a `bool`.
+macro_rules! bool_enums {
     ($($core:ident { $off:ident, $on:ident })*) => { $(
         impl Wire<bool> for $core {
             fn to_wire(&self) -> bool {
@@ -266,7 +266,7 @@ macro_rules! switches {
                 }
             }
 
-            fn of_wire(raw: bool) -> Result<Self, Malformed> {
+            fn from_wire(raw: bool) -> Result<Self, Malformed> {
                 Ok(match raw {
                     false => Self::$off,
                     true => Self::$on,
@@ -276,7 +276,7 @@ macro_rules! switches {
     )* };
 }
 
-switches! {
+bool_enums! {
     Ack { Committed, None }
     CreatePolicy { OnUse, Explicit }
     Html { Escape, Verbatim }
@@ -296,7 +296,7 @@ impl Wire<pb::RuleTable> for RuleTable {
         }
     }
 
-    fn of_wire(raw: pb::RuleTable) -> Result<Self, Malformed> {
+    fn from_wire(raw: pb::RuleTable) -> Result<Self, Malformed> {
         let pb::RuleTable {
             version,
             explicit,
@@ -305,7 +305,7 @@ impl Wire<pb::RuleTable> for RuleTable {
         } = raw;
         let mut table = Self::default();
         table.version = version;
-        table.create = Wire::of_wire(explicit)?;
+        table.create = Wire::from_wire(explicit)?;
         table.max_topics = max_topics;
         for (at, raw) in rules.into_iter().enumerate() {
             let (pattern, rules) = rule(raw)?;

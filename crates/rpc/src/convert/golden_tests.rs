@@ -1,5 +1,5 @@
-//! What nodes of format version 1 said to each other, heard by this one: membership, publish links,
-//! delivery links. Nodes of two releases share a cluster, so what is sent is the same, byte by byte.
+//! Golden tests for the membership, publish and delivery messages of format version 1. Nodes of two
+//! releases can share a cluster, so the encoding must stay the same byte for byte.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -45,7 +45,7 @@ fn all(rows: Vec<(&str, Vec<u8>)>) -> Values {
     named.collect()
 }
 
-/// A message of a release, as this one has it.
+/// Decodes a message that an earlier release encoded.
 fn heard<T: prost::Message + Default>(old: &Values, name: &str) -> T {
     T::decode(old[name].as_slice()).unwrap()
 }
@@ -154,7 +154,7 @@ fn proposed() -> Command {
 const WITHIN: Duration = Duration::from_millis(5_000);
 
 #[test]
-fn what_members_say() {
+fn membership_messages_keep_their_encoding() {
     let call = membership::propose_to_pb(envelope(), &proposed(), WITHIN);
     let member = AdoptError::Member {
         cluster: ClusterId(1),
@@ -344,7 +344,7 @@ fn leader_message() -> Vec<(&'static str, LeaderMessage)> {
 }
 
 #[test]
-fn what_edges_and_leaders_say() {
+fn link_messages_keep_their_encoding() {
     let mut now = vec![("draft", link::request_to_pb(&request()).encode_to_vec())];
     for (name, said) in verdicts() {
         now.push((name, pb::Verdict::from(said).encode_to_vec()));
@@ -358,7 +358,10 @@ fn what_edges_and_leaders_say() {
     let now = all(now);
     let old = values("links.txt", &now);
     assert_eq!(old, now);
-    let draft = link::request(heard(&old, "draft"), &mut super::content::Metas::default());
+    let draft = link::request(
+        heard(&old, "draft"),
+        &mut super::content::MetaCache::default(),
+    );
     assert_eq!(draft, Ok(request()));
     for (name, said) in verdicts() {
         assert_eq!(heard::<pb::Verdict>(&old, name).try_into(), Ok(said));

@@ -1,4 +1,4 @@
-//! How nodes are, as they tell each other.
+//! Conversions for the heartbeats between nodes.
 
 use fanfare_core::id::ReplicaId;
 use fanfare_core::likeness::{Likeness, Mark};
@@ -24,13 +24,13 @@ wire! {
     ReplicaStatus as {
         shard, replica, term, leads, applied, behind, likeness: Likeness { marks, unlike }, voters
     } = pb::ReplicaStatus { shard, replica, term, leads, applied, behind, marks, unlike, voters }
-    // Entries that a replica is behind.
+    // The number of entries by which a replica lags.
     (ReplicaId, u64) as (replica, entries) = Behind { replica, entries }
     Mark = Marked { index, chain }
     Vec<ReplicaId> as replicas = Voters { replicas }
 }
 
-/// The form of a list that a node may not make as long as it likes.
+/// The wire form of a list whose length is limited when it is decoded.
 struct Bounded(Vec<pb::ReplicaStatus>);
 
 impl Wire<Bounded> for Vec<ReplicaStatus> {
@@ -38,10 +38,10 @@ impl Wire<Bounded> for Vec<ReplicaStatus> {
         Bounded(self.to_wire())
     }
 
-    fn of_wire(Bounded(raw): Bounded) -> Result<Self, Malformed> {
+    fn from_wire(Bounded(raw): Bounded) -> Result<Self, Malformed> {
         match raw.len() > Heartbeat::MAX_REPLICAS {
             true => Err(Malformed::new("", "too many")),
-            false => Self::of_wire(raw),
+            false => Self::from_wire(raw),
         }
     }
 }

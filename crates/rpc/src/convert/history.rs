@@ -1,4 +1,4 @@
-//! Pages of history for clients.
+//! Conversions for the history pages of the public API.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use fanfare_core::gap::Page;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 
-use super::message::{gap_to_pb, message_to_pb, real};
+use super::message::{gap_to_pb, message_to_pb, stream_position};
 use super::session::after_or_first;
 use super::{Malformed, topic};
 use crate::pb::v1 as pb;
@@ -37,8 +37,10 @@ impl TryFrom<pb::PageRequest> for HistoryRequest {
                 Some(after) => Some(after_or_first(after, first)?),
                 None => first.then_some(Position::NONE),
             },
-            limit: limit_of(limit, "limit")?,
-            min_position: min_position.map(|p| real(p, "min_position")).transpose()?,
+            limit: page_limit(limit, "limit")?,
+            min_position: min_position
+                .map(|p| stream_position(p, "min_position"))
+                .transpose()?,
             wait: Duration::from_millis(wait_ms.into()),
         })
     }
@@ -64,8 +66,8 @@ impl From<HistoryRequest> for pb::PageRequest {
     }
 }
 
-/// Most rows of an answer: 1–1000, 0 is the default.
-pub(crate) fn limit_of(raw: u32, field: &'static str) -> Result<u32, Malformed> {
+/// Validates a page size: 1 to 1000, or 0 for the default.
+pub(crate) fn page_limit(raw: u32, field: &'static str) -> Result<u32, Malformed> {
     match raw {
         0 => Ok(DEFAULT_LIMIT),
         1..=MAX_LIMIT => Ok(raw),
@@ -73,7 +75,7 @@ pub(crate) fn limit_of(raw: u32, field: &'static str) -> Result<u32, Malformed> 
     }
 }
 
-/// A page of `topic`.
+/// Converts a page of `topic`.
 pub(crate) fn page_to_pb(topic: &TopicName, page: &HistoryPage) -> pb::PageResponse {
     let HistoryPage {
         page:

@@ -1,4 +1,4 @@
-//! API keys on the wire of administrators.
+//! Conversions for API keys in the admin API.
 
 use std::time::Duration;
 
@@ -6,34 +6,34 @@ use fanfare_core::credential::ApiKey;
 use fanfare_core::grant::Grants;
 
 use super::Malformed;
-use super::wire::{Each, Millis, Needed, Wire, wire};
+use super::wire::{Millis, Required, Unindexed, Wire, wire};
 use crate::keys::{KeyRow, MadeKey, NewKey};
 use crate::pb::v1 as pb;
 
 wire! {
     KeyRow = pb::ApiKey {
-        name, subscribe in Each, publish in Each, history in Each, presence in Each, admin, made_ms, expires_ms
+        name, subscribe in Unindexed, publish in Unindexed, history in Unindexed, presence in Unindexed, admin, made_ms, expires_ms
     }
     Vec<KeyRow> as keys = pb::ListKeysResponse { keys }
     NewKey as { name, subscribe, publish, history, presence, admin, lifetime: lifetime_ms } = pb::CreateKeyRequest {
-        name, subscribe in Each, publish in Each, history in Each, presence in Each, admin, lifetime_ms in Lifetime
+        name, subscribe in Unindexed, publish in Unindexed, history in Unindexed, presence in Unindexed, admin, lifetime_ms in Lifetime
     }
-    MadeKey as { text: key, row: made } = pb::CreateKeyResponse { key, made in Needed }
-    // The wall clock up to which tokens were taken back, in ms.
+    MadeKey as { text: key, row: made } = pb::CreateKeyResponse { key, made in Required }
+    // The cutoff for revoked tokens, in Unix milliseconds.
     u64 as revoked_ms = pb::RevokeSubjectResponse { revoked_ms }
 }
 
-/// The form of a time in ms that is 0 if it has no end.
+/// The wire form of a lifetime in milliseconds, where 0 means unlimited.
 struct Lifetime(u64);
 
 impl Wire<Lifetime> for Option<Duration> {
     fn to_wire(&self) -> Lifetime {
         let Millis(ms): Millis<Option<u64>> = self.to_wire();
-        // One that ends at once is none without an end.
+        // Round up to 1 ms, because 0 would mean that the key never expires.
         Lifetime(ms.map_or(0, |ms| ms.max(1)))
     }
 
-    fn of_wire(Lifetime(ms): Lifetime) -> Result<Self, Malformed> {
+    fn from_wire(Lifetime(ms): Lifetime) -> Result<Self, Malformed> {
         Ok((ms > 0).then(|| Duration::from_millis(ms)))
     }
 }

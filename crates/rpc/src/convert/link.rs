@@ -1,4 +1,4 @@
-//! Drafts and verdicts of publish links; attachments and runs of delivery links.
+//! Conversions for publish links (drafts and verdicts) and delivery links (attachments and runs).
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use fanfare_core::link::{
 use fanfare_core::receipt::{Reached, Receipt, Refusal};
 use fanfare_core::rule::Class;
 
-use super::content::{self, Metas};
-use super::wire::{Needed, Wire, wire, wire_names, wire_oneof};
+use super::content::{self, MetaCache};
+use super::wire::{Required, Wire, wire, wire_names, wire_oneof};
 use super::{Malformed, required};
 use crate::pb::peer as pb;
 use crate::pb::peer::{edge_word, verdict};
@@ -30,7 +30,7 @@ pub(crate) fn request_to_pb(request: &PublishRequest) -> pb::Draft {
     }
 }
 
-pub(crate) fn request(raw: pb::Draft, metas: &mut Metas) -> Result<PublishRequest, Malformed> {
+pub(crate) fn request(raw: pb::Draft, metas: &mut MetaCache) -> Result<PublishRequest, Malformed> {
     let pb::Draft {
         seq,
         stream,
@@ -52,17 +52,17 @@ pub(crate) fn request(raw: pb::Draft, metas: &mut Metas) -> Result<PublishReques
 }
 
 wire! {
-    PublishAnswer = pb::Verdict { seq, verdict in Needed }
+    PublishAnswer = pb::Verdict { seq, verdict in Required }
     Receipt = pb::Receipt { topic, position, class, reached, duplicate, dedup_remaining_ms }
     Redirect = pb::Redirect { leader, term }
     Refusal = pb::Refusal { code, outcome, detail, field, topic, head, retry_after_ms }
 
-    EdgeMessage as word = pb::EdgeWord { word in Needed }
+    EdgeMessage as word = pb::EdgeWord { word in Required }
     Vec<Attach> as attach = edge_word::Attaches { attach }
     Vec<AttachId> as ids = edge_word::Detaches { ids }
     Attach = pb::Attach { id, shard, topic, after }
 
-    Attached = pb::Attached { id, term, head, start, exists, policy in Needed, live }
+    Attached = pb::Attached { id, term, head, start, exists, policy in Required, live }
     Run = pb::Run { after, messages }
     Policy as { class, slow: conflate, slow_lag, html: html_verbatim }
         = pb::Policy { class, conflate, slow_lag, html_verbatim }
@@ -83,14 +83,14 @@ impl Wire<String> for Code {
         self.as_str().to_owned()
     }
 
-    /// A code that this version does not know is told as `internal`, with its outcome: the other
-    /// node is newer, and the client must not take its refusal for more than it is.
-    fn of_wire(raw: String) -> Result<Self, Malformed> {
+    /// Decodes an unknown code from a newer node as `internal`. The outcome is kept, so that the
+    /// client does not conclude more from the refusal than it should.
+    fn from_wire(raw: String) -> Result<Self, Malformed> {
         Ok(Self::by_name(&raw).unwrap_or(Self::Internal))
     }
 }
 
-/// What is told by its name, which core knows.
+/// Implements [`Wire`] for enums that are encoded by the names that `core` gives them.
 macro_rules! named {
     ($($core:ident { $($name:ident),* })*) => { $(
         impl Wire<String> for $core {
@@ -98,7 +98,7 @@ macro_rules! named {
                 self.as_str().to_owned()
             }
 
-            fn of_wire(raw: String) -> Result<Self, Malformed> {
+            fn from_wire(raw: String) -> Result<Self, Malformed> {
                 let known = [$(Self::$name),*].into_iter().find(|one| one.as_str() == raw);
                 known.ok_or(Malformed::unknown(""))
             }
@@ -119,14 +119,14 @@ impl Wire<Option<pb::Run>> for Live {
         }
     }
 
-    fn of_wire(raw: Option<pb::Run>) -> Result<Self, Malformed> {
+    fn from_wire(raw: Option<pb::Run>) -> Result<Self, Malformed> {
         let run = raw.map(Run::try_from).transpose()?;
         Ok(run.map_or(Self::No, Self::Yes))
     }
 
-    /// What is wrong is named from the run on.
-    fn of_field(raw: Option<pb::Run>, _: &str) -> Result<Self, Malformed> {
-        Self::of_wire(raw)
+    /// Error paths start at the run, without the name of this field.
+    fn from_field(raw: Option<pb::Run>, _: &str) -> Result<Self, Malformed> {
+        Self::from_wire(raw)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Calls between members of a cluster.
+//! Conversions for the calls between members of a cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use fanfare_core::id::{Generation, NodeId};
 use fanfare_core::repair::Copy;
 use fanfare_core::view::{Command, Outcome, View};
 
-use super::wire::{Needed, Wire, wire, wire_inner, wire_oneof};
+use super::wire::{Required, Wire, wire, wire_inner, wire_oneof};
 use super::{Malformed, required};
 use crate::members::{
     Adopt, AdoptError, CallError, Envelope, Heartbeat, JoinError, Known, NodeInfo, ProposeError,
@@ -28,14 +28,14 @@ wire! {
     Adopt = pb::AdoptRequest { cluster, node, disk, view }
     Vec<Copy> as copies = pb::Copies { copies }
 
-    CallError as error = pb::CallError { error in Needed }
-    Result<NodeInfo, CallError> as result = pb::IdentifyAnswer { result in Needed }
-    Result<Heartbeat, CallError> as result = pb::HeartbeatAnswer { result in Needed }
-    Result<Vec<Copy>, CallError> as result = pb::CopiesAnswer { result in Needed }
-    Result<Arc<View>, CallError> as result = pb::ViewAnswer { result in Needed }
-    Result<(), AdoptError> as result = pb::AdoptAnswer { result in Needed }
-    Result<NodeId, JoinError> as result = pb::JoinAnswer { result in Needed }
-    Result<Outcome, ProposeError> as result = pb::ProposeAnswer { result in Needed }
+    CallError as error = pb::CallError { error in Required }
+    Result<NodeInfo, CallError> as result = pb::IdentifyAnswer { result in Required }
+    Result<Heartbeat, CallError> as result = pb::HeartbeatAnswer { result in Required }
+    Result<Vec<Copy>, CallError> as result = pb::CopiesAnswer { result in Required }
+    Result<Arc<View>, CallError> as result = pb::ViewAnswer { result in Required }
+    Result<(), AdoptError> as result = pb::AdoptAnswer { result in Required }
+    Result<NodeId, JoinError> as result = pb::JoinAnswer { result in Required }
+    Result<Outcome, ProposeError> as result = pb::ProposeAnswer { result in Required }
 }
 
 wire_inner! { required: View = stored::View }
@@ -91,12 +91,12 @@ impl Wire<stored::View> for Arc<View> {
         (**self).to_wire()
     }
 
-    fn of_wire(raw: stored::View) -> Result<Self, Malformed> {
-        View::of_wire(raw).map(Self::new)
+    fn from_wire(raw: stored::View) -> Result<Self, Malformed> {
+        View::from_wire(raw).map(Self::new)
     }
 }
 
-/// What a node is a member of, if of anything.
+/// The node's membership, which is absent for an empty node.
 impl Wire<Option<pb::card::Member>> for Stage {
     fn to_wire(&self) -> Option<pb::card::Member> {
         match self {
@@ -115,7 +115,7 @@ impl Wire<Option<pb::card::Member>> for Stage {
         }
     }
 
-    fn of_wire(raw: Option<pb::card::Member>) -> Result<Self, Malformed> {
+    fn from_wire(raw: Option<pb::card::Member>) -> Result<Self, Malformed> {
         Ok(match raw {
             None => Self::Empty,
             Some(pb::card::Member {
@@ -124,7 +124,7 @@ impl Wire<Option<pb::card::Member>> for Stage {
                 generation,
                 view,
             }) => Self::Member {
-                cluster: Wire::of_field(cluster, "cluster")?,
+                cluster: Wire::from_field(cluster, "cluster")?,
                 node: NodeId(node),
                 generation: Generation(generation),
                 view,
@@ -133,7 +133,7 @@ impl Wire<Option<pb::card::Member>> for Stage {
     }
 }
 
-/// A proposal to the metadata group.
+/// Encodes a proposal to the metadata group.
 pub(crate) fn propose_to_pb(
     envelope: Envelope,
     command: &Command,
@@ -146,7 +146,7 @@ pub(crate) fn propose_to_pb(
     }
 }
 
-/// A proposal to the metadata group.
+/// Decodes a proposal to the metadata group.
 pub(crate) fn propose(raw: pb::ProposeRequest) -> Result<(Envelope, Command, Duration), Malformed> {
     let pb::ProposeRequest {
         envelope,
@@ -154,7 +154,7 @@ pub(crate) fn propose(raw: pb::ProposeRequest) -> Result<(Envelope, Command, Dur
         within_ms,
     } = raw;
     Ok((
-        Wire::of_field(required(envelope, "envelope")?, "envelope")?,
+        Wire::from_field(required(envelope, "envelope")?, "envelope")?,
         required(command, "command")?.try_into()?,
         Duration::from_millis(within_ms.into()),
     ))

@@ -1,4 +1,4 @@
-//! Public drafts, receipts, messages, gaps and items (protocol section 9).
+//! Conversions for public drafts, receipts, messages, gaps and items (protocol section 9).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,15 +33,18 @@ impl From<pb::Position> for Position {
     }
 }
 
-/// A position of some stream: `0-0` is none.
-pub(crate) fn real(raw: pb::Position, field: &'static str) -> Result<Position, Malformed> {
+/// Decodes a position that must belong to a stream, so epoch 0 is rejected.
+pub(crate) fn stream_position(
+    raw: pb::Position,
+    field: &'static str,
+) -> Result<Position, Malformed> {
     if raw.epoch == 0 {
         return Err(Malformed::new(field, "epochs begin at 1"));
     }
     Ok(raw.into())
 }
 
-/// A draft within the limits of the protocol; `payload_limit` in bytes.
+/// Decodes a draft and checks it against the protocol's limits. `payload_limit` is in bytes.
 pub(crate) fn draft(raw: pb::Draft, payload_limit: u64) -> Result<Draft, Malformed> {
     let pb::Draft {
         topic: name,
@@ -59,7 +62,7 @@ pub(crate) fn draft(raw: pb::Draft, payload_limit: u64) -> Result<Draft, Malform
         let detail = format!("a payload can have at most {payload_limit} bytes");
         return Err(Malformed::new("payload", detail).code(Code::PayloadTooLarge));
     }
-    let ack = Option::<Ack>::of_field(ack, "ack")?.unwrap_or(Ack::Committed);
+    let ack = Option::<Ack>::from_field(ack, "ack")?.unwrap_or(Ack::Committed);
     let key = match key.is_empty() {
         true => None,
         false => Some(Key::new(key).map_err(|bad| Malformed::new("key", bad.to_string()))?),
@@ -189,16 +192,18 @@ impl TryFrom<pb::Receipt> for Receipt {
         } = receipt;
         Ok(Self {
             topic: topic(&name, "topic")?,
-            position: position.map(|p| real(p, "position")).transpose()?,
-            class: required(Wire::of_field(of, "class")?, "class")?,
-            reached: required(Wire::of_field(reached, "reached")?, "reached")?,
+            position: position
+                .map(|p| stream_position(p, "position"))
+                .transpose()?,
+            class: required(Wire::from_field(of, "class")?, "class")?,
+            reached: required(Wire::from_field(reached, "reached")?, "reached")?,
             duplicate,
             dedup_remaining_ms: dedup.map(|pb::Dedup { remaining_ms }| remaining_ms),
         })
     }
 }
 
-/// A message of `topic`.
+/// Converts a message of `topic`.
 pub(crate) fn message_to_pb(topic: &TopicName, message: &Message) -> pb::Message {
     let Message {
         position,
@@ -225,8 +230,8 @@ pub(crate) fn message_to_pb(topic: &TopicName, message: &Message) -> pb::Message
     }
 }
 
-/// The topic and the message.
-pub(crate) fn message_of_pb(raw: pb::Message) -> Result<(TopicName, Message), Malformed> {
+/// Decodes a message and its topic.
+pub(crate) fn message_from_pb(raw: pb::Message) -> Result<(TopicName, Message), Malformed> {
     let pb::Message {
         topic: name,
         position,
@@ -237,7 +242,7 @@ pub(crate) fn message_of_pb(raw: pb::Message) -> Result<(TopicName, Message), Ma
         payload,
         by,
     } = raw;
-    let position = real(required(position, "position")?, "position")?;
+    let position = stream_position(required(position, "position")?, "position")?;
     let prost_types::Timestamp { seconds, nanos } = time.unwrap_or_default();
     let bad_time = |_| Malformed::new("time", "out of range");
     let seconds = u64::try_from(seconds).map_err(bad_time)?;
@@ -262,7 +267,7 @@ pub(crate) fn message_of_pb(raw: pb::Message) -> Result<(TopicName, Message), Ma
     ))
 }
 
-/// A gap of `topic`.
+/// Converts a gap of `topic`.
 pub(crate) fn gap_to_pb(topic: &TopicName, gap: &Gap) -> pb::Gap {
     let Gap {
         reason,

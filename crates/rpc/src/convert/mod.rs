@@ -1,5 +1,7 @@
-//! Between protobuf and core types, a file for each message family. Everything is taken apart
-//! completely, so that a new field breaks the build; what cannot be is refused by its field.
+//! Conversions between protobuf and core types, with one file per family of messages.
+//!
+//! Every struct is destructured completely, so that a new field breaks the build. An invalid value
+//! is rejected with the path of its field.
 
 pub(crate) mod cluster;
 pub(crate) mod content;
@@ -34,15 +36,15 @@ use fanfare_core::code::Code;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::receipt::Refusal;
 
-/// A message that cannot be what it claims to be: which field, and why.
+/// An invalid message: the offending field and the reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{field}`: {detail}")]
 pub struct Malformed {
-    /// Path of the field in its message, such as `draft.key`.
+    /// The path of the field in its message, such as `draft.key`.
     pub field: Cow<'static, str>,
-    /// For people.
+    /// A human-readable explanation.
     pub detail: Cow<'static, str>,
-    /// What a client is told that sent it.
+    /// The error code for the client that sent the message.
     pub code: Code,
 }
 
@@ -62,7 +64,7 @@ impl Malformed {
         Self::new(field, "missing")
     }
 
-    /// What only a newer binary knows: this replica must not go on.
+    /// Returns the error for data that only a newer version understands. The replica must stop.
     pub(crate) fn newer(field: &'static str) -> Self {
         Self::new(
             field,
@@ -70,7 +72,7 @@ impl Malformed {
         )
     }
 
-    /// A value that this version does not know.
+    /// Returns the error for a value that this version does not know.
     pub(crate) fn unknown(field: &'static str) -> Self {
         Self::new(field, "is not a known value")
     }
@@ -79,7 +81,7 @@ impl Malformed {
         Self { code, ..self }
     }
 
-    /// The same, of the message that has this one as its field `outer`.
+    /// Prefixes the path with the enclosing field `outer`.
     pub(crate) fn within(self, outer: &str) -> Self {
         let dot = match self.field.chars().next() {
             None | Some('[') => "",
@@ -91,7 +93,7 @@ impl Malformed {
         }
     }
 
-    /// The same, in the field `name` unless what is wrong further in has a name already.
+    /// Sets the path to `name`, unless a nested field has already been named.
     pub(crate) fn named(self, name: &str) -> Self {
         match self.field.chars().next() {
             None | Some('[') => self.within(name),
@@ -99,7 +101,7 @@ impl Malformed {
         }
     }
 
-    /// The same, of the message that has this one as element `at` of its field `outer`.
+    /// Prefixes the path with element `at` of the enclosing list `outer`.
     pub(crate) fn at(self, outer: &str, at: usize) -> Self {
         Self {
             field: format!("{outer}[{at}].{}", self.field).into(),
@@ -120,14 +122,14 @@ impl From<Malformed> for Refusal {
     }
 }
 
-/// To another node: between nodes a malformed message is a bug, not a client's mistake.
+/// For calls between nodes, where a malformed message is a bug and not a client's mistake.
 impl From<Malformed> for tonic::Status {
     fn from(bad: Malformed) -> Self {
         Self::invalid_argument(bad.to_string())
     }
 }
 
-/// A topic's name, refused as `invalid_topic`.
+/// Parses a topic name, or fails with `invalid_topic`.
 pub(crate) fn topic(raw: &str, field: &'static str) -> Result<TopicName, Malformed> {
     raw.parse()
         .map_err(|bad: fanfare_core::name::BadTopicName| {
@@ -135,18 +137,18 @@ pub(crate) fn topic(raw: &str, field: &'static str) -> Result<TopicName, Malform
         })
 }
 
-/// A topic pattern, refused as `invalid_argument`.
+/// Parses a topic pattern, or fails with `invalid_argument`.
 pub(crate) fn pattern(raw: &str, field: &'static str) -> Result<TopicPattern, Malformed> {
     raw.parse()
         .map_err(|bad: fanfare_core::name::BadTopicName| Malformed::new(field, bad.to_string()))
 }
 
-/// A required message.
+/// Unwraps a required field.
 pub(crate) fn required<T>(value: Option<T>, field: &'static str) -> Result<T, Malformed> {
     value.ok_or_else(|| Malformed::missing(field))
 }
 
-/// An identity of 16 bytes, big endian.
+/// Decodes a 128-bit ID from 16 big-endian bytes.
 pub(crate) fn id128(raw: &[u8], field: &'static str) -> Result<u128, Malformed> {
     let bytes = raw
         .try_into()
@@ -154,7 +156,7 @@ pub(crate) fn id128(raw: &[u8], field: &'static str) -> Result<u128, Malformed> 
     Ok(u128::from_be_bytes(bytes))
 }
 
-/// The 16 bytes of an identity.
+/// Encodes a 128-bit ID as 16 big-endian bytes.
 pub(crate) fn id_bytes(id: u128) -> Bytes {
     Bytes::copy_from_slice(&id.to_be_bytes())
 }

@@ -1,4 +1,4 @@
-//! Presence: links and questions between nodes, and joins and lists of the public services.
+//! Conversions for presence: links and queries between nodes, and public joins and member lists.
 
 use fanfare_core::id::ShardId;
 use fanfare_core::link::ReadError;
@@ -8,20 +8,20 @@ use fanfare_core::presence::{
     BadMember, Counts, Join, Member, MemberData, MemberId, MemberList, MemberQuery,
 };
 
-use super::wire::{Needed, Wire, wire, wire_oneof};
+use super::wire::{Required, Wire, wire, wire_oneof};
 use super::{Malformed, required, topic};
 use crate::pb::peer::{claim, member_list, members_answer, presence_question, presence_report};
 use crate::pb::{peer as pb, v1};
 
 wire! {
-    Question as word = pb::PresenceQuestion { word in Needed }
-    Report as word = pb::PresenceReport { word in Needed }
+    Question as word = pb::PresenceQuestion { word in Required }
+    Report as word = pb::PresenceReport { word in Required }
     Claims = pb::Claims { shard, claimant, claims, complete }
     MemberClaim = pb::MemberClaim { id, connected, grace_ms, stays_ms, data, data_age_ms }
 
-    (ShardId, MemberQuery) as (shard, query) = pb::MembersRequest { shard, query in Needed }
+    (ShardId, MemberQuery) as (shard, query) = pb::MembersRequest { shard, query in Required }
     MemberQuery = pb::MemberQuery { topic, limit, after, members }
-    Result<MemberList, ReadError> as result = pb::MembersAnswer { result in Needed }
+    Result<MemberList, ReadError> as result = pb::MembersAnswer { result in Required }
     MemberList = pb::MemberList { counts, partial, members, more }
     Counts = member_list::Counts { count, guests }
     Member = member_list::Member { id, data }
@@ -45,7 +45,7 @@ impl Wire<presence_question::Word> for Question {
         }
     }
 
-    fn of_wire(raw: presence_question::Word) -> Result<Self, Malformed> {
+    fn from_wire(raw: presence_question::Word) -> Result<Self, Malformed> {
         use presence_question::{Ask, Word};
         Ok(match raw {
             Word::Ask(Ask { shard, claimant }) => Self::Ask(ShardId(shard), Claimant(claimant)),
@@ -67,7 +67,7 @@ impl Wire<pb::Claim> for Claim {
         }
     }
 
-    fn of_wire(pb::Claim { topic: name, who }: pb::Claim) -> Result<Self, Malformed> {
+    fn from_wire(pb::Claim { topic: name, who }: pb::Claim) -> Result<Self, Malformed> {
         let topic = topic(&name, "topic")?;
         Ok(match required(who, "who")? {
             claim::Who::Member(member) => Self::Member(topic, member.try_into()?),
@@ -85,7 +85,7 @@ impl Wire<String> for MemberId {
         self.as_str().to_owned()
     }
 
-    fn of_wire(raw: String) -> Result<Self, Malformed> {
+    fn from_wire(raw: String) -> Result<Self, Malformed> {
         raw.parse().map_err(bad)
     }
 }
@@ -95,20 +95,20 @@ impl Wire<String> for Option<MemberId> {
         self.as_ref().map_or_else(String::new, ToString::to_string)
     }
 
-    fn of_wire(raw: String) -> Result<Self, Malformed> {
+    fn from_wire(raw: String) -> Result<Self, Malformed> {
         (!raw.is_empty())
             .then(|| raw.parse().map_err(bad))
             .transpose()
     }
 }
 
-/// Only of nodes, which have checked that it is JSON.
+/// Use this only for data from nodes, which have already checked that it is JSON.
 impl Wire<String> for Option<MemberData> {
     fn to_wire(&self) -> String {
         self.as_ref().map_or_else(String::new, ToString::to_string)
     }
 
-    fn of_wire(raw: String) -> Result<Self, Malformed> {
+    fn from_wire(raw: String) -> Result<Self, Malformed> {
         let data = (!raw.is_empty()).then(|| MemberData::of_compact(&raw));
         data.transpose().map_err(bad)
     }
@@ -125,10 +125,10 @@ impl TryFrom<v1::ListMembersRequest> for MemberQuery {
             members,
         } = request;
         Ok(Self {
-            topic: Wire::of_field(topic, "topic")?,
+            topic: Wire::from_field(topic, "topic")?,
             limit: limit.unwrap_or(Self::LIMIT),
-            after: Wire::of_field(after, "after")?,
-            members: Wire::of_field(members, "members")?,
+            after: Wire::from_field(after, "after")?,
+            members: Wire::from_field(members, "members")?,
         })
     }
 }
@@ -173,7 +173,7 @@ impl TryFrom<v1::ListMembersResponse> for MemberList {
         Ok(Self {
             counts: count.map(|count| Counts { count, guests }),
             partial,
-            members: Wire::of_field(members, "members")?,
+            members: Wire::from_field(members, "members")?,
             more,
         })
     }

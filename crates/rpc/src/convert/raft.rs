@@ -1,15 +1,15 @@
-//! Opaque raft calls.
+//! Conversions for opaque Raft calls.
 
 use bytes::Bytes;
 
 use super::required;
-use super::wire::{Needed, wire};
+use super::wire::{Required, wire};
 use crate::pb::peer as pb;
 use crate::raft::{RaftError, RaftRoute};
 
 wire! {
     RaftRoute = pb::RaftRoute { shard, from, to, kind }
-    (RaftRoute, Bytes) as (route, body) = pb::RaftCall { route in Needed, body }
+    (RaftRoute, Bytes) as (route, body) = pb::RaftCall { route in Required, body }
 }
 
 pub(crate) fn answer_to_pb(answer: Result<Bytes, RaftError>) -> pb::RaftAnswer {
@@ -23,7 +23,9 @@ pub(crate) fn answer_to_pb(answer: Result<Bytes, RaftError>) -> pb::RaftAnswer {
     }
 }
 
-pub(crate) fn answer_of(pb::RaftAnswer { result }: pb::RaftAnswer) -> Result<Bytes, RaftError> {
+pub(crate) fn answer_from_pb(
+    pb::RaftAnswer { result }: pb::RaftAnswer,
+) -> Result<Bytes, RaftError> {
     match required(result, "result").map_err(|bad| RaftError::Failed(bad.to_string()))? {
         pb::raft_answer::Result::Body(body) => Ok(body),
         pb::raft_answer::Result::NotHere(_) => Err(RaftError::NotHere),

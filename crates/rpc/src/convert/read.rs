@@ -1,23 +1,23 @@
-//! Reads between nodes: resume answers and pages.
+//! Conversions for reads between nodes: resume results and pages.
 
 use fanfare_core::gap::{Answer, Gap, GapReason, Page, Resumed, Since, TrimmedBy};
 use fanfare_core::link::{PageRequest, ReadError, ResumeRequest};
 
 use super::Malformed;
-use super::wire::{Needed, Wire, wire, wire_inner, wire_oneof};
+use super::wire::{Required, Wire, wire, wire_inner, wire_oneof};
 use crate::pb::peer as pb;
 use crate::pb::peer::{no_read, page_answer, since, stand_result, standing};
 
 wire! {
     ResumeRequest = pb::StandRequest { topic, since, poll, min_position }
-    Since as since = pb::Since { since in Needed }
-    Result<Resumed, ReadError> as result = pb::StandResult { result in Needed }
-    Resumed = pb::Standing { answer in Needed, start, head, exists, policy in Needed, term }
+    Since as since = pb::Since { since in Required }
+    Result<Resumed, ReadError> as result = pb::StandResult { result in Required }
+    Resumed = pb::Standing { answer in Required, start, head, exists, policy in Required, term }
     Gap = pb::Gap { reason, from, to, missed }
-    ReadError as why = pb::NoRead { why in Needed }
+    ReadError as why = pb::NoRead { why in Required }
 
     PageRequest = pb::PageRequest { shard, topic, after, limit, bytes, leader }
-    Result<Page, ReadError> as result = pb::PageAnswer { result in Needed }
+    Result<Page, ReadError> as result = pb::PageAnswer { result in Required }
     Page = pb::Page { gap, messages, head, start }
 }
 
@@ -47,7 +47,7 @@ impl Wire<i32> for GapReason {
         reason.into()
     }
 
-    fn of_wire(raw: i32) -> Result<Self, Malformed> {
+    fn from_wire(raw: i32) -> Result<Self, Malformed> {
         use pb::gap::Reason;
         Ok(match Reason::try_from(raw) {
             Ok(Reason::DataLoss) => Self::DataLoss,

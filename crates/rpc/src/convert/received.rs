@@ -1,4 +1,4 @@
-//! What servers send, as a client reads it: statuses, events, pages, the cluster's overview.
+//! Decodes what a client receives: statuses, events, pages and the cluster overview.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use fanfare_core::id::NodeId;
 use fanfare_core::view::Addresses;
 use tonic_types::{ErrorDetails, RpcStatusExt as _, StatusExt as _};
 
-use super::message::{message_of_pb, real};
-use super::refusal::{DOMAIN, refusal_of};
+use super::message::{message_from_pb, stream_position};
+use super::refusal::{DOMAIN, parse_refusal};
 use super::wire::{Wire, wire, wire_inner};
 use super::{Malformed, required, topic};
 use crate::client::not_connected;
@@ -32,23 +32,24 @@ impl From<tonic::Status> for CallError {
             let why = "this address does not speak gRPC: use the gRPC address of the node";
             return Self::NotSent(why.to_owned());
         }
-        let nobody = || Self::NoAnswer(format!("{}: {}", status.code(), status.message()));
-        told(&status.get_error_details(), status.message()).unwrap_or_else(nobody)
+        let no_response = || Self::NoAnswer(format!("{}: {}", status.code(), status.message()));
+        parse_error(&status.get_error_details(), status.message()).unwrap_or_else(no_response)
     }
 }
 
-/// True if the other end has closed because it was spoken to in cleartext. Its words are all that is left of that.
+/// Returns whether a TLS server closed the connection because it received plaintext. Only the error
+/// text shows this.
 fn speaks_tls(status: &tonic::Status) -> bool {
     let first = std::error::Error::source(status);
     std::iter::successors(first, |cause| cause.source())
         .any(|cause| cause.to_string().contains("this port speaks TLS"))
 }
 
-/// True if the other end has answered with a page or JSON, whose first byte is no length of a message. tonic has only
-/// these words for it.
+/// Returns whether the server responded with HTML or JSON, whose first byte is not a valid gRPC
+/// frame. tonic reports this only through the error text.
 fn speaks_http(status: &tonic::Status) -> bool {
-    let told = status.message();
-    status.code() == tonic::Code::Internal && told.contains("invalid compression flag")
+    let message = status.message();
+    status.code() == tonic::Code::Internal && message.contains("invalid compression flag")
 }
 
 impl From<Malformed> for CallError {
@@ -57,24 +58,25 @@ impl From<Malformed> for CallError {
     }
 }
 
-/// Why a draft of a publish stream was not placed.
+/// Decodes the error for one draft of a publish stream.
 pub(crate) fn draft_error(status: &tonic_types::Status) -> CallError {
-    let nobody = || CallError::NoAnswer(status.message.clone());
-    told(&status.get_error_details(), &status.message).unwrap_or_else(nobody)
+    let no_response = || CallError::NoAnswer(status.message.clone());
+    parse_error(&status.get_error_details(), &status.message).unwrap_or_else(no_response)
 }
 
-/// A refusal of a node, of this version or a newer one.
-fn told(details: &ErrorDetails, message: &str) -> Option<CallError> {
-    if let Some(refusal) = refusal_of(details, message) {
+/// Decodes a refusal from a node of this or a newer version.
+fn parse_error(details: &ErrorDetails, message: &str) -> Option<CallError> {
+    if let Some(refusal) = parse_refusal(details, message) {
         return Some(CallError::Refused(refusal));
     }
     let info = details.error_info().filter(|info| info.domain == DOMAIN)?;
-    let said = |name: &str| info.metadata.get(name).map(String::as_str);
+    let metadata_value = |name: &str| info.metadata.get(name).map(String::as_str);
     let retry = details.retry_info().and_then(|retry| retry.retry_delay);
     Some(CallError::Other(OtherRefusal {
         code: info.reason.to_ascii_lowercase(),
-        outcome: said("outcome").and_then(|text| Outcome::of_wire(text.to_owned()).ok()),
-        advice: said("advice").and_then(|text| Advice::of_wire(text.to_owned()).ok()),
+        outcome: metadata_value("outcome")
+            .and_then(|text| Outcome::from_wire(text.to_owned()).ok()),
+        advice: metadata_value("advice").and_then(|text| Advice::from_wire(text.to_owned()).ok()),
         detail: message.to_owned(),
         retry_after_ms: retry.map(millis),
     }))
@@ -93,7 +95,7 @@ impl TryFrom<pb::SubscribeResponse> for GrpcEvent {
             Some(Event::Subscribed(subscribed)) => Self::Subscribed(subscribed.try_into()?),
             Some(Event::Items(pb::Items { items, cursor })) => Self::Items {
                 items: received_items(items)?,
-                cursor: Wire::of_wire(cursor)?,
+                cursor: Wire::from_wire(cursor)?,
             },
             Some(Event::Heartbeat(pb::Heartbeat {})) => Self::Heartbeat,
             Some(Event::Disconnect(end)) => Self::Disconnect(end.try_into()?),
@@ -122,11 +124,11 @@ impl TryFrom<pb::Subscribed> for GrpcSubscribed {
         };
         Ok(Self {
             topic: topic(&name, "topic")?,
-            class: Wire::of_wire(of).unwrap_or(None),
+            class: Wire::from_wire(of).unwrap_or(None),
             answer,
-            from: from.map(|p| real(p, "from")).transpose()?,
-            head: real(required(head, "head")?, "head")?,
-            cursor: Wire::of_wire(cursor)?,
+            from: from.map(|p| stream_position(p, "from")).transpose()?,
+            head: stream_position(required(head, "head")?, "head")?,
+            cursor: Wire::from_wire(cursor)?,
         })
     }
 }
@@ -134,7 +136,7 @@ impl TryFrom<pb::Subscribed> for GrpcSubscribed {
 fn received_items(items: Vec<pb::Item>) -> Result<Vec<GrpcItem>, Malformed> {
     let read = |pb::Item { item }| match item {
         Some(pb::item::Item::Message(raw)) => {
-            message_of_pb(raw).map(|(topic, message)| GrpcItem::Message(topic, message))
+            message_from_pb(raw).map(|(topic, message)| GrpcItem::Message(topic, message))
         }
         Some(pb::item::Item::Gap(raw)) => GrpcGap::try_from(raw).map(GrpcItem::Gap),
         None => Ok(GrpcItem::Other),
@@ -142,7 +144,7 @@ fn received_items(items: Vec<pb::Item>) -> Result<Vec<GrpcItem>, Malformed> {
     items.into_iter().map(read).collect()
 }
 
-/// A gap whose reason is not of this version is one all the same.
+/// A gap with an unknown reason is still a gap.
 impl TryFrom<pb::Gap> for GrpcGap {
     type Error = Malformed;
 
@@ -156,7 +158,7 @@ impl TryFrom<pb::Gap> for GrpcGap {
             missed,
         } = gap;
         let reason = match pb::GapReason::try_from(reason) {
-            Ok(pb::GapReason::Trimmed) => match Option::<TrimmedBy>::of_wire(by) {
+            Ok(pb::GapReason::Trimmed) => match Option::<TrimmedBy>::from_wire(by) {
                 Ok(Some(by)) => GrpcReason::Known(GapReason::Trimmed(by)),
                 Ok(None) | Err(_) => GrpcReason::TrimmedByOther,
             },
@@ -200,7 +202,7 @@ impl TryFrom<pb::PageResponse> for GrpcPage {
 wire! {
     Metadata = pb::Metadata { leader, voters }
     NodeOverview = pb::Node {
-        id, generation, state in Known, addresses, name, store in Known, departing, heir, alive, meta_voter, full, slow_disk, data_gone,
+        id, generation, state in Lenient, addresses, name, store in Lenient, departing, heir, alive, meta_voter, full, slow_disk, data_gone,
         version, level, clock_ahead_ms
     }
     ShardOverview = pb::Shard { leader, term, replicas, leaving }
@@ -209,19 +211,19 @@ wire! {
 
 wire_inner! { default: Addresses = pb::Addresses }
 
-/// The form of a state by its name; one of a newer server is none.
-struct Known(i32);
+/// The wire form of an enum whose unknown values, from a newer server, decode as `None`.
+struct Lenient(i32);
 
-impl<T> Wire<Known> for Option<T>
+impl<T> Wire<Lenient> for Option<T>
 where
     Self: Wire<i32>,
 {
-    fn to_wire(&self) -> Known {
-        Known(self.to_wire())
+    fn to_wire(&self) -> Lenient {
+        Lenient(self.to_wire())
     }
 
-    fn of_wire(Known(raw): Known) -> Result<Self, Malformed> {
-        Ok(Wire::of_wire(raw).unwrap_or(None))
+    fn from_wire(Lenient(raw): Lenient) -> Result<Self, Malformed> {
+        Ok(Wire::from_wire(raw).unwrap_or(None))
     }
 }
 
@@ -240,16 +242,16 @@ impl TryFrom<pb::ClusterView> for Survey {
         let mut survey = Self {
             overview: Overview {
                 version,
-                nodes: Wire::of_field(nodes, "nodes")?,
-                shards: Wire::of_field(shards, "shards")?,
+                nodes: Wire::from_field(nodes, "nodes")?,
+                shards: Wire::from_field(shards, "shards")?,
             },
-            metadata: Wire::of_wire(metadata)?,
+            metadata: Wire::from_wire(metadata)?,
             ..Self::default()
         };
-        // An older node does not say which one it is.
+        // An older node does not report its own ID.
         if let Some(pb::Readiness { node, why_not }) = readiness {
             let node = NodeId(node);
-            survey.readiness.insert(node, Wire::of_wire(why_not)?);
+            survey.readiness.insert(node, Wire::from_wire(why_not)?);
             survey.views.insert(node, version);
             survey.remarks.insert(node, remarks);
         }

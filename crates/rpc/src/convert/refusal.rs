@@ -1,5 +1,5 @@
-//! Refusals as statuses (protocol sections 9 and 11): a code of gRPC, and details of
-//! `google.rpc` that say the code of the protocol, the outcome, the advice and what is wrong.
+//! Converts refusals to and from gRPC statuses (protocol sections 9 and 11). The `google.rpc`
+//! details carry the protocol's error code, the outcome, the advice and the invalid field.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 
 use super::topic;
 
-/// Domain of every `ErrorInfo` of ours.
+/// The domain of every `ErrorInfo` that fanfare sends.
 pub(crate) const DOMAIN: &str = "fanfare";
 
-/// The canonical code.
+/// Returns the canonical gRPC code.
 pub(crate) fn grpc_code(code: Code) -> tonic::Code {
     match code.grpc() {
         Grpc::Unknown => tonic::Code::Unknown,
@@ -70,13 +70,13 @@ fn details(refusal: &Refusal, request_id: &str) -> ErrorDetails {
     details
 }
 
-/// The status of a refused call.
+/// Returns the status for a refused call.
 pub(crate) fn status(refusal: &Refusal, request_id: &str) -> tonic::Status {
     let details = details(refusal, request_id);
     tonic::Status::with_error_details(grpc_code(refusal.code), text(refusal), details)
 }
 
-/// The same as a message, for one draft of a publish stream.
+/// Returns the status as a protobuf message, for one draft of a publish stream.
 pub(crate) fn rpc_status(refusal: &Refusal, request_id: &str) -> tonic_types::Status {
     let status = status(refusal, request_id);
     let bare = || tonic_types::Status {
@@ -84,7 +84,7 @@ pub(crate) fn rpc_status(refusal: &Refusal, request_id: &str) -> tonic_types::St
         message: status.message().to_owned(),
         details: Vec::new(),
     };
-    // The details of a status are a whole `google.rpc.Status`.
+    // The details of a status are a complete `google.rpc.Status`.
     tonic_types::Status::decode(status.details()).unwrap_or_else(|_| bare())
 }
 
@@ -95,9 +95,9 @@ fn text(refusal: &Refusal) -> &str {
     }
 }
 
-/// What a client makes of a status. Without our details its outcome is unknown to a publisher:
-/// `None`.
-pub(crate) fn refusal_of(details: &ErrorDetails, message: &str) -> Option<Refusal> {
+/// Decodes a refusal. Returns `None` if the status has no fanfare details, in which case the
+/// outcome of a publish is unknown.
+pub(crate) fn parse_refusal(details: &ErrorDetails, message: &str) -> Option<Refusal> {
     let info = details.error_info().filter(|info| info.domain == DOMAIN)?;
     let code = Code::by_name(&info.reason.to_ascii_lowercase())?;
     let outcome = match info.metadata.get("outcome").map(String::as_str) {
@@ -147,13 +147,13 @@ mod tests {
                     assert_eq!(status.code(), grpc_code(*code));
                     let details = status.get_error_details();
                     assert_eq!(
-                        refusal_of(&details, status.message()),
+                        parse_refusal(&details, status.message()),
                         Some(refusal.clone())
                     );
                     assert_eq!(details.request_info().unwrap().request_id, "r-1");
                     let message = rpc_status(&refusal, "");
                     let details = message.get_error_details();
-                    assert_eq!(refusal_of(&details, &message.message), Some(refusal));
+                    assert_eq!(parse_refusal(&details, &message.message), Some(refusal));
                 }
             }
         }
@@ -178,7 +178,7 @@ mod tests {
     fn a_status_of_someone_else_says_nothing_of_the_outcome() {
         let status = tonic::Status::unavailable("connection reset");
         assert_eq!(
-            refusal_of(&status.get_error_details(), status.message()),
+            parse_refusal(&status.get_error_details(), status.message()),
             None
         );
     }

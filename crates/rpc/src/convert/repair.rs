@@ -1,4 +1,4 @@
-//! Copies of groups, and what may be done about a group that lost its majority.
+//! Conversions for the repair of a group that has lost its majority.
 
 use fanfare_core::id::{NodeId, ReplicaId, ShardId, Term};
 use fanfare_core::repair::{Copy, Findings, Verdict};
@@ -10,7 +10,7 @@ use crate::pb::peer;
 use crate::pb::v1 as pb;
 use crate::public::{Repair, RepairRequest};
 
-/// Most nodes that may be named as lost: more than any cluster has.
+/// The maximum number of nodes that may be named as lost, which is more than any cluster has.
 const MAX_LOST: usize = 1_000;
 
 wire! {
@@ -18,7 +18,7 @@ wire! {
     At = peer::LogPosition { term, index }
 }
 
-/// What a request asks for, for one shard or for the metadata.
+/// Validates a repair request for one shard, or for the metadata group if `shard` is `None`.
 pub(crate) fn repair_request(
     shard: Option<u32>,
     accept_data_loss: bool,
@@ -76,7 +76,7 @@ impl From<Repair> for pb::RepairResponse {
     }
 }
 
-/// What a node answered, of this group.
+/// Decodes the response to a repair request for this group.
 pub(crate) fn repair(raw: pb::RepairResponse, shard: Option<ShardId>) -> Result<Repair, Malformed> {
     let kind = raw.verdict();
     let pb::RepairResponse {

@@ -1,16 +1,16 @@
-//! Sessions of a node, who uses it and what it counts, on the wire.
+//! Conversions for a node's sessions, clients and metrics.
 
 use fanfare_core::pace::Pace;
 
 use super::Malformed;
-use super::wire::{Each, Millis, Wire, wire, wire_inner};
+use super::wire::{Millis, Unindexed, Wire, wire, wire_inner};
 use crate::pb::v1 as pb;
 use crate::roster::{
     ClientOrder, ClientRow, ClientsPage, NodeCounts, SESSIONS_PAGE, SessionInfo, SessionRow,
     SessionTopic, SessionsAsked, SessionsPage, Target, Whom,
 };
 
-/// Rows of a page if nobody says.
+/// The default page size.
 const DEFAULT_PAGE: u32 = 100;
 
 wire! {
@@ -21,11 +21,11 @@ wire! {
         },
         address, agent, quiet: quiet_ms, name, joins
     } = pb::Session {
-        session, node, transport, subject, topics in Each, topic_count, lag, waiting_bytes, delivered, age_ms in Millis,
+        session, node, transport, subject, topics in Unindexed, topic_count, lag, waiting_bytes, delivered, age_ms in Millis,
         address, agent, quiet_ms in Millis, name, joins
     }
     SessionsPage<SessionInfo> as { sessions, next: next_page_token } = pb::ListSessionsResponse { sessions, next_page_token }
-    // How many were told to end.
+    // The number of sessions that were told to disconnect.
     u64 as sessions = pb::DisconnectResponse { sessions }
     SessionTopic = pb::SessionTopic { topic, position, lag }
     ClientsPage = pb::ListClientsResponse { clients, total }
@@ -63,7 +63,7 @@ impl TryFrom<pb::ListSessionsRequest> for SessionsAsked {
             agent,
         };
         Ok(Self {
-            after: Wire::of_field(page_token, "page_token")?,
+            after: Wire::from_field(page_token, "page_token")?,
             limit: usize::try_from(limit).unwrap_or(1),
             whom: filter.try_into()?,
         })
@@ -101,7 +101,7 @@ impl TryFrom<pb::DisconnectRequest> for Target {
             }
             Some(Raw::Session(_)) | None => return Err(nobody()),
             Some(Raw::Subject(subject)) => Whom {
-                subject: Wire::of_wire(subject)?,
+                subject: Wire::from_wire(subject)?,
                 ..Whom::default()
             },
             Some(Raw::All(filter)) => filter.try_into()?,
@@ -119,7 +119,7 @@ impl From<Target> for pb::DisconnectRequest {
         let whom = match target {
             Target::Session(session) => Raw::Session(session),
             Target::All(whom) => match pb::SessionFilter::from(whom) {
-                // As older nodes know it.
+                // Use the form that older nodes understand.
                 pb::SessionFilter {
                     subject,
                     topic,
@@ -135,8 +135,8 @@ impl From<Target> for pb::DisconnectRequest {
     }
 }
 
-/// The order and how many of them a client asks for.
-pub(crate) fn clients_asked(
+/// Decodes the requested order and limit.
+pub(crate) fn clients_request_from_pb(
     pb::ListClientsRequest { limit, order }: pb::ListClientsRequest,
 ) -> Result<(ClientOrder, usize), Malformed> {
     let order = match pb::ClientOrder::try_from(order) {
@@ -153,7 +153,7 @@ pub(crate) fn clients_asked(
     Ok((order, usize::try_from(limit).unwrap_or(1)))
 }
 
-pub(crate) fn clients_to_ask(order: ClientOrder, limit: usize) -> pb::ListClientsRequest {
+pub(crate) fn clients_request_to_pb(order: ClientOrder, limit: usize) -> pb::ListClientsRequest {
     let order = match order {
         ClientOrder::Published => pb::ClientOrder::Published,
         ClientOrder::Bytes => pb::ClientOrder::Bytes,
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn those_who_are_to_end_are_named() {
+    fn a_disconnect_request_must_name_its_target() {
         let shop = Whom {
             address: Some("10.0.0.0/8".parse().unwrap()),
             agent: Some("shop/".to_owned()),
@@ -264,8 +264,11 @@ mod tests {
             ClientOrder::Bytes,
             ClientOrder::Sessions,
         ] {
-            assert_eq!(clients_asked(clients_to_ask(order, 9)).unwrap(), (order, 9));
+            assert_eq!(
+                clients_request_from_pb(clients_request_to_pb(order, 9)).unwrap(),
+                (order, 9)
+            );
         }
-        assert!(clients_asked(clients_to_ask(ClientOrder::Bytes, 1_001)).is_err());
+        assert!(clients_request_from_pb(clients_request_to_pb(ClientOrder::Bytes, 1_001)).is_err());
     }
 }

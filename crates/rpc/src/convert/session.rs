@@ -1,4 +1,4 @@
-//! Sessions: the request for one, and the events that are not items.
+//! Conversions for sessions: the subscribe request, and all events other than items.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,10 +6,10 @@ use std::time::Duration;
 use fanfare_core::gap::{Answer, Since};
 use fanfare_core::position::Position;
 
-use super::message::real;
+use super::message::stream_position;
 use super::wire::{Wire, wire};
 use super::{Malformed, topic};
-use crate::codec::Ready;
+use crate::codec::EncodedResponse;
 use crate::pb::v1 as pb;
 use crate::public::{Disconnect, Event, Items, Start, SubscribeRequest, Subscribed};
 use crate::received::GrpcDisconnect;
@@ -19,7 +19,7 @@ wire! {
     GrpcDisconnect = pb::Disconnect { code, advice, retry_after_ms, cursor, detail }
 }
 
-/// Most messages of `last`.
+/// The maximum value of `last`.
 const MAX_LAST: u32 = 1_000;
 
 impl TryFrom<pb::SubscribeRequest> for SubscribeRequest {
@@ -57,7 +57,7 @@ impl TryFrom<pb::SubscribeRequest> for SubscribeRequest {
         }
         Ok(Self {
             topics: starts,
-            cursor: Wire::of_field(cursor, "cursor")?,
+            cursor: Wire::from_field(cursor, "cursor")?,
             heartbeat: match heartbeat_ms {
                 0 => None,
                 ms @ 5_000..=55_000 => Some(Duration::from_millis(ms.into())),
@@ -69,8 +69,8 @@ impl TryFrom<pb::SubscribeRequest> for SubscribeRequest {
                 }
             },
             cursors,
-            joins: Wire::of_field(joins, "joins")?,
-            client: Wire::of_field(client, "client")?,
+            joins: Wire::from_field(joins, "joins")?,
+            client: Wire::from_field(client, "client")?,
         })
     }
 }
@@ -102,15 +102,18 @@ impl TryFrom<pb::Start> for Start {
         Ok(Self {
             topic: topic(&name, "topic")?,
             since,
-            min_position: min_position.map(|p| real(p, "min_position")).transpose()?,
+            min_position: min_position
+                .map(|p| stream_position(p, "min_position"))
+                .transpose()?,
         })
     }
 }
 
-/// Reads `after`. With `first` it must be 0-0, which clients send so that older nodes refuse the call.
+/// Decodes `after`. With `first` it must be 0-0, which clients send so that older nodes refuse the
+/// call.
 pub(super) fn after_or_first(after: pb::Position, first: bool) -> Result<Position, Malformed> {
     match first {
-        false => real(after, "after"),
+        false => stream_position(after, "after"),
         true if Position::from(after) == Position::NONE => Ok(Position::NONE),
         true => Err(first_conflicts()),
     }
@@ -169,7 +172,7 @@ impl From<SubscribeRequest> for pb::SubscribeRequest {
     }
 }
 
-impl From<Event> for Ready {
+impl From<Event> for EncodedResponse {
     fn from(event: Event) -> Self {
         let event = match event {
             Event::Items(Items { encoded, cursor }) => return Self::Items { encoded, cursor },

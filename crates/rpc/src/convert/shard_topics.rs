@@ -1,4 +1,4 @@
-//! Topics of a shard as nodes administer them for each other, and changes of rules that are weighed.
+//! Conversions for topic administration between nodes, and for previews of rule changes.
 
 use fanfare_core::id::ShardId;
 use fanfare_core::link::ReadError;
@@ -6,8 +6,8 @@ use fanfare_core::rule::{RuleLayer, Rules};
 use fanfare_core::shard::{RuleChange, Toll};
 
 use super::content::{rule, rule_to_pb};
-use super::topics::layer_of;
-use super::wire::{Each, Nanos, Needed, Wire, wire, wire_oneof};
+use super::topics::to_layer;
+use super::wire::{Nanos, Required, Unindexed, Wire, wire, wire_oneof};
 use super::{Malformed, pattern, required, topic};
 use crate::pb::peer as pb;
 use crate::pb::peer::topics_request::SetOwn;
@@ -17,16 +17,16 @@ use crate::pb::stored::RuleLayer as RawLayer;
 use crate::topics::{TopicCommand, TopicInfo, TopicRow};
 
 wire! {
-    (ShardId, TopicCommand) as (shard, command) = pb::TopicsRequest { shard, command in Needed }
+    (ShardId, TopicCommand) as (shard, command) = pb::TopicsRequest { shard, command in Required }
     Toll = pb::Toll { topics, others, losing, messages }
     Toll = crate::pb::v1::WeighRulesResponse { topics, others, losing, messages }
-    Result<Toll, ReadError> as result = pb::WeighAnswer { result in Needed }
+    Result<Toll, ReadError> as result = pb::WeighAnswer { result in Required }
 
-    Result<Vec<TopicRow>, ReadError> as result = pb::TopicsAnswer { result in Needed }
+    Result<Vec<TopicRow>, ReadError> as result = pb::TopicsAnswer { result in Required }
     TopicRow as {
         info: TopicInfo { name, class, epoch, start, head, bytes, rules }, forget_after: forget_after_ns, own, forgotten: forgotten_ns
     } = pb::TopicInfo {
-        rules in Needed, name, class, epoch, start, head, bytes, forget_after_ns in Nanos, own in Own, forgotten_ns in Nanos
+        rules in Required, name, class, epoch, start, head, bytes, forget_after_ns in Nanos, own in Own, forgotten_ns in Nanos
     }
 }
 
@@ -46,27 +46,27 @@ wire_oneof! {
 
 impl Wire<topics_answer::Infos> for Vec<TopicRow> {
     fn to_wire(&self) -> topics_answer::Infos {
-        let Each(infos) = self.to_wire();
+        let Unindexed(infos) = self.to_wire();
         topics_answer::Infos { infos }
     }
 
-    fn of_wire(raw: topics_answer::Infos) -> Result<Self, Malformed> {
-        Self::of_wire(Each(raw.infos))
+    fn from_wire(raw: topics_answer::Infos) -> Result<Self, Malformed> {
+        Self::from_wire(Unindexed(raw.infos))
     }
 }
 
-/// Resolved rules are told as a layer that sets all of them.
+/// Resolved rules are encoded as a layer that sets every rule.
 impl Wire<RawLayer> for Rules {
     fn to_wire(&self) -> RawLayer {
-        layer_of(self).to_wire()
+        to_layer(self).to_wire()
     }
 
-    fn of_wire(raw: RawLayer) -> Result<Self, Malformed> {
-        Ok(RuleLayer::of_wire(raw)?.over(&Self::default()))
+    fn from_wire(raw: RawLayer) -> Result<Self, Malformed> {
+        Ok(RuleLayer::from_wire(raw)?.over(&Self::default()))
     }
 }
 
-/// The form of a topic's own rules: older nodes do not tell them.
+/// The wire form of a topic's own rules, which older nodes do not send.
 struct Own(Option<RawLayer>);
 
 impl Wire<Own> for RuleLayer {
@@ -74,12 +74,12 @@ impl Wire<Own> for RuleLayer {
         Own(Some(self.into()))
     }
 
-    fn of_wire(Own(raw): Own) -> Result<Self, Malformed> {
+    fn from_wire(Own(raw): Own) -> Result<Self, Malformed> {
         raw.unwrap_or_default().try_into()
     }
 }
 
-/// A change of rules that a shard is to weigh.
+/// Encodes a request to preview a rule change on a shard.
 pub(crate) fn weigh_to_pb(ShardId(shard): ShardId, change: &RuleChange) -> pb::WeighRequest {
     let change = match change {
         RuleChange::Pattern(pattern, Some(rules)) => Change::Put(rule_to_pb(pattern, rules)),
@@ -96,7 +96,7 @@ pub(crate) fn weigh_to_pb(ShardId(shard): ShardId, change: &RuleChange) -> pb::W
     }
 }
 
-/// The shard and the change.
+/// Decodes a request to preview a rule change on a shard.
 pub(crate) fn weigh(raw: pb::WeighRequest) -> Result<(ShardId, RuleChange), Malformed> {
     let pb::WeighRequest { shard, change } = raw;
     let change = match required(change, "change")? {

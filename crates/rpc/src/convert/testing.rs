@@ -1,4 +1,4 @@
-//! Any value of the core types that cross a wire or reach a disk, for round trips.
+//! Proptest strategies for the core types that are sent or stored, for round-trip tests.
 
 use std::fmt::Debug;
 use std::str::FromStr;
@@ -20,7 +20,7 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-/// A struct or a variant, each field of which is any of its own.
+/// Builds a strategy for a struct or a variant from one strategy per field.
 macro_rules! made {
     (@ [$($of:tt)+], [$($all:ident)*], $any:expr, $values:pat_param,) => {
         $any.prop_map(|$values| $($of)+ { $($all),* })
@@ -37,7 +37,7 @@ mod stored;
 
 pub(crate) use stored::{block, entry, view, view_command};
 
-/// Anything around a number or bytes.
+/// Generates a newtype around an arbitrary number or byte array.
 fn id<N: Arbitrary, T: Debug>(of: fn(N) -> T) -> impl Strategy<Value = T> {
     any::<N>().prop_map(of)
 }
@@ -58,7 +58,7 @@ pub(crate) fn pattern() -> impl Strategy<Value = TopicPattern> {
     parsed("([a-z]{1,4}|\\*)(\\.([a-z]{1,4}|\\*)){0,2}(\\.>)?")
 }
 
-/// Of a stream, so its epoch is not 0.
+/// Generates a position in a stream, so its epoch is not 0.
 pub(crate) fn position() -> impl Strategy<Value = Position> {
     (1_u64.., number()).prop_map(|(epoch, offset)| Position::new(epoch, offset))
 }
@@ -86,7 +86,7 @@ pub(crate) fn draft() -> impl Strategy<Value = Draft> {
         ack: select(vec![Ack::Committed, Ack::None]),
         expect: option::of(prop_oneof![Just(Position::NONE), position()]),
     });
-    // Only a key has an age.
+    // Only a draft with a key has a key age.
     draft.prop_map(|draft| Draft {
         key_age_ms: draft.key.as_ref().map_or(0, |_| draft.key_age_ms),
         ..draft
@@ -96,7 +96,7 @@ pub(crate) fn draft() -> impl Strategy<Value = Draft> {
 pub(crate) fn message() -> impl Strategy<Value = Message> {
     let message = made!(Message {
         position: position(),
-        // Up to the year 9999: what a timestamp can say.
+        // A protobuf timestamp ends with the year 9999.
         wall_ms: 0..253_402_300_799_000_u64,
         content: content(),
     });

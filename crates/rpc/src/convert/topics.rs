@@ -1,4 +1,4 @@
-//! Topics and rules for administrators.
+//! Conversions for topics and rules in the admin API.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use fanfare_core::receipt::Reached;
 use fanfare_core::rule::{Class, Html, PatternRules, RuleLayer, Rules, Slow};
 use fanfare_core::view::{NodeState, StoreState};
 
-use super::history::limit_of;
+use super::history::page_limit;
 use super::wire::{Wire, wire, wire_inner};
 use super::{Malformed, required, topic};
 use crate::pb::v1 as pb;
@@ -29,8 +29,8 @@ wire! {
 
 wire_inner! { default: PatternRules = pb::Rules }
 
-/// Names that clients know; what is not said is `UNSPECIFIED`.
-macro_rules! said {
+/// Implements [`Wire`] for public enums, with `UNSPECIFIED` for `None`.
+macro_rules! public_enums {
     ($($core:ident { $($name:ident),* })*) => { $(
         impl Wire<i32> for Option<$core> {
             fn to_wire(&self) -> i32 {
@@ -41,7 +41,7 @@ macro_rules! said {
                 .into()
             }
 
-            fn of_wire(raw: i32) -> Result<Self, Malformed> {
+            fn from_wire(raw: i32) -> Result<Self, Malformed> {
                 match pb::$core::try_from(raw) {
                     Ok(pb::$core::Unspecified) => Ok(None),
                     $(Ok(pb::$core::$name) => Ok(Some($core::$name)),)*
@@ -52,7 +52,7 @@ macro_rules! said {
     )* };
 }
 
-said! {
+public_enums! {
     Class { Durable, Ephemeral }
     Slow { CatchUp, Conflate }
     Html { Escape, Verbatim }
@@ -67,7 +67,7 @@ impl TryFrom<pb::Rules> for RuleLayer {
     type Error = Malformed;
 
     fn try_from(rules: pb::Rules) -> Result<Self, Malformed> {
-        let (layer, _) = Wire::of_wire(pb::Rules {
+        let (layer, _) = Wire::from_wire(pb::Rules {
             forget_after: None,
             ..rules
         })?;
@@ -85,14 +85,14 @@ impl TryFrom<pb::Rules> for PatternRules {
     type Error = Malformed;
 
     fn try_from(rules: pb::Rules) -> Result<Self, Malformed> {
-        let (layer, after) = Wire::of_wire(rules)?;
+        let (layer, after) = Wire::from_wire(rules)?;
         Ok(Self::new(layer, after))
     }
 }
 
 impl From<&PatternRules> for pb::Rules {
-    fn from(said: &PatternRules) -> Self {
-        (said.rules.clone(), said.forget_after).into()
+    fn from(rules: &PatternRules) -> Self {
+        (rules.rules.clone(), rules.forget_after).into()
     }
 }
 
@@ -100,12 +100,12 @@ impl Wire<prost_types::Duration> for Duration {
     fn to_wire(&self) -> prost_types::Duration {
         prost_types::Duration {
             seconds: i64::try_from(self.as_secs()).unwrap_or(i64::MAX),
-            // Below 10^9, so it fits.
+            // The value is below 10^9, so it fits.
             nanos: self.subsec_nanos() as i32,
         }
     }
 
-    fn of_wire(raw: prost_types::Duration) -> Result<Self, Malformed> {
+    fn from_wire(raw: prost_types::Duration) -> Result<Self, Malformed> {
         let prost_types::Duration { seconds, nanos } = raw;
         let negative = |_| Malformed::new("", "must not be negative");
         let seconds = u64::try_from(seconds).map_err(negative)?;
@@ -117,8 +117,8 @@ impl Wire<prost_types::Duration> for Duration {
     }
 }
 
-/// Resolved rules as a layer that sets all of them.
-pub(crate) fn layer_of(rules: &Rules) -> RuleLayer {
+/// Returns resolved rules as a layer that sets every rule.
+pub(crate) fn to_layer(rules: &Rules) -> RuleLayer {
     let Rules {
         class,
         retain_count,
@@ -158,7 +158,7 @@ impl From<TopicRow> for pb::Topic {
             bytes,
             rules,
         } = info;
-        let rules = PatternRules::new(layer_of(&rules), forget_after);
+        let rules = PatternRules::new(to_layer(&rules), forget_after);
         let Epoch(epoch) = epoch;
         Self {
             name: name.as_str().to_owned(),
@@ -193,7 +193,7 @@ impl TryFrom<pb::Topic> for TopicRow {
         Ok(Self {
             info: TopicInfo {
                 name: topic(&name, "name")?,
-                class: required(Wire::of_field(of, "class")?, "class")?,
+                class: required(Wire::from_field(of, "class")?, "class")?,
                 epoch: Epoch(epoch),
                 start: required(start, "start")?.into(),
                 head: required(head, "head")?.into(),
@@ -202,7 +202,7 @@ impl TryFrom<pb::Topic> for TopicRow {
             },
             forget_after: rules.forget_after,
             own: own.unwrap_or_default().try_into()?,
-            forgotten: Wire::of_field(forgotten, "forgotten")?,
+            forgotten: Wire::from_field(forgotten, "forgotten")?,
         })
     }
 }
@@ -216,19 +216,19 @@ impl TryFrom<pb::ListTopicsRequest> for ListTopics {
             page_size,
             page_token,
         } = request;
-        let pattern = Wire::of_field(which, "pattern")?;
-        // A token is the last name of the page before.
-        let after = Wire::of_wire(page_token)
+        let pattern = Wire::from_field(which, "pattern")?;
+        // A page token is the last name of the previous page.
+        let after = Wire::from_wire(page_token)
             .map_err(|_| Malformed::new("page_token", "is not a token of this call"))?;
         Ok(Self {
             pattern,
             after,
-            limit: limit_of(page_size, "page_size")?,
+            limit: page_limit(page_size, "page_size")?,
         })
     }
 }
 
-/// A page of topics, with the token of the next one if this one is full.
+/// Converts a page of topics, with a token for the next page if this one is full.
 pub(crate) fn list_to_pb(limit: u32, topics: Vec<TopicRow>) -> pb::ListTopicsResponse {
     let full = topics.len() as u64 >= u64::from(limit);
     let last = topics

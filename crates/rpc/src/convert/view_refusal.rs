@@ -1,4 +1,4 @@
-//! Why the metadata refused a command, on the way back to who proposed it.
+//! Conversions for the reasons why the metadata group rejects a command.
 
 use fanfare_core::id::ShardId;
 use fanfare_core::rule::BadRule;
@@ -9,7 +9,7 @@ use super::{Malformed, required};
 use crate::pb::peer as pb;
 use crate::pb::peer::view_refusal::Kind;
 
-/// Rules that have a range, as `BadRule` names them.
+/// The rules that have a valid range, by their names in `BadRule`.
 const RULES: [&str; 6] = [
     "retain_count",
     "retain_bytes",
@@ -24,12 +24,13 @@ impl Wire<Option<u32>> for ShardId {
         Some(self.0)
     }
 
-    fn of_wire(raw: Option<u32>) -> Result<Self, Malformed> {
+    fn from_wire(raw: Option<u32>) -> Result<Self, Malformed> {
         required(raw, "").map(Self)
     }
 }
 
-/// `Refusal = Kind { what it says: the part of the message that has it }`. Every other part is zero.
+/// Generates the conversions from rows of `Variant = Kind { field: message_field }`. All other
+/// fields of the message are zero.
 macro_rules! refusals {
     ($($name:ident = $kind:ident { $($field:ident: $part:ident),* })*) => {
         impl Wire<pb::ViewRefusal> for Refusal {
@@ -50,10 +51,10 @@ macro_rules! refusals {
                 }
             }
 
-            fn of_wire(raw: pb::ViewRefusal) -> Result<Self, Malformed> {
+            fn from_wire(raw: pb::ViewRefusal) -> Result<Self, Malformed> {
                 Ok(match Kind::try_from(raw.kind) {
                     $(Ok(Kind::$kind) => Self::$name {
-                        $($field: Wire::of_field(raw.$part, concat!("refused.", stringify!($part)))?),*
+                        $($field: Wire::from_field(raw.$part, concat!("refused.", stringify!($part)))?),*
                     },)*
                     Ok(Kind::BadRule) => {
                         let rule = RULES.into_iter().find(|name| *name == raw.rule);

@@ -1,4 +1,4 @@
-//! A node answers what is for it, and says who it is to all else.
+//! Tests that a node accepts the calls meant for it, and refuses others with its own identity.
 
 use fanfare_core::view::{Addresses, Node, StoreState};
 
@@ -15,7 +15,7 @@ fn identity(node: u64, generation: u64) -> Identity {
     }
 }
 
-/// A view in which both nodes are at generation 3.
+/// Returns a view in which both nodes are at generation 3.
 fn view() -> View {
     let node = |id: u64| Node {
         id: NodeId(id),
@@ -37,7 +37,7 @@ fn view() -> View {
     }
 }
 
-/// Node 1 calls node `to`, which it believes to be in `generation`.
+/// Returns the metadata of a call to node `to`, which the caller believes to be in `generation`.
 fn call(from: Identity, to: u64, generation: u64) -> MetadataMap {
     let (_tx, identity) = watch::channel(Some(from));
     let (_tx, view) = watch::channel(Arc::new(view()));
@@ -49,21 +49,21 @@ fn call(from: Identity, to: u64, generation: u64) -> MetadataMap {
     metadata
 }
 
-/// Node 2, in generation 3, judges a call.
-fn judged(metadata: &MetadataMap, check: Check) -> Result<NodeId, Reason> {
-    judge(metadata, Some(identity(2, 3)), &view(), check)
+/// Checks a call as node 2 in generation 3.
+fn verified(metadata: &MetadataMap, check: Check) -> Result<NodeId, Reason> {
+    verify_header(metadata, Some(identity(2, 3)), &view(), check)
 }
 
 #[test]
 fn a_call_for_this_node_is_taken() {
     for check in [Check::Exact, Check::Raft] {
-        assert_eq!(judged(&call(identity(1, 3), 2, 3), check), Ok(NodeId(1)));
+        assert_eq!(verified(&call(identity(1, 3), 2, 3), check), Ok(NodeId(1)));
     }
 }
 
 #[test]
 fn a_call_for_another_node_cluster_or_start_is_refused() {
-    let exact = |metadata| judged(&metadata, Check::Exact).unwrap_err();
+    let exact = |metadata| verified(&metadata, Check::Exact).unwrap_err();
     assert_eq!(exact(call(identity(1, 3), 1, 3)), Reason::OtherNode);
     let stranger = Identity {
         cluster: ClusterId(8),
@@ -73,13 +73,13 @@ fn a_call_for_another_node_cluster_or_start_is_refused() {
     assert_eq!(exact(call(identity(1, 3), 2, 2)), Reason::OtherGeneration);
     assert_eq!(exact(call(identity(1, 3), 2, 4)), Reason::OtherGeneration);
     assert_eq!(exact(MetadataMap::new()), Reason::BadHeader);
-    let nobody = judge(&call(identity(1, 3), 2, 3), None, &view(), Check::Raft);
+    let nobody = verify_header(&call(identity(1, 3), 2, 3), None, &view(), Check::Raft);
     assert_eq!(nobody, Err(Reason::NoIdentity));
 }
 
 #[test]
-fn a_sender_that_the_view_does_not_know_so_is_refused() {
-    let by = |from| judged(&call(from, 2, 3), Check::Exact).unwrap_err();
+fn a_sender_that_does_not_match_the_view_is_refused() {
+    let by = |from| verified(&call(from, 2, 3), Check::Exact).unwrap_err();
     assert_eq!(by(identity(7, 1)), Reason::SenderUnknown);
     assert_eq!(
         by(Identity {
@@ -91,28 +91,28 @@ fn a_sender_that_the_view_does_not_know_so_is_refused() {
     assert_eq!(by(identity(1, 2)), Reason::SenderOld);
 }
 
-/// A replica that replays its log from the first entry passes through views in which the leader has
-/// not joined yet.
+/// A replica that replays its log from the start passes through views in which the leader has not
+/// joined yet.
 #[test]
 fn raft_calls_of_a_node_that_joined_after_the_view_are_taken() {
     let call = |from| call(identity(from, 1), 2, 3);
-    assert_eq!(judged(&call(8), Check::Raft), Ok(NodeId(8)));
-    assert_eq!(judged(&call(8), Check::Exact), Err(Reason::SenderUnknown));
-    assert_eq!(judged(&call(7), Check::Raft), Err(Reason::SenderUnknown));
+    assert_eq!(verified(&call(8), Check::Raft), Ok(NodeId(8)));
+    assert_eq!(verified(&call(8), Check::Exact), Err(Reason::SenderUnknown));
+    assert_eq!(verified(&call(7), Check::Raft), Err(Reason::SenderUnknown));
 }
 
-/// After a cold start every view is of before it, and only raft can bring a newer one.
+/// After a cold start every view is out of date, and only Raft can deliver a newer one.
 #[test]
 fn raft_calls_pass_between_nodes_that_have_both_started_again() {
     let own = identity(2, 4);
     let metadata = call(identity(1, 4), 2, 3);
     assert_eq!(
-        judge(&metadata, Some(own), &view(), Check::Raft),
+        verify_header(&metadata, Some(own), &view(), Check::Raft),
         Ok(NodeId(1))
     );
-    let exact = judge(&metadata, Some(own), &view(), Check::Exact);
+    let exact = verify_header(&metadata, Some(own), &view(), Check::Exact);
     assert_eq!(exact, Err(Reason::OtherGeneration));
-    let future = judged(&call(identity(1, 4), 2, 9), Check::Raft);
+    let future = verified(&call(identity(1, 4), 2, 9), Check::Raft);
     assert_eq!(future, Err(Reason::OtherGeneration));
 }
 
@@ -127,7 +127,7 @@ fn a_refusal_names_who_refused() {
     let status = local
         .check(&call(identity(1, 3), 1, 3), Check::Exact)
         .unwrap_err();
-    let refused = Misdirected::of(&status).unwrap();
+    let refused = Misdirected::from_status(&status).unwrap();
     assert_eq!(
         refused,
         Misdirected {
@@ -138,5 +138,8 @@ fn a_refusal_names_who_refused() {
             view: 5,
         }
     );
-    assert_eq!(Misdirected::of(&tonic::Status::unavailable("x")), None);
+    assert_eq!(
+        Misdirected::from_status(&tonic::Status::unavailable("x")),
+        None
+    );
 }

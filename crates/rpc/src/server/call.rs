@@ -1,4 +1,5 @@
-//! What every public call has: its caller, its id, its deadline, and refusals that carry the id.
+//! What all public calls share: the caller, the request ID, the deadline, and errors that carry the
+//! ID.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,15 +12,16 @@ use crate::convert::Malformed;
 use crate::convert::refusal::status;
 use crate::public::{Caller, Gate, Purpose, Remote, Reply};
 
-/// The deadline of a call without one.
+/// The timeout of a call that has no deadline.
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
-/// A later one is cut: the server's is never later than the client's.
-const LONGEST_DEADLINE: Duration = Duration::from_secs(30);
+/// The maximum timeout. Longer ones are shortened, so the server's deadline is never later than the
+/// client's.
+const MAX_DEADLINE: Duration = Duration::from_secs(30);
 
-/// What a method of a service answers.
+/// The result of a gRPC method.
 pub(super) type Rpc<T> = Result<Response<T>, Status>;
 
-/// Gives the calls of one service their ids, and refuses malformed ones.
+/// Assigns request IDs to the calls of one service, and rejects malformed calls.
 pub(super) struct Calls {
     pub(super) request_ids: Arc<dyn Fn() -> String + Send + Sync>,
     pub(super) gate: Gate,
@@ -27,14 +29,17 @@ pub(super) struct Calls {
 }
 
 impl Calls {
-    /// Who calls, and the message.
+    /// Splits a request into its caller and its message.
     pub(super) fn take<T>(&self, request: Request<T>) -> (Caller, T) {
-        let mut shown = request.metadata().get_all("authorization").iter();
-        let (header, second) = (shown.next(), shown.next());
+        let mut credentials = request.metadata().get_all("authorization").iter();
+        let (header, second) = (credentials.next(), credentials.next());
         let agent = request.metadata().get("user-agent");
         let caller = Caller {
-            agent: agent.and_then(|value| value.to_str().ok()).map(agent_of),
-            // What is no text, or one of two, is handed on as a credential that cannot be good.
+            agent: agent
+                .and_then(|value| value.to_str().ok())
+                .map(truncate_agent),
+            // A value that is not text, or a repeated header, becomes a credential that always
+            // fails.
             authorization: header.map(|value| match (value.to_str(), second) {
                 (Ok(text), None) => text.to_owned(),
                 (Ok(_) | Err(_), _) => String::new(),
@@ -45,7 +50,7 @@ impl Calls {
         (caller, request.into_inner())
     }
 
-    /// The status of a malformed request. An error of the caller's credential comes first.
+    /// Returns the status for a malformed request. A credential error takes precedence.
     pub(super) fn malformed(&self, bad: Malformed, caller: &Caller) -> Status {
         let denied = (self.gate)(caller, self.purpose).err();
         let refusal = denied.unwrap_or_else(|| bad.into());
@@ -56,46 +61,46 @@ impl Calls {
         status(&refusal, &caller.request_id)
     }
 
-    /// What a service tells that is `asked` what was `read` of a request.
-    pub(super) async fn ask<Raw, Wanted, Told>(
+    /// Decodes a request with `read`, passes it to the handler, and converts any error to a status.
+    pub(super) async fn ask<Raw, Decoded, Output>(
         &self,
         request: Request<Raw>,
-        read: impl FnOnce(Raw) -> Result<Wanted, Malformed>,
-        asked: impl FnOnce(Caller, Wanted) -> Reply<Told>,
-    ) -> Result<Told, Status> {
+        read: impl FnOnce(Raw) -> Result<Decoded, Malformed>,
+        handler: impl FnOnce(Caller, Decoded) -> Reply<Output>,
+    ) -> Result<Output, Status> {
         let (caller, raw) = self.take(request);
         let id = caller.request_id.clone();
-        let wanted = read(raw).map_err(|bad| self.malformed(bad, &caller))?;
-        asked(caller, wanted).await.map_err(refused(&id))
+        let decoded = read(raw).map_err(|bad| self.malformed(bad, &caller))?;
+        handler(caller, decoded).await.map_err(refused(&id))
     }
 
-    /// The same as the whole answer.
-    pub(super) async fn answer<Raw, Wanted, Told, Answer: From<Told>>(
+    /// Like [`Self::ask`], but also converts the result to a gRPC response.
+    pub(super) async fn answer<Raw, Decoded, Output, Answer: From<Output>>(
         &self,
         request: Request<Raw>,
-        read: impl FnOnce(Raw) -> Result<Wanted, Malformed>,
-        asked: impl FnOnce(Caller, Wanted) -> Reply<Told>,
+        read: impl FnOnce(Raw) -> Result<Decoded, Malformed>,
+        handler: impl FnOnce(Caller, Decoded) -> Reply<Output>,
     ) -> Rpc<Answer> {
-        let told = self.ask(request, read, asked).await?;
-        Ok(Response::new(told.into()))
+        let output = self.ask(request, read, handler).await?;
+        Ok(Response::new(output.into()))
     }
 }
 
-/// The first bytes of what a program says of itself, for logs.
-fn agent_of(text: &str) -> String {
+/// Truncates a user agent for logging.
+fn truncate_agent(text: &str) -> String {
     text.chars().take(80).collect()
 }
 
-/// What is left of the caller's deadline.
+/// Returns the time remaining until the caller's deadline.
 pub(super) fn deadline(metadata: &MetadataMap) -> Duration {
-    let asked = metadata
+    let requested = metadata
         .get("grpc-timeout")
         .and_then(|value| value.to_str().ok())
         .and_then(parse_timeout);
-    asked.unwrap_or(DEFAULT_DEADLINE).min(LONGEST_DEADLINE)
+    requested.unwrap_or(DEFAULT_DEADLINE).min(MAX_DEADLINE)
 }
 
-/// `grpc-timeout`: at most eight digits and a unit.
+/// Parses `grpc-timeout`, which is up to eight digits followed by a unit.
 fn parse_timeout(raw: &str) -> Option<Duration> {
     let (digits, unit) = raw.split_at_checked(raw.len().checked_sub(1)?)?;
     if digits.is_empty() || digits.len() > 8 || !digits.bytes().all(|b| b.is_ascii_digit()) {
@@ -113,7 +118,7 @@ fn parse_timeout(raw: &str) -> Option<Duration> {
     }
 }
 
-/// A refusal's status, with the call's id.
+/// Returns a function that converts a refusal to a status with the request ID.
 pub(super) fn refused(id: &str) -> impl Fn(Refusal) -> Status {
     move |refusal| status(&refusal, id)
 }
@@ -123,13 +128,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_two_credentials_none_is_taken() {
+    fn a_repeated_authorization_header_is_never_valid() {
         let calls = Calls {
             request_ids: Arc::new(String::new),
             gate: Arc::new(|_, _| Ok(())),
             purpose: Purpose::Read,
         };
-        let shown = |values: &[&str]| {
+        let credentials = |values: &[&str]| {
             let mut request = Request::new(());
             for value in values {
                 let value = value.parse().unwrap();
@@ -137,9 +142,9 @@ mod tests {
             }
             calls.take(request).0.authorization
         };
-        assert_eq!(shown(&[]), None);
-        assert_eq!(shown(&["Bearer a"]).as_deref(), Some("Bearer a"));
-        assert_eq!(shown(&["Basic a", "Bearer b"]).as_deref(), Some(""));
+        assert_eq!(credentials(&[]), None);
+        assert_eq!(credentials(&["Bearer a"]).as_deref(), Some("Bearer a"));
+        assert_eq!(credentials(&["Basic a", "Bearer b"]).as_deref(), Some(""));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `fanfare.v1.ClusterAdmin`.
+//! The `fanfare.v1.ClusterAdmin` service.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use tonic::{Request, Response, Status};
 
 use crate::convert::cluster::dump_to_pb;
 use crate::convert::repair::repair_request;
-use crate::convert::roster::clients_asked;
+use crate::convert::roster::clients_request_from_pb;
 use crate::convert::{Malformed, topic};
 use crate::keys::NewKey;
 use crate::pb::v1 as pb;
@@ -21,7 +21,7 @@ use crate::roster::{SessionsAsked, Target};
 
 use super::call::{Calls, Rpc, refused};
 
-/// Most topics of one `Sample`.
+/// The maximum number of topics per `Sample` call.
 const MAX_SAMPLES: usize = 10_000;
 
 pub(super) struct ClusterAdminService {
@@ -194,7 +194,9 @@ impl Service for ClusterAdminService {
         request: Request<pb::ListClientsRequest>,
     ) -> Rpc<pb::ListClientsResponse> {
         let clients = |caller, (order, limit)| self.service.clients(caller, order, limit);
-        self.calls.answer(request, clients_asked, clients).await
+        self.calls
+            .answer(request, clients_request_from_pb, clients)
+            .await
     }
 
     async fn get_metrics(&self, request: Request<pb::GetMetricsRequest>) -> Rpc<pb::NodeMetrics> {

@@ -1,5 +1,5 @@
-//! The serving end of heartbeats that travel together: each is answered by its replica, and the
-//! answers that are ready travel together. None waits for another.
+//! Serves batched Raft heartbeats. Each is handled by its replica, and responses that are ready at
+//! the same time share a message. No response waits for another.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,16 +18,18 @@ use crate::identity::{Check, Local};
 use crate::pb::peer as pb;
 use crate::raft::{RaftError, RaftHandler, RaftRoute};
 
-/// Messages of answers that are not sent yet.
-pub(super) const MESSAGES: usize = 2;
-/// Heartbeats in work and answers that wait; beyond, no more is read.
-const IN_WORK: usize = 4_096;
-/// How often other tasks go first, so that the answers they are about to give travel along.
-const GATHER: usize = 4;
+/// The maximum number of response messages buffered for the connection.
+pub(super) const MAX_BUFFERED_MESSAGES: usize = 2;
+/// The maximum number of heartbeats in progress plus unsent responses. At the limit, reading
+/// pauses.
+const MAX_IN_PROGRESS: usize = 4_096;
+/// The maximum number of yields to other tasks, so that their responses can join the batch.
+const MAX_YIELDS: usize = 4;
 
 type Answered = (u64, RaftRoute, Result<Bytes, RaftError>);
 
-/// Who calls, and for whom: checked with each message, for a stream outlives views.
+/// The identity header of a stream. It is checked for every message, because the view may change
+/// while the stream is open.
 pub(super) struct Caller {
     pub(super) local: Local,
     pub(super) metadata: MetadataMap,
@@ -39,29 +41,29 @@ impl Caller {
     }
 }
 
-/// One stream of heartbeats of one node.
-pub(super) struct Serving {
+/// The heartbeat stream from one node.
+pub(super) struct HeartbeatStream {
     service: Arc<dyn RaftHandler>,
     caller: Caller,
-    in_work: FuturesUnordered<BoxFuture<'static, Answered>>,
-    /// Routes with a heartbeat in work. A second one is refused: so each replica gets its heartbeats
-    /// in order, and one that does not answer costs no more than one place.
+    in_progress: FuturesUnordered<BoxFuture<'static, Answered>>,
+    /// The routes with a heartbeat in progress. A second one is refused, so each replica gets its
+    /// heartbeats in order, and a stalled replica occupies only one slot.
     busy: BTreeSet<RaftRoute>,
     ready: Vec<pb::raft_answers::Numbered>,
 }
 
-impl Serving {
+impl HeartbeatStream {
     pub(super) fn new(service: Arc<dyn RaftHandler>, caller: Caller) -> Self {
         Self {
             service,
             caller,
-            in_work: FuturesUnordered::new(),
+            in_progress: FuturesUnordered::new(),
             busy: BTreeSet::new(),
             ready: Vec::new(),
         }
     }
 
-    /// Answers until the caller leaves or is refused, or the endpoint is closed.
+    /// Serves the stream until the caller disconnects or is refused, or the endpoint closes.
     pub(super) async fn serve(
         mut self,
         mut incoming: Streaming<pb::RaftCalls>,
@@ -72,21 +74,21 @@ impl Serving {
         loop {
             tokio::select! { biased;
                 () = &mut closed => return,
-                place = answers.reserve(), if !self.ready.is_empty() => {
-                    let Ok(place) = place else { return };
+                permit = answers.reserve(), if !self.ready.is_empty() => {
+                    let Ok(permit) = permit else { return };
                     let answers = std::mem::take(&mut self.ready);
-                    place.send(Ok(pb::RaftAnswers { answers }));
+                    permit.send(Ok(pb::RaftAnswers { answers }));
                 }
-                Some(answered) = self.in_work.next() => {
+                Some(answered) = self.in_progress.next() => {
                     self.answered(answered);
                     self.gather().await;
                 }
-                calls = incoming.message(), if self.in_work.len() + self.ready.len() < IN_WORK => {
-                    // An error of the connection is its end.
+                calls = incoming.message(), if self.in_progress.len() + self.ready.len() < MAX_IN_PROGRESS => {
+                    // A connection error ends the stream.
                     let Ok(Some(calls)) = calls else { return };
                     match self.caller.check() {
                         Ok(sender) => self.take(sender, calls),
-                        // A caller that is gone needs no answer.
+                        // A failed send only means that the caller is gone.
                         Err(refused) => return drop(answers.send(Err(*refused)).await),
                     }
                 }
@@ -101,26 +103,26 @@ impl Serving {
             let (route, body) = match call {
                 Ok(call) => call,
                 Err(bad) => {
-                    self.say(number, Err(RaftError::Failed(bad.to_string())));
+                    self.respond(number, Err(RaftError::Failed(bad.to_string())));
                     continue;
                 }
             };
             if !self.busy.insert(route) {
                 let text = "the previous heartbeat was not answered yet";
-                self.say(number, Err(RaftError::Failed(text.to_owned())));
+                self.respond(number, Err(RaftError::Failed(text.to_owned())));
                 continue;
             }
             let served = self.service.serve(sender, route, body);
-            self.in_work
+            self.in_progress
                 .push(served.map(move |answer| (number, route, answer)).boxed());
         }
     }
 
-    /// Takes what else is answered by now, and lets those go first who are about to answer.
+    /// Collects the finished responses, and yields to tasks that are about to finish.
     async fn gather(&mut self) {
         self.take_answered();
-        for _ in 0..GATHER {
-            if self.in_work.is_empty() {
+        for _ in 0..MAX_YIELDS {
+            if self.in_progress.is_empty() {
                 return;
             }
             let known = self.ready.len();
@@ -133,17 +135,17 @@ impl Serving {
     }
 
     fn take_answered(&mut self) {
-        while let Some(Some(answered)) = self.in_work.next().now_or_never() {
+        while let Some(Some(answered)) = self.in_progress.next().now_or_never() {
             self.answered(answered);
         }
     }
 
     fn answered(&mut self, (number, route, answer): Answered) {
         self.busy.remove(&route);
-        self.say(number, answer);
+        self.respond(number, answer);
     }
 
-    fn say(&mut self, number: u64, answer: Result<Bytes, RaftError>) {
+    fn respond(&mut self, number: u64, answer: Result<Bytes, RaftError>) {
         self.ready.push(pb::raft_answers::Numbered {
             number,
             answer: Some(answer_to_pb(answer)),

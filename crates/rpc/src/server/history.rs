@@ -1,4 +1,4 @@
-//! `fanfare.v1.History`.
+//! The `fanfare.v1.History` service.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The serving end of membership. Who calls whom is in the messages, and judged by the members.
+//! The membership service. The sender and receiver are in the messages, and the [`Members`]
+//! implementation checks them.
 
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ pub(super) struct MembersService {
 }
 
 impl MembersService {
-    /// Who calls whom, if that is proven where it must be.
+    /// Decodes the envelope, and checks its sender against the connection's certificate, if any.
     fn envelope(
         &self,
         raw: Option<pb::Envelope>,
@@ -34,13 +35,13 @@ impl MembersService {
     }
 
     fn proven(&self, from: NodeId, proof: Option<&Proof>) -> Result<(), Status> {
-        let proven = proof.map_or(Ok(()), |proof| proof.of(&self.local, from));
+        let proven = proof.map_or(Ok(()), |proof| proof.check(&self.local, from));
         proven.map_err(|refused| *refused)
     }
 }
 
-/// What the connection of a call has proven, and the message.
-fn opened<T>(call: Request<T>) -> (Option<Proof>, T) {
+/// Splits a call into its connection's proof of identity and its message.
+fn split_proof<T>(call: Request<T>) -> (Option<Proof>, T) {
     let proof = call.extensions().get().cloned();
     (proof, call.into_inner())
 }
@@ -58,7 +59,7 @@ impl Service for MembersService {
     }
 
     async fn join(&self, call: Request<pb::JoinRequest>) -> Rpc<pb::JoinAnswer> {
-        let (proof, pb::JoinRequest { card: info }) = opened(call);
+        let (proof, pb::JoinRequest { card: info }) = split_proof(call);
         let info: NodeInfo = required(info, "card")?.try_into()?;
         if proof.is_some_and(|proof| !(proof.0)(&info.name)) {
             return Err(*self.local.refuse(Reason::SenderUnknown));
@@ -67,7 +68,7 @@ impl Service for MembersService {
     }
 
     async fn propose(&self, call: Request<pb::ProposeRequest>) -> Rpc<pb::ProposeAnswer> {
-        let (proof, call) = opened(call);
+        let (proof, call) = split_proof(call);
         let (envelope, command, within) = propose(call)?;
         self.proven(envelope.from, proof.as_ref())?;
         let proposed = self.members.propose(envelope, command, within).await;
@@ -75,21 +76,21 @@ impl Service for MembersService {
     }
 
     async fn heartbeat(&self, call: Request<pb::HeartbeatRequest>) -> Rpc<pb::HeartbeatAnswer> {
-        let (proof, pb::HeartbeatRequest { envelope, beat }) = opened(call);
+        let (proof, pb::HeartbeatRequest { envelope, beat }) = split_proof(call);
         let heartbeat = required(beat, "beat")?.try_into()?;
         let envelope = self.envelope(envelope, proof.as_ref())?;
-        let heard = self.members.heartbeat(envelope, heartbeat).await;
-        Ok(Response::new(heard.into()))
+        let response = self.members.heartbeat(envelope, heartbeat).await;
+        Ok(Response::new(response.into()))
     }
 
     async fn copies(&self, call: Request<pb::CopiesRequest>) -> Rpc<pb::CopiesAnswer> {
-        let (proof, pb::CopiesRequest { envelope }) = opened(call);
+        let (proof, pb::CopiesRequest { envelope }) = split_proof(call);
         let envelope = self.envelope(envelope, proof.as_ref())?;
         Ok(Response::new(self.members.copies(envelope).await.into()))
     }
 
     async fn view(&self, call: Request<pb::ViewRequest>) -> Rpc<pb::ViewAnswer> {
-        let (proof, pb::ViewRequest { envelope }) = opened(call);
+        let (proof, pb::ViewRequest { envelope }) = split_proof(call);
         let envelope = self.envelope(envelope, proof.as_ref())?;
         Ok(Response::new(self.members.view(envelope).await.into()))
     }

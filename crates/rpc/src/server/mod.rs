@@ -1,5 +1,5 @@
-//! The serving ends: services for the peer listener and for the public one. Accepting connections
-//! is the server's.
+//! The gRPC services for the peer listener and the public listener. The `server` crate accepts the
+//! connections.
 
 mod call;
 mod cluster;
@@ -35,20 +35,20 @@ use crate::public::{
 };
 use crate::raft::RaftHandler;
 
-/// What is served to other nodes.
+/// The implementations of the services for other nodes.
 pub struct PeerServices {
-    /// This node and its view, against which every call is checked.
+    /// This node's identity and view, against which every call is checked.
     pub local: Local,
     pub peer: Arc<dyn Peer>,
     pub raft: Arc<dyn RaftHandler>,
     pub members: Arc<dyn Members>,
-    /// Links' tasks run here.
+    /// The tracker for the links' tasks.
     pub tasks: TaskTracker,
-    /// Ends the streams of heartbeats, which have no end of their own.
+    /// Closes the heartbeat streams, which never end by themselves.
     pub close: CancellationToken,
 }
 
-/// The services of the peer listener.
+/// Builds the routes of the peer listener.
 pub fn peer_routes(services: PeerServices) -> Routes {
     let PeerServices {
         local,
@@ -88,7 +88,7 @@ pub fn peer_routes(services: PeerServices) -> Routes {
     )
 }
 
-/// What is served to clients.
+/// The implementations of the services for clients.
 pub struct PublicServices {
     pub publisher: Arc<dyn Publisher>,
     pub subscriber: Arc<dyn Subscriber>,
@@ -97,17 +97,17 @@ pub struct PublicServices {
     pub topics: Arc<dyn TopicAdmin>,
     pub cluster: Arc<dyn ClusterAdmin>,
     pub gate: Gate,
-    /// Gives each call its id, for logs and errors.
+    /// Generates the request ID of each call, for logs and errors.
     pub request_ids: Arc<dyn Fn() -> String + Send + Sync>,
-    /// Publish streams' tasks run here.
+    /// The tracker for the tasks of publish streams.
     pub tasks: TaskTracker,
-    /// Largest message taken, in bytes. Above the payload limit by 64 KiB at least, or a payload
-    /// that is too large is refused without a code of the protocol.
+    /// The maximum request size in bytes. It must exceed the payload limit by at least 64 KiB, or
+    /// an oversized payload is rejected without the protocol's error code.
     pub max_message: usize,
 }
 
-/// The services of the public listener, with reflection and health. Not serving, says health,
-/// until [`Health::set`] says so.
+/// Builds the routes of the public listener, including reflection and health checks. Health reports
+/// `NOT_SERVING` until [`Health::set`] changes it.
 pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), ReflectionError> {
     let PublicServices {
         publisher,
@@ -175,12 +175,12 @@ pub fn public_routes(services: PublicServices) -> Result<(Routes, Health), Refle
     .add_service(reflection().build_v1().map_err(unusable)?)
     .add_service(reflection().build_v1alpha().map_err(unusable)?);
     let health = Health(reporter);
-    // Nobody else has the reporter yet, so nothing is waited for.
+    // This completes immediately, because the reporter is not shared yet.
     health.set(false).now_or_never();
     Ok((routes, health))
 }
 
-/// The answer to a call whose service is not there yet; `path` is that of the call.
+/// Builds the error response for a call to `path` whose service is not available yet.
 pub fn refused<B: Default>(path: &str, refusal: Refusal) -> http::Response<B> {
     let publishes = path.starts_with("/fanfare.v1.Publisher/");
     let refusal = match publishes {
@@ -190,17 +190,17 @@ pub fn refused<B: Default>(path: &str, refusal: Refusal) -> http::Response<B> {
     status(&refusal, "").into_http()
 }
 
-/// The descriptors compiled into this binary do not fit together: a bug of the build.
+/// The descriptors compiled into this binary are inconsistent, which is a bug in the build.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the descriptors of the public services cannot be used: {0}")]
 pub struct ReflectionError(String);
 
-/// What `grpc.health.v1.Health` answers, for the whole server and for each service.
+/// The status that `grpc.health.v1.Health` reports for the whole server and for each service.
 #[derive(Clone)]
 pub struct Health(HealthReporter);
 
 impl Health {
-    /// The services that health knows, beside the whole server (the empty name).
+    /// The services that have a health status, in addition to the whole server (the empty name).
     pub const SERVICES: [&str; 6] = [
         "fanfare.v1.Publisher",
         "fanfare.v1.Subscriber",
@@ -210,7 +210,7 @@ impl Health {
         "fanfare.v1.ClusterAdmin",
     ];
 
-    /// Says whether the node serves; watchers are told.
+    /// Sets whether the node is serving, and notifies watchers.
     pub async fn set(&self, serving: bool) {
         let status = match serving {
             true => ServingStatus::Serving,

@@ -1,4 +1,4 @@
-//! The serving end of links and reads: a local broker for other nodes' edges.
+//! Serves the local broker's links and reads to the edges of other nodes.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::batch::batches;
-use crate::convert::content::Metas;
+use crate::convert::content::MetaCache;
 use crate::convert::link::request;
 use crate::convert::shard_topics::weigh;
 use crate::identity::{Check, Local};
@@ -25,10 +25,10 @@ use crate::peer::Peer;
 
 use super::call::Rpc;
 
-/// Values of a link taken from the connection and not yet by the broker.
+/// The capacity of the queue between a link's connection and the broker.
 const LINK_QUEUE: usize = 256;
-/// What a word costs beside the messages in it.
-const WORD: u64 = 64;
+/// The estimated size of a link message, excluding the topic messages in it.
+const MESSAGE_OVERHEAD: u64 = 64;
 
 #[derive(Clone)]
 pub(super) struct PeerService {
@@ -38,14 +38,16 @@ pub(super) struct PeerService {
 }
 
 impl PeerService {
-    /// The sender of a call to this very start of the node, and the message.
-    fn opened<T>(&self, call: Request<T>) -> Result<(NodeId, T), Status> {
+    /// Checks that a call is for this node's current generation, and returns its sender and
+    /// message.
+    fn verify_call<T>(&self, call: Request<T>) -> Result<(NodeId, T), Status> {
         let checked = self.local.check(call.metadata(), Check::Exact);
         Ok((checked.map_err(|refused| *refused)?, call.into_inner()))
     }
 
-    /// Hands on what comes in until it ends. An end without half-close, or a value that cannot be
-    /// read, also ends what goes out: the link is over.
+    /// Forwards incoming values until the stream ends. The returned token is cancelled if the
+    /// stream ends without a half-close or a value cannot be decoded, which must close the whole
+    /// link.
     fn feed<T: Send + 'static>(
         &self,
         incoming: impl Stream<Item = Result<Vec<T>, Status>> + Send + 'static,
@@ -80,10 +82,10 @@ impl Links for PeerService {
     type PublishStream = BoxStream<'static, Result<pb::Verdicts, Status>>;
 
     async fn publish(&self, call: Request<Streaming<pb::Drafts>>) -> Rpc<Self::PublishStream> {
-        let (_, call) = self.opened(call)?;
+        let (_, call) = self.verify_call(call)?;
         let incoming = call.map(|batch| {
             let pb::Drafts { drafts } = batch?;
-            let mut metas = Metas::default();
+            let mut metas = MetaCache::default();
             let drafts = drafts.into_iter().map(|raw| request(raw, &mut metas));
             drafts
                 .collect::<Result<Vec<PublishRequest>, _>>()
@@ -92,7 +94,7 @@ impl Links for PeerService {
         let (drafts, rx) = mpsc::channel(LINK_QUEUE);
         let answers = self.peer.publish(rx);
         let broken = self.feed(incoming, drafts);
-        let out = batches(answers, |_| WORD).map(|batch| {
+        let out = batches(answers, |_| MESSAGE_OVERHEAD).map(|batch| {
             Ok(pb::Verdicts {
                 verdicts: batch.into_iter().map(Into::into).collect(),
             })
@@ -105,7 +107,7 @@ impl Links for PeerService {
     type DeliverStream = BoxStream<'static, Result<pb::LeaderSays, Status>>;
 
     async fn deliver(&self, call: Request<Streaming<pb::EdgeSays>>) -> Rpc<Self::DeliverStream> {
-        let (edge, call) = self.opened(call)?;
+        let (edge, call) = self.verify_call(call)?;
         let incoming = call.map(|batch| {
             let pb::EdgeSays { words } = batch?;
             let words = words.into_iter().map(EdgeMessage::try_from);
@@ -130,9 +132,9 @@ impl Links for PeerService {
         &self,
         call: Request<Streaming<pb::PresenceReport>>,
     ) -> Rpc<Self::PresenceStream> {
-        let (edge, call) = self.opened(call)?;
+        let (edge, call) = self.verify_call(call)?;
         let incoming = call.map(|report| Ok(vec![Report::try_from(report?)?]));
-        // Each is a batch already.
+        // Each report is already a batch.
         let (reports, rx) = mpsc::channel(1);
         let questions = ReceiverStream::new(self.peer.presence(edge, rx));
         let broken = self.feed(incoming, reports);
@@ -143,13 +145,13 @@ impl Links for PeerService {
     }
 
     async fn list_members(&self, call: Request<pb::MembersRequest>) -> Rpc<pb::MembersAnswer> {
-        let (_, call) = self.opened(call)?;
+        let (_, call) = self.verify_call(call)?;
         let (shard, query) = call.try_into()?;
         Ok(Response::new(self.peer.members(shard, query).await.into()))
     }
 
     async fn stand(&self, call: Request<pb::StandRequests>) -> Rpc<pb::Standings> {
-        let (_, call) = self.opened(call)?;
+        let (_, call) = self.verify_call(call)?;
         let pb::StandRequests {
             shard,
             requests,
@@ -166,18 +168,18 @@ impl Links for PeerService {
     }
 
     async fn leader(&self, call: Request<pb::LeaderRequest>) -> Rpc<pb::Redirect> {
-        let (_, pb::LeaderRequest { shard }) = self.opened(call)?;
+        let (_, pb::LeaderRequest { shard }) = self.verify_call(call)?;
         Ok(Response::new(self.peer.leader(ShardId(shard)).await.into()))
     }
 
     async fn topics(&self, call: Request<pb::TopicsRequest>) -> Rpc<pb::TopicsAnswer> {
-        let (_, call) = self.opened(call)?;
+        let (_, call) = self.verify_call(call)?;
         let (shard, command) = call.try_into()?;
         Ok(Response::new(self.peer.topics(shard, command).await.into()))
     }
 
     async fn weigh(&self, call: Request<pb::WeighRequest>) -> Rpc<pb::WeighAnswer> {
-        let (_, call) = self.opened(call)?;
+        let (_, call) = self.verify_call(call)?;
         let (shard, change) = weigh(call)?;
         Ok(Response::new(self.peer.weigh(shard, change).await.into()))
     }
@@ -186,19 +188,19 @@ impl Links for PeerService {
 fn cost(word: &LeaderMessage) -> u64 {
     use fanfare_core::link::Live;
     match word {
-        LeaderMessage::Run(_, run, _) => WORD + run.cost(),
+        LeaderMessage::Run(_, run, _) => MESSAGE_OVERHEAD + run.cost(),
         LeaderMessage::Attached(attached) => match &attached.live {
-            Live::Yes(run) => WORD + run.cost(),
-            Live::No => WORD,
+            Live::Yes(run) => MESSAGE_OVERHEAD + run.cost(),
+            Live::No => MESSAGE_OVERHEAD,
         },
-        LeaderMessage::Ended(..) | LeaderMessage::Digest { .. } => WORD,
+        LeaderMessage::Ended(..) | LeaderMessage::Digest { .. } => MESSAGE_OVERHEAD,
     }
 }
 
 #[tonic::async_trait]
 impl Bulk for PeerService {
     async fn page(&self, call: Request<pb::PageRequest>) -> Rpc<pb::PageAnswer> {
-        let (_, call) = self.opened(call)?;
+        let (_, call) = self.verify_call(call)?;
         let request = PageRequest::try_from(call)?;
         Ok(Response::new(self.peer.page(request).await.into()))
     }

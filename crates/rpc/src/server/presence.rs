@@ -1,4 +1,4 @@
-//! `fanfare.v1.Presence`.
+//! The `fanfare.v1.Presence` service.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! `fanfare.v1.Publisher`.
+//! The `fanfare.v1.Publisher` service.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,12 +22,12 @@ use crate::public::{Publisher, StreamAnswer, StreamAnswers, StreamDraft};
 use super::call::{Calls, Rpc, deadline, refused};
 use super::window::{Answer, Window};
 
-/// Patience with a draft of a stream that says none.
+/// The timeout for a streamed draft that does not specify one.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_TIMEOUT_MS: u32 = 30_000;
-/// A client that takes no answer for so long is gone, like one that takes nothing of a session (C25).
-const STALL: Duration = Duration::from_secs(60);
-/// Drafts handed on and answers waiting, beside what the window counts.
+/// A client that reads no response for this long is disconnected, like a stalled session (C25).
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// The capacity of the draft and response queues, in addition to what the window counts.
 const QUEUE: usize = 64;
 
 pub(super) struct PublisherService {
@@ -92,18 +92,18 @@ fn read_draft(
 /// One publish stream.
 struct PublishStream {
     service: Arc<dyn Publisher>,
-    /// Of the call.
+    /// The request ID of the call.
     id: String,
-    /// `None` once the client has half-closed and all was handed on.
+    /// `None` once the client has half-closed and all its drafts have been forwarded.
     drafts: Option<mpsc::Sender<StreamDraft>>,
     window: Window,
-    /// Read, and waiting for room in `drafts`.
+    /// A draft that has been read and is waiting for room in `drafts`.
     held: Option<StreamDraft>,
     out: mpsc::Sender<Result<pb::PublishStreamResponse, Status>>,
 }
 
 /// The client is gone.
-struct Gone;
+struct ClientGone;
 
 impl PublishStream {
     async fn run(
@@ -116,29 +116,30 @@ impl PublishStream {
             if !open && self.held.is_none() {
                 self.drafts = None;
             }
-            // Borrowed apart: one arm waits for room in the queue, another fills `held`.
+            // Clone the sender, because one arm waits for room in the queue while another sets
+            // `held`.
             let room = match self.held {
                 Some(_) => self.drafts.clone(),
                 None => None,
             };
             let reads = open && self.held.is_none() && self.window.has_room();
             let done = tokio::select! { biased;
-                () = self.out.closed() => Err(Gone),
+                () = self.out.closed() => Err(ClientGone),
                 answer = answers.recv() => match answer {
                     Some(Ok(StreamAnswer { seq, result })) => {
                         let answers = self.window.answer(seq, result);
-                        self.tell(answers).await
+                        self.send_results(answers).await
                     }
                     Some(Err(refusal)) => {
                         let status = refused(&self.id)(refusal);
-                        self.say(Err(status)).await.and(Err(Gone))
+                        self.send(Err(status)).await.and(Err(ClientGone))
                     }
                     None => return self.end(open).await,
                 },
                 room = reserve(room) => {
                     match room {
                         Some(room) => _ = self.held.take().map(|draft| room.send(draft)),
-                        // The edge takes no more, and its answers end soon.
+                        // The edge accepts no more drafts, and its responses will end soon.
                         None => self.drafts = None,
                     }
                     Ok(())
@@ -149,7 +150,7 @@ impl PublishStream {
                         open = false;
                         Ok(())
                     }
-                    Err(_) => Err(Gone),
+                    Err(_) => Err(ClientGone),
                 },
             };
             if done.is_err() {
@@ -158,14 +159,14 @@ impl PublishStream {
         }
     }
 
-    async fn take(&mut self, message: pb::PublishStreamRequest) -> Result<(), Gone> {
+    async fn take(&mut self, message: pb::PublishStreamRequest) -> Result<(), ClientGone> {
         let pb::PublishStreamRequest {
             id,
             draft: raw,
             timeout_ms,
             in_order,
         } = message;
-        // The topic of a bad draft still says after which answers its refusal comes.
+        // Even an invalid draft's topic determines which responses its refusal must follow.
         let topic = raw.as_ref().and_then(|raw| raw.topic.parse().ok());
         let timeout = match timeout_ms {
             0 => Ok(DEFAULT_TIMEOUT),
@@ -192,12 +193,15 @@ impl PublishStream {
             Err(bad) => {
                 let refusal = Refusal::from(bad).as_publish();
                 let answer = self.window.refuse(id, topic.as_ref(), refusal);
-                self.tell(answer).await
+                self.send_results(answer).await
             }
         }
     }
 
-    async fn tell(&self, answers: impl IntoIterator<Item = Answer>) -> Result<(), Gone> {
+    async fn send_results(
+        &self,
+        answers: impl IntoIterator<Item = Answer>,
+    ) -> Result<(), ClientGone> {
         for (id, result) in answers {
             let result = match result {
                 Ok(receipt) => pb::publish_stream_response::Result::Receipt(receipt.into()),
@@ -210,38 +214,42 @@ impl PublishStream {
                 id,
                 result: Some(result),
             };
-            self.say(Ok(answer)).await?;
+            self.send(Ok(answer)).await?;
         }
         Ok(())
     }
 
-    async fn say(&self, answer: Result<pb::PublishStreamResponse, Status>) -> Result<(), Gone> {
+    async fn send(
+        &self,
+        answer: Result<pb::PublishStreamResponse, Status>,
+    ) -> Result<(), ClientGone> {
         let answer = match self.out.try_send(answer) {
             Err(TrySendError::Full(answer)) => answer,
             Ok(()) => return Ok(()),
-            Err(TrySendError::Closed(_)) => return Err(Gone),
+            Err(TrySendError::Closed(_)) => return Err(ClientGone),
         };
-        match tokio::time::timeout(STALL, self.out.send(answer)).await {
+        match tokio::time::timeout(STALL_TIMEOUT, self.out.send(answer)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(Gone),
+            Ok(Err(_)) | Err(_) => Err(ClientGone),
         }
     }
 
-    /// The edge answers nothing more.
+    /// Ends the stream after the edge has stopped responding.
     async fn end(self, open: bool) {
         if open || !self.window.is_empty() {
             let status = Status::unavailable(
                 "the stream ended; it is not known what became of unanswered \
                                               messages",
             );
-            if self.say(Err(status)).await.is_err() {
+            if self.send(Err(status)).await.is_err() {
                 tracing::trace!("the client left before its stream's end");
             }
         }
     }
 }
 
-/// Waits for room for the held draft; for ever if none is held. `None`: the edge takes no more.
+/// Waits for room for the held draft, or forever if none is held. Returns `None` if the edge
+/// accepts no more drafts.
 async fn reserve(
     drafts: Option<mpsc::Sender<StreamDraft>>,
 ) -> Option<mpsc::OwnedPermit<StreamDraft>> {
@@ -262,7 +270,7 @@ mod tests {
     use super::*;
     use crate::public::Caller;
 
-    /// An edge that never answers.
+    /// An edge that never responds.
     struct Silent;
 
     impl Publisher for Silent {
@@ -299,15 +307,15 @@ mod tests {
             held: None,
             out,
         };
-        let tell = |seconds| {
+        let send_results = |seconds| {
             let refusal = Refusal::of_publish(Code::Overloaded, "no room");
-            let told = stream.tell([(1, Err(refusal))]);
+            let told = stream.send_results([(1, Err(refusal))]);
             tokio::time::timeout(Duration::from_secs(seconds), told)
         };
-        assert!(matches!(tell(1).await, Ok(Ok(()))));
-        assert!(tell(59).await.is_err(), "it is waited for");
-        assert!(matches!(tell(61).await, Ok(Err(Gone))));
+        assert!(matches!(send_results(1).await, Ok(Ok(()))));
+        assert!(send_results(59).await.is_err(), "it is waited for");
+        assert!(matches!(send_results(61).await, Ok(Err(ClientGone))));
         assert!(body.recv().await.is_some());
-        assert!(matches!(tell(1).await, Ok(Ok(()))));
+        assert!(matches!(send_results(1).await, Ok(Ok(()))));
     }
 }

@@ -1,4 +1,4 @@
-//! The serving end of raft calls.
+//! The service for Raft calls.
 
 use std::sync::Arc;
 
@@ -18,9 +18,9 @@ use crate::pb::peer::raft_server::Raft;
 use crate::raft::{RaftHandler, RaftRoute};
 
 use super::call::Rpc;
-use super::heartbeats::{Caller, MESSAGES, Serving};
+use super::heartbeats::{Caller, HeartbeatStream, MAX_BUFFERED_MESSAGES};
 
-/// Bodies taken from the connection and not yet by the replica, and answers not sent yet.
+/// The capacity of a pipeline's request and response queues.
 const PIPELINE: usize = 8;
 
 pub(super) struct RaftService {
@@ -49,7 +49,7 @@ impl Raft for RaftService {
         let service = self.service.clone();
         let mut incoming = call.into_inner();
         self.tasks.spawn(async move {
-            // The first body says the route of all.
+            // The first message carries the route for the whole pipeline.
             let Ok(Some(first)) = incoming.message().await else {
                 return;
             };
@@ -93,13 +93,13 @@ impl Raft for RaftService {
             metadata: call.metadata().clone(),
         };
         caller.check().map_err(|refused| *refused)?;
-        let (answers, out) = mpsc::channel(MESSAGES);
-        let (serving, incoming) = (
-            Serving::new(self.service.clone(), caller),
+        let (answers, out) = mpsc::channel(MAX_BUFFERED_MESSAGES);
+        let (stream, incoming) = (
+            HeartbeatStream::new(self.service.clone(), caller),
             call.into_inner(),
         );
         let closed = self.close.clone().cancelled_owned();
-        self.tasks.spawn(serving.serve(incoming, answers, closed));
+        self.tasks.spawn(stream.serve(incoming, answers, closed));
         Ok(Response::new(ReceiverStream::new(out).boxed()))
     }
 }

@@ -1,4 +1,4 @@
-//! `fanfare.v1.Subscriber`: what a session hears, as it comes.
+//! The `fanfare.v1.Subscriber` service, which streams the events of a session.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use futures_util::stream::BoxStream;
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status};
 
-use crate::codec::Ready;
+use crate::codec::EncodedResponse;
 use crate::convert::refusal::status;
 use crate::pb::subscriber::subscriber_server::Subscriber as Service;
 use crate::pb::v1 as pb;
@@ -24,7 +24,7 @@ pub(super) struct SubscriberService {
 
 #[tonic::async_trait]
 impl Service for SubscriberService {
-    type SubscribeStream = BoxStream<'static, Result<Ready, Status>>;
+    type SubscribeStream = BoxStream<'static, Result<EncodedResponse, Status>>;
 
     async fn subscribe(
         &self,
@@ -49,15 +49,18 @@ enum State {
     Over,
 }
 
-/// The answers of a session: its events, and after a disconnect the status that says the same.
-fn session(events: mpsc::Receiver<Event>, id: String) -> BoxStream<'static, Result<Ready, Status>> {
+/// Streams a session's events. After a disconnect event, the call ends with the matching status.
+fn session(
+    events: mpsc::Receiver<Event>,
+    id: String,
+) -> BoxStream<'static, Result<EncodedResponse, Status>> {
     futures_util::stream::unfold(State::Events(events), move |state| {
         let id = id.clone();
         async move {
             match state {
                 State::Events(mut events) => {
                     let Some(event) = events.recv().await else {
-                        // A client that read too little has not got the last word. That all went well it must not hear.
+                        // Never end with OK: a slow client may have missed the disconnect.
                         let why = "the session has ended: reconnect with the last cursor";
                         let refusal = Refusal::new(Code::NotReady, why);
                         return Some((Err(status(&refusal, &id)), State::Over));

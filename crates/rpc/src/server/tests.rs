@@ -1,4 +1,4 @@
-//! The public services as a client of their protobuf sees them, over scripted endpoints.
+//! Tests the public services through generated protobuf clients, against scripted implementations.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ use tonic::transport::Channel;
 use tonic_types::{RpcStatusExt as _, StatusExt as _};
 
 use super::{Health, PublicServices, public_routes};
-use crate::convert::refusal::refusal_of;
+use crate::convert::refusal::parse_refusal;
 use crate::items::{encode_gap, encode_run};
 use crate::pb::v1 as pb;
 use crate::public::{
@@ -48,15 +48,15 @@ mod subscribe;
 
 const LIMIT: u64 = 1_000;
 
-/// Topic `full` is refused, `slow` is answered when the script is told, `hoard` when as many wait
-/// as may, all else is placed at once.
+/// Scripted services. A publish to `full` is refused, one to `slow` waits for `go`, and one to
+/// `hoard` waits until the window is full. All others succeed immediately.
 #[derive(Default)]
 struct Script {
     callers: Mutex<Vec<Caller>>,
     withins: Mutex<Vec<Duration>>,
     rules: Mutex<Vec<(TopicPattern, PatternRules)>>,
     changes: Mutex<Vec<ClusterChange>>,
-    /// What the answers to `slow` wait for.
+    /// Releases the responses for `slow`.
     go: tokio::sync::Notify,
     tasks: TaskTracker,
 }
@@ -335,7 +335,7 @@ impl TopicAdmin for Arc<Script> {
         std::future::ready(Ok(changed)).boxed()
     }
 
-    /// Says which change it was told by the number of topics.
+    /// Reports which kind of change it received through the number of topics.
     fn weigh_rules(
         &self,
         _caller: Caller,
@@ -459,9 +459,9 @@ async fn public() -> Public {
     }
 }
 
-/// What a status says by its details, and its request's id.
+/// Decodes the refusal in a status, and checks its request ID.
 fn told(status: &tonic::Status) -> Refusal {
     let details = status.get_error_details();
     assert_eq!(details.request_info().unwrap().request_id, "r-7");
-    refusal_of(&details, status.message()).unwrap()
+    parse_refusal(&details, status.message()).unwrap()
 }

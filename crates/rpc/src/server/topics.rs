@@ -1,4 +1,4 @@
-//! `fanfare.v1.TopicAdmin`.
+//! The `fanfare.v1.TopicAdmin` service.
 
 use std::sync::Arc;
 
@@ -21,22 +21,22 @@ pub(super) struct TopicAdminService {
     pub(super) calls: Calls,
 }
 
-/// Rules to create a topic with.
+/// Decodes a topic's own rules.
 fn layer(rules: Option<pb::Rules>) -> Result<RuleLayer, Malformed> {
-    let said = said(rules)?;
-    if said.forget_after.is_some() {
+    let parsed = pattern_rules(rules)?;
+    if parsed.forget_after.is_some() {
         let why = "only applies to patterns: a topic created with its own rules is never forgotten";
         return Err(Malformed::new("forget_after", why).within("rules"));
     }
-    Ok(said.rules)
+    Ok(parsed.rules)
 }
 
-/// Rules of a pattern.
-fn said(rules: Option<pb::Rules>) -> Result<PatternRules, Malformed> {
+/// Decodes the rules of a pattern.
+fn pattern_rules(rules: Option<pb::Rules>) -> Result<PatternRules, Malformed> {
     PatternRules::try_from(rules.unwrap_or_default()).map_err(|bad| bad.within("rules"))
 }
 
-/// A change of a topic's own rules.
+/// Decodes a change to a topic's own rules.
 fn own(raw: pb::SetRulesRequest) -> Result<(TopicName, RuleLayer, bool), Malformed> {
     let pb::SetRulesRequest { name, rules, whole } = raw;
     Ok((topic(&name, "name")?, layer(rules)?, whole))
@@ -48,7 +48,7 @@ fn change(raw: pb::WeighRulesRequest) -> Result<RuleChange, Malformed> {
         Change::Put(pb::PutRuleRequest {
             pattern: which,
             rules,
-        }) => RuleChange::Pattern(pattern(&which, "put.pattern")?, Some(said(rules)?)),
+        }) => RuleChange::Pattern(pattern(&which, "put.pattern")?, Some(pattern_rules(rules)?)),
         Change::Delete(pb::DeleteRuleRequest { pattern: which }) => {
             RuleChange::Pattern(pattern(&which, "delete.pattern")?, None)
         }
@@ -105,7 +105,7 @@ impl Service for TopicAdminService {
                 pattern: which,
                 rules,
             } = asked;
-            Ok((pattern(&which, "pattern")?, said(rules)?))
+            Ok((pattern(&which, "pattern")?, pattern_rules(rules)?))
         };
         let put = |caller, (pattern, rules)| self.service.put_rule(caller, pattern, rules);
         self.calls.ask(request, read, put).await?;

@@ -1,14 +1,14 @@
-//! What of a publish stream is unanswered: the bound on it, and the order of answers within each
-//! topic, also of drafts that are refused on arrival (C3).
+//! Tracks the unanswered drafts of a publish stream. It limits their number and size, and keeps
+//! responses in order within each topic, even for drafts that are rejected on arrival (C3).
 
 use std::collections::{BTreeMap, VecDeque};
 
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::{Receipt, Refusal};
 
-use crate::public::{STREAM_BYTES, STREAM_DRAFTS};
+use crate::public::{MAX_STREAM_BYTES, STREAM_DRAFTS};
 
-/// One answer, with the client's id.
+/// A response, with the client's ID for the draft.
 pub(super) type Answer = (u64, Result<Receipt, Refusal>);
 
 /// The unanswered drafts of one stream.
@@ -16,7 +16,7 @@ pub(super) type Answer = (u64, Result<Receipt, Refusal>);
 pub(super) struct Window {
     next: u64,
     pending: BTreeMap<u64, Pending>,
-    /// Of each topic, in the order of arrival.
+    /// The drafts of each topic, in arrival order.
     order: BTreeMap<TopicName, VecDeque<Slot>>,
     parked: usize,
     bytes: u64,
@@ -29,22 +29,22 @@ struct Pending {
 }
 
 enum Slot {
-    Waits(u64),
-    /// Refused on arrival; told when what came before it is answered.
+    InFlight(u64),
+    /// A draft rejected on arrival. Its response waits for those of earlier drafts.
     Refused(u64, Box<Refusal>),
 }
 
 impl Window {
-    /// False: read nothing more until something is answered.
+    /// Returns whether another draft may be read before a response is sent.
     pub(super) fn has_room(&self) -> bool {
-        self.pending.len() + self.parked < STREAM_DRAFTS && self.bytes < STREAM_BYTES
+        self.pending.len() + self.parked < STREAM_DRAFTS && self.bytes < MAX_STREAM_BYTES
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.pending.is_empty() && self.parked == 0
     }
 
-    /// Takes in a draft; its number in the stream.
+    /// Registers a draft and returns its sequence number.
     pub(super) fn admit(&mut self, id: u64, topic: TopicName, cost: u64) -> u64 {
         let seq = self.next;
         self.next += 1;
@@ -52,12 +52,13 @@ impl Window {
         self.order
             .entry(topic.clone())
             .or_default()
-            .push_back(Slot::Waits(seq));
+            .push_back(Slot::InFlight(seq));
         self.pending.insert(seq, Pending { id, topic, cost });
         seq
     }
 
-    /// A draft refused on arrival: its answer, unless drafts of its topic came before it.
+    /// Registers a draft that was rejected on arrival. Returns its response, unless that has to
+    /// wait for earlier drafts of its topic.
     pub(super) fn refuse(
         &mut self,
         id: u64,
@@ -74,7 +75,8 @@ impl Window {
         }
     }
 
-    /// The answers that may go out now that draft `seq` is answered. None if it was already.
+    /// Records the result of draft `seq`, and returns the responses that can now be sent. Returns
+    /// none if the draft was already answered.
     pub(super) fn answer(&mut self, seq: u64, result: Result<Receipt, Refusal>) -> Vec<Answer> {
         let Some(Pending { id, topic, cost }) = self.pending.remove(&seq) else {
             return Vec::new();
@@ -82,8 +84,8 @@ impl Window {
         self.bytes -= cost;
         let mut out = vec![(id, result)];
         if let Some(order) = self.order.get_mut(&topic) {
-            let is_it = |slot: &Slot| matches!(slot, Slot::Waits(other) if *other == seq);
-            // Most are answered in their order.
+            let is_it = |slot: &Slot| matches!(slot, Slot::InFlight(other) if *other == seq);
+            // Most drafts are answered in order.
             if order.front().is_some_and(is_it) {
                 order.pop_front();
             } else {
@@ -122,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_draft_refused_at_the_door_is_answered_after_those_before_it() {
+    fn a_draft_refused_on_arrival_is_answered_after_earlier_ones() {
         let (news, chat) = (topic("news"), topic("chat"));
         let mut window = Window::default();
         let first = window.admit(10, news.clone(), 1);
@@ -148,7 +150,7 @@ mod tests {
         assert!(!window.has_room());
         window.answer(0, Err(refusal("")));
         assert!(window.has_room());
-        window.admit(7, topic("chat"), STREAM_BYTES);
+        window.admit(7, topic("chat"), MAX_STREAM_BYTES);
         assert!(!window.has_room());
     }
 

@@ -1,4 +1,5 @@
-//! A log of a shard as a release wrote it: its entries, what each of them does, and the snapshot after it.
+//! Compares a shard's log with what a release stored: its entries, their effects, and the final
+//! snapshot.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::values;
 
 const SHARDS: u32 = 16;
 
-/// A log: name, running time in ms and command of each entry.
+/// The name, running time in milliseconds and command of each entry in a log.
 pub(crate) type Log = Vec<(&'static str, u64, Command)>;
 
 pub(crate) fn begin(level: u32) -> Command {
@@ -24,7 +25,7 @@ pub(crate) fn begin(level: u32) -> Command {
     }
 }
 
-/// One message to each of these topics; the payload is the key, too.
+/// Returns a command that publishes one message to each topic, using the payload as its key.
 pub(crate) fn place(drafts: &[(&str, &'static str)]) -> Command {
     let draft = |(topic, payload): &(&str, &'static str)| Draft {
         topic: topic.parse().unwrap(),
@@ -43,8 +44,8 @@ pub(crate) fn place(drafts: &[(&str, &'static str)]) -> Command {
     })
 }
 
-/// Holds the log against what the version stored: the entries byte by byte, the chain after each, the
-/// blocks of the snapshot at its end. Returns the shard.
+/// Compares the log with what `version` stored: the bytes of the entries, the hash chain after
+/// each, and the blocks of the final snapshot. Returns the shard.
 pub(crate) fn hold(version: &str, log: Log) -> Shard {
     let (mut shard, mut entries, mut chains) = (Shard::new(SHARDS), Values::new(), Values::new());
     for (index, (name, running_ms, command)) in (1_u64..).zip(log) {

@@ -1,5 +1,6 @@
-//! What releases stored, read by this one: `vN/*.txt` are the bytes of format version N. Nothing
-//! that was ever written stops being read; the same log gives the same state in every release.
+//! Golden tests for stored formats. `vN/*.txt` hold the bytes of format version N. Everything that
+//! a release has written must stay readable, and the same log must give the same state in every
+//! release.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -16,7 +17,7 @@ use std::path::PathBuf;
 
 use fanfare_host::golden::{self, Values};
 
-/// The values of a file of a version; `now`: what this release writes.
+/// Reads the values in one golden file. `now` is what this release writes.
 fn values(version: &str, file: &str, now: &Values) -> Values {
     let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
     golden::values(&dir.join(version).join(file), now)

@@ -1,5 +1,5 @@
-//! Version 1, as the release tagged `formats-1` wrote it: entries and snapshots of shards, commands
-//! and views of the metadata.
+//! Version 1, as the release tagged `formats-1` wrote it: shard entries and snapshots, and metadata
+//! commands and views.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ fn draft(name: &str, payload: &'static str, key: Option<&'static str>) -> Draft 
     }
 }
 
-/// A draft with all that one can have.
+/// Returns a draft with every optional field set.
 fn rich() -> Draft {
     let tags = [("home", "2"), ("away", "1")];
     let tags = tags.map(|(key, value)| (key.to_owned(), value.to_owned()));
@@ -86,7 +86,7 @@ fn rich() -> Draft {
     }
 }
 
-/// A log with every command, in an order in which each does something.
+/// Returns a log with every command, ordered so that each has an effect.
 fn log() -> Vec<(&'static str, Entry)> {
     let place = |drafts| {
         Command::Place(Batch {
@@ -159,7 +159,7 @@ fn delete(name: &str, epoch: Option<Epoch>) -> Command {
     }
 }
 
-/// The state after the log, and the chain after each entry.
+/// Returns the state after the log, and the hash chain after each entry.
 fn replay(entries: impl IntoIterator<Item = Entry>) -> (Shard, Vec<u128>) {
     let mut shard = Shard::new(SHARDS);
     let mut chains = Vec::new();
@@ -228,7 +228,7 @@ fn addresses(n: u64) -> Addresses {
     }
 }
 
-/// Commands of a cluster's metadata, in an order in which each does something.
+/// Returns metadata commands, ordered so that each has an effect.
 fn commands() -> Vec<(&'static str, view::Command)> {
     use view::Command as C;
     let ids: BTreeSet<NodeId> = (1..=3).map(NodeId).collect();

@@ -13,7 +13,7 @@ use fanfare_rpc::convert::stored;
 
 use crate::values;
 
-/// Commands of a cluster of level 2, in an order in which each does something.
+/// Returns the commands of a cluster at level 2, ordered so that each has an effect.
 fn commands() -> Vec<(&'static str, Command)> {
     let ids: BTreeSet<NodeId> = (1..=4).map(NodeId).collect();
     let node = |id: &NodeId| NewNode {

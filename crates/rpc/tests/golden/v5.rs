@@ -1,4 +1,4 @@
-//! Version 5: what feature level 5 adds: topics that are forgotten, and patterns that say when.
+//! Version 5: feature level 5 adds forgotten topics, and `forget_after` in patterns.
 
 use std::time::Duration;
 

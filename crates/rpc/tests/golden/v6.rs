@@ -1,4 +1,4 @@
-//! Version 6: what feature level 6 adds: topics whose own rules change.
+//! Version 6: feature level 6 adds changes to a topic's own rules.
 
 use fanfare_core::rule::RuleLayer;
 use fanfare_core::shard::Command;

@@ -1,5 +1,5 @@
-//! Version 7: what feature level 7 adds: credentials that the cluster keeps, authors of messages, and which
-//! entry placed what.
+//! Version 7: feature level 7 adds credentials in the view, message authors, and the log index of
+//! each message.
 
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ pub(crate) fn key(first: u8, name: &str, grants: Grants, expires_ms: Option<u64>
     }
 }
 
-/// Commands in an order in which each does something.
+/// Returns commands, ordered so that each has an effect.
 fn commands() -> Vec<(&'static str, Command)> {
     let backend = Grants {
         subscribe: vec!["news".parse().unwrap()],
@@ -87,7 +87,7 @@ fn commands() -> Vec<(&'static str, Command)> {
 }
 
 #[test]
-fn keys_are_made_and_taken_back_and_so_are_tokens() {
+fn keys_are_created_and_keys_and_tokens_are_revoked() {
     let mut view = View::empty();
     let mut now = Values::new();
     let mut read = Vec::new();
@@ -112,7 +112,7 @@ fn keys_are_made_and_taken_back_and_so_are_tokens() {
     }
 }
 
-/// The same drafts, published with a token.
+/// Returns the same command as `place`, published with a token for `subject`.
 fn by(subject: &str, drafts: &[(&str, &'static str)]) -> shard::Command {
     let mut command = place(drafts);
     if let shard::Command::Place(batch) = &mut command {
@@ -124,7 +124,7 @@ fn by(subject: &str, drafts: &[(&str, &'static str)]) -> shard::Command {
 }
 
 #[test]
-fn messages_tell_who_published_them_and_what_placed_them() {
+fn messages_record_their_author_and_log_index() {
     let create = shard::Command::Create {
         topic: "orders".parse().unwrap(),
         own: RuleLayer {

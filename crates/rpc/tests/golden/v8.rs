@@ -1,4 +1,4 @@
-//! Version 8: what feature level 8 adds: API keys that allow presence.
+//! Version 8: feature level 8 adds the presence permission to API keys.
 
 use bytes::Bytes;
 use fanfare_core::grant::Grants;

@@ -1,5 +1,4 @@
-//! Heartbeats that travel together: to a node whose end of the stream is scripted here, and to one
-//! that serves its replicas.
+//! Tests for batched heartbeats, against both a scripted server and the real one.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,7 +19,7 @@ const SOON: Duration = Duration::from_secs(60);
 type Sent = mpsc::Receiver<(pb::RaftCalls, Reply)>;
 type Reply = mpsc::Sender<Result<pb::RaftAnswers, Status>>;
 
-/// Tells of each message that came, and how to answer on its stream.
+/// Passes each incoming message to the test, with the sender for responses on its stream.
 struct Scripted(mpsc::Sender<(pb::RaftCalls, Reply)>);
 
 #[tonic::async_trait]
@@ -60,21 +59,21 @@ impl Raft for Scripted {
     }
 }
 
-/// Connections of node 1 to node 2 at `address`.
+/// Connects node 1 to node 2 at `address`.
 fn connected(address: String) -> (PeerClients, At) {
-    patient(address, ClientSettings::default().question)
+    connected_with_timeout(address, ClientSettings::default().short_timeout)
 }
 
-/// The same; an answer may take so long.
-fn patient(address: String, question: Duration) -> (PeerClients, At) {
-    let caller = knows(1, view(&[(2, address)]));
+/// Like [`connected`], with a custom response timeout.
+fn connected_with_timeout(address: String, short_timeout: Duration) -> (PeerClients, At) {
+    let caller = local_state(1, view(&[(2, address)]));
     let clients = PeerClients::new(
         Arc::new(Script::default()),
         caller.local,
         Arc::new(TcpConnector),
         TaskTracker::new(),
         ClientSettings {
-            question,
+            short_timeout,
             ..ClientSettings::default()
         },
     );
@@ -110,7 +109,7 @@ fn replica_of(numbered: &pb::raft_calls::Numbered) -> u64 {
     numbered.call.as_ref().unwrap().route.unwrap().to
 }
 
-/// Gives the body of a call back.
+/// Echoes the body of a call.
 fn echo(pb::raft_calls::Numbered { number, call }: pb::raft_calls::Numbered) -> pb::RaftAnswers {
     let result = pb::raft_answer::Result::Body(call.unwrap().body);
     pb::RaftAnswers {
@@ -136,7 +135,7 @@ async fn heartbeats_sent_at_once_are_one_message_and_each_finds_its_answer() {
                 (0..50).collect::<Vec<u64>>(),
                 "in the order they were sent"
             );
-            // Answered each for itself, the last first.
+            // Respond to each separately, in reverse order.
             for call in calls.into_iter().rev() {
                 reply.send(Ok(echo(call))).await.unwrap();
             }
@@ -175,7 +174,7 @@ async fn a_heartbeat_without_an_answer_holds_no_other() {
 
 #[tokio::test]
 async fn beyond_the_bound_a_heartbeat_is_refused_at_once() {
-    // Connections are made and nothing on them is read.
+    // This listener accepts connections but never reads from them.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (clients, at) = connected(listener.local_addr().unwrap().to_string());
     let mut heartbeats: FuturesUnordered<_> = (0..2_049)
@@ -187,7 +186,7 @@ async fn beyond_the_bound_a_heartbeat_is_refused_at_once() {
         "{refused:?}"
     );
     assert_eq!(heartbeats.next().now_or_never(), None, "the others wait");
-    // Who gives up makes no room: what waits is told by the queue's end alone.
+    // Abandoned heartbeats stay in the queue, so they free no room.
     drop(heartbeats);
     assert!(heartbeat(&clients, &at, 1).await.is_err());
 }
@@ -212,7 +211,7 @@ async fn a_node_that_never_answers_is_sent_no_more_than_the_bound() {
 }
 
 #[tokio::test]
-async fn the_end_of_a_stream_is_told_and_the_next_heartbeat_opens_another() {
+async fn a_closed_stream_fails_and_the_next_heartbeat_opens_another() {
     let (clients, at, mut sent, _served) = scripted().await;
     let ending = async {
         let (_, reply) = sent.recv().await.unwrap();
@@ -237,7 +236,8 @@ async fn the_end_of_a_stream_is_told_and_the_next_heartbeat_opens_another() {
 #[tokio::test]
 async fn a_stream_that_fell_silent_is_left_for_another() {
     let (_, _, mut sent, served) = scripted().await;
-    let (clients, at) = patient(served.address.to_string(), Duration::from_millis(100));
+    let (clients, at) =
+        connected_with_timeout(served.address.to_string(), Duration::from_millis(100));
     let first = heartbeat(&clients, &at, 1);
     let hearing = async { sent.recv().await.unwrap() };
     let (answer, _open) = tokio::join!(first, hearing);
@@ -251,20 +251,20 @@ async fn a_stream_that_fell_silent_is_left_for_another() {
 }
 
 #[tokio::test]
-async fn a_stream_that_a_node_never_opens_is_told_and_tried_again() {
-    // Connections are made and nothing on them is read.
+async fn a_stream_that_never_opens_fails_and_is_retried() {
+    // This listener accepts connections but never reads from them.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let (clients, at) = patient(address, Duration::from_millis(100));
+    let (clients, at) = connected_with_timeout(address, Duration::from_millis(100));
     for _ in 0..2 {
         assert_eq!(heartbeat(&clients, &at, 1).await, Err(RaftError::Timeout));
     }
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_know_the_stream_is_asked_once_and_called_then() {
+async fn a_node_without_the_stream_is_probed_once_and_then_gets_single_calls() {
     let script = Arc::new(Script::default());
-    let services = services(&script, &knows(2, view(&[])));
+    let services = services(&script, &local_state(2, view(&[])));
     let asked = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&asked);
     let older = tower::service_fn(move |_| {
@@ -301,7 +301,7 @@ async fn replicas_of_a_node_answer_or_are_not_here_and_one_that_hangs_holds_none
             assert_eq!(elsewhere, Err(RaftError::NotHere));
             assert_eq!(also, Ok(Bytes::from_static(b"\x01\x08")));
         }
-        // Its replica has one in work: the next is not put behind it.
+        // The replica has a heartbeat in progress, so the next one is refused instead of queued.
         let again = heartbeat(&pair.clients, &at, 98).await;
         assert!(matches!(again, Err(RaftError::Failed(_))), "{again:?}");
     };
@@ -328,7 +328,7 @@ async fn an_open_stream_is_refused_once_the_node_is_another() {
         (refused.reason, refused.node),
         (Reason::OtherNode, NodeId(4))
     );
-    // A new stream is refused as well, when it is opened.
+    // Opening a new stream is refused too.
     let refused = heartbeat(&pair.clients, &at, 7).await;
     assert!(
         matches!(refused, Err(RaftError::Misdirected(_))),
@@ -337,7 +337,7 @@ async fn an_open_stream_is_refused_once_the_node_is_another() {
 }
 
 #[tokio::test]
-async fn a_door_that_closes_ends_the_stream_with_what_waits_on_it() {
+async fn closing_the_listener_ends_the_stream_and_its_pending_heartbeats() {
     let pair = pair().await;
     let at = pair.at(2);
     assert!(heartbeat(&pair.clients, &at, 7).await.is_ok());

@@ -1,4 +1,4 @@
-//! Links and reads.
+//! Tests for links and reads between nodes.
 
 use fanfare_host::{Listener as _, TcpListener};
 
@@ -190,7 +190,7 @@ async fn the_local_peer_is_called_without_a_connection_and_gone_nodes_are_none()
 
 #[tokio::test]
 async fn a_link_that_a_node_never_opens_ends_and_no_draft_was_taken() {
-    // Connections are made and nothing on them is read.
+    // This listener accepts connections but never reads from them.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let pair = pair().await;
     let address = listener.local_addr().unwrap().to_string();
@@ -217,7 +217,7 @@ async fn a_publish_link_ends_when_nobody_waits_for_its_verdicts() {
     let mut answers = pair.clients.peer(NodeId(2)).unwrap().publish(rx);
     drafts.send(request(1, 0)).await.unwrap();
     assert_eq!(answers.recv().await.unwrap().seq, 1);
-    // Shard 99 never answers.
+    // Shard 99 never responds.
     drafts.send(request(2, 99)).await.unwrap();
     drop(answers);
     drafts.closed().await;

@@ -1,4 +1,4 @@
-//! Membership.
+//! Tests for membership calls.
 
 use super::*;
 
@@ -112,7 +112,7 @@ async fn a_proposal_that_was_sent_is_unknown_and_one_that_was_not_is_not() {
 }
 
 #[tokio::test]
-async fn a_node_tells_of_its_copies() {
+async fn a_node_reports_its_copies() {
     let pair = pair().await;
     let copies = pair
         .clients

@@ -1,4 +1,4 @@
-//! A name that leads to the wrong node at first, as with stale DNS.
+//! Tests for a name that resolves to the wrong node at first, as with stale DNS.
 
 use std::io;
 
@@ -33,7 +33,11 @@ async fn eventually(what: &str, request: impl AsyncFn() -> bool) {
 async fn every_lane_dials_again_after_another_node_has_responded() {
     let nodes = || view(&[(1, "n1:7070".to_owned()), (2, NAME.to_owned())]);
     let script = Arc::new(Script::default());
-    let (caller, second, third) = (knows(1, nodes()), knows(2, nodes()), knows(3, nodes()));
+    let (caller, second, third) = (
+        local_state(1, nodes()),
+        local_state(2, nodes()),
+        local_state(3, nodes()),
+    );
     let right = serve(peer_routes(services(&script, &second))).await;
     let wrong = serve(peer_routes(services(&script, &third))).await;
     let dns = Arc::new(Dns(Mutex::new(wrong.address.to_string())));

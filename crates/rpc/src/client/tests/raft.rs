@@ -1,4 +1,4 @@
-//! Raft calls, and who they are for.
+//! Tests for Raft calls and their identity checks.
 
 use fanfare_host::{Listener as _, TcpListener};
 
@@ -20,7 +20,7 @@ async fn a_call_for_another_start_of_the_node_is_refused_before_anything_is_sent
         answers.recv().await,
         Some(PublishAnswer { seq: 1, verdict })
     );
-    // Raft may call: it is how a node learns of its peers' new starts.
+    // Raft calls are allowed, because they are how a node learns that its peers have restarted.
     let call = RaftCall {
         route: route(7),
         body: Bytes::from_static(b"v"),
@@ -34,7 +34,7 @@ async fn a_call_for_another_start_of_the_node_is_refused_before_anything_is_sent
 }
 
 #[tokio::test]
-async fn a_new_start_that_the_view_does_not_have_is_called_once_it_has_told_of_itself() {
+async fn a_generation_newer_than_the_view_is_called_once_the_node_reports_it() {
     let pair = pair().await;
     let known = pair.at(2).generation;
     let later = |by| Generation(known.0 + by);
@@ -47,7 +47,7 @@ async fn a_new_start_that_the_view_does_not_have_is_called_once_it_has_told_of_i
     assert_eq!(peer().leader(ShardId(3)).await, Redirect::default());
     assert_eq!(pair.at(2).generation, later(1));
     assert_eq!(peer().leader(ShardId(3)).await.leader, Some(NodeId(3)));
-    // The view catches up, and goes on.
+    // The view catches up, and then moves to a later generation.
     let mut newer = view(&[(1, nowhere().await), (2, pair.served.address.to_string())]);
     newer.nodes.get_mut(&NodeId(2)).unwrap().generation = later(2);
     pair.caller.view.send(Arc::new(newer)).unwrap();
@@ -56,7 +56,7 @@ async fn a_new_start_that_the_view_does_not_have_is_called_once_it_has_told_of_i
 
 #[tokio::test]
 async fn a_pipeline_whose_user_left_is_not_opened_any_more() {
-    // Connections are made and nothing on them is read.
+    // This listener accepts connections but never reads from them.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let pair = pair().await;
     let at = At {

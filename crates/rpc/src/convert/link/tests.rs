@@ -1,4 +1,4 @@
-//! What nodes say to each other arrives as it was said.
+//! Round-trip tests for the messages on links between nodes.
 
 use fanfare_core::id::Term;
 use fanfare_core::link::{ReadError, ResumeRequest};
@@ -147,7 +147,7 @@ proptest! {
             in_order,
         };
         let raw = over_the_wire(&request_to_pb(&sent));
-        prop_assert_eq!(request(raw, &mut Metas::default()), Ok(sent));
+        prop_assert_eq!(request(raw, &mut MetaCache::default()), Ok(sent));
     }
 
     #[test]
@@ -162,19 +162,19 @@ proptest! {
     }
 
     #[test]
-    fn words_of_edges(sent in edge_message()) {
+    fn edge_messages_round_trip(sent in edge_message()) {
         let raw: pb::EdgeWord = over_the_wire(&sent.clone().into());
         prop_assert_eq!(raw.try_into(), Ok(sent));
     }
 
     #[test]
-    fn words_of_leaders(sent in leader_message()) {
+    fn leader_messages_round_trip(sent in leader_message()) {
         let raw: pb::LeaderWord = over_the_wire(&sent.clone().into());
         prop_assert_eq!(raw.try_into(), Ok(sent));
     }
 
     #[test]
-    fn wishes_for_standings(
+    fn resume_requests_round_trip(
         topic in any_of::topic(), since in any_of::since(), poll in any::<bool>(),
         min_position in option::of(any_of::position()),
     ) {
@@ -228,9 +228,9 @@ fn messages_with_equal_descriptions_share_them() {
     assert!(shared);
 }
 
-/// Operators read these names: a table gives the same ones as a function by hand.
+/// Operators read these field paths, so tables must produce the same ones as handwritten code.
 #[test]
-fn what_is_wrong_keeps_its_name() {
+fn errors_keep_their_field_paths() {
     fn wrong<T: TryFrom<Raw, Error = Malformed>, Raw>(raw: Raw) -> String {
         T::try_from(raw).err().unwrap().field.into_owned()
     }

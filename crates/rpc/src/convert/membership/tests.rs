@@ -1,4 +1,4 @@
-//! What members say to each other arrives as it was said, the rarest refusal too.
+//! Round-trip tests for membership messages, including every kind of refusal.
 
 use fanfare_core::id::{ClusterId, DiskId, ReplicaId, ShardId, Term};
 use fanfare_core::likeness::{Likeness, Mark};

@@ -1,4 +1,4 @@
-//! What clients say and hear arrives as it was said.
+//! Round-trip tests for the messages of the public API.
 
 use std::time::Duration;
 
@@ -35,8 +35,8 @@ proptest! {
     #[test]
     fn messages(topic in any_of::topic(), sent in any_of::message()) {
         let raw = over_the_wire(&message_to_pb(&topic, &sent));
-        let (of, read) = message_of_pb(raw).unwrap();
-        // Whom it is by does not make it another message.
+        let (of, read) = message_from_pb(raw).unwrap();
+        // Message equality ignores the author, so compare it separately.
         prop_assert_eq!(read.content.meta.by(), sent.content.meta.by());
         prop_assert_eq!((of, read), (topic, sent));
     }
@@ -56,7 +56,7 @@ proptest! {
     }
 
     #[test]
-    fn wishes_for_sessions(
+    fn subscribe_requests_round_trip(
         topics in proptest::collection::btree_map(
             any_of::topic(), option::of(any_of::since()), 1..4,
         ),
@@ -79,7 +79,7 @@ proptest! {
     }
 
     #[test]
-    fn wishes_for_pages(
+    fn page_requests_round_trip(
         topic in any_of::topic(), after in option::of(any_of::position()),
         limit in 1..=1_000_u32, min_position in option::of(any_of::position()),
         wait in 0..=50_000_u64,
@@ -90,7 +90,8 @@ proptest! {
         prop_assert_eq!(HistoryRequest::try_from(raw), Ok(sent));
     }
 
-    /// A resume may begin inside a run, and frames are bounded: any cut is whole items.
+    /// A resume may start inside a run and frames have a size limit, so any slice must hold whole
+    /// items.
     #[test]
     fn encoded_runs_are_cut_between_messages(
         topic in any_of::topic(), messages in vec(any_of::message().prop_map(Arc::new), 0..8),
@@ -129,7 +130,7 @@ fn first_is_sent_so_that_older_nodes_refuse_it() {
     };
     assert_eq!(with(sent.at, true), Ok(start.clone()));
     assert_eq!(with(None, true), Ok(start));
-    // This is what a node sees that does not know the field.
+    // This is what an older node sees, which does not know the field.
     assert_eq!(with(sent.at, false).unwrap_err().field, "after");
     assert_eq!(
         with(Some(pb::start::At::Latest(true)), true)

@@ -1,4 +1,4 @@
-//! Blocks of a shard's snapshot.
+//! Conversions for the blocks of a shard's snapshot.
 
 use std::sync::Arc;
 
@@ -10,15 +10,15 @@ use fanfare_core::shard::{At, Block, End, Header, Tombstone, TopicRow};
 use fanfare_core::trace::{Trace, TraceKey};
 
 use super::shard::known;
-use crate::convert::content::{self, Metas};
-use crate::convert::wire::{Each, Needed, Wire, wire};
+use crate::convert::content::{self, MetaCache};
+use crate::convert::wire::{Required, Unindexed, Wire, wire};
 use crate::convert::{Malformed, required};
 use crate::pb::stored as pb;
 use crate::pb::stored::block as pbb;
 
-/// Bytes of a stored row of the dedup table.
+/// The size in bytes of a stored row of the dedup table.
 const KEY_ROW: usize = 40;
-/// Bytes of a stored trace with its key.
+/// The size in bytes of a stored trace with its key.
 const TRACE: usize = 56;
 
 wire! {
@@ -26,14 +26,14 @@ wire! {
         applied: At { term, index }, begun, running_ms, counter, hour_counter, level, secret, rules, chain, forgotten, repaired,
         forgotten_index, repaired_index, sweep
     } = pbb::Header {
-        term, index, begun, running_ms, counter, hour_counter, level, secret, rules in Needed, chain, forgotten, repaired,
+        term, index, begun, running_ms, counter, hour_counter, level, secret, rules in Required, chain, forgotten, repaired,
         forgotten_index, repaired_index, sweep
     }
     TopicRow as {
         name, class, own, epoch, next, start_chain, head_chain, trimmed_by, trimmed_index, continues, due_ms, used_ms,
         window: Window { ms: window_ms, narrower }, retained, records
     } = pb::TopicRow {
-        name, class, own in Needed, epoch, next, start_chain, head_chain, trimmed_by, trimmed_index, continues, due_ms, used_ms,
+        name, class, own in Required, epoch, next, start_chain, head_chain, trimmed_by, trimmed_index, continues, due_ms, used_ms,
         window_ms, narrower, retained, records
     }
     Narrower = pb::topic_row::Narrower { ms, until_ms }
@@ -77,7 +77,7 @@ impl TryFrom<pb::Block> for Block {
                 Ok(Self::Header(Box::new(raw.try_into()?)))
             }
             pbb::Block::Topics(pbb::Topics { rows }) => {
-                let mut metas = Metas::default();
+                let mut metas = MetaCache::default();
                 let rows = rows
                     .into_iter()
                     .enumerate()
@@ -85,14 +85,14 @@ impl TryFrom<pb::Block> for Block {
                 rows.collect::<Result<_, _>>().map(Self::Topics)
             }
             pbb::Block::History(pbb::History { records }) => {
-                Wire::of_wire(records).map(Self::History)
+                Wire::from_wire(records).map(Self::History)
             }
             pbb::Block::Keys(pbb::Keys { window_ms, rows }) => Ok(Self::Keys {
                 window_ms,
                 rows: keys(rows)?,
             }),
             pbb::Block::Tombstones(pbb::Tombstones { rows }) => {
-                Wire::of_wire(Each(rows)).map(Self::Tombstones)
+                Wire::from_wire(Unindexed(rows)).map(Self::Tombstones)
             }
             pbb::Block::Traces(pbb::Traces { rows }) => traces(rows).map(Self::Traces),
             pbb::Block::End(end) => end.try_into().map(Self::End),
@@ -100,8 +100,8 @@ impl TryFrom<pb::Block> for Block {
     }
 }
 
-/// A row whose messages share descriptions with those of other rows.
-fn row(mut raw: pb::TopicRow, metas: &mut Metas) -> Result<TopicRow, Malformed> {
+/// Decodes a row, sharing message metadata with the other rows.
+fn row(mut raw: pb::TopicRow, metas: &mut MetaCache) -> Result<TopicRow, Malformed> {
     let kept = std::mem::take(&mut raw.records);
     let mut row = TopicRow::try_from(raw)?;
     row.records = records(kept, metas)?;
@@ -110,7 +110,7 @@ fn row(mut raw: pb::TopicRow, metas: &mut Metas) -> Result<TopicRow, Malformed> 
 
 impl Wire<Vec<pb::Record>> for Vec<Record> {
     fn to_wire(&self) -> Vec<pb::Record> {
-        // The hash is that of the payload: it is computed again when read.
+        // The payload hash is not stored, but recomputed on decoding.
         let record = |record: &Record| pb::Record {
             message: Some(content::message_to_pb(&record.message)),
             time_ms: record.time_ms,
@@ -119,12 +119,12 @@ impl Wire<Vec<pb::Record>> for Vec<Record> {
         self.iter().map(record).collect()
     }
 
-    fn of_wire(raw: Vec<pb::Record>) -> Result<Self, Malformed> {
-        records(raw, &mut Metas::default())
+    fn from_wire(raw: Vec<pb::Record>) -> Result<Self, Malformed> {
+        records(raw, &mut MetaCache::default())
     }
 }
 
-fn records(raw: Vec<pb::Record>, metas: &mut Metas) -> Result<Vec<Record>, Malformed> {
+fn records(raw: Vec<pb::Record>, metas: &mut MetaCache) -> Result<Vec<Record>, Malformed> {
     let record = |raw: pb::Record| {
         let pb::Record {
             message,

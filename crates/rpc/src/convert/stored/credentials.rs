@@ -1,4 +1,4 @@
-//! API keys and revoked subjects, as the view and its commands have them.
+//! Conversions for the API keys and revoked subjects in the view and its commands.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use fanfare_core::credential::{ApiKey, Credentials, KeyDigest, Revoked};
 use fanfare_core::grant::Grants;
 
 use crate::convert::Malformed;
-use crate::convert::wire::{Each, Wire, wire};
+use crate::convert::wire::{Unindexed, Wire, wire};
 use crate::pb::stored as pb;
 
 wire! {
@@ -16,7 +16,7 @@ wire! {
 }
 
 impl Wire<Option<pb::Credentials>> for Arc<Credentials> {
-    /// None of them are not written, so that views without any keep their bytes.
+    /// Omits empty credentials, so that the encoding of a view without any stays the same.
     fn to_wire(&self) -> Option<pb::Credentials> {
         let Credentials {
             version,
@@ -30,7 +30,7 @@ impl Wire<Option<pb::Credentials>> for Arc<Credentials> {
         })
     }
 
-    fn of_wire(raw: Option<pb::Credentials>) -> Result<Self, Malformed> {
+    fn from_wire(raw: Option<pb::Credentials>) -> Result<Self, Malformed> {
         let pb::Credentials {
             version,
             keys,
@@ -38,14 +38,14 @@ impl Wire<Option<pb::Credentials>> for Arc<Credentials> {
         } = raw.unwrap_or_default();
         Ok(Self::new(Credentials {
             version,
-            keys: Vec::of_wire(Each(keys))?.into_iter().collect(),
-            revoked: Vec::of_wire(revoked)?.into_iter().collect(),
+            keys: Vec::from_wire(Unindexed(keys))?.into_iter().collect(),
+            revoked: Vec::from_wire(revoked)?.into_iter().collect(),
         }))
     }
 
-    /// What is wrong is named from the key on.
-    fn of_field(raw: Option<pb::Credentials>, _: &str) -> Result<Self, Malformed> {
-        Self::of_wire(raw)
+    /// Error paths start at the key, without the name of this field.
+    fn from_field(raw: Option<pb::Credentials>, _: &str) -> Result<Self, Malformed> {
+        Self::from_wire(raw)
     }
 }
 
@@ -69,7 +69,7 @@ impl Wire<Option<pb::Grants>> for Arc<Grants> {
         })
     }
 
-    fn of_wire(raw: Option<pb::Grants>) -> Result<Self, Malformed> {
+    fn from_wire(raw: Option<pb::Grants>) -> Result<Self, Malformed> {
         let pb::Grants {
             subscribe,
             publish,
@@ -78,18 +78,18 @@ impl Wire<Option<pb::Grants>> for Arc<Grants> {
             admin,
         } = raw.unwrap_or_default();
         Ok(Self::new(Grants {
-            subscribe: Wire::of_wire(Each(subscribe))?,
-            publish: Wire::of_wire(Each(publish))?,
-            history: Wire::of_wire(Each(history))?,
-            presence: Wire::of_wire(Each(presence))?,
+            subscribe: Wire::from_wire(Unindexed(subscribe))?,
+            publish: Wire::from_wire(Unindexed(publish))?,
+            history: Wire::from_wire(Unindexed(history))?,
+            presence: Wire::from_wire(Unindexed(presence))?,
             admin,
             ..Grants::default()
         }))
     }
 
-    /// All of a key's patterns have one name.
-    fn of_field(raw: Option<pb::Grants>, _: &str) -> Result<Self, Malformed> {
-        Self::of_wire(raw).map_err(|bad| bad.within("key.grants"))
+    /// Errors in any of a key's patterns use the same path.
+    fn from_field(raw: Option<pb::Grants>, _: &str) -> Result<Self, Malformed> {
+        Self::from_wire(raw).map_err(|bad| bad.within("key.grants"))
     }
 }
 
@@ -98,7 +98,7 @@ impl Wire<String> for Arc<str> {
         (**self).to_owned()
     }
 
-    fn of_wire(raw: String) -> Result<Self, Malformed> {
+    fn from_wire(raw: String) -> Result<Self, Malformed> {
         Ok(raw.into())
     }
 }

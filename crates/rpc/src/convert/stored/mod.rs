@@ -1,5 +1,5 @@
-//! The stored form of what raft groups replicate: a byte that says the format's version, then
-//! protobuf (package `fanfare.stored.v1`). Payloads of decoded values are slices of what was read.
+//! The stored format of what Raft groups replicate: a version byte followed by protobuf (package
+//! `fanfare.stored.v1`). Decoded payloads are slices of the input buffer.
 
 mod block;
 mod credentials;
@@ -15,45 +15,45 @@ use prost::Message;
 pub use super::Malformed;
 use crate::pb::stored as pb;
 
-/// The format's version: the first byte of everything stored.
+/// The format version, which is the first byte of every stored value.
 const VERSION: u8 = 1;
 
-/// The stored form of an entry of a shard's log.
+/// Encodes an entry of a shard's log.
 pub fn encode_entry(entry: &Entry) -> Bytes {
     put(&pb::ShardEntry::from(entry))
 }
 
-/// An entry of a shard's log.
+/// Decodes an entry of a shard's log.
 pub fn decode_entry(stored: &Bytes) -> Result<Entry, Malformed> {
     take::<pb::ShardEntry>(stored)?.try_into()
 }
 
-/// The stored form of a block of a shard's snapshot.
+/// Encodes a block of a shard's snapshot.
 pub fn encode_block(block: &Block) -> Bytes {
     put(&pb::Block::from(block))
 }
 
-/// A block of a shard's snapshot.
+/// Decodes a block of a shard's snapshot.
 pub fn decode_block(stored: &Bytes) -> Result<Block, Malformed> {
     take::<pb::Block>(stored)?.try_into()
 }
 
-/// The stored form of a command of the metadata group.
+/// Encodes a command of the metadata group.
 pub fn encode_view_command(command: &ViewCommand) -> Bytes {
     put(&pb::ViewCommand::from(command))
 }
 
-/// A command of the metadata group.
+/// Decodes a command of the metadata group.
 pub fn decode_view_command(stored: &Bytes) -> Result<ViewCommand, Malformed> {
     take::<pb::ViewCommand>(stored)?.try_into()
 }
 
-/// The stored form of the whole view.
+/// Encodes the whole view.
 pub fn encode_view(view: &View) -> Bytes {
     put(&pb::View::from(view))
 }
 
-/// The whole view.
+/// Decodes the whole view.
 pub fn decode_view(stored: &Bytes) -> Result<View, Malformed> {
     take::<pb::View>(stored)?.try_into()
 }

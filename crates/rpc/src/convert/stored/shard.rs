@@ -1,9 +1,9 @@
-//! Entries of a shard's log.
+//! Conversions for the entries of a shard's log.
 
 use fanfare_core::shard::{Batch, Command, Entry};
 
 use crate::convert::Malformed;
-use crate::convert::content::{self, Metas};
+use crate::convert::content::{self, MetaCache};
 use crate::convert::wire::{Wire, wire_oneof};
 use crate::pb::stored as pb;
 use crate::pb::stored::shard_entry;
@@ -38,9 +38,9 @@ impl TryFrom<pb::ShardEntry> for Entry {
     type Error = Malformed;
 
     fn try_from(entry: pb::ShardEntry) -> Result<Self, Malformed> {
-        // A command of a level above this binary's reads as none.
+        // A command from a newer feature level decodes as a missing one.
         let command = entry.command.ok_or(Malformed::newer("command"))?;
-        let command = Command::of_wire(command)?;
+        let command = Command::from_wire(command)?;
         if let Command::Begin { level, .. } | Command::SetLevel(level) = command {
             known(level)?;
         }
@@ -59,8 +59,8 @@ impl Wire<shard_entry::Place> for Batch {
         }
     }
 
-    fn of_wire(raw: shard_entry::Place) -> Result<Self, Malformed> {
-        let mut metas = Metas::default();
+    fn from_wire(raw: shard_entry::Place) -> Result<Self, Malformed> {
+        let mut metas = MetaCache::default();
         let drafts = raw.drafts.into_iter().enumerate().map(|(at, draft)| {
             content::draft(draft, &mut metas).map_err(|bad| bad.at("drafts", at))
         });
@@ -71,7 +71,7 @@ impl Wire<shard_entry::Place> for Batch {
     }
 }
 
-/// Refuses a feature level that apply cannot branch on: it stops the replica.
+/// Rejects a feature level that this version cannot apply, which stops the replica.
 pub(super) fn known(level: u32) -> Result<(), Malformed> {
     match level <= fanfare_core::level::KNOWN {
         true => Ok(()),

@@ -1,4 +1,4 @@
-//! What is stored is read back as it was; what is not whole is refused.
+//! Tests that stored values survive a round trip, and that incomplete ones are rejected.
 
 use fanfare_core::shard::Command;
 use proptest::prelude::*;
@@ -29,7 +29,7 @@ proptest! {
         prop_assert_eq!(decode_view(&encode_view(&view)), Ok(view));
     }
 
-    /// Replicas compare checksums of what they stored: equal values have equal bytes.
+    /// Replicas compare checksums of what they store, so equal values must have equal bytes.
     #[test]
     fn equal_values_have_equal_bytes(entry in testing::entry(), block in testing::block()) {
         let again = decode_entry(&encode_entry(&entry)).unwrap();
@@ -79,7 +79,7 @@ fn another_version_is_refused_by_its_number() {
     assert_eq!(decode_view(&Bytes::new()).unwrap_err().field, "version");
 }
 
-/// The first bytes of an entry, as release 1 wrote them: what is stored is read for ever.
+/// These are the bytes of an entry as release 1 wrote it. Stored data must stay readable forever.
 #[test]
 fn the_format_of_a_tick_is_pinned() {
     let entry = Entry {
@@ -91,7 +91,7 @@ fn the_format_of_a_tick_is_pinned() {
     assert_eq!(decode_entry(&stored), Ok(entry));
 }
 
-/// A replica stops at what it could only apply wrongly.
+/// A replica must stop at an entry that it cannot apply correctly.
 #[test]
 fn what_only_a_newer_binary_knows_is_refused_as_such() {
     let newer = |command| {
@@ -103,7 +103,7 @@ fn what_only_a_newer_binary_knows_is_refused_as_such() {
     };
     let why = newer(Command::SetLevel(fanfare_core::level::KNOWN + 1));
     assert!(why.contains("newer feature level"), "{why}");
-    // Fields 60 and 61 of an entry and of a command: nothing that there is.
+    // Field 60 of an entry and field 61 of a command do not exist.
     let entry = Bytes::from_static(&[1, 0x08, 0x05, 0xe2, 0x03, 0x00]);
     let why = decode_entry(&entry).unwrap_err().to_string();
     assert!(why.contains("newer feature level"), "{why}");

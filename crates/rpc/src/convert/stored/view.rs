@@ -1,4 +1,4 @@
-//! The view. Commands that change it are in `view_command`.
+//! Conversions for the view. Its commands are in `view_command`.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,12 @@ use fanfare_core::view::{
 };
 
 use crate::convert::Malformed;
-use crate::convert::wire::{Needed, Wire, wire, wire_inner, wire_names};
+use crate::convert::wire::{Required, Wire, wire, wire_inner, wire_names};
 use crate::pb::stored as pb;
 
 wire! {
     View = pb::View {
-        version, nodes, cluster, level, departing, missed, given_up, meta, shards, rules in Needed, credentials, payload_limit,
+        version, nodes, cluster, level, departing, missed, given_up, meta, shards, rules in Required, credentials, payload_limit,
         next_node, next_replica
     }
     (NodeId, Option<NodeId>) as (node, successor) = pb::Departing { node, successor }
@@ -37,8 +37,8 @@ impl Wire<Vec<pb::Node>> for BTreeMap<NodeId, Node> {
         self.values().map(Wire::to_wire).collect()
     }
 
-    fn of_wire(raw: Vec<pb::Node>) -> Result<Self, Malformed> {
-        let nodes = Vec::<Node>::of_wire(raw)?;
+    fn from_wire(raw: Vec<pb::Node>) -> Result<Self, Malformed> {
+        let nodes = Vec::<Node>::from_wire(raw)?;
         Ok(nodes.into_iter().map(|node| (node.id, node)).collect())
     }
 }

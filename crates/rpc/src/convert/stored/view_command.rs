@@ -1,4 +1,4 @@
-//! The commands that change the view.
+//! Conversions for the commands that change the view.
 
 use fanfare_core::name::TopicPattern;
 use fanfare_core::rule::{CreatePolicy, PatternRules, RuleLayer};
@@ -19,7 +19,8 @@ wire! {
 
 wire_inner! { required: RuleLayer = pb::RuleLayer }
 
-/// Commands in three lists: with the fields of their message; whole values; two values that make one message.
+/// Generates the conversions for view commands. `fields` lists commands whose fields match their
+/// message, `whole` those with a single value, and `pairs` those whose two values form one message.
 macro_rules! commands {
     (
         fields { $($name:ident { $($field:ident),* })* }
@@ -45,15 +46,15 @@ macro_rules! commands {
             type Error = Malformed;
 
             fn try_from(pb::ViewCommand { command }: pb::ViewCommand) -> Result<Self, Malformed> {
-                // A command of a level above this binary's reads as none.
+                // A command from a newer feature level decodes as a missing one.
                 Ok(match command.ok_or(Malformed::newer("command"))? {
                     $(pbc::Command::$name(pbc::$name { $($field),* }) => Self::$name {
-                        $($field: Wire::of_field($field, stringify!($field))
+                        $($field: Wire::from_field($field, stringify!($field))
                             .map_err(|bad: Malformed| bad.within(stringify!($name)))?),*
                     },)*
-                    $(pbc::Command::$whole(raw) => Self::$whole(Wire::of_field(raw, stringify!($whole))?),)*
+                    $(pbc::Command::$whole(raw) => Self::$whole(Wire::from_field(raw, stringify!($whole))?),)*
                     $(pbc::Command::$pair(raw) => {
-                        let ($one, $other) = Wire::of_field(raw, stringify!($pair))?;
+                        let ($one, $other) = Wire::from_field(raw, stringify!($pair))?;
                         Self::$pair { $one, $other }
                     })*
                 })
@@ -98,7 +99,7 @@ impl Wire<pbc::PutPattern> for (TopicPattern, PatternRules) {
         pbc::PutPattern { rule }
     }
 
-    fn of_wire(pbc::PutPattern { rule: raw }: pbc::PutPattern) -> Result<Self, Malformed> {
+    fn from_wire(pbc::PutPattern { rule: raw }: pbc::PutPattern) -> Result<Self, Malformed> {
         rule(required(raw, "rule")?)
     }
 }

@@ -1,4 +1,5 @@
-//! What is stored alone: entries, blocks, the view and its commands.
+//! Proptest strategies for the types that are only stored: entries, blocks, the view and its
+//! commands.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ use super::{
     trimmed_by,
 };
 
-/// One that this binary knows.
+/// Generates a feature level that this binary supports.
 fn level() -> impl Strategy<Value = u32> {
     0..=fanfare_core::level::KNOWN
 }

@@ -1,4 +1,4 @@
-//! Administration, reflection and health.
+//! Tests for administration, reflection and health checks.
 
 use pb::cluster_admin_client::ClusterAdminClient;
 use pb::topic_admin_client::TopicAdminClient;
@@ -106,7 +106,7 @@ async fn rules_are_put_listed_and_forgotten_and_bad_ones_refused_by_their_field(
             rules: Some(html)
         }]
     );
-    // No topic is created with a time after which it is forgotten.
+    // A topic cannot be created with `forget_after`.
     let create = pb::CreateTopicRequest {
         name: "chat.7".to_owned(),
         rules: Some(html),
@@ -197,7 +197,7 @@ async fn the_view_says_who_leads_and_who_is_behind() {
 }
 
 #[tokio::test]
-async fn changes_of_nodes_reach_the_door_as_they_are_meant() {
+async fn node_changes_reach_the_service_intact() {
     let public = public().await;
     let mut admin = ClusterAdminClient::new(public.channel.clone());
     let node = || "n2".to_owned();
@@ -357,7 +357,7 @@ async fn a_node_does_not_serve_until_it_says_so() {
 }
 
 #[tokio::test]
-async fn what_is_left_of_a_group_is_told_and_what_became_of_it() {
+async fn a_repair_reports_its_findings_and_result() {
     let public = public().await;
     let mut admin = ClusterAdminClient::new(public.channel.clone());
     let asked = pb::RepairShardRequest {
@@ -372,7 +372,7 @@ async fn what_is_left_of_a_group_is_told_and_what_became_of_it() {
 }
 
 #[tokio::test]
-async fn a_raised_level_is_told() {
+async fn an_upgrade_reports_the_new_level() {
     let public = public().await;
     let mut admin = ClusterAdminClient::new(public.channel.clone());
     let asked = admin.upgrade_cluster(pb::UpgradeClusterRequest {}).await;

@@ -1,4 +1,4 @@
-//! The same endpoints, as this crate's own client sees them.
+//! Tests the public services through this crate's own client.
 
 use fanfare_core::code::Outcome;
 use fanfare_core::rule::RuleLayer;
@@ -112,7 +112,7 @@ async fn a_stream_answers_many_drafts_and_then_ends_in_order() {
 }
 
 #[tokio::test]
-async fn a_stream_that_breaks_is_told_from_one_that_ends() {
+async fn a_broken_stream_is_distinguished_from_a_finished_one() {
     let public = public().await;
     let client = client(&public._served.address.to_string());
     let (drafts, rx) = mpsc::channel(8);
@@ -128,7 +128,7 @@ async fn a_stream_that_breaks_is_told_from_one_that_ends() {
 }
 
 #[tokio::test]
-async fn a_session_is_heard_event_by_event() {
+async fn a_session_delivers_its_events_in_order() {
     let public = public().await;
     let client = client(&public._served.address.to_string());
     let mut events = client
@@ -160,7 +160,7 @@ async fn a_session_is_heard_event_by_event() {
 }
 
 #[tokio::test]
-async fn an_administrator_reads_what_the_doors_say() {
+async fn the_admin_client_decodes_the_responses() {
     let public = public().await;
     let client = client(&public._served.address.to_string());
     let news = topic("news");
@@ -201,7 +201,7 @@ async fn an_administrator_reads_what_the_doors_say() {
 }
 
 #[tokio::test]
-async fn a_repair_is_asked_for_and_its_findings_heard() {
+async fn the_client_requests_a_repair_and_decodes_its_findings() {
     let public = public().await;
     let client = client(&public._served.address.to_string());
     let request = RepairRequest {

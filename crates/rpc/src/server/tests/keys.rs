@@ -1,4 +1,4 @@
-//! API keys and revocations over the wire, to a scripted cluster.
+//! Tests for API keys and revocations, against a scripted cluster.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::received::CallError;
 
 const MADE: u64 = 1_767_300_000_000;
 
-/// The key that is there.
+/// Returns the key that a request creates.
 fn row(request: NewKey) -> KeyRow {
     let grants = Grants {
         subscribe: request.subscribe,
@@ -68,7 +68,7 @@ impl KeyAdmin for Arc<Script> {
 }
 
 #[tokio::test]
-async fn a_key_is_made_listed_and_taken_back() {
+async fn a_key_is_created_listed_and_revoked() {
     let public = public().await;
     let address = public._served.address.to_string();
     let settings = ClientSettings::default();

@@ -1,4 +1,4 @@
-//! The scripted cluster, and what is heard of it: sessions, counts.
+//! The scripted `ClusterAdmin`, and tests for listing sessions and metrics.
 
 use std::collections::BTreeMap;
 
@@ -153,7 +153,7 @@ fn clients() -> Vec<ClientRow> {
     vec![client("bob", 1), client("alice", 3)]
 }
 
-/// Node 2 has two sessions, 31 and 47.
+/// Lists the sessions of node 2, which are numbers 31 and 47.
 fn sessions(asked: &SessionsAsked) -> SessionsPage<SessionInfo> {
     let row = |number: u64| SessionRow {
         session: format!("s-2-{number:x}"),

@@ -1,4 +1,4 @@
-//! Publishing.
+//! Tests for the `Publisher` service.
 
 use fanfare_core::code::Outcome;
 use pb::publisher_client::PublisherClient;
@@ -49,7 +49,7 @@ async fn a_draft_is_placed_and_its_receipt_says_so() {
 }
 
 #[tokio::test]
-async fn the_door_hears_who_calls_and_how_long_it_may_take() {
+async fn the_service_receives_the_caller_and_the_deadline() {
     let public = public().await;
     let mut client = PublisherClient::new(public.channel.clone());
     let mut call = tonic::Request::new(pb::PublishRequest {
@@ -213,7 +213,7 @@ async fn a_stream_answers_in_order_and_after_the_half_close() {
 }
 
 #[tokio::test]
-async fn a_bad_draft_spoils_itself_alone_and_is_answered_in_its_turn() {
+async fn an_invalid_draft_fails_alone_and_is_answered_in_order() {
     let public = public().await;
     let (drafts, rx) = mpsc::channel(8);
     let mut answers = open(&public, rx).await.unwrap();
@@ -224,7 +224,7 @@ async fn a_bad_draft_spoils_itself_alone_and_is_answered_in_its_turn() {
     drafts.send(sent(1, draft("slow"))).await.unwrap();
     drafts.send(sent(2, bad("slow"))).await.unwrap();
     drafts.send(sent(3, bad("other"))).await.unwrap();
-    // Of another topic, it does not wait.
+    // This draft is for another topic, so it does not wait.
     assert_eq!(answers.message().await.unwrap().unwrap().id, 3);
     public.script.go.notify_one();
     let first = answers.message().await.unwrap().unwrap();
@@ -234,7 +234,7 @@ async fn a_bad_draft_spoils_itself_alone_and_is_answered_in_its_turn() {
     let Some(pb::publish_stream_response::Result::Error(error)) = second.result else {
         panic!("a bad draft was placed");
     };
-    let refusal = refusal_of(&error.get_error_details(), &error.message).unwrap();
+    let refusal = parse_refusal(&error.get_error_details(), &error.message).unwrap();
     assert_eq!(refusal.field.as_deref(), Some("draft.event"));
     assert_eq!(refusal.outcome, Outcome::NotPlaced);
     let late = pb::PublishStreamRequest {
@@ -277,7 +277,7 @@ async fn a_stream_that_the_edge_ends_leaves_the_rest_unknown() {
     let status = answers.message().await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::Unavailable);
     assert_eq!(
-        refusal_of(&status.get_error_details(), status.message()),
+        parse_refusal(&status.get_error_details(), status.message()),
         None
     );
 }

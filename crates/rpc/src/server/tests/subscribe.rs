@@ -1,4 +1,4 @@
-//! Sessions and pages.
+//! Tests for the `Subscriber` and `History` services.
 
 use fanfare_core::code::Outcome;
 use pb::history_client::HistoryClient;
@@ -38,7 +38,7 @@ fn offsets(items: &pb::Items) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn a_session_hears_its_answer_its_items_and_its_end() {
+async fn a_session_receives_subscribed_items_and_disconnect() {
     let public = public().await;
     let request = pb::SubscribeRequest {
         topics: vec![start("news")],
@@ -114,7 +114,7 @@ async fn a_session_hears_its_answer_its_items_and_its_end() {
 }
 
 #[tokio::test]
-async fn bad_wishes_are_refused_by_their_field() {
+async fn invalid_requests_are_refused_with_their_field() {
     let public = public().await;
     let of = |topics: Vec<pb::Start>| pb::SubscribeRequest {
         topics,

@@ -1,4 +1,4 @@
-//! Who uses a broker: a publisher on its link, an edge on its link.
+//! Test clients for a broker: a publisher and an edge, each on its own link.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_rpc::peer::Peer;
 use tokio::sync::mpsc;
 
-use crate::world::{SHARD, in_time};
+use crate::world::{SHARD, with_timeout};
 
 pub(crate) fn draft(topic: &str, payload: &str) -> Draft {
     Draft {
@@ -60,7 +60,7 @@ impl Publisher {
         }
     }
 
-    /// Sends without waiting for the verdict.
+    /// Sends a draft without waiting for its verdict.
     pub(crate) async fn send(&mut self, draft: Draft) -> u64 {
         self.seq += 1;
         let request = PublishRequest {
@@ -72,14 +72,14 @@ impl Publisher {
             timeout_ms: self.timeout_ms,
             in_order: false,
         };
-        in_time("the link takes a draft", self.drafts.send(request))
+        with_timeout("the link takes a draft", self.drafts.send(request))
             .await
             .unwrap();
         self.seq
     }
 
     pub(crate) async fn answer(&mut self) -> Option<PublishAnswer> {
-        in_time("a verdict", self.answers.recv()).await
+        with_timeout("a verdict", self.answers.recv()).await
     }
 
     pub(crate) async fn publish(&mut self, draft: Draft) -> Verdict {
@@ -93,7 +93,7 @@ impl Publisher {
         placed(self.publish(draft).await)
     }
 
-    /// Sends no more; what was sent is still answered.
+    /// Stops sending. The drafts that were already sent are still answered.
     pub(crate) fn half_close(self) -> mpsc::Receiver<PublishAnswer> {
         self.answers
     }
@@ -116,17 +116,17 @@ pub(crate) fn refused(verdict: Verdict) -> Refusal {
 /// A delivery link.
 pub(crate) struct Edge {
     messages: mpsc::Sender<EdgeMessage>,
-    hears: mpsc::Receiver<LeaderMessage>,
+    incoming: mpsc::Receiver<LeaderMessage>,
     next: u64,
 }
 
 impl Edge {
     pub(crate) fn of(peer: &Arc<dyn Peer>) -> Self {
         let (messages, heard) = mpsc::channel(16);
-        let hears = peer.deliver(NodeId(9), heard);
+        let incoming = peer.deliver(NodeId(9), heard);
         Self {
             messages,
-            hears,
+            incoming,
             next: 0,
         }
     }
@@ -145,17 +145,17 @@ impl Edge {
     }
 
     pub(crate) async fn message(&self, message: EdgeMessage) {
-        in_time("the link takes a wish", self.messages.send(message))
+        with_timeout("the link takes a wish", self.messages.send(message))
             .await
             .unwrap();
     }
 
-    /// The next thing that is no digest.
-    pub(crate) async fn hear(&mut self) -> LeaderMessage {
-        // Digests come all the time.
-        in_time("something of the leader", async {
+    /// Returns the next message that is not a digest.
+    pub(crate) async fn recv(&mut self) -> LeaderMessage {
+        // Digests arrive continuously, so the timeout covers the whole loop.
+        with_timeout("something of the leader", async {
             loop {
-                let message = self.hears.recv().await.expect("the link is open");
+                let message = self.incoming.recv().await.expect("the link is open");
                 if !matches!(message, LeaderMessage::Digest { .. }) {
                     return message;
                 }
@@ -166,7 +166,7 @@ impl Edge {
 
     pub(crate) async fn digest(&mut self) -> (u64, u64) {
         loop {
-            let message = in_time("a digest", self.hears.recv()).await;
+            let message = with_timeout("a digest", self.incoming.recv()).await;
             if let LeaderMessage::Digest { count, sum, .. } = message.expect("the link is open") {
                 return (count, sum);
             }
@@ -175,7 +175,7 @@ impl Edge {
 
     pub(crate) async fn attach(&mut self, topic: &str, after: Option<Position>) -> Attached {
         let id = self.request(topic, after).await;
-        let message = self.hear().await;
+        let message = self.recv().await;
         let LeaderMessage::Attached(attached) = message else {
             panic!("not attached: {message:?}")
         };
@@ -183,7 +183,7 @@ impl Edge {
         attached
     }
 
-    /// Payloads of the next runs until there are `count`; each follows the one before.
+    /// Collects `count` payloads from the next runs, and checks that the runs are consecutive.
     pub(crate) async fn payloads(
         &mut self,
         mut at: Position,
@@ -191,7 +191,7 @@ impl Edge {
     ) -> (Position, Vec<String>) {
         let mut payloads = Vec::new();
         while payloads.len() < count {
-            let message = self.hear().await;
+            let message = self.recv().await;
             let LeaderMessage::Run(_, run, _) = message else {
                 panic!("no run: {message:?}")
             };
@@ -205,7 +205,7 @@ impl Edge {
 
     pub(crate) async fn ended(&mut self) -> (AttachId, Ended) {
         loop {
-            let message = self.hear().await;
+            let message = self.recv().await;
             if let LeaderMessage::Ended(id, why) = message {
                 return (id, why);
             }
@@ -238,7 +238,7 @@ pub(crate) async fn resume_from(
     request: ResumeRequest,
     wait_ms: u32,
 ) -> Result<Resumed, ReadError> {
-    let mut answers = in_time(
+    let mut answers = with_timeout(
         "a standing",
         peer.resume_from(SHARD, vec![request], wait_ms),
     )
@@ -261,5 +261,5 @@ pub(crate) async fn page(
         bytes: 1 << 20,
         leader,
     };
-    in_time("a page", peer.page(request)).await
+    with_timeout("a page", peer.page(request)).await
 }

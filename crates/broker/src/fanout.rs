@@ -1,5 +1,5 @@
-//! The feed of one topic with the links that its listeners came on: what `core` decides is put into the links'
-//! outboxes.
+//! Connects a topic's feed to the delivery links of its listeners. `core` decides what to send, and
+//! this module queues it in the links' outboxes.
 
 use std::sync::Arc;
 
@@ -15,18 +15,18 @@ use crate::deliver::{AttachRequest, DeliveryLink};
 use crate::leadership::Leadership;
 use crate::watched::Reader;
 
-/// A topic and who listens to it.
-pub(crate) struct Audience {
-    /// For what tells nobody anything.
+/// A topic's feed and the links of its listeners.
+pub(crate) struct Fanout {
+    /// Use directly only for calls that produce no notices for listeners.
     pub(crate) feed: Feed,
     lead: Arc<Leadership>,
-    /// Is handed what is placed in a durable topic, which may keep less than that.
+    /// Receives the new messages of a durable topic, which may retain fewer than were appended.
     pub(crate) reader: Arc<Reader>,
-    /// The links of the listeners; one of each.
+    /// The listeners' links, without duplicates.
     links: Vec<Arc<DeliveryLink>>,
 }
 
-impl Audience {
+impl Fanout {
     pub(crate) fn new(feed: Feed, lead: Arc<Leadership>, reader: Arc<Reader>) -> Self {
         Self {
             feed,
@@ -36,7 +36,7 @@ impl Audience {
         }
     }
 
-    /// Answers a request by the shard as it stands now.
+    /// Handles an attach request against the current state of the shard.
     pub(crate) fn attach(
         &mut self,
         link: &Arc<DeliveryLink>,
@@ -44,12 +44,12 @@ impl Audience {
         shard: &Shard,
     ) {
         let AttachRequest { attach, slot } = request;
-        let who = Listener {
+        let listener = Listener {
             link: link.id,
             id: attach.id,
         };
         let (term, now) = (self.lead.term, self.lead.running_ms());
-        match self.feed.attach(who, attach.after, term, shard, now) {
+        match self.feed.attach(listener, attach.after, term, shard, now) {
             Ok(attached) => {
                 if matches!(attached.live, Live::Yes(_)) {
                     self.lead.deps.metrics.attached.inc();
@@ -65,51 +65,51 @@ impl Audience {
         drop(slot);
     }
 
-    /// Offers what has come to a durable topic since the last look.
+    /// Sends listeners the messages appended to a durable topic since the last call.
     pub(crate) fn look(&mut self) {
         loop {
             let look = {
-                // Nothing is placed meanwhile: what the reader was handed ends where the shard does.
+                // The read lock blocks appends, so the reader's buffer ends at the topic's head.
                 let shard = self.lead.replica.read();
-                self.feed.look(&shard, self.reader.answer())
+                self.feed.look(&shard, self.reader.take())
             };
-            self.tell(look.notices);
+            self.dispatch(look.notices);
             if !look.more {
                 return;
             }
         }
     }
 
-    /// Sequences a draft of an ephemeral topic; `None` if it is none any more.
+    /// Sequences a draft of an ephemeral topic. Returns `None` if the topic is no longer ephemeral.
     pub(crate) fn publish(&mut self, draft: &Draft) -> Option<Appended> {
         let (running, wall) = (self.lead.running_ms(), self.lead.clock.wall_ms());
         let (appended, notices) = self.feed.publish(draft, running, wall)?;
-        self.tell(notices);
+        self.dispatch(notices);
         Some(appended)
     }
 
     pub(crate) fn on_rules(&mut self, rules: Rules) {
         let notices = self.feed.on_rules(rules, self.lead.running_ms());
-        self.tell(notices);
+        self.dispatch(notices);
     }
 
-    /// Drops so many bytes of an ephemeral topic; how many messages that were.
+    /// Drops `bytes` of an ephemeral topic's history and returns the number of messages dropped.
     pub(crate) fn give_back(&mut self, bytes: u64) -> u64 {
         let (dropped, notices) = self.feed.give_back(bytes);
-        self.tell(notices);
+        self.dispatch(notices);
         dropped
     }
 
-    /// Sends all away.
+    /// Ends all attachments.
     pub(crate) fn end_all(&mut self, why: &Ended) {
         let notices = self.feed.end_all(why);
-        self.tell(notices);
+        self.dispatch(notices);
         self.links.clear();
     }
 
     pub(crate) fn detach(&mut self, link: LinkId, id: AttachId) {
         if self.feed.detach(Listener { link, id }) {
-            // The edge may have said so before its request was answered.
+            // The edge may have detached before its attach request was answered.
             if let Some(link) = self.links.iter().find(|known| known.id == link) {
                 link.put(|outbox| outbox.detach(id));
             }
@@ -121,36 +121,36 @@ impl Audience {
         self.feed.listeners().is_empty()
     }
 
-    fn tell(&mut self, notices: Vec<Notice>) {
+    fn dispatch(&mut self, notices: Vec<Notice>) {
         if notices.is_empty() {
             return;
         }
         let now = self.lead.clock.now();
         let mut gone = false;
         for notice in notices {
-            let who = match &notice {
-                Notice::Run(who, _) | Notice::Ended(who, _) => *who,
+            let listener = match &notice {
+                Notice::Run(listener, _) | Notice::Ended(listener, _) => *listener,
             };
-            let Some(link) = self.links.iter().find(|link| link.id == who.link) else {
-                self.feed.detach(who);
+            let Some(link) = self.links.iter().find(|link| link.id == listener.link) else {
+                self.feed.detach(listener);
                 continue;
             };
             match notice {
-                Notice::Run(who, run) => {
+                Notice::Run(listener, run) => {
                     let count = run.messages.len() as u64;
-                    if link.put(|outbox| outbox.run(who.id, run, now)) == Pushed::Over {
-                        gone |= self.feed.detach(who);
+                    if link.put(|outbox| outbox.run(listener.id, run, now)) == Pushed::Over {
+                        gone |= self.feed.detach(listener);
                     } else {
                         self.lead.deps.metrics.runs.inc();
                         self.lead.deps.metrics.run_messages.add(count);
                     }
                 }
-                Notice::Ended(who, why) => {
+                Notice::Ended(listener, why) => {
                     gone = true;
                     if why == Ended::Lagging {
                         self.lead.deps.metrics.lagging.inc();
                     }
-                    link.put(|outbox| outbox.end(who.id, why));
+                    link.put(|outbox| outbox.end(listener.id, why));
                 }
             }
         }
@@ -162,12 +162,12 @@ impl Audience {
     fn forget_idle_links(&mut self) {
         let listeners = self.feed.listeners();
         self.links
-            .retain(|link| listeners.iter().any(|who| who.link == link.id));
+            .retain(|link| listeners.iter().any(|listener| listener.link == link.id));
     }
 }
 
-/// An audience never just disappears: whoever is left attaches again.
-impl Drop for Audience {
+/// Ends the remaining attachments, so that their edges attach again.
+impl Drop for Fanout {
     fn drop(&mut self) {
         self.end_all(&Ended::StreamEnded);
     }

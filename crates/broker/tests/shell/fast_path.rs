@@ -1,4 +1,4 @@
-//! When a leader must not place a message of an ephemeral topic at once, past the shard's actor.
+//! Tests for the cases in which a leader must not use the ephemeral fast path.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use fanfare_broker::BrokerOptions;
 use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::position::Position;
 
-use crate::people::{Edge, Publisher, draft};
+use crate::clients::{Edge, Publisher, draft};
 use crate::world::{SHARD, World, eventually};
 
 fn place(world: &World, node: NodeId) -> Option<Position> {
@@ -14,10 +14,10 @@ fn place(world: &World, node: NodeId) -> Option<Position> {
     peer.place(SHARD, &draft("live.a", "x"))?.position
 }
 
-/// Three nodes, and an edge that keeps the topic in use at their leader.
+/// Starts three nodes, and an edge that keeps the topic active at their leader.
 async fn world_with_a_topic() -> (World, NodeId, Edge) {
     let options = BrokerOptions {
-        // A busy machine must not make the leader miss a follower earlier than a test wants it to.
+        // A busy machine must not make the leader lose a follower earlier than the test intends.
         election: Duration::from_secs(2),
         ..BrokerOptions::default()
     };
@@ -32,7 +32,7 @@ async fn world_with_a_topic() -> (World, NodeId, Edge) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_a_majority_places_nothing() {
     let (world, leader, _edge) = world_with_a_topic().await;
-    // Each follower is alone, too, so that nobody ends this leadership.
+    // Isolate the followers from each other too, so that no election ends this leadership.
     for node in world.nodes.keys() {
         world.net.cut(*node);
     }
@@ -45,7 +45,8 @@ async fn a_leader_without_a_majority_places_nothing() {
 async fn a_leader_places_nothing_during_a_handover_and_continues_if_that_fails() {
     let (world, leader, _edge) = world_with_a_topic().await;
     let successor = leader.0 % 3 + 1;
-    // The successor was heard a moment ago, so the handover begins, but it lacks an entry and is never asked to lead.
+    // The successor responded recently, so the handover starts. But it lacks an entry, and is never
+    // asked to lead.
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     world.net.cut(NodeId(successor));
     alice.place(draft("news", "a")).await;

@@ -1,6 +1,8 @@
-//! Whether the replicas here have the state that they should have. The leader of a shard compares what
-//! all replicas tell: a minority that differs is made anew, and without a majority the shard halts. And
-//! each node looks whether what it retains is still what was placed.
+//! Detects replicas whose state is wrong.
+//!
+//! A shard's leader compares the checksums that all replicas report. A diverged minority is
+//! rebuilt, and the shard halts if no majority agrees. Each node also checks its retained messages
+//! for memory corruption.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,82 +16,87 @@ use fanfare_core::name::TopicName;
 use fanfare_core::view::View;
 
 use super::{Msg, ShardsRef, State};
-use crate::directory::Local;
+use crate::directory::LocalReplica;
 use crate::leader_handle::LeaderHandle;
 use crate::messages;
 use crate::shared::Shared;
 
-/// Rounds of upkeep in a row in which a difference is seen before anything is done.
-const SURE: u32 = 2;
-/// The same, before a shard halts: the replica that makes a majority may come a little later.
-const HALTS: u32 = 5;
-/// Rounds until something is asked for again.
-const AGAIN: u32 = 5;
-/// No other replica of a shard is made anew for so long: one that soon differs again does so by a bug.
-const REST: Duration = Duration::from_secs(60);
-/// Bytes of what is retained that are looked at together.
-const PIECE: u64 = 2 << 20;
+/// The number of consecutive upkeep rounds that must see a difference before anything is done.
+const CONFIRM_ROUNDS: u32 = 2;
+/// The number of such rounds before a shard halts. It is higher because the report that completes a
+/// majority may arrive late.
+const HALT_ROUNDS: u32 = 5;
+/// The number of rounds between repeated requests.
+const RETRY_ROUNDS: u32 = 5;
+/// The minimum time between rebuilding different replicas of a shard. If another one diverges that
+/// soon, the cause is a bug.
+const REBUILD_COOLDOWN: Duration = Duration::from_secs(60);
+/// The bytes of retained messages that are verified at once.
+const VERIFY_CHUNK_BYTES: u64 = 2 << 20;
 
-/// Shards led here whose replicas differ.
+/// The shards led by this node whose replicas differ.
 #[derive(Default)]
-pub(super) struct Doubts {
-    /// For how many rounds they have.
+pub(super) struct DivergenceTracker {
+    /// The number of rounds for which they have differed.
     rounds: BTreeMap<ShardId, u32>,
-    /// Which replica was to be made anew last, and since when.
+    /// The replica that was last chosen to be rebuilt, and when.
     given_up: BTreeMap<ShardId, (ReplicaId, Duration)>,
 }
 
-impl Doubts {
-    /// False while another replica of the shard was given up just now.
+impl DivergenceTracker {
+    /// Returns `false` if another replica of the shard was given up recently.
     fn may_give_up(&mut self, shard: ShardId, replica: ReplicaId, now: Duration) -> bool {
         self.given_up
-            .retain(|_, (_, since)| now.saturating_sub(*since) < REST);
+            .retain(|_, (_, since)| now.saturating_sub(*since) < REBUILD_COOLDOWN);
         self.given_up.entry(shard).or_insert((replica, now)).0 == replica
     }
 }
 
 impl State {
-    /// Compares the replicas of each shard that is led here, and has nobody read those that differ.
+    /// Compares the replicas of each shard that this node leads, and blocks reads of local replicas
+    /// that have diverged.
     pub(super) fn compare(&mut self, view: &View, now: Duration) {
         let reports = Arc::clone(&self.shared.deps.reports.borrow());
         let leaderships = &self.leaderships;
-        self.doubts
+        self.divergence
             .rounds
             .retain(|shard, _| leaderships.contains_key(shard));
         for (shard, local) in self.shared.directory.all() {
             let leader = self
                 .leaderships
                 .get(&shard)
-                .map(|sitting| sitting.leader.clone());
-            let doubted = match leader {
+                .map(|active| active.leader.clone());
+            let quarantined = match leader {
                 Some(leader) => self.compare_led(view, now, (shard, &local, &leader), &reports),
                 None => reports.unlike.contains(&local.id),
             };
-            local.replica.doubt(doubted);
+            local.replica.set_quarantined(quarantined);
         }
     }
 
-    /// True if the leader's own state is not to be read.
+    /// Compares the replicas of one shard. Returns `true` if the leader's own state must not be
+    /// read.
     fn compare_led(
         &mut self,
         view: &View,
         now: Duration,
-        (shard, local, leader): (ShardId, &Local, &LeaderHandle),
+        (shard, local, leader): (ShardId, &LocalReplica, &LeaderHandle),
         reports: &Reports,
     ) -> bool {
         let (verdict, others, mixed) = compared(view, local, reports);
         let (unlike, split) = match verdict {
             Verdict::Alike => {
-                self.doubts.rounds.remove(&shard);
+                self.divergence.rounds.remove(&shard);
                 leader.lead.compared(Vec::new(), false);
                 return false;
             }
             Verdict::Minority(unlike) => (unlike, false),
             Verdict::Split(unlike) => (unlike, true),
         };
-        let rounds = self.doubts.rounds.entry(shard).or_default();
+        let rounds = self.divergence.rounds.entry(shard).or_default();
         *rounds = rounds.saturating_add(1);
-        let Some(since) = rounds.checked_sub(if split { HALTS } else { SURE }) else {
+        let Some(since) = rounds.checked_sub(if split { HALT_ROUNDS } else { CONFIRM_ROUNDS })
+        else {
             return leader.lead.is_halted();
         };
         if since == 0 {
@@ -101,36 +108,36 @@ impl State {
             };
             tracing::error!(%shard, replicas = ?unlike, done, "replicas of a shard differ");
         }
-        let odd = unlike.contains(&local.id);
-        let halts = !mixed && (split || odd);
+        let leader_diverged = unlike.contains(&local.id);
+        let halts = !mixed && (split || leader_diverged);
         leader
             .lead
             .compared(unlike.iter().copied().collect(), halts);
-        if mixed || split || !since.is_multiple_of(AGAIN) {
+        if mixed || split || !since.is_multiple_of(RETRY_ROUNDS) {
             return halts;
         }
-        if odd {
-            // Whoever leads next has the state of the majority, and judges this one.
+        if leader_diverged {
+            // The next leader has the majority's state, and will have this replica rebuilt.
             let mut successors = others.into_iter().filter(|id| !unlike.contains(id));
             let successor = successors.find(|id| local.group.could_take_over(*id, CAUGHT_UP));
             if let Some(successor) = successor {
-                // An actor that has failed is replaced; a later round asks again.
+                // If the message is lost, a later round asks again.
                 leader.tell(messages::Msg::Transfer(successor));
             }
             return true;
         }
         let mut placed = view.shard(shard).into_iter().flat_map(|row| &row.replicas);
-        // Older binaries give a lost replica up even if the others are no majority.
+        // Older versions give up a lost replica even if the others are not a majority.
         if view.level >= level::SUCCEEDED
             && let Some(lost) = placed.find(|replica| unlike.contains(&replica.id))
-            && self.doubts.may_give_up(shard, lost.id, now)
+            && self.divergence.may_give_up(shard, lost.id, now)
         {
             self.shared.deps.mark_lost(lost.node, vec![lost.id]);
         }
         false
     }
 
-    /// Memory has changed what a replica retains: it is started again from its disk.
+    /// Restarts a replica from disk after its retained data was corrupted in memory.
     pub(super) fn on_damaged(
         &mut self,
         shard: ShardId,
@@ -151,21 +158,27 @@ impl State {
     }
 }
 
-/// How a shard's replicas compare, by its leader's state and what the others tell; which others vote and have told of
-/// themselves; and whether some run other rules: they may be right, too, so nobody is touched.
-fn compared(view: &View, local: &Local, reports: &Reports) -> (Verdict, Vec<ReplicaId>, bool) {
+/// Compares the leader's checksums with those that the other replicas report.
+///
+/// Returns the verdict, the other voters that have reported, and whether some replicas run a
+/// different version. In that case both sides may be right, so no replica is replaced.
+fn compared(
+    view: &View,
+    local: &LocalReplica,
+    reports: &Reports,
+) -> (Verdict, Vec<ReplicaId>, bool) {
     let status = local.group.status();
     let members = || status.voters.iter().chain(&status.learners);
     let marks = members().filter_map(|id| Some((*id, reports.marks.get(id)?.clone())));
     let mut marks: BTreeMap<ReplicaId, Vec<Mark>> = marks.collect();
-    let told: BTreeSet<u64> = marks.values().flatten().map(|mark| mark.index).collect();
+    let reported: BTreeSet<u64> = marks.values().flatten().map(|mark| mark.index).collect();
     let mut own = local.replica.chains(&local.replica.read(), usize::MAX);
-    own.retain(|mark| told.contains(&mark.index));
+    own.retain(|mark| reported.contains(&mark.index));
     marks.insert(local.id, own);
     let voters: BTreeSet<ReplicaId> = status.voters.iter().copied().collect();
     let mut verdict = judge(&marks, &voters);
     if matches!(verdict, Verdict::Split(_)) {
-        // Whom an operator has sent away has no say where nobody else knows who is right.
+        // Without a majority, ignore the replicas on nodes that an operator is removing.
         let departs = |id: &ReplicaId| {
             let node = view.node_of(*id);
             node.is_some_and(|node| view.departing.contains_key(&node))
@@ -181,7 +194,8 @@ fn compared(view: &View, local: &Local, reports: &Reports) -> (Verdict, Vec<Repl
     (verdict, others.collect(), mixed)
 }
 
-/// Looks at what the replicas here retain, a piece at a time, one replica after the other.
+/// Spawns a task that verifies the retained messages of the local replicas, a chunk at a time and
+/// one replica after another.
 pub(super) fn verify(shared: &Arc<Shared>, me: &ShardsRef) {
     let (shared, me) = (Arc::clone(shared), me.clone());
     let tasks = shared.deps.tasks().clone();
@@ -191,10 +205,10 @@ pub(super) fn verify(shared: &Arc<Shared>, me: &ShardsRef) {
         loop {
             tokio::select! { biased;
                 () = shared.stop.cancelled() => return,
-                () = shared.deps.groups.clock.sleep(shared.deps.options.verify_every) => {}
+                () = shared.deps.groups.clock.sleep(shared.deps.options.verify_interval) => {}
             }
             let all = shared.directory.all();
-            let is_next = |(shard, _): &&(ShardId, Local)| match after {
+            let is_next = |(shard, _): &&(ShardId, LocalReplica)| match after {
                 Some(_) => last <= Some(*shard),
                 None => last < Some(*shard),
             };
@@ -202,10 +216,13 @@ pub(super) fn verify(shared: &Arc<Shared>, me: &ShardsRef) {
                 continue;
             };
             let from = after.take().filter(|_| last == Some(*shard));
-            let sample = local.replica.read().sample(from.as_ref(), PIECE);
+            let sample = local
+                .replica
+                .read()
+                .sample(from.as_ref(), VERIFY_CHUNK_BYTES);
             last = Some(*shard);
             after = sample.last().cloned();
-            // One topic alone may take long.
+            // A single topic can take long to verify, so use a blocking thread.
             let store = &shared.deps.groups.store;
             let found = store.beside(move |_| Ok(sample.damaged().cloned())).await;
             if let Ok(Some(topic)) = found {

@@ -1,4 +1,4 @@
-//! What wakes the supervisor: another view, another role of a replica, time.
+//! The tasks that wake the supervisor: on a view change, on a role change, and on a timer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use tokio::sync::watch;
 use super::{Msg, ShardsRef};
 use crate::shared::Shared;
 
-/// Time between two ticks of each led shard.
-const TICK: Duration = Duration::from_millis(250);
+/// The interval between ticks of each led shard.
+const TICK_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) fn follow_role(
     shared: &Shared,
@@ -37,7 +37,7 @@ pub(super) fn follow_view(shared: &Shared, me: &ShardsRef) {
     shared.spawn(follow);
 }
 
-/// Looks once what is on the disk: a removal that a crash cut short is taken up again.
+/// Lists the replicas on disk once at startup, so that a removal interrupted by a crash is resumed.
 pub(super) fn find_stored(shared: &Shared, me: &ShardsRef) {
     let (store, me) = (shared.deps.groups.store.clone(), me.clone());
     shared.deps.tasks().spawn(async move {
@@ -47,7 +47,7 @@ pub(super) fn find_stored(shared: &Shared, me: &ShardsRef) {
                     GroupId::Shard(shard) => Some((shard, id)),
                     GroupId::Meta => None,
                 });
-                // A supervisor that has stopped removes nothing.
+                // A stopped supervisor removes nothing.
                 me.cast(Msg::Stored(shards.collect())).ok();
             }
             Err(error) => tracing::error!(%error, "the stored replicas cannot be listed"),
@@ -59,7 +59,7 @@ pub(super) fn tick(shared: &Shared, me: &ShardsRef) {
     let (clock, me) = (Arc::clone(&shared.deps.groups.clock), me.clone());
     shared.spawn(async move {
         loop {
-            clock.sleep(TICK).await;
+            clock.sleep(TICK_INTERVAL).await;
             if me.cast(Msg::Tick).is_err() {
                 return;
             }

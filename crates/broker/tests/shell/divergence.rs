@@ -1,4 +1,5 @@
-//! Replicas of one shard whose states differ: who is right, who is made anew, and who must wait.
+//! Tests for diverged replicas: which state wins, which replica is rebuilt, and when the shard
+//! halts.
 
 use std::time::Duration;
 
@@ -8,10 +9,10 @@ use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::position::Position;
 use fanfare_core::shard::{Command, Entry, Shard};
 
-use crate::people::{Publisher, draft, page, placed, refused};
+use crate::clients::{Publisher, draft, page, placed, refused};
 use crate::world::{SHARD, World, eventually};
 
-/// A bug or a bad memory: one replica does more than its log says.
+/// Simulates a bug or faulty memory by applying an entry that is not in the log.
 fn differ(state: &mut Shard) {
     let entry = Entry {
         running_ms: 0,
@@ -33,7 +34,7 @@ fn chain(world: &World, node: NodeId) -> Option<(u64, u128)> {
     Some((dump.applied, dump.chain))
 }
 
-/// So many nodes whose shard has a message, its leader first.
+/// Starts a cluster whose shard has one message. The leader is first in the returned list.
 async fn cluster(nodes: u64) -> (World, Vec<NodeId>) {
     let world = World::new(nodes).await;
     let leader = world.leader().await;
@@ -44,10 +45,11 @@ async fn cluster(nodes: u64) -> (World, Vec<NodeId>) {
     (world, all)
 }
 
-/// One replica differs from the next message on; it is made anew, and all have both.
-async fn is_made_anew(world: &World, leader: NodeId, odd: NodeId) {
+/// Makes one replica diverge at the next message, and checks that it is rebuilt and that all
+/// replicas have both messages.
+async fn assert_rebuilt(world: &World, leader: NodeId, odd: NodeId) {
     let old = status(world, odd).unwrap().replica;
-    world.spoil(old, differ);
+    world.corrupt(old, differ);
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     placed(alice.publish(draft("news", "b")).await);
     eventually("a successor", || {
@@ -71,30 +73,30 @@ async fn is_made_anew(world: &World, leader: NodeId, odd: NodeId) {
         .nodes
         .keys()
         .map(|node| world.metrics(*node).diverged.get());
-    // A leader that hands over has told it, and its successor does.
+    // A diverged leader counts it before handing over, and its successor counts it again.
     let leaders = 1 + u64::from(leader == odd);
     assert_eq!(told.sum::<u64>(), leaders);
 }
 
 #[tokio::test]
-async fn a_follower_that_differs_from_the_majority_is_made_anew() {
+async fn a_diverged_follower_is_rebuilt() {
     let (world, all) = cluster(3).await;
-    is_made_anew(&world, all[0], all[1]).await;
+    assert_rebuilt(&world, all[0], all[1]).await;
     assert_eq!(world.leader().await, all[0]);
 }
 
 #[tokio::test]
-async fn a_leader_that_differs_hands_over_and_is_made_anew() {
+async fn a_diverged_leader_hands_over_and_is_rebuilt() {
     let (world, all) = cluster(3).await;
-    is_made_anew(&world, all[0], all[0]).await;
+    assert_rebuilt(&world, all[0], all[0]).await;
     assert_ne!(world.leader().await, all[0]);
 }
 
 #[tokio::test]
-async fn without_a_majority_that_agrees_the_shard_halts_until_somebody_sends_one_away() {
+async fn a_shard_without_agreement_halts_until_a_node_is_removed() {
     let (world, all) = cluster(2).await;
     let (leader, other) = (all[0], all[1]);
-    world.spoil(status(&world, leader).unwrap().replica, differ);
+    world.corrupt(status(&world, leader).unwrap().replica, differ);
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     let last = placed(alice.publish(draft("news", "b")).await);
     eventually("a shard that halts", || {
@@ -140,13 +142,13 @@ async fn without_a_majority_that_agrees_the_shard_halts_until_somebody_sends_one
 #[tokio::test]
 async fn replicas_of_different_releases_may_differ_and_lose_nothing() {
     let (mut world, all) = cluster(3).await;
-    // As of a binary that tells nothing of itself.
+    // Simulate an older version, which reports no rules.
     world.rules = 0;
     let odd: Vec<ReplicaId> = all[1..]
         .iter()
         .map(|node| status(&world, *node).unwrap().replica)
         .collect();
-    world.spoil(odd[0], differ);
+    world.corrupt(odd[0], differ);
     let mut alice = Publisher::of(&world.nodes[&all[0]].peer);
     placed(alice.publish(draft("news", "b")).await);
     eventually("the difference is told", || {
@@ -160,10 +162,10 @@ async fn replicas_of_different_releases_may_differ_and_lose_nothing() {
 }
 
 #[tokio::test]
-async fn a_message_that_memory_has_changed_comes_back_from_the_disk() {
+async fn a_message_corrupted_in_memory_is_restored_from_disk() {
     let (world, all) = cluster(3).await;
     let (leader, bad) = (all[0], all[1]);
-    world.spoil(status(&world, bad).unwrap().replica, rot);
+    world.corrupt(status(&world, bad).unwrap().replica, rot);
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     let last = placed(alice.publish(draft("news", "b")).await)
         .position
@@ -186,10 +188,10 @@ async fn a_message_that_memory_has_changed_comes_back_from_the_disk() {
 }
 
 #[tokio::test]
-async fn a_state_that_is_no_snapshot_any_more_comes_back_from_the_disk() {
+async fn a_state_that_fails_its_snapshot_check_is_restored_from_disk() {
     let options = BrokerOptions {
-        // Only who writes a snapshot looks at it.
-        verify_every: Duration::from_secs(3_600),
+        // This leaves the snapshot writer as the only integrity check.
+        verify_interval: Duration::from_secs(3_600),
         ..BrokerOptions::default()
     };
     let mut world = World::unplaced(0, options).await;
@@ -199,7 +201,7 @@ async fn a_state_that_is_no_snapshot_any_more_comes_back_from_the_disk() {
     let leader = world.leader().await;
     let mut alice = Publisher::of(&world.nodes[&leader].peer);
     let first = placed(alice.publish(draft("news", "a")).await);
-    world.spoil(status(&world, leader).unwrap().replica, rot);
+    world.corrupt(status(&world, leader).unwrap().replica, rot);
     placed(alice.publish(draft("news", &"b".repeat(8 << 10))).await);
     eventually("the damage is found", || {
         world.metrics(leader).damaged.get() == 1
