@@ -1,5 +1,5 @@
-//! Compiles the public protos for the tests' own gRPC client, without protoc, and the
-//! messages between nodes that a proxy must read.
+//! Compiles, without protoc, the public protos for the tests' gRPC client and the Raft messages
+//! that the proxy must decode.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = "../../proto";

@@ -1,5 +1,5 @@
-//! The book of a run: every observation with its simulated time, and what was acked, for those who
-//! wait for it.
+//! The record of a run: every observation with its simulated time, and the acknowledged positions
+//! that clients wait for.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,30 +11,30 @@ use parking_lot::Mutex;
 
 use crate::clock::now;
 
-/// All that was seen, by all clients of the run.
+/// The observations of all clients in a run.
 #[derive(Default)]
 pub struct Book {
     lines: Mutex<Vec<Line>>,
-    /// Highest position acked, by topic.
+    /// The highest acknowledged position of each topic.
     acked: Mutex<BTreeMap<String, Position>>,
-    /// Draft of each payload's hash.
+    /// The draft ID for each payload hash.
     drafts: Mutex<BTreeMap<String, String>>,
     next_op: AtomicU64,
     acks: AtomicU64,
 }
 
-/// A time as observations spell it.
+/// Converts a time to the nanoseconds that observations use.
 pub fn ns(at: Duration) -> u64 {
     u64::try_from(at.as_nanos()).unwrap_or(u64::MAX)
 }
 
 impl Book {
-    /// Notes an observation of a client, at the time of its host.
+    /// Records a client's observation at the current time of its host.
     pub fn note(&self, by: &str, event: Event) {
         self.note_at(now(), by, event);
     }
 
-    /// Notes one that was made between two steps.
+    /// Records an observation at the given time, for use between simulation steps.
     pub fn note_at(&self, at: Duration, by: &str, event: Event) {
         match &event {
             Event::Acked {
@@ -63,33 +63,34 @@ impl Book {
         });
     }
 
-    /// A number that nothing else of the run has.
+    /// Returns a number that is unique within the run.
     pub fn op(&self) -> u64 {
         self.next_op.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Acks so far.
+    /// Returns the number of acknowledgements so far.
     pub fn acks(&self) -> u64 {
         self.acks.load(Ordering::Relaxed)
     }
 
-    /// True if a follower was told that a member has left.
+    /// Returns whether any subscriber has been notified that a member left.
     pub fn saw_a_departure(&self) -> bool {
         let says_so = |line: &Line| matches!(&line.event, Event::Change { roll, .. } if !roll.left.is_empty());
         self.lines.lock().iter().any(says_so)
     }
 
-    /// The highest acked position of a topic.
+    /// Returns the highest acknowledged position of a topic.
     pub fn acked(&self, topic: &str) -> Option<Position> {
         self.acked.lock().get(topic).copied()
     }
 
-    /// The draft with this payload hash; empty if nobody published it.
+    /// Returns the ID of the draft with this payload hash, or an empty string if none was
+    /// published.
     pub fn draft(&self, hash: &str) -> String {
         self.drafts.lock().get(hash).cloned().unwrap_or_default()
     }
 
-    /// All lines by time; the book has none afterwards.
+    /// Removes and returns all observations, sorted by time.
     pub fn take(&self) -> Vec<Line> {
         let mut lines = std::mem::take(&mut *self.lines.lock());
         lines.sort_by_key(|line| line.t);

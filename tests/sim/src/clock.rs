@@ -1,4 +1,4 @@
-//! The clock of a simulated machine, which may be wrong.
+//! The clock of a simulated machine, which may be skewed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -7,35 +7,36 @@ use std::time::Duration;
 use fanfare_host::Clock;
 use futures_util::future::{BoxFuture, FutureExt as _};
 
-/// ms since 1970 at which every simulation begins: 2026-03-01.
+/// The Unix time in milliseconds at which every simulation starts: 2026-03-01.
 const BEGIN_MS: u64 = 1_772_323_200_000;
 
-/// A clock is wrong by a multiple of this, and no run lasts so long: so the true time can be told from it.
+/// Skew is always a multiple of this. No run lasts that long, so the true time can be recovered
+/// from a skewed one.
 const STEP_MS: u64 = 600_000;
 
-/// The clock of one machine: true for intervals, its wall clock wrong by as much as it is told.
+/// The clock of one machine. Intervals are exact, and the wall clock has a configurable skew.
 #[derive(Clone, Debug, Default)]
 pub struct SimClock {
     wrong_ms: Arc<AtomicI64>,
 }
 
 impl SimClock {
-    /// Sets how wrong the wall clock is.
+    /// Sets the skew of the wall clock.
     pub fn set_wrong(&self, ms: i64) {
         assert!(ms.unsigned_abs().is_multiple_of(STEP_MS), "see `true_ms`");
         self.wrong_ms.store(ms, Ordering::Relaxed);
     }
 }
 
-/// Time since the simulation began, on the host that is running; zero between its steps.
+/// Returns the time since the simulation started on the running host, or zero between steps.
 pub fn now() -> Duration {
     turmoil::sim_elapsed().unwrap_or_default()
 }
 
-/// When a wall clock, right or wrong, last said this: ms since the simulation began.
+/// Converts a possibly skewed wall clock reading to milliseconds since the simulation started.
 pub fn true_ms(wall_ms: u64) -> u64 {
     let now = u64::try_from(now().as_millis()).unwrap_or(u64::MAX);
-    // Hosts run one after the other, so another one may be a tick ahead.
+    // Hosts run one after another, so another host may be a tick ahead.
     let latest = now + 2;
     let age = (BEGIN_MS + latest).wrapping_sub(wall_ms).cast_signed();
     latest.saturating_sub(age.rem_euclid(STEP_MS.cast_signed()).cast_unsigned())

@@ -1,5 +1,5 @@
-//! The disk of a simulated machine: it takes its time, forgets what was not synced when the power goes,
-//! can lack a part and rot, and notes who uses it where a thread of the runtime would wait for it.
+//! The disk of a simulated machine. It has latency, loses unsynced writes in a power cut, and can
+//! lose directories or corrupt data. It also detects calls that would block a runtime thread.
 
 use std::backtrace::Backtrace;
 use std::io;
@@ -14,23 +14,23 @@ use fanfare_host::{
 };
 use parking_lot::Mutex;
 
-/// Bytes of the log behind a rotten place: among them is a list of who had records there. Without one nobody can
-/// tell, and the whole node is to be replaced.
+/// The bytes of log that must follow a corrupted spot. They include a list of the replicas that had
+/// records there. Without it the damage cannot be attributed, and the whole node must be replaced.
 const BEHIND: usize = 40 << 10;
-/// Messages of a log of which none rots.
+/// A log with fewer matching messages than this is not corrupted.
 const FEW: usize = 20;
 
-/// The disk of one machine over all its starts.
+/// The disk of one machine, which persists across restarts.
 pub struct SimDisk {
     durable: MemDisk,
-    /// What the running node sees.
+    /// The disk as the running node sees it.
     powered: Mutex<VolatileDisk>,
-    /// Most µs that a call takes.
+    /// The current maximum latency of a call, in microseconds.
     lag: Arc<AtomicU64>,
-    /// Most µs that a call takes while all is well, and whether something is slower now.
+    /// The normal maximum latency in microseconds. `is_slow` is set while anything is slower.
     usual: u64,
     is_slow: AtomicBool,
-    /// What syncs of the log take beside that, and reads of anything.
+    /// Extra latency for syncs of the log, and for reads of any file.
     of_log: Faults,
     of_all: Faults,
     in_the_way: InTheWay,
@@ -38,7 +38,7 @@ pub struct SimDisk {
 }
 
 impl SimDisk {
-    /// An empty disk whose calls take up to `lag`.
+    /// Creates an empty disk whose calls take up to `lag`.
     pub fn new(lag: Duration, seed: u64) -> Self {
         let durable = MemDisk::new();
         Self {
@@ -54,7 +54,7 @@ impl SimDisk {
         }
     }
 
-    /// The disk as a node finds it that starts now.
+    /// Returns the disk for a node that is starting.
     pub fn power_on(&self) -> Arc<dyn Disk> {
         let disk = VolatileDisk::new(Arc::new(self.durable.clone()));
         *self.powered.lock() = disk.clone();
@@ -68,7 +68,7 @@ impl SimDisk {
         Arc::new(FaultyDisk::new(Arc::new(disk), self.of_all.clone()))
     }
 
-    /// The power goes. Of what was not synced each block is there afterwards or not.
+    /// Cuts the power. Each unsynced block may or may not survive.
     pub fn power_off(&self) {
         let disk = self.powered.lock();
         let none = self.chance.below(2) == 0;
@@ -76,12 +76,13 @@ impl SimDisk {
         kept.expect("a disk in memory does not fail");
     }
 
-    /// All that was ever written is gone.
+    /// Erases the disk.
     pub fn wipe(&self) {
         drop(self.take(Path::new("/")));
     }
 
-    /// Takes a directory away with all that is in it, as a volume that is not mounted. The power is off.
+    /// Removes a directory and its contents, like a volume that is not mounted. The power must be
+    /// off.
     pub fn take(&self, from: &Path) -> Taken {
         let disk = &self.durable;
         let mut taken = Taken {
@@ -107,7 +108,7 @@ impl SimDisk {
         taken
     }
 
-    /// Puts it back, in the place of what came there meanwhile.
+    /// Restores a removed directory, replacing anything that was created there meanwhile.
     pub fn put_back(&self, taken: Taken) {
         if self.durable.list(&taken.dirs[0]).is_ok() {
             drop(self.take(&taken.dirs[0]));
@@ -122,9 +123,11 @@ impl SimDisk {
         }
     }
 
-    /// Flips two bits, for one would be put right, in the middle one of the places where the log has `text`:
-    /// an early one may be of a replica that is gone, and behind a late one nothing says yet that it was
-    /// durable. False if there are only few. The power is off.
+    /// Corrupts the middle occurrence of `text` in the log. The power must be off.
+    ///
+    /// It flips two bits, because a single one would be corrected. An early occurrence may belong
+    /// to a replica that is gone, and a late one is not yet known to be durable. Returns `false` if
+    /// there are too few occurrences.
     pub fn rot(&self, log: &Path, text: &str) -> bool {
         let text = text.as_bytes();
         let mut places = Vec::new();
@@ -146,7 +149,7 @@ impl SimDisk {
         true
     }
 
-    /// From now on calls take up to so long, and none longer.
+    /// Sets the maximum latency of calls, and removes any extra latency.
     pub fn set_lag(&self, lag: Duration) {
         self.lag.store(micros(lag), Ordering::Relaxed);
         self.slow_log(Duration::ZERO);
@@ -155,37 +158,37 @@ impl SimDisk {
             .store(micros(lag) > self.usual, Ordering::Relaxed);
     }
 
-    /// True from when anything is slowed down until the usual lag is set again.
+    /// Returns whether anything has been slowed down since the usual latency was last set.
     pub fn is_slow(&self) -> bool {
         self.is_slow.load(Ordering::Relaxed)
     }
 
-    /// From now on each sync of the log takes so much longer, and nothing else does.
+    /// Adds latency to syncs of the log only.
     pub fn slow_log(&self, by: Duration) {
         self.of_log.slow(Operation::Sync, by);
         self.is_slow.fetch_or(!by.is_zero(), Ordering::Relaxed);
     }
 
-    /// From now on whatever is read takes so much longer.
+    /// Adds latency to all reads.
     pub fn slow_reads(&self, by: Duration) {
         self.of_all.slow(Operation::Read, by);
         self.is_slow.fetch_or(!by.is_zero(), Ordering::Relaxed);
     }
 
-    /// How often the log was read.
+    /// Returns the number of reads of the log.
     pub fn log_reads(&self) -> u64 {
         self.of_log.count(Operation::Read)
     }
 
-    /// Who was the first to hold up a whole node with it.
+    /// Describes the first call that blocked a runtime thread, if any.
     pub fn in_the_way(&self) -> Option<String> {
         self.in_the_way.lock().clone()
     }
 }
 
-/// What was taken from a disk.
+/// The directories and files that were removed from a disk.
 pub struct Taken {
-    /// The first holds all others.
+    /// The first directory contains all the others.
     dirs: Vec<PathBuf>,
     files: Vec<(PathBuf, Vec<u8>)>,
 }
@@ -201,7 +204,7 @@ fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// The first call that a thread of the runtime would have waited for, and with it heartbeats, votes and
+/// The first call that would have blocked a runtime thread, and with it heartbeats, votes and
 /// clients.
 #[derive(Clone, Default)]
 struct InTheWay(Arc<Mutex<Option<String>>>);
@@ -220,7 +223,7 @@ impl InTheWay {
     }
 }
 
-/// A disk whose calls return at once and say how long they took.
+/// A disk whose calls return immediately and report a simulated latency.
 struct Lagging {
     inner: VolatileDisk,
     lag: Arc<AtomicU64>,

@@ -1,4 +1,4 @@
-//! What the nodes hold when all is over: every shard of every node, as observations.
+//! Records the final state of every shard on every node as observations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::net::SimConnector;
 use crate::pb;
 use crate::pb::cluster_admin_client::ClusterAdminClient;
 
-/// An operator's client of one gRPC endpoint.
+/// Connects an admin client to a gRPC endpoint.
 pub async fn admin(grpc: &str) -> Result<ClusterAdminClient<Channel>> {
     let address = grpc.to_owned();
     let dial = tower::service_fn(move |_| SimConnector.connect(&address).map_ok(TokioIo::new));
@@ -27,14 +27,14 @@ pub async fn admin(grpc: &str) -> Result<ClusterAdminClient<Channel>> {
     ))
 }
 
-/// The cluster as a node sees it.
+/// Returns the cluster as a node sees it.
 pub async fn view(grpc: &str) -> Result<pb::ClusterView> {
     let asked = admin(grpc).await?.get_view(pb::GetViewRequest {}).await?;
     Ok(asked.into_inner())
 }
 
-/// Dumps of all nodes, each with the node's name, and the replicas of a shard. An error says which
-/// replica lacks what was acked, or that two are not equally far.
+/// Returns the dumps of all nodes, each with the node's name, and the number of replicas per shard.
+/// Fails if a replica lacks an acknowledged message, or if two replicas have different heads.
 pub async fn dumps(grpc: &str, book: &Book) -> Result<(Vec<(String, pb::TopicDump)>, usize)> {
     let view = view(grpc).await?;
     let replicas = view.shards.iter().map(|shard| shard.replicas.len()).max();
@@ -86,7 +86,7 @@ async fn dump(grpc: &str, shard: u32) -> Result<Vec<pb::TopicDump>> {
     let mut topics: Vec<pb::TopicDump> = Vec::new();
     while let Some(part) = stream.message().await? {
         match topics.last_mut() {
-            // A large topic comes in pieces.
+            // A large topic arrives in several parts.
             Some(whole) if whole.topic == part.topic => whole.rows.extend(part.rows),
             _ => topics.push(part),
         }
@@ -94,7 +94,7 @@ async fn dump(grpc: &str, shard: u32) -> Result<Vec<pb::TopicDump>> {
     Ok(topics)
 }
 
-/// Notes what a node holds.
+/// Records the final state of a topic on a node.
 pub fn note(book: &Arc<Book>, node: &str, dump: pb::TopicDump) {
     let class = match dump.class() {
         pb::Class::Durable | pb::Class::Unspecified => "durable",

@@ -1,5 +1,5 @@
-//! Whole nodes in a simulated world that one seed decides: network, clocks, disks, faults and load. The
-//! nodes, the client library and the checker are the product's own.
+//! Deterministic simulation of whole nodes. One seed determines the network, clocks, disks, faults
+//! and load. The nodes, the client library and the checker are the production code.
 
 pub mod book;
 pub mod clock;
@@ -27,15 +27,17 @@ pub mod pb {
     tonic::include_proto!("fanfare.v1");
 }
 
-/// Has all chance and all clocks of this process come from `seed`: what the standard library and others
-/// ask of the machine too. Only the first seed of a process counts: what must be repeated exactly runs
-/// in a process of its own.
+/// Derives all randomness and clocks of this process from `seed`, including those that the standard
+/// library and dependencies get from the OS.
+///
+/// Only the first call in a process has an effect, so a run that must be reproducible needs its own
+/// process.
 pub fn tame(seed: u64) {
     use rand::{SeedableRng as _, rngs::StdRng};
     static TAMED: std::sync::Once = std::sync::Once::new();
     TAMED.call_once(|| {
         mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
-        // For as long as the process lives.
+        // The guard must last as long as the process.
         std::mem::forget(mad_turmoil::time::SimClocksGuard::init());
     });
 }

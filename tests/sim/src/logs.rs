@@ -1,5 +1,5 @@
-//! Log lines of a simulation, with simulated time: the last of them for whoever reads of a failure, all
-//! of them in a file, and a digest that says whether two runs were the same.
+//! Collects a simulation's log lines, stamped with simulated time. It keeps the last lines for
+//! failure reports, optionally writes all to a file, and computes a digest for comparing runs.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -17,10 +17,10 @@ use tracing_subscriber::fmt::time::FormatTime;
 
 use crate::clock::now;
 
-/// Lines that are kept.
+/// The number of lines kept in memory.
 const KEPT: usize = 200;
 
-/// What is written unless it is asked otherwise.
+/// The default log filter.
 pub const USUAL: &str = "info,turmoil=off,openraft=error";
 
 #[derive(Default)]
@@ -31,12 +31,13 @@ struct State {
     file: Option<BufWriter<File>>,
 }
 
-/// The logs of this process. A clone is the same.
+/// The logs of this process. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct Logs(Arc<Mutex<State>>);
 
 impl Logs {
-    /// Has everything that `filter` lets through come here, and into a file if one is named.
+    /// Starts collecting the lines that pass `filter`, and also writes them to `file` if one is
+    /// given.
     pub fn begin(filter: &str, file: Option<&Path>) -> io::Result<Self> {
         let logs = Self::default();
         logs.state().file = file.map(File::create).transpose()?.map(BufWriter::new);
@@ -53,12 +54,12 @@ impl Logs {
         self.0.lock()
     }
 
-    /// The last lines.
+    /// Returns the most recent lines.
     pub fn last(&self) -> String {
         self.state().last.iter().map(String::as_str).collect()
     }
 
-    /// How many lines there were, and a number that is the same only for the same lines.
+    /// Returns the number of lines and a hash of all of them.
     pub fn digest(&self) -> (u64, u64) {
         let mut state = self.state();
         if let Some(file) = &mut state.file {
@@ -68,7 +69,7 @@ impl Logs {
     }
 }
 
-/// Seconds of the simulation.
+/// Formats timestamps as simulated seconds.
 struct Simulated;
 
 impl FormatTime for Simulated {
@@ -86,7 +87,7 @@ impl<'a> MakeWriter<'a> for Logs {
 }
 
 impl io::Write for Logs {
-    /// A whole event.
+    /// Each call receives one whole event.
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         let mut state = self.state();
         state.digest.write(text);

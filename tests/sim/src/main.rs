@@ -1,5 +1,5 @@
-//! `fanfare-sim`: runs seeds, each in a process of its own, and says what they came to and how to repeat
-//! one.
+//! `fanfare-sim` runs seeds, each in its own process, and prints their results and how to reproduce
+//! a failure.
 
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
@@ -59,7 +59,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs seeds in processes of their own.
+/// Runs each seed in its own process.
 fn several(first: u64, count: u64, jobs: usize) -> ExitCode {
     let own = std::env::current_exe().expect("this program has a path");
     let next = AtomicU64::new(first);
@@ -100,7 +100,8 @@ fn several(first: u64, count: u64, jobs: usize) -> ExitCode {
 
 fn one(args: &Args) -> ExitCode {
     let seed = args.seed;
-    // Before anything else: the first map of a thread draws what all its maps are ordered by.
+    // This must come first, because a thread's first hash map draws the keys that order all its
+    // maps.
     fanfare_sim::tame(seed);
     let logs = match Logs::begin(&args.filter, args.log.as_deref()) {
         Ok(logs) => logs,
@@ -109,7 +110,7 @@ fn one(args: &Args) -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    // A node that panics may end the process before anything else is said.
+    // A panicking node may end the process before anything else is printed.
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         usual(info);

@@ -1,4 +1,4 @@
-//! The simulated network as the product's listeners, connectors and sockets.
+//! Implements the product's listeners, connectors and sockets on the simulated network.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,10 +15,10 @@ use turmoil::net::{TcpListener, TcpStream};
 
 use crate::clock::now;
 
-/// How long a machine tries to connect.
+/// The connect timeout of a simulated machine.
 const TRYING: Duration = Duration::from_secs(120);
 
-/// Readiness, then a try, over a simulated stream.
+/// Adapts a simulated stream to the readiness-based [`Socket`] interface.
 struct SimSocket(Mutex<TcpStream>);
 
 impl SimSocket {
@@ -50,7 +50,7 @@ impl Socket for SimSocket {
 
     fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let stream = self.stream();
-        // It holds nothing between two polls.
+        // The future keeps no state between polls, so it can be recreated each time.
         pin!(stream.writable()).poll(cx)
     }
 
@@ -67,7 +67,7 @@ impl Socket for SimSocket {
         let mut cx = Context::from_waker(Waker::noop());
         let shut = Pin::new(&mut *self.stream()).poll_shutdown(&mut cx);
         match now_or_later(shut) {
-            // Once is enough.
+            // The write side is already shut down.
             Err(error) if error.kind() == io::ErrorKind::NotConnected => Ok(()),
             shut => shut,
         }
@@ -78,11 +78,11 @@ fn stream(stream: TcpStream) -> Stream {
     Stream::new(Arc::new(SimSocket(Mutex::new(stream))))
 }
 
-/// An endpoint of a simulated host.
+/// A listener on a simulated host.
 pub struct SimListener(TcpListener);
 
 impl SimListener {
-    /// Listens on a port of the host that this is called on.
+    /// Listens on a port of the calling host.
     pub async fn bind(port: u16) -> io::Result<Self> {
         TcpListener::bind(("0.0.0.0", port)).await.map(Self)
     }
@@ -102,7 +102,7 @@ impl Listener for SimListener {
     }
 }
 
-/// Connects from the host that this is called on.
+/// Connects from the calling host.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SimConnector;
 
@@ -112,7 +112,8 @@ impl Connector for SimConnector {
         async move {
             let began = now();
             let connected = TcpStream::connect(address).await;
-            // What is lost on its way is refused at once, where a machine would go on trying.
+            // turmoil refuses a partitioned connection immediately, but a real machine would keep
+            // trying.
             if connected.is_err() && now() == began {
                 tokio::time::sleep(TRYING).await;
             }

@@ -1,5 +1,5 @@
-//! The way to a node's peers' endpoint leads through its host's proxy, which may lose calls of the metadata
-//! group or all answers while the network is well.
+//! A proxy in front of a node's peer listener. It can drop the calls of the metadata group, or all
+//! responses, while the network itself is healthy.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use turmoil::net::{TcpListener, TcpStream};
 
 use crate::place::{PEER, PROXY};
 
-/// What nodes say to each other in calls between replicas.
+/// The generated messages of Raft calls between nodes.
 pub mod pb {
     tonic::include_proto!("fanfare.peer.v1");
 }
@@ -21,7 +21,7 @@ mod calls;
 
 pub use calls::Rule;
 
-/// What becomes of the calls to one node, over all its starts.
+/// The proxy for one node, which persists across restarts.
 pub struct PeerProxy {
     now: Mutex<Now>,
     met: Arc<AtomicU64>,
@@ -30,9 +30,9 @@ pub struct PeerProxy {
 #[derive(Clone)]
 struct Now {
     rule: Rule,
-    /// Only calls of this node; `None`: of all.
+    /// The node whose calls the rule applies to, or `None` for all nodes.
     of: Option<String>,
-    /// Ends the connections that were made meanwhile.
+    /// Closes the connections that were made under this rule.
     over: CancellationToken,
 }
 
@@ -53,14 +53,15 @@ impl Now {
 }
 
 impl PeerProxy {
-    /// Ends all connections. Later ones are under this rule if they are of the node named, or if none is.
+    /// Closes all connections, and applies `rule` to new ones from the node `of`, or from all
+    /// nodes.
     pub fn set(&self, rule: Rule, of: Option<String>) {
         let mut now = self.now.lock();
         let before = std::mem::replace(&mut *now, Now::new(rule, of));
         before.over.cancel();
     }
 
-    /// Calls and answers that were lost.
+    /// Returns the number of calls and responses that were dropped.
     pub fn met(&self) -> u64 {
         self.met.load(Ordering::Relaxed)
     }
@@ -70,7 +71,7 @@ impl PeerProxy {
         now.clone()
     }
 
-    /// Serves on the host that this is called on, until that ends.
+    /// Serves on the calling host until that host stops.
     pub(crate) async fn serve(self: Arc<Self>) -> std::io::Result<()> {
         let listener = TcpListener::bind(("0.0.0.0", PROXY)).await?;
         loop {
@@ -81,7 +82,7 @@ impl PeerProxy {
             let rule = if meant { rule } else { Rule::Whole };
             let met = Arc::clone(&self.met);
             tokio::spawn(async move {
-                // An error: no node runs here.
+                // An error means that no node is running here.
                 let Ok(callee) = TcpStream::connect((Ipv4Addr::LOCALHOST, PEER)).await else {
                     return;
                 };

@@ -1,5 +1,7 @@
-//! People who come and go: each has up to three tabs, which join a room, reload, and go on at another node
-//! when theirs dies. Somebody also asks who is here. One visit is in `visit`; followers are readers.
+//! Simulated users for presence. Each has up to three tabs, which join a room, reload, and move to
+//! another node when theirs dies. Another client queries the member lists.
+//!
+//! A single connection is in `visit`, and subscribers of the member lists are in `reader`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,18 +23,18 @@ use crate::plan::Plan;
 use crate::reader::machine;
 use crate::visit::{Ending, Visit, Way};
 
-/// The topics that people join.
+/// The topics that users join.
 pub const ROOMS: [&str; 2] = ["hall", "kitchen"];
-/// Between two questions who is here, and the most that one may take.
+/// The interval between member queries, and their timeout.
 const ASKING: Duration = Duration::from_millis(700);
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// What all people of a run share.
+/// The state shared by all users in a run.
 pub(crate) struct Crowd {
     pub(crate) plan: Plan,
     pub(crate) nodes: Vec<String>,
     pub(crate) book: Arc<Book>,
-    /// Who is here stays, and who is away does not come: after a while only one count is right.
+    /// Once set, no user joins or leaves any more, so eventually only one count is correct.
     pub(crate) still: watch::Receiver<bool>,
 }
 
@@ -46,7 +48,7 @@ pub(crate) struct Person<'a> {
 }
 
 impl Crowd {
-    /// Never ends.
+    /// Runs all users. This never returns.
     pub(crate) async fn run(self) {
         let guests = self.plan.people / 5;
         let person = |n: usize| Person {
@@ -66,7 +68,7 @@ impl Crowd {
         *self.still.borrow()
     }
 
-    /// Waits so long, or for ever if people have become still meanwhile.
+    /// Waits for `time`, or forever if `still` is set by then.
     pub(crate) async fn linger(&self, time: Duration) {
         sleep(time).await;
         if self.is_still() {
@@ -74,7 +76,7 @@ impl Crowd {
         }
     }
 
-    /// Asks each node about each room, in turn.
+    /// Queries each node for each room, in turn.
     async fn ask(&self) {
         let machine = machine(self.plan.seed);
         for node in self.nodes.iter().cycle() {
@@ -97,7 +99,7 @@ impl Crowd {
     }
 }
 
-/// The body of a good answer.
+/// Sends a GET request, and returns the body if the status is 200.
 pub(crate) async fn get(machine: &Machine, node: &str, path: &str) -> Option<bytes::Bytes> {
     let target = Target::read(&format!("http://{node}:{EDGE}")).expect("a URL");
     let answer = Probe::new(machine.clone(), target)
@@ -107,7 +109,7 @@ pub(crate) async fn get(machine: &Machine, node: &str, path: &str) -> Option<byt
     Some(answer.body)
 }
 
-/// A list, a change or an answer as observations spell it.
+/// Converts a list, a change or a query response to the checker's format.
 pub(crate) fn roll(received: &ReceivedMembers) -> Roll {
     let named = |all: &[Member]| {
         let one = |one: &Member| Named {
@@ -137,7 +139,8 @@ impl Person<'_> {
         Duration::from_millis(self.below(ms))
     }
 
-    /// Comes and goes. Some absences are shorter than the grace, and some are longer.
+    /// Joins and leaves repeatedly. Some absences are shorter than the grace period, and some
+    /// longer.
     async fn live(self) {
         self.crowd.linger(self.up_to(3_000)).await;
         loop {
@@ -148,7 +151,7 @@ impl Person<'_> {
         }
     }
 
-    /// One visit after the other, each at any node.
+    /// Makes one visit after another, each to a random node.
     async fn tab(&self, until: Duration) {
         let way = match self.below(10) {
             0 if !self.is_guest => Way::Poll,
@@ -159,7 +162,7 @@ impl Person<'_> {
             let reload = now() + self.up_to(40_000);
             let ending = match self.below(20) {
                 _ if reload < until => Ending::Close,
-                // For a minute it leaves the count open, so the other room is spared.
+                // This makes the count uncertain for a minute, so only the first room is affected.
                 0 if self.room.as_str() == ROOMS[0] => Ending::FallSilent,
                 1..=9 => Ending::Leave,
                 _ => Ending::Close,

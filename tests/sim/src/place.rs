@@ -1,5 +1,5 @@
-//! A place for a node: a simulated host with its disk and clock, on which a node is started, killed,
-//! stopped and started again.
+//! A simulated host with its disk and clock, on which a node is started, killed, stopped and
+//! restarted.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,30 +19,30 @@ use crate::net::{SimConnector, SimListener};
 use crate::peer_proxy::PeerProxy;
 use crate::plan::Plan;
 
-/// Ports of every node.
+/// The ports of every node.
 pub const EDGE: u16 = 8080;
 pub const GRPC: u16 = 9090;
 pub const PEER: u16 = 7070;
 pub const OPS: u16 = 9100;
-/// The way to `PEER` for others, if the plan has proxies.
+/// The port through which other nodes reach `PEER`, if the plan uses proxies.
 pub const PROXY: u16 = 7071;
 
-/// What a node is told from outside.
+/// The state that the test wants a node to be in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Desired {
     Off,
     On,
-    /// To leave in order.
+    /// Shut down gracefully.
     Stop,
 }
 
-/// See the header.
+/// The host of one node.
 pub struct Place {
     pub name: String,
     pub disk: SimDisk,
     pub clock: SimClock,
     pub barriers: Barriers,
-    /// `None`: others connect to the node itself.
+    /// `None` if other nodes connect directly.
     pub proxy: Option<Arc<PeerProxy>>,
     config: Config,
     init: Option<u32>,
@@ -50,21 +50,21 @@ pub struct Place {
     seed: u64,
     starts: AtomicU64,
     desired: watch::Sender<Desired>,
-    /// Why the node ended by itself.
+    /// The reason why the node exited by itself.
     ended: Mutex<Option<String>>,
-    /// An eye on the node that runs.
+    /// A handle for inspecting the running node.
     look: Mutex<Option<Look>>,
-    /// What its disk lacks for now: the node may refuse to run.
+    /// The data that is temporarily missing from the disk. The node may refuse to run without it.
     taken: Mutex<Option<Taken>>,
 }
 
-/// Name of the i-th node, from 0.
+/// Returns the name of the node at index `at`.
 pub fn name(at: usize) -> String {
     format!("n{}", at + 1)
 }
 
 impl Place {
-    /// A place whose node has never run.
+    /// Creates a host whose node has never run.
     pub fn new(at: usize, plan: &Plan) -> Self {
         let name = name(at);
         let peer = if plan.proxies { PROXY } else { PEER };
@@ -106,39 +106,39 @@ impl Place {
         }
     }
 
-    /// Has a node started, unless one runs.
+    /// Starts the node, unless it is running.
     pub fn start(&self) {
         self.desired.send_replace(Desired::On);
     }
 
-    /// Has the node leave in order.
+    /// Asks the node to shut down gracefully.
     pub fn stop(&self) {
         self.desired.send_replace(Desired::Stop);
     }
 
-    /// The power goes: for `World::kill`, which ends the host with it.
+    /// Cuts the power. This is for `World::kill`, which also stops the host.
     pub(crate) fn power_off(&self) {
         self.desired.send_replace(Desired::Off);
         self.set_look(None);
         self.disk.power_off();
     }
 
-    /// True while a node runs or is to.
+    /// Returns whether the node is running or about to start.
     pub fn is_on(&self) -> bool {
         *self.desired.borrow() == Desired::On
     }
 
-    /// True while a node runs here with all its data, and is to go on.
+    /// Returns whether the node is running with all its data, and is not being stopped.
     pub fn serves(&self) -> bool {
         self.is_on() && self.look.lock().is_some() && !self.lacks_data()
     }
 
-    /// True once nothing runs here, by order.
+    /// Returns whether the node was turned off and is no longer running.
     pub fn is_off(&self) -> bool {
         *self.desired.borrow() == Desired::Off
     }
 
-    /// Why the node ended by itself, if it has, and its disk is whole.
+    /// Returns the reason if the node has exited by itself although its disk is complete.
     pub fn ended(&self) -> Option<String> {
         match self.lacks_data() {
             true => None,
@@ -150,18 +150,18 @@ impl Place {
         self.taken.lock()
     }
 
-    /// True while a part of its disk is away.
+    /// Returns whether part of the disk is missing.
     pub fn lacks_data(&self) -> bool {
         self.lock_taken().is_some()
     }
 
-    /// Takes a part of its disk away. The power is off.
+    /// Removes part of the disk. The power must be off.
     pub(crate) fn take(&self, part: &str) {
         let taken = self.disk.take(Path::new(part));
         self.lock_taken().get_or_insert(taken);
     }
 
-    /// Puts back what was taken. The power is off.
+    /// Restores the part that was removed. The power must be off.
     pub(crate) fn put_back(&self) {
         if let Some(taken) = self.lock_taken().take() {
             self.disk.put_back(taken);
@@ -169,7 +169,7 @@ impl Place {
         drop(self.take_ended());
     }
 
-    /// An eye on the node that runs here, if one does.
+    /// Returns a handle for inspecting the node, if it is running.
     pub fn look(&self) -> Option<Look> {
         let look = self.look.lock();
         look.clone()
@@ -179,7 +179,7 @@ impl Place {
         *self.look.lock() = look;
     }
 
-    /// Why the node ended by itself, once.
+    /// Takes the reason why the node exited by itself.
     pub fn take_ended(&self) -> Option<String> {
         self.lock_ended().take()
     }
@@ -188,10 +188,10 @@ impl Place {
         self.ended.lock()
     }
 
-    /// The host's software: waits until a node is wanted, and runs it to its end.
+    /// The host's main loop, which waits for a start request and runs the node until it ends.
     pub(crate) async fn run(self: Arc<Self>) -> turmoil::Result {
         if let Some(proxy) = &self.proxy {
-            // It ends with its host.
+            // The task ends with its host.
             drop(tokio::spawn(Arc::clone(proxy).serve()));
         }
         let mut desired = self.desired.subscribe();
@@ -218,7 +218,7 @@ impl Place {
             };
             self.set_look(None);
             match fatal {
-                // The process is gone: only a kill makes room for the next.
+                // The process has exited, and the host must be killed before another can start.
                 Some(fatal) => {
                     self.note_end(&fatal.0);
                     std::future::pending().await

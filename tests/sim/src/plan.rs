@@ -1,5 +1,5 @@
-//! What one seed decides: nodes, times, sizes, load and which faults there are. A scenario writes its
-//! own plan.
+//! The parameters that a seed determines: nodes, timeouts, sizes, load and kinds of faults. A
+//! scenario writes its own plan.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,39 +9,39 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// A node is killed and started again; what was not synced is lost.
+    /// A node is killed and restarted, and loses its unsynced writes.
     Kill,
-    /// The same for all nodes at once.
+    /// All nodes are killed and restarted at once.
     KillAll,
-    /// A node leaves in order and comes back.
+    /// A node shuts down gracefully and restarts.
     Restart,
-    /// What two sides send each other is lost.
+    /// Traffic between two sides is dropped in both directions.
     Cut,
-    /// What one node sends another is lost; the way back is open.
+    /// Traffic from one node to another is dropped, but the reverse direction works.
     OneWay,
-    /// What a node sends and is sent waits, and comes all at once.
+    /// A node's traffic is held back, and then delivered all at once.
     Hold,
     /// Wall clocks jump.
     Skew,
-    /// A disk takes hundreds of ms for a call.
+    /// Disk calls take hundreds of milliseconds.
     SlowDisk,
-    /// The same for syncs of the log alone: what is written beside it is durable before it.
+    /// Only syncs of the log are slow, so other files become durable before the log does.
     SlowLog,
-    /// The same for whatever is read.
+    /// Only disk reads are slow.
     SlowReads,
-    /// A node is started without its log, which is back later.
+    /// A node starts without its log, which is restored later.
     NoLog,
-    /// A node is started on an empty disk, and later on its own.
+    /// A node starts on an empty disk, and later on its own again.
     NoDisk,
-    /// Two bits of a message flip on one disk: the replica is given up and made anew.
+    /// Two bits of a message flip on one disk, so the replica is given up and rebuilt.
     Rot,
-    /// Connections between nodes are well, and calls over them are lost or get no answer. Only where there
-    /// are proxies.
+    /// Connections between nodes work, but calls on them are dropped or get no response. This
+    /// requires proxies.
     Calls,
 }
 
 impl Kind {
-    /// Those that need nothing of the plan.
+    /// The faults that work with any plan.
     pub const ALL: [Self; 13] = [
         Self::Kill,
         Self::KillAll,
@@ -59,50 +59,54 @@ impl Kind {
     ];
 }
 
-/// See the header.
+/// The parameters of one run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub seed: u64,
     pub nodes: usize,
-    /// Of them, the last that do not make the cluster: a scenario starts them.
+    /// How many of the nodes, counted from the last, do not found the cluster. A scenario starts
+    /// them.
     pub spare: usize,
-    /// What nodes say to each other leads through proxies, which can lose some of it.
+    /// Whether traffic between nodes passes through proxies, which can drop some of it.
     pub proxies: bool,
     pub shards: u32,
-    /// Silence after which a follower wants to lead.
+    /// The election timeout.
     pub election: Duration,
-    /// Most time a message is on its way.
+    /// The maximum network latency.
     pub latency: Duration,
-    /// Most time a call of a disk takes.
+    /// The maximum latency of a disk call.
     pub disk_lag: Duration,
-    /// Bytes of a log segment, and by which a shard's log grows before a snapshot.
+    /// The size of a log segment in bytes. `snapshot_after` is the log growth that triggers a
+    /// snapshot.
     pub segment: u64,
     pub snapshot_after: u64,
-    /// Bytes of the log in memory: the rest is read from the disk.
+    /// The bytes of log cached in memory. The rest is read from disk.
     pub log_cache: usize,
-    /// Faults that this run knows.
+    /// The kinds of faults that may occur in this run.
     pub faults: Vec<Kind>,
-    /// How long there are faults, how long none after them while the load goes on.
+    /// How long faults are injected. `calm` is how long the load continues after them.
     pub unrest: Duration,
     pub calm: Duration,
-    /// Load.
+    /// The number of topics under load.
     pub topics: usize,
-    /// Of them, not replicated.
+    /// How many of the topics are ephemeral.
     pub ephemeral: usize,
     pub publishers: usize,
     pub subscribers: usize,
-    /// Between two drafts of a publisher.
+    /// The interval between a publisher's drafts.
     pub pace: Duration,
     pub payload: usize,
-    /// Members who come and go, beside a fifth as many guests, and the bytes of their data.
+    /// The number of members who join and leave, with a fifth as many guests in addition.
+    /// `member_data` is the size of their data in bytes.
     pub people: usize,
     pub member_data: usize,
-    /// For how long they hold still after the load, so that ghosts and wrong counts stand out.
+    /// How long the members stay unchanged after the load, to expose stale members and wrong
+    /// counts.
     pub vigil: Duration,
 }
 
 impl Plan {
-    /// A calm cluster with a little load: where scenarios begin.
+    /// Returns a plan with light load and no faults, as a basis for scenarios.
     pub fn calm(seed: u64, nodes: usize) -> Self {
         Self {
             seed,
@@ -131,12 +135,12 @@ impl Plan {
         }
     }
 
-    /// What the seed decides.
+    /// Derives a plan from a seed.
     pub fn of_seed(seed: u64) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let ms = Duration::from_millis;
         let nodes = [1, 2, 3, 3, 3, 3, 3, 4, 5][rng.random_range(0..9)];
-        // With all faults in each run most paths would never be reached.
+        // If every run had every fault, most code paths would never be reached.
         let mut faults = Kind::ALL.to_vec();
         faults.retain(|_| rng.random_bool(0.6));
         let topics = rng.random_range(2..=8);
@@ -154,7 +158,8 @@ impl Plan {
             log_cache: [4 << 10, 64 << 10, 64 << 20][rng.random_range(0..3)],
             faults,
             unrest: ms(rng.random_range(15_000..=35_000)),
-            // With so few, each fault excuses all: people need time to be judged after the last one.
+            // With so few nodes, every fault excuses every member, so presence needs time to be
+            // checked after the last one.
             calm: ms(if nodes < 3 { 25_000 } else { 15_000 }),
             topics,
             ephemeral: rng.random_range(0..=topics / 2),
@@ -176,7 +181,7 @@ impl Plan {
         }
     }
 
-    /// Name of the n-th topic.
+    /// Returns the name of topic `n`.
     pub fn topic(&self, n: usize) -> String {
         match n < self.ephemeral {
             true => format!("brief.{n}"),

@@ -1,5 +1,6 @@
-//! A publisher that writes down each sending: one publish stream at a time, drafts in flight; what is
-//! left without an answer is sent again in its first order, if it has a key, over another node.
+//! A publisher that records every send. It uses one publish stream at a time, with several drafts
+//! in flight. Unanswered drafts that have a key are resent through another node, in their original
+//! order.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,31 +24,32 @@ use crate::book::Book;
 use crate::clock::now;
 use crate::net::SimConnector;
 
-/// Drafts without an answer at which a publisher waits.
+/// The maximum number of unanswered drafts.
 const IN_FLIGHT: usize = 32;
-/// How long the server may take for one.
+/// The server's timeout for one draft.
 const WITHIN: Duration = Duration::from_secs(5);
 
 /// One publisher.
 pub struct Publisher {
     pub name: String,
     pub topics: Vec<TopicName>,
-    /// gRPC endpoints, asked in turn.
+    /// The gRPC endpoints, which are tried in turn.
     pub endpoints: Vec<String>,
     pub pace: Duration,
     pub payload: usize,
-    /// Without keys nothing is sent again that may have been placed.
+    /// Whether drafts have keys. Without them, a draft that may have been published is never
+    /// resent.
     pub keys: bool,
     pub chance: SeededRng,
     pub book: Arc<Book>,
-    /// True once nothing new is to be published.
+    /// Set once no new drafts should be published.
     pub over: watch::Receiver<bool>,
 }
 
 #[derive(Clone)]
 struct Waiting {
     seq: u64,
-    /// Of the sending under way; 0 once that has ended.
+    /// The ID of the current attempt, or 0 once that has ended.
     op: u64,
     draft: String,
     topic: TopicName,
@@ -55,16 +57,16 @@ struct Waiting {
     first_sent: Duration,
 }
 
-/// What an answer means for the stream.
+/// What to do with the stream after a response.
 #[derive(PartialEq)]
 enum Then {
     GoOn,
-    /// What is unanswered is sent again elsewhere, in order.
+    /// Resend the unanswered drafts through another node, in order.
     Leave,
 }
 
 impl Publisher {
-    /// Publishes until it is over and everything has its outcome.
+    /// Publishes until `over` is set and every draft has an outcome.
     pub async fn run(self) {
         let mut waiting: VecDeque<Waiting> = VecDeque::new();
         let (mut turn, mut next) = (0_usize, 0_u64);
@@ -156,7 +158,7 @@ impl Publisher {
         }
     }
 
-    /// False if the stream takes nothing any more.
+    /// Records and sends a draft. Returns `false` if the stream is closed.
     async fn send(
         &self,
         drafts: &mpsc::Sender<StreamDraft>,
@@ -225,7 +227,7 @@ impl Publisher {
                 let outcome = "not_placed".to_owned();
                 self.book
                     .note(&self.name, Event::Refused { op, code, outcome });
-                // Some give up: then it must never be seen.
+                // Abandon some drafts, to check that a refused draft is never delivered.
                 if self.chance.below(2) == 0 {
                     waiting.remove(at);
                 }

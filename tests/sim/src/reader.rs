@@ -1,5 +1,6 @@
-//! A subscriber that writes down what it is told. It keeps its cursor; each session is at the next node,
-//! over the next transport. Some ask for the latest each time instead, as another subscriber.
+//! A subscriber that records what it receives. It keeps its cursor, and each session uses the next
+//! node and the next transport. Some readers instead start at the latest position each time, as a
+//! new subscriber.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,21 +26,21 @@ use crate::net::SimConnector;
 use crate::people::roll;
 use crate::place::{EDGE, GRPC};
 
-/// A session ends by itself after at most so long.
+/// The maximum random part of a session's duration.
 const LONGEST_MS: u64 = 20_000;
 
 /// One subscriber.
 pub struct Reader {
     pub name: String,
     pub topic: TopicName,
-    /// Names of the nodes, asked in turn.
+    /// The names of the nodes, which are used in turn.
     pub nodes: Vec<String>,
     pub transports: Vec<Transport>,
-    /// Each session asks for the latest, and counts as a subscriber of its own.
+    /// Whether each session starts at the latest position and counts as a separate subscriber.
     pub latest: bool,
     pub seed: u64,
     pub book: Arc<Book>,
-    /// True once nothing new is published: read up to the last ack, then stop.
+    /// Set once publishing has ended. The reader then stops at the last acknowledged message.
     pub over: watch::Receiver<bool>,
 }
 
@@ -49,7 +50,7 @@ struct State {
     processed: Option<Position>,
 }
 
-/// A client's machine on the host that this is called on.
+/// Creates a client's `Machine` on the calling host.
 pub fn machine(seed: u64) -> Machine {
     Machine {
         clock: Arc::new(SimClock::default()),
@@ -60,7 +61,7 @@ pub fn machine(seed: u64) -> Machine {
     }
 }
 
-/// The endpoints of one node.
+/// Returns the endpoints of one node.
 pub fn endpoints(node: &str) -> Endpoints {
     let read = |port| Address::read(&format!("http://{node}:{port}")).expect("an address");
     Endpoints {
@@ -70,7 +71,7 @@ pub fn endpoints(node: &str) -> Endpoints {
 }
 
 impl Reader {
-    /// Reads until the load is over and all that was acked has come.
+    /// Reads until the load has ended and every acknowledged message has arrived.
     pub async fn run(mut self) {
         let machine = machine(self.seed);
         let mut state = State::default();
@@ -98,7 +99,7 @@ impl Reader {
             && (self.latest || self.book.acked(self.topic.as_str()) <= state.processed)
     }
 
-    /// Why it ended.
+    /// Runs one session, and returns the reason why it ended.
     async fn session(
         &mut self,
         id: &str,
@@ -142,7 +143,7 @@ impl Reader {
         let mut subscriber = Subscriber::new(machine.clone(), endpoints(node), options);
         let end = now() + Duration::from_millis(1_000 + machine.chance.below(LONGEST_MS));
         while !self.finished(state) {
-            // While it is over, acks that were on their way may still raise what is waited for.
+            // After the load has ended, acks in flight may still raise the position to wait for.
             let patience = match *self.over.borrow() {
                 true => Duration::from_millis(200),
                 false => end.saturating_sub(now()),
@@ -163,7 +164,7 @@ impl Reader {
         "done".to_owned()
     }
 
-    /// Why the session is over, if it is.
+    /// Records an event. Returns the reason if it ends the session.
     fn note(&self, id: &str, event: Event, state: &mut State) -> Option<String> {
         let session = id.to_owned();
         let seen = match event {
@@ -220,7 +221,7 @@ impl Reader {
     }
 }
 
-/// A list or a change.
+/// Converts a member list or a change to an observation.
 fn of_members(session: String, topic: String, message: &Message) -> checker::Event {
     let content = &message.content;
     let roll = roll(&ReceivedMembers::read(&content.payload).expect("members can be read"));
@@ -253,7 +254,7 @@ fn by_name(by: TrimmedBy) -> &'static str {
     }
 }
 
-/// A position as observations spell it.
+/// Converts a position to the checker's format.
 pub fn position(at: Position) -> checker::Position {
     checker::Position {
         epoch: at.epoch.0,

@@ -1,4 +1,5 @@
-//! A whole run of one plan: a cluster begins, is loaded, suffers, heals, is read to its end and judged.
+//! Runs one plan: starts a cluster, applies load and faults, heals it, reads everything and checks
+//! the result.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,20 +22,20 @@ use crate::reader::Reader;
 use crate::unrest;
 use crate::world::{Running, World, endpoint};
 
-/// Most time in which all is well again after the last fault (C26).
+/// The maximum time to recover after the last fault (C26).
 const HEAL: Duration = Duration::from_secs(15);
-/// Most time that clients may take to end, and replicas to be equally far.
+/// The maximum time for clients to finish and for replicas to converge.
 const SETTLE: Duration = Duration::from_secs(60);
-/// What is lost here is never sent again, so a node reaches another only when its pings have given the
-/// connection up (7 s), and it has tried to make a new one (1.5 s).
+/// The simulated network never retransmits, so a node reaches another only after its pings have
+/// timed out (7 s) and it has tried to reconnect (1.5 s).
 const RELINK_MS: u64 = 8_500;
-/// Readers of each room's members.
+/// The number of subscribers to each room's member list.
 const FOLLOWERS: usize = 2;
 
-/// What a run came to.
+/// The result of a run.
 pub struct Outcome {
     pub report: Report,
-    /// Simulated.
+    /// The simulated duration.
     pub lasted: Duration,
 }
 
@@ -49,7 +50,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// Clients of a world, until they are told that it is over.
+/// The clients of a world, which run until they are stopped.
 pub struct Load {
     over: watch::Sender<bool>,
     publishing: watch::Sender<bool>,
@@ -57,7 +58,7 @@ pub struct Load {
     readers: Running<()>,
 }
 
-/// Runs what a plan says. An error is a failure too: a panic, a node that ended, no end in time.
+/// Runs a plan. An error is a failure too: a panic, a node that exited, or a timeout.
 pub fn run(plan: Plan) -> Result<Outcome> {
     let mut world = World::new(plan);
     world.start().context("the cluster does not begin")?;
@@ -66,7 +67,8 @@ pub fn run(plan: Plan) -> Result<Outcome> {
     unrest::unrest(&mut world)?;
     let calm = world.plan.calm;
     world.pass(calm)?;
-    // A list that settles until the end reports no departure, and a run must judge that, too.
+    // A list that is settling until the end reports no departure, and every run must check at least
+    // one.
     let end = world.now() + SETTLE;
     while world.plan.people > 0 && !world.book.saw_a_departure() && world.now() < end {
         world.pass(Duration::from_secs(1))?;
@@ -75,7 +77,7 @@ pub fn run(plan: Plan) -> Result<Outcome> {
 }
 
 impl Load {
-    /// Sets the rules of the topics, and starts the plan's clients.
+    /// Sets the topic rules and starts the plan's clients.
     pub fn begin(world: &mut World) -> Result<Self> {
         if world.plan.ephemeral > 0 {
             let layer = RuleLayer {
@@ -84,7 +86,7 @@ impl Load {
             };
             let pattern = "brief.>".parse().expect("a pattern");
             world.administer(0, async move |admin| admin.put_rule(&pattern, &layer).await)?;
-            // Until every shard has it.
+            // Wait until every shard has the rule.
             world.pass(Duration::from_secs(1))?;
         }
         let (over, publishing) = (watch::Sender::new(false), watch::Sender::new(false));
@@ -98,7 +100,7 @@ impl Load {
         })
     }
 
-    /// Ends the load, waits until everything is answered and read, and judges what was seen.
+    /// Stops the load, waits until everything is answered and read, and checks the observations.
     pub fn judge(self, mut world: World) -> Result<Outcome> {
         self.publishing.send_replace(true);
         world.finish("an outcome for each draft", &self.publishers, SETTLE)?;
@@ -109,7 +111,8 @@ impl Load {
         ensure!(world.safety.states() > 0, "nobody looked into the nodes");
         let run = Run {
             heal_ms: u64::try_from(HEAL.as_millis())?,
-            // From a client to its node and on to the leader, each time behind what is on its way.
+            // Four hops: from a client to its node and on to the leader, each behind data already
+            // in flight.
             lag_ms: 100 + 4 * u64::try_from(world.latency().as_millis())?,
             relink_ms: RELINK_MS,
             ..Run::with_replicas(replicas)
@@ -129,9 +132,10 @@ impl Load {
     }
 }
 
-/// Notes what all nodes hold, once they are equally far. How many replicas a shard has.
+/// Records the state of all nodes once they have converged. Returns the number of replicas per
+/// shard.
 fn dump(world: &mut World) -> Result<usize> {
-    // The first ones may have been removed.
+    // The first nodes may have been removed.
     let member = world.places.last().expect("a node");
     let (book, from) = (Arc::clone(&world.book), endpoint(member));
     let dumped = async move {
@@ -181,7 +185,7 @@ fn publishers(world: &mut World, over: &watch::Sender<bool>) -> Running<()> {
     world.begin("publishers", async { drop(join_all(all).await) })
 }
 
-/// With the people: each host more would make every step longer.
+/// Starts the readers and the presence users on one host, because each extra host slows every step.
 fn readers(
     world: &mut World,
     over: &watch::Sender<bool>,
@@ -223,7 +227,7 @@ fn readers(
         };
         all.push(reader.run());
     }
-    // People stay for as long as anybody looks.
+    // The users stay for as long as any reader runs.
     let both = async {
         tokio::select! { biased;
             _ = join_all(all) => {}

@@ -1,5 +1,6 @@
-//! What must hold at every moment, whatever goes wrong, seen from inside the nodes: who leads, what terms
-//! do, and that whoever has applied an entry has the same state as all others after it.
+//! Invariants that must hold at every moment under any fault, checked from inside the nodes: one
+//! leader per term, terms never decrease, and all replicas have the same state after the same
+//! entry.
 
 use std::collections::BTreeMap;
 
@@ -7,20 +8,20 @@ use anyhow::{Result, ensure};
 use fanfare_core::id::{ReplicaId, ShardId, Term};
 use fanfare_server::node::Look;
 
-/// One replica, as it is now.
+/// The current state of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seen {
     pub shard: ShardId,
     pub replica: ReplicaId,
     pub term: Term,
-    /// It leads in this term.
+    /// Whether it leads in this term.
     pub leads: bool,
-    /// Index of the last entry in its state, and the chain over all up to it.
+    /// The index of the last applied entry. `chain` is the hash over all entries up to it.
     pub applied: u64,
     pub chain: u128,
 }
 
-/// All replicas of a node.
+/// Returns the state of all replicas on a node.
 pub fn replicas(look: &Look) -> Vec<Seen> {
     let all = look.replicas().into_iter();
     let seen = all.map(|status| Seen {
@@ -34,18 +35,18 @@ pub fn replicas(look: &Look) -> Vec<Seen> {
     seen.collect()
 }
 
-/// All that was seen so far, over the deaths of nodes.
+/// Everything observed so far, across node restarts.
 #[derive(Default)]
 pub struct Safety {
     leaders: BTreeMap<(ShardId, Term), ReplicaId>,
     homes: BTreeMap<(ShardId, ReplicaId), String>,
     terms: BTreeMap<(ShardId, ReplicaId), Term>,
-    /// The chain over all entries up to an index, and who had it first.
+    /// The hash chain at each index, and the first replica that was seen with it.
     chains: BTreeMap<(ShardId, u64), (u128, ReplicaId)>,
 }
 
 impl Safety {
-    /// Takes what a node has now. An error says what does not hold.
+    /// Records a node's current state. An error describes the violated invariant.
     pub fn see(&mut self, node: &str, replicas: &[Seen]) -> Result<()> {
         for seen in replicas {
             let (shard, replica, now) = (seen.shard, seen.replica, seen.term);
@@ -78,7 +79,7 @@ impl Safety {
         Ok(())
     }
 
-    /// How many states were seen, each of a shard after an entry.
+    /// Returns the number of distinct shard and index pairs that were observed.
     pub fn states(&self) -> usize {
         self.chains.len()
     }
@@ -97,7 +98,7 @@ mod tests {
         chain: 42,
     };
 
-    /// What is said of `second` at n2, after `GOOD` was seen at n1.
+    /// Returns the verdict on `second` at `node`, after `GOOD` was seen at n1.
     fn told(node: &str, second: Seen) -> String {
         let mut safety = Safety::default();
         safety.see("n1", &[GOOD]).unwrap();

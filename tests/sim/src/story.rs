@@ -1,4 +1,4 @@
-//! A directed scenario: a cluster under load, to which a test does what it is about.
+//! Runs a scripted scenario: a cluster under load, into which a test injects specific faults.
 
 use std::env;
 use std::ffi::OsString;
@@ -15,20 +15,20 @@ use crate::plan::Plan;
 use crate::run::Load;
 use crate::world::World;
 
-/// Set in the process that a story is told in.
+/// Set in the child process that runs a scenario.
 const TELLS: &str = "FANFARE_SIM_TELLS";
-/// Another seed than the story's own, a file for all that is said, and which of it, as `RUST_LOG` has it.
+/// Overrides for the scenario's seed, its log file, and its log filter in `RUST_LOG` syntax.
 const SEED: &str = "FANFARE_SIM_SEED";
 const LOG: &str = "FANFARE_SIM_LOG";
 const FILTER: &str = "FANFARE_SIM_FILTER";
 
-/// Tells a story over the load of the plan, heals, waits for calm and judges; panics unless all of it is
-/// clean.
+/// Runs a scenario under the plan's load, heals all faults, waits, and checks the result. Panics
+/// unless the report is clean.
 pub fn story(plan: Plan, tell: impl FnOnce(&mut World) -> Result<()> + Send) {
     story_that(plan, tell, |_| Ok(()));
 }
 
-/// The same with more that is wanted of the report.
+/// Like [`story`], with an additional check of the report.
 pub fn story_that(
     plan: Plan,
     tell: impl FnOnce(&mut World) -> Result<()> + Send,
@@ -48,7 +48,7 @@ pub fn story_that(
     let filter = text(FILTER).map_or_else(|| USUAL.to_owned(), |it| it.expect("directives"));
     let file = env::var_os(LOG).map(PathBuf::from);
     let logs = Logs::begin(&filter, file.as_deref()).expect("logs can be written");
-    // A thread's maps are ordered by what its first one drew.
+    // Use a new thread, because its first hash map draws the keys that order all its maps.
     let told = thread::scope(|scope| scope.spawn(|| told(plan, tell, want)).join());
     let (lines, digest) = logs.digest();
     println!("seed {seed}: {lines} log lines, digest {digest:016x}");
@@ -59,8 +59,8 @@ pub fn story_that(
     }
 }
 
-/// Has the test that calls it tell its story in a process of its own: its seed decides all chance there,
-/// whatever other tests do meanwhile.
+/// Reruns the calling test in its own process, where its seed determines all randomness regardless
+/// of other tests.
 fn tell_alone() {
     let test = thread::current();
     let test = test.name().expect("a test has a thread of its name");

@@ -1,5 +1,5 @@
-//! Which nodes are in trouble, in the words of the checker. It is read off the world before each step, so
-//! no scenario can forget to say it.
+//! Reports to the checker which nodes are affected by faults. This is derived from the world before
+//! each step, so no scenario can forget it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use fanfare_checker::{Event, Trouble};
 use crate::book::Book;
 use crate::place::Place;
 
-/// See the header. Nodes are their places' numbers.
+/// The current faults. Nodes are identified by their index.
 #[derive(Default)]
 pub(crate) struct Troubles {
-    /// Links that lose or hold something, the lower node first.
+    /// The links that drop or hold traffic, with the lower node first.
     links: BTreeSet<(usize, usize)>,
-    /// Nodes whose calls are tampered with.
+    /// The nodes whose calls the proxies drop.
     callers: Vec<usize>,
-    /// All connections between nodes have just been ended.
+    /// Set when all connections between nodes have just been closed.
     hung_up: bool,
     noted: BTreeSet<(usize, Trouble)>,
 }
@@ -31,12 +31,12 @@ impl Troubles {
         };
     }
 
-    /// Proxies have got another rule, which is a fault for these nodes.
+    /// Records a new proxy rule, which is a fault for the given nodes.
     pub(crate) fn set_callers(&mut self, callers: Vec<usize>) {
         (self.callers, self.hung_up) = (callers, true);
     }
 
-    /// Notes what has begun or ended since the last time.
+    /// Records the faults that have started or ended since the last call.
     pub(crate) fn note(&mut self, places: &[Arc<Place>], book: &Book, now: Duration) {
         for (at, place) in places.iter().enumerate() {
             let is_cut = self.hung_up
@@ -57,7 +57,8 @@ impl Troubles {
         self.hung_up = false;
     }
 
-    /// To lack only a node that is cut off from all is no trouble.
+    /// Returns whether a node has a broken link. A link to a node that is cut off from all others
+    /// does not count.
     fn lacks_link(&self, at: usize, nodes: usize) -> bool {
         let lacked = |at: usize| {
             let links = self.links.iter();

@@ -1,4 +1,4 @@
-//! Faults as a seed draws them: some for a while, then none for a while, then others.
+//! Injects random faults from the seed, alternating with periods without faults.
 
 use std::time::Duration;
 
@@ -9,17 +9,17 @@ use crate::peer_proxy::Rule;
 use crate::plan::Kind;
 use crate::world::{DATA, LOG, World};
 
-/// What a call takes on a slow disk.
+/// The latency of a call on a slow disk.
 const SLOW: Duration = Duration::from_millis(800);
-/// Time for the successor of a lost replica to vote, whatever else goes on.
+/// The time for the replacement of a lost replica to become a voter, despite other faults.
 const BETWEEN_ROTS: Duration = Duration::from_secs(25);
 
-/// Has faults come and go as long as the plan wants it; none is left.
+/// Injects and heals faults for the duration that the plan gives. None remains afterwards.
 pub fn unrest(world: &mut World) -> Result<()> {
     let mut rng = StdRng::seed_from_u64(world.plan.seed.wrapping_add(1));
     let end = world.now() + world.plan.unrest;
     let ms = |rng: &mut StdRng, from, to| Duration::from_millis(rng.random_range(from..to));
-    // A second message that rots before the first one's replica is made anew may be one too many.
+    // A second corruption before the first replica is rebuilt could destroy a majority.
     let mut rots = world.now();
     while world.now() < end {
         let mut kinds = world.plan.faults.clone();
@@ -57,13 +57,13 @@ fn begin(world: &mut World, rng: &mut StdRng, kind: Kind) {
         }
         Kind::Restart if world.places[one].is_on() => world.stop(one),
         Kind::NoLog if is_whole => world.start_without(one, LOG),
-        // Alone, an empty node would make a cluster.
+        // A single empty node would found a new cluster.
         Kind::NoDisk if is_whole && nodes > 1 => world.start_without(one, DATA),
-        // Of fewer than three copies none may rot.
+        // With fewer than three copies, none may be corrupted.
         Kind::Rot if is_whole && nodes > 2 => drop(world.rot(one, "kept.")),
         Kind::Kill | Kind::Restart | Kind::NoLog | Kind::NoDisk | Kind::Rot => {}
         Kind::Cut => {
-            // One node from all others, or two from each other.
+            // Cut one node off from all others, or two nodes from each other.
             let all = rng.random_bool(0.6);
             for at in (0..nodes).filter(|at| *at != one && (all || *at == other)) {
                 world.cut(one, at);
@@ -113,7 +113,7 @@ fn begin(world: &mut World, rng: &mut StdRng, kind: Kind) {
     }
 }
 
-/// Ends all faults. A node that leaves in order is given the time it needs.
+/// Heals all faults, and waits for any node that is shutting down gracefully.
 pub fn mend(world: &mut World) -> Result<()> {
     world.heal_all();
     if world.plan.proxies {

@@ -1,5 +1,5 @@
-//! One connection, or one poll, by which a person is in a room. It speaks the wire itself, so that it
-//! decides how the connection ends, and writes down what it does.
+//! One connection or poll through which a user is present in a room. It speaks the wire protocol
+//! directly, so that it controls how the connection ends, and records what it does.
 
 use std::time::Duration;
 
@@ -21,9 +21,9 @@ use crate::net::SimConnector;
 use crate::people::{Person, get};
 use crate::place::EDGE;
 
-/// Most time that a node has to answer.
+/// The timeout for a node's response.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// When the member of a WebSocket is gone that has fallen silent (C31).
+/// The time within which the member of a silent WebSocket must be removed (C31).
 const SILENCE_MS: u64 = 60_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +33,7 @@ pub(crate) enum Way {
     Poll,
 }
 
-/// How a WebSocket is to end. A stream is always closed.
+/// How a WebSocket ends. An SSE stream is always just closed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Ending {
     Leave,
@@ -41,7 +41,7 @@ pub(crate) enum Ending {
     FallSilent,
 }
 
-/// See the header.
+/// One user's stay in a room through one node.
 pub(crate) struct Visit<'a> {
     person: &'a Person<'a>,
     node: &'a str,
@@ -63,7 +63,7 @@ impl<'a> Visit<'a> {
         }
     }
 
-    /// Lasts until its time is over, or its node ends it.
+    /// Runs the visit until its time is up or the node ends it.
     pub(crate) async fn pay(self, way: Way) {
         if let Way::Poll = way {
             return self.poll().await;
@@ -97,7 +97,7 @@ impl<'a> Visit<'a> {
         });
     }
 
-    /// The next join, which is noted: mostly with data that nobody has said before.
+    /// Builds and records the next join, usually with data that is unique in the run.
     fn join(&self) -> Join {
         let person = self.person;
         let member = (!person.is_guest).then(|| person.name.clone());
@@ -105,7 +105,7 @@ impl<'a> Visit<'a> {
             let (crowd, filling) = (person.crowd, person.crowd.plan.member_data);
             format!("1{:0filling$}", crowd.book.op())
         });
-        // A text needs no more escaping in a URL than its quotes.
+        // A string of digits needs only its quotes escaped in a URL.
         let data = data.map(|digits| format!("\"{digits}\""));
         let join = Join {
             topic: person.room.clone(),
@@ -125,7 +125,7 @@ impl<'a> Visit<'a> {
         join
     }
 
-    /// The same as the query of a URL.
+    /// Builds and records the next join as a URL query.
     fn query(&self) -> String {
         let join = self.join();
         let who = (join.member).map_or("guest=true".to_owned(), |id| format!("member={id}"));
@@ -152,7 +152,7 @@ impl<'a> Visit<'a> {
         sleep(person.up_to(10_000)).await;
     }
 
-    /// `None`: it has ended before its time.
+    /// Runs the visit over SSE. Returns `None` if it ended early.
     async fn stream(&self, mut stream: Stream) -> Option<Parting> {
         let (query, node) = (self.query(), self.node);
         let request = format!("GET /v1/sse?{query} HTTP/1.1\r\nHost: {node}\r\n\r\n");
@@ -170,7 +170,7 @@ impl<'a> Visit<'a> {
         }
     }
 
-    /// `None`: it has ended before its time.
+    /// Runs the visit over a WebSocket. Returns `None` if it ended early.
     async fn socket(&self, stream: Stream) -> Option<Parting> {
         let url = format!("ws://{}:{EDGE}/v1/ws", self.node);
         let config = WebSocketConfig::default().read_buffer_size(1 << 10);
@@ -196,7 +196,7 @@ impl<'a> Visit<'a> {
                 matches!(answer, ServerFrame::Left(_)).then_some(Parting::Left)
             }
             Ending::FallSilent => {
-                // It stays open, and nobody answers pings.
+                // Keep the socket open without answering pings.
                 std::mem::forget(socket);
                 let within_ms = SILENCE_MS;
                 Some(Parting::Silent { within_ms })
@@ -211,8 +211,8 @@ impl<'a> Visit<'a> {
     }
 }
 
-/// What an event stream says next. `None`: it is over, though its connection may stay. A node that is not
-/// ready says so, too, with the status 200.
+/// Reads the next chunk of an SSE stream. Returns `None` if the stream has ended, even if its
+/// connection stays open. A node that is not ready also ends it this way, with status 200.
 async fn read_on(stream: &mut Stream) -> Option<String> {
     let mut buffer = [0; 4_096];
     let read = stream.read(&mut buffer).await.ok()?;
@@ -232,7 +232,7 @@ async fn ask(socket: &mut Socket, frame: ClientFrame<String>) -> Option<ServerFr
     timeout(PATIENCE, hear(socket)).await.ok()?
 }
 
-/// The next frame that is more than a sign of life. `None`: the socket has ended.
+/// Returns the next frame other than a welcome or heartbeat, or `None` if the socket has closed.
 async fn hear(socket: &mut Socket) -> Option<ServerFrame> {
     loop {
         if let Message::Text(text) = socket.next().await?.ok()? {

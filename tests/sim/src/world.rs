@@ -1,5 +1,5 @@
-//! A simulated cluster: places for nodes on one network, stepped from outside, with faults that are
-//! made between steps, and questions that are asked from a client's host.
+//! A simulated cluster: hosts on one network that the test steps forward. Faults are injected
+//! between steps, and requests are sent from client hosts.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -23,29 +23,29 @@ use crate::troubles::Troubles;
 
 /// How long a host runs before the next one does.
 const TICK: Duration = Duration::from_millis(1);
-/// Where nodes have their data, and their log.
+/// The data and log directories of every node.
 pub const DATA: &str = "/data";
 pub const LOG: &str = "/data/log";
-/// Ticks between two looks into the nodes.
+/// The number of ticks between invariant checks.
 const BLINK: u64 = 10;
 
-/// See the header.
+/// A simulated cluster with its clients and observations.
 pub struct World {
     pub plan: Plan,
     pub places: Vec<Arc<Place>>,
     pub book: Arc<Book>,
     sim: Sim<'static>,
-    /// Hosts of clients so far.
+    /// The client hosts created so far.
     clients: Vec<String>,
     pub safety: Safety,
     troubles: Troubles,
-    /// Most time that a message has been on its way.
+    /// The highest network latency that was set in this run.
     latency: Duration,
     ticks: u64,
 }
 
 impl World {
-    /// A world with all its places, where nothing runs yet.
+    /// Creates a world with all its hosts, on which nothing runs yet.
     pub fn new(plan: Plan) -> Self {
         let mut builder = Builder::new();
         builder
@@ -77,18 +77,18 @@ impl World {
         }
     }
 
-    /// Simulated time.
+    /// Returns the simulated time.
     pub fn now(&self) -> Duration {
         self.sim.elapsed()
     }
 
-    /// Most time that a message was on its way in this run, unless a link held it.
+    /// Returns the highest network latency in this run, not counting held links.
     pub fn latency(&self) -> Duration {
         self.latency
     }
 
-    /// One step of every host. An error: a node or client panicked, a node ended by itself or waited for
-    /// its disk, or what must always hold does not.
+    /// Advances every host by one step. Fails if a node or client panicked, a node exited or
+    /// blocked on its disk, or an invariant is violated.
     pub fn step(&mut self) -> Result<()> {
         self.troubles
             .note(&self.places, &self.book, self.sim.elapsed());
@@ -108,7 +108,7 @@ impl World {
         }
     }
 
-    /// Lets time pass.
+    /// Advances the simulation by `time`.
     pub fn pass(&mut self, time: Duration) -> Result<()> {
         let end = self.now() + time;
         while self.now() < end {
@@ -117,7 +117,7 @@ impl World {
         Ok(())
     }
 
-    /// Runs a client on a host of its own, beside everything else.
+    /// Starts a client on its own host, concurrently with everything else.
     pub fn begin<T: 'static>(
         &mut self,
         name: &str,
@@ -135,7 +135,7 @@ impl World {
         Running(done)
     }
 
-    /// Steps until a client is done.
+    /// Steps the simulation until a client has finished.
     pub fn finish<T>(&mut self, what: &str, client: &Running<T>, within: Duration) -> Result<T> {
         let end = self.now() + within;
         loop {
@@ -147,7 +147,7 @@ impl World {
         }
     }
 
-    /// Runs a client to its end.
+    /// Runs a client to completion.
     pub fn ask<T: 'static>(
         &mut self,
         what: &str,
@@ -158,7 +158,7 @@ impl World {
         self.finish(what, &client, within)
     }
 
-    /// Starts all nodes but the spare ones, and waits until each knows a leader of each shard.
+    /// Starts all nodes except the spare ones, and waits until each knows a leader for every shard.
     pub fn start(&mut self) -> Result<()> {
         let founders = self.plan.nodes - self.plan.spare;
         let founders = self.places.iter().take(founders);
@@ -166,7 +166,7 @@ impl World {
         self.led()
     }
 
-    /// Waits until each running node knows a leader of each shard.
+    /// Waits until each running node knows a leader for every shard.
     pub fn led(&mut self) -> Result<()> {
         let endpoints: Vec<String> = self.running().map(endpoint).collect();
         let led = async move {
@@ -189,19 +189,19 @@ impl World {
         self.ask("leaders of all shards", Duration::from_secs(120), led)?
     }
 
-    /// The places where a node runs.
+    /// Returns the hosts on which a node is running.
     pub fn running(&self) -> impl Iterator<Item = &Arc<Place>> {
         self.places.iter().filter(|place| place.is_on())
     }
 
-    /// The cluster as the i-th node sees it.
+    /// Returns the cluster as node `at` sees it.
     pub fn view(&mut self, at: usize) -> Result<pb::ClusterView> {
         let endpoint = endpoint(&self.places[at]);
         let asked = async move { finals::view(&endpoint).await };
         self.ask("the view", Duration::from_secs(10), asked)?
     }
 
-    /// Which node leads a shard, as the i-th node sees it.
+    /// Returns the index of a shard's leader, according to node `seen_by`.
     pub fn leader(&mut self, shard: u32, seen_by: usize) -> Result<usize> {
         let view = self.view(seen_by)?;
         let row = &view.shards[usize::try_from(shard)?];
@@ -212,7 +212,7 @@ impl World {
         found.context("a strange node")
     }
 
-    /// Has an administrator ask the i-th node.
+    /// Runs an admin request against node `at`.
     pub fn administer<T: 'static>(
         &mut self,
         at: usize,
@@ -223,7 +223,7 @@ impl World {
         Ok(self.ask("an administrator", Duration::from_secs(30), asked)??)
     }
 
-    /// Notes a fault, or what the checker must know of.
+    /// Records a fault, or another event that the checker must know about.
     pub fn fault(&self, fault: &str, target: &str, phase: &str) {
         tracing::info!(fault, target, phase, at = ?self.now(), "fault");
         let event = Event::Fault {
@@ -234,25 +234,25 @@ impl World {
         self.book.note_at(self.now(), "run", event);
     }
 
-    /// The power of the i-th node goes: what was not synced is lost.
+    /// Cuts the power of node `at`, which loses its unsynced writes.
     pub fn kill(&mut self, at: usize) {
         let place = Arc::clone(&self.places[at]);
         self.fault("kill", &place.name, "installed");
         place.power_off();
-        // It may be started again before the next step.
+        // Record the outage now, because the node may be restarted before the next step.
         self.troubles
             .note(&self.places, &self.book, self.sim.elapsed());
         self.sim.bounce(place.name.as_str());
     }
 
-    /// The i-th node is started again.
+    /// Starts node `at` again.
     pub fn revive(&mut self, at: usize) {
         let place = Arc::clone(&self.places[at]);
         self.fault("kill", &place.name, "healed");
         place.start();
     }
 
-    /// The i-th node is started and must end by itself; why it did.
+    /// Starts node `at`, expects it to exit by itself, and returns the reason.
     pub fn refused(&mut self, at: usize) -> Result<String> {
         let place = Arc::clone(&self.places[at]);
         place.start();
@@ -267,7 +267,7 @@ impl World {
         }
     }
 
-    /// The i-th node loses its power, and is started without a part of its disk.
+    /// Cuts the power of node `at`, and restarts it without part of its disk.
     pub fn start_without(&mut self, at: usize, part: &str) {
         self.kill(at);
         let place = Arc::clone(&self.places[at]);
@@ -276,7 +276,7 @@ impl World {
         place.start();
     }
 
-    /// What the i-th node's disk lacks is put back; the node is off then.
+    /// Restores the missing part of node `at`'s disk, and leaves the node off.
     pub fn put_back(&mut self, at: usize) {
         self.kill(at);
         let place = Arc::clone(&self.places[at]);
@@ -284,7 +284,7 @@ impl World {
         place.put_back();
     }
 
-    /// The i-th node loses its power, and two bits of a message in its log flip.
+    /// Cuts the power of node `at`, and flips two bits of a message in its log.
     pub fn rot(&mut self, at: usize, topic: &str) -> bool {
         self.kill(at);
         let place = Arc::clone(&self.places[at]);
@@ -292,14 +292,14 @@ impl World {
         place.disk.rot(std::path::Path::new(LOG), topic)
     }
 
-    /// The i-th node leaves in order; it is off when `is_off` says so.
+    /// Asks node `at` to shut down gracefully. `is_off` shows when it has finished.
     pub fn stop(&mut self, at: usize) {
         let place = Arc::clone(&self.places[at]);
         self.fault("restart", &place.name, "installed");
         place.stop();
     }
 
-    /// What nodes send each other is lost, both ways.
+    /// Drops the traffic between two nodes in both directions.
     pub fn cut(&mut self, a: usize, b: usize) {
         self.troubles.set_link(a, b, true);
         let (a, b) = (self.places[a].name.clone(), self.places[b].name.clone());
@@ -307,7 +307,7 @@ impl World {
         self.sim.partition(a, b);
     }
 
-    /// What one node sends another is lost.
+    /// Drops the traffic from one node to another.
     pub fn cut_one_way(&mut self, from: usize, to: usize) {
         self.troubles.set_link(from, to, true);
         let (from, to) = (self.places[from].name.clone(), self.places[to].name.clone());
@@ -315,7 +315,7 @@ impl World {
         self.sim.partition_oneway(from, to);
     }
 
-    /// What nodes send each other is on its way for so long from now on.
+    /// Sets the latency of all links between nodes.
     pub fn part(&mut self, latency: Duration) {
         self.latency = self.latency.max(latency);
         for a in 0..self.places.len() {
@@ -326,7 +326,7 @@ impl World {
         }
     }
 
-    /// What nodes send each other waits.
+    /// Holds back the traffic between two nodes.
     pub fn hold(&mut self, a: usize, b: usize) {
         self.troubles.set_link(a, b, true);
         let (a, b) = (self.places[a].name.clone(), self.places[b].name.clone());
@@ -334,7 +334,7 @@ impl World {
         self.sim.hold(a, b);
     }
 
-    /// What waits between two nodes comes, and nothing is lost any more.
+    /// Delivers the held traffic between two nodes, and repairs their link.
     pub fn heal(&mut self, a: usize, b: usize) {
         self.troubles.set_link(a, b, false);
         let (a, b) = (self.places[a].name.clone(), self.places[b].name.clone());
@@ -343,7 +343,7 @@ impl World {
         self.sim.repair(a, b);
     }
 
-    /// What becomes of calls between nodes from now on: of those of the i-th node, or of all.
+    /// Sets the proxy rule for the calls from node `of`, or from all nodes.
     pub fn set_calls(&mut self, of: Option<usize>, rule: Rule) {
         let is_hit = |at: &usize| rule != Rule::Whole && of.is_none_or(|of| of == *at);
         let callers = (0..self.places.len()).filter(is_hit);
@@ -354,7 +354,7 @@ impl World {
         proxies.for_each(|proxy| proxy.set(rule, of.clone()));
     }
 
-    /// Every link between nodes.
+    /// Heals every link between nodes.
     pub fn heal_all(&mut self) {
         for a in 0..self.places.len() {
             for b in 0..a {
@@ -364,10 +364,10 @@ impl World {
     }
 }
 
-/// A client that runs on a host of its own.
+/// A client that runs on its own host.
 pub struct Running<T>(Rc<RefCell<Option<T>>>);
 
-/// The gRPC endpoint of a place.
+/// Returns the gRPC endpoint of a host.
 pub fn endpoint(place: &Arc<Place>) -> String {
     format!("{}:{GRPC}", place.name)
 }

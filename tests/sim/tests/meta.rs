@@ -1,13 +1,13 @@
-//! The simulation itself is tested first: one seed says the same to the last log line in two processes.
-//! While that fails nothing that it says can be repeated.
+//! Tests that the simulation is deterministic: one seed must produce identical logs in two
+//! processes. If this fails, no other failure can be reproduced.
 
 use std::process::Command;
 
-/// Everything that nodes, clients, openraft, HTTP/2 and the network say. tokio's own lines alone have
-/// addresses of memory in them.
+/// All log lines of nodes, clients, openraft, HTTP/2 and the network. tokio's own are excluded,
+/// because they contain memory addresses.
 const ALL: &str = "trace,runtime=off,tokio=off";
 
-/// How many lines there were, and their digest.
+/// Runs a seed, and returns the summary with its line count and digest.
 fn told(seed: u64) -> String {
     let ran = Command::new(env!("CARGO_BIN_EXE_fanfare-sim"))
         .args([&seed.to_string(), "--filter", ALL])

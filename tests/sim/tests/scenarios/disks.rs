@@ -1,4 +1,4 @@
-//! Disks that lose, rot, hold up or are not there.
+//! Scenarios with disks that lose or corrupt data, are slow, or are missing.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ use fanfare_sim::world::{DATA, LOG, World};
 
 use crate::{holds, leader, secs, terms, three};
 
-/// Ids of all shards' replicas.
+/// Returns the replica IDs of all shards.
 fn replicas(view: &pb::ClusterView) -> Vec<u64> {
     let all = view.shards.iter().flat_map(|shard| &shard.replicas);
     all.map(|replica| replica.id).collect()
 }
 
-/// F12, F21: what is acked is on the disks of a majority at that moment.
+/// F12, F21: a message is on the disks of a majority when it is acknowledged.
 #[test]
 fn the_power_of_all_goes_again_and_again() {
     story(three(6), |world| {
@@ -33,7 +33,7 @@ fn the_power_of_all_goes_again_and_again() {
     });
 }
 
-/// F14: a node whose disk was wiped does not take part any more, and another takes its place.
+/// F14: a node whose disk was wiped no longer takes part, and another node replaces it.
 #[test]
 fn a_wiped_node_refuses_to_run_and_is_replaced() {
     let plan = Plan {
@@ -59,8 +59,8 @@ fn a_wiped_node_refuses_to_run_and_is_replaced() {
     });
 }
 
-/// A node whose log alone is gone would vote against what it promised: with the power of all gone, what
-/// two had acked would be lost with the one that is late.
+/// A node that has lost only its log could break its earlier promises by voting. After a power cut
+/// on all nodes, a message that two had acknowledged would be lost if the other one returns late.
 #[test]
 fn a_node_without_its_log_does_not_vote() {
     story(three(17), |world| {
@@ -80,7 +80,7 @@ fn a_node_without_its_log_does_not_vote() {
     });
 }
 
-/// An empty directory under a node's name costs it neither its disk nor its place.
+/// Starting a node on an empty directory does not invalidate its real disk or its membership.
 #[test]
 fn an_empty_disk_that_comes_back_as_the_real_one_is_taken_back() {
     story(three(18), |world| {
@@ -99,12 +99,12 @@ fn an_empty_disk_that_comes_back_as_the_real_one_is_taken_back() {
     });
 }
 
-/// A message rots on one disk after the other: each time the shard's replica there is made anew.
+/// A message is corrupted on one disk after another, and each time that replica is rebuilt.
 #[test]
 fn replicas_of_one_shard_are_given_up_one_after_the_other() {
     story(three(19), |world| {
         let topic = world.plan.topic(3);
-        // Behind what rots the log says whose it is: that takes a while to be written.
+        // Wait until the log has recorded, after the spot to corrupt, which replicas wrote there.
         world.pass(secs(20))?;
         for victim in [0, 1, 2, 0] {
             let before = replicas(&world.view((victim + 1) % 3)?);
@@ -118,8 +118,8 @@ fn replicas_of_one_shard_are_given_up_one_after_the_other() {
     });
 }
 
-/// A snapshot of what a deposed leader has applied waits for the log that it stands on: the power may go
-/// at any moment between them.
+/// A deposed leader's snapshot must wait until the log that it is based on is durable, because the
+/// power may fail at any moment in between.
 #[test]
 fn a_log_that_is_slower_than_all_else_costs_no_replica() {
     let plan = Plan {
@@ -132,10 +132,10 @@ fn a_log_that_is_slower_than_all_else_costs_no_replica() {
         for _ in 0..4 {
             let (old, others) = leader(world)?;
             let before = replicas(&world.view(others[0])?);
-            // It takes entries that no other has...
+            // The old leader appends entries that no other node has...
             others.iter().for_each(|at| world.hold(old, *at));
             world.pass(secs(3))?;
-            // ...and others in their places, with its log far behind.
+            // ...and then replaces them with others, while its log syncs lag far behind.
             world.places[old].disk.slow_log(secs(2));
             world.heal_all();
             world.pass(Duration::from_millis(2_500))?;
@@ -150,8 +150,8 @@ fn a_log_that_is_slower_than_all_else_costs_no_replica() {
     });
 }
 
-/// Whoever lacks much is read to from the disk. That takes its time, and holds up nobody else: neither
-/// heartbeats nor votes nor clients.
+/// A follower that is far behind is served from disk. Slow reads must not delay heartbeats, votes
+/// or clients.
 #[test]
 fn a_disk_that_is_slow_to_read_costs_no_leadership() {
     let plan = Plan {
@@ -166,7 +166,8 @@ fn a_disk_that_is_slow_to_read_costs_no_leadership() {
         let ShardId(shard) = topic.parse::<TopicName>()?.shard(world.plan.shards);
         let head = |world: &World| world.book.acked(&topic).map_or(0, |at| at.offset.0);
         for _ in 0..3 {
-            // Who leads how much is left to elections: this node has the topic, at least.
+            // Elections decide how many shards each node leads, but this one leads at least the
+            // topic's shard.
             let slow = world.leader(shard, 0)?;
             let away = (slow + 1) % 3;
             let missed = head(world);
@@ -182,7 +183,7 @@ fn a_disk_that_is_slow_to_read_costs_no_leadership() {
             world.revive(away);
             world.pass(secs(12))?;
             let reads = world.places[slow].disk.log_reads() - disk;
-            // An entry has a draft of each publisher at most, nearly always.
+            // An entry almost always has at most one draft from each publisher.
             let entries = missed / world.plan.publishers as u64;
             ensure!(reads >= entries, "{reads} reads for {entries} entries");
             let after = terms(world)?;
@@ -193,7 +194,7 @@ fn a_disk_that_is_slow_to_read_costs_no_leadership() {
     });
 }
 
-/// How many shards each node leads.
+/// Returns the number of shards that each node leads.
 fn led(world: &mut World) -> Result<[usize; 3]> {
     let view = world.view(0)?;
     let count = |name: &str| {
@@ -204,8 +205,8 @@ fn led(world: &mut World) -> Result<[usize; 3]> {
     Ok(["n1", "n2", "n3"].map(count))
 }
 
-/// Each ack waits for its leader's disk: a node whose disk is much slower than most leads nothing until
-/// that is well again.
+/// Every ack waits for the leader's disk, so a node whose disk is much slower than most leads no
+/// shard until it recovers.
 #[test]
 fn leaderships_leave_a_slow_disk_and_come_back_to_a_quick_one() {
     let plan = Plan {

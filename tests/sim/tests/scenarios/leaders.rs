@@ -1,4 +1,4 @@
-//! Who leads, while links and nodes fail.
+//! Scenarios for leadership under link and node failures.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 
 use crate::{leader, secs, terms, three};
 
-/// F1, F20: whoever led and was cut off acks nothing that the others do not have, nor do late calls and
-/// answers of its time do harm when they come.
+/// F1, F20: an isolated leader acknowledges nothing that the others lack, and delayed requests and
+/// responses from its term do no harm.
 #[test]
 fn a_leader_that_was_held_up_for_long_is_no_leader_any_more() {
     story(three(1), |world| {
@@ -36,7 +36,7 @@ fn a_leader_that_was_held_up_for_long_is_no_leader_any_more() {
     });
 }
 
-/// F1: the same with what was sent lost instead of late.
+/// F1: the same, but the traffic is dropped instead of delayed.
 #[test]
 fn a_leader_that_was_cut_off_is_no_leader_any_more() {
     story(three(2), |world| {
@@ -48,13 +48,13 @@ fn a_leader_that_was_cut_off_is_no_leader_any_more() {
     });
 }
 
-/// F2: two leaders die one after the other, each with entries that nobody else has.
+/// F2: two leaders die one after the other, each with entries that no other node has.
 #[test]
 fn entries_that_only_dead_leaders_had_are_gone_for_everybody() {
     story(three(3), |world| {
         let (first, others) = leader(world)?;
         others.iter().for_each(|at| world.hold(first, *at));
-        // Time to take entries that stay here.
+        // Give it time to append entries that are never replicated.
         world.pass(Duration::from_millis(300))?;
         world.kill(first);
         world.heal_all();
@@ -72,7 +72,8 @@ fn entries_that_only_dead_leaders_had_are_gone_for_everybody() {
     });
 }
 
-/// F3: a node that is alone acks nothing, and one that lost its tail makes nobody forget.
+/// F3: a lone node acknowledges nothing, and a node that has lost the end of its log causes no
+/// other to lose data.
 #[test]
 fn the_last_replica_standing_acks_nothing_alone() {
     story(three(4), |world| {
@@ -91,7 +92,7 @@ fn the_last_replica_standing_acks_nothing_alone() {
     });
 }
 
-/// F4: shards need the metadata group for nothing that they do all the time.
+/// F4: shards do not depend on the metadata group for normal operation.
 #[test]
 fn without_metadata_shards_go_on() {
     let plan = Plan {
@@ -143,7 +144,7 @@ fn without_metadata_shards_go_on() {
     });
 }
 
-/// F8: a node whose peers carry out what it asks and never answer leads no longer.
+/// F8: a leader whose peers process its requests but never respond stops leading.
 #[test]
 fn a_leader_that_gets_no_answers_falls_silent() {
     let plan = Plan {
@@ -163,7 +164,7 @@ fn a_leader_that_gets_no_answers_falls_silent() {
     });
 }
 
-/// Reads a topic at one node, from the latest on, and says how far it is.
+/// Subscribes to a topic on one node from the latest position, and stores its progress in `at`.
 async fn follow(node: String, topic: TopicName, at: Arc<Mutex<Option<Position>>>) {
     let mut options = SubscribeOptions::new(vec![topic]);
     options.from = Since::Latest;
@@ -177,8 +178,8 @@ async fn follow(node: String, topic: TopicName, at: Arc<Mutex<Option<Position>>>
     }
 }
 
-/// F8: a node without a replica goes on hearing a leader that the other replicas do not hear: its
-/// subscribers go over to the new one.
+/// F8: a node without a replica stays connected to a leader that the other replicas cannot reach.
+/// Its subscribers must move to the new leader.
 #[test]
 fn who_listens_to_a_deposed_leader_goes_over_to_the_new_one() {
     let plan = Plan {
@@ -227,7 +228,7 @@ fn who_listens_to_a_deposed_leader_goes_over_to_the_new_one() {
     });
 }
 
-/// Nodes far apart keep their leaders, if elections wait long enough.
+/// Nodes with high latency between them keep their leaders if the election timeout is long enough.
 #[test]
 fn where_answers_take_long_longer_elections_keep_leaders() {
     let plan = Plan {
@@ -238,8 +239,9 @@ fn where_answers_take_long_longer_elections_keep_leaders() {
     };
     story(plan, |world| {
         world.part(Duration::from_millis(150));
-        // Until leaderships have gone to the nodes that are to have them. That is unrest here, where it takes
-        // longer than a round: each waits for a calm of its own, and goes half a minute after the other.
+        // Wait until the leaderships have moved to their preferred nodes. At this latency a
+        // transfer takes longer than a round and counts as instability, so each waits for its own
+        // quiet period and they are 30 s apart.
         world.pass(secs(150))?;
         let before = terms(world)?;
         world.pass(secs(120))?;
@@ -249,7 +251,7 @@ fn where_answers_take_long_longer_elections_keep_leaders() {
     });
 }
 
-/// F8: whoever can send and not hear, or hear and not send, does no lasting harm.
+/// F8: a node that can only send, or only receive, does no lasting harm.
 #[test]
 fn each_link_that_is_open_one_way_only_does_no_lasting_harm() {
     story(three(5), |world| {
@@ -263,17 +265,18 @@ fn each_link_that_is_open_one_way_only_does_no_lasting_harm() {
             }
         }
         let risen = terms(world)?.iter().sum::<u64>() - before;
-        // Two shards, six cuts: an election or two for each of a leader's.
+        // With two shards and six cuts, allow an election or two for each cut that affects a
+        // leader.
         ensure!(risen <= 36, "terms rose by {risen}");
         Ok(())
     });
 }
 
-/// F8: a leader that can send and not hear falls silent, and does not say of what the others took from it
-/// that it was not placed.
+/// F8: a leader that can send but not receive stops serving, and does not report drafts that the
+/// others received as `not_placed`.
 #[test]
 fn a_leader_that_hears_nobody_falls_silent() {
-    // One publisher at each node, so that one of them is told by the leader itself.
+    // Run one publisher per node, so that one gets its responses from the leader itself.
     let plan = Plan {
         publishers: 3,
         pace: Duration::from_millis(20),
@@ -292,7 +295,7 @@ fn a_leader_that_hears_nobody_falls_silent() {
     });
 }
 
-/// F23: leaderships are handed over again and again, also by and to nodes that die.
+/// F23: leaderships are transferred repeatedly, including from and to nodes that die.
 #[test]
 fn leaderships_go_round_while_nodes_die() {
     story(three(8), |world| {
@@ -300,7 +303,7 @@ fn leaderships_go_round_while_nodes_die() {
             let to = world.places[round % 3].name.clone();
             let shard = ShardId(u32::from(round % 2 == 1));
             let by = (round + 1) % 3;
-            // Who has just died hands nothing over.
+            // The transfer may fail, because a node that has just died cannot hand over.
             let asked = world.administer(by, async move |admin| admin.transfer(shard, &to).await);
             if let Err(why) = asked {
                 tracing::info!(%why, round, "not handed over");

@@ -1,5 +1,6 @@
-//! What can go wrong in a cluster, case by case (the numbers are those of the design's list). Each is a
-//! small load on a calm cluster to which one thing is done; the checker judges what clients were told.
+//! Failure scenarios for a cluster, numbered as in the design's list. Each injects one kind of
+//! fault into a healthy cluster under light load, and the checker verifies what the clients
+//! observed.
 
 mod disks;
 mod leaders;
@@ -17,7 +18,7 @@ pub(crate) const fn secs(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
-/// Three nodes with topics of both classes.
+/// Returns a plan for three nodes with topics of both classes.
 pub(crate) fn three(seed: u64) -> Plan {
     Plan {
         topics: 5,
@@ -27,14 +28,14 @@ pub(crate) fn three(seed: u64) -> Plan {
     }
 }
 
-/// Who leads shard 0, and the two others.
+/// Returns the leader of shard 0, and the two other nodes.
 pub(crate) fn leader(world: &mut World) -> Result<(usize, [usize; 2])> {
     let by = (0..3).find(|at| world.places[*at].is_on()).unwrap_or(0);
     let leader = world.leader(0, by)?;
     Ok((leader, [(leader + 1) % 3, (leader + 2) % 3]))
 }
 
-/// True if a node of this name has replicas.
+/// Returns whether a node with this name has replicas.
 pub(crate) fn holds(view: &pb::ClusterView, name: &str) -> bool {
     let named = view.nodes.iter().filter(|node| node.name == name);
     let ids: Vec<u64> = named.map(|node| node.id).collect();
@@ -42,7 +43,7 @@ pub(crate) fn holds(view: &pb::ClusterView, name: &str) -> bool {
     replicas.any(|replica| ids.contains(&replica.node))
 }
 
-/// The term of each shard.
+/// Returns the term of each shard.
 pub(crate) fn terms(world: &mut World) -> Result<Vec<u64>> {
     let by = (0..3).find(|at| world.places[*at].is_on()).unwrap_or(0);
     let view = world.view(by)?;

@@ -1,4 +1,4 @@
-//! Members and topics that change, and readers that come late.
+//! Scenarios for changes to nodes and topics, and for readers that fall behind.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use fanfare_sim::world::World;
 
 use crate::{holds, leader, secs, three};
 
-/// F19: nodes come and go for good while others die.
+/// F19: nodes are added and removed while others die.
 #[test]
 fn members_change_while_nodes_die() {
     let plan = Plan {
@@ -46,7 +46,8 @@ fn members_change_while_nodes_die() {
     });
 }
 
-/// F22: whoever lags says so, and takes no old head for the latest.
+/// F22: an isolated node reports that it is not ready, instead of returning a stale head as the
+/// latest.
 #[test]
 fn a_node_without_its_peers_does_not_know_the_latest() {
     story(three(12), |world| {
@@ -54,7 +55,7 @@ fn a_node_without_its_peers_does_not_know_the_latest() {
             let (leader, [lone, other]) = leader(world)?;
             world.cut(lone, leader);
             world.cut(lone, other);
-            // So soon that its subscriptions still look alive.
+            // Ask soon enough that its subscriptions still look alive.
             world.pass(Duration::from_millis(500))?;
             for topic in 2..5 {
                 let (seed, node) = (world.plan.seed, &world.places[lone].name);
@@ -74,7 +75,8 @@ fn a_node_without_its_peers_does_not_know_the_latest() {
     });
 }
 
-/// F24: a node that was away when a topic was deleted and made anew has nothing of the old one.
+/// F24: a node that was cut off while a topic was deleted and recreated keeps nothing of the old
+/// topic.
 #[test]
 fn a_topic_is_deleted_and_made_anew_while_a_node_is_away() {
     story(three(9), |world| {
@@ -94,8 +96,8 @@ fn a_topic_is_deleted_and_made_anew_while_a_node_is_away() {
     });
 }
 
-/// F25: little is kept, a node comes back long after its part of the log is gone, and readers resume
-/// where nothing is kept any more.
+/// F25: with short retention, a node returns long after its part of the log was purged, and readers
+/// resume at positions that were trimmed.
 #[test]
 fn what_is_trimmed_is_told_and_a_late_node_gets_a_snapshot() {
     let plan = Plan {

@@ -1,4 +1,4 @@
-//! Who is here, while nodes die under the people.
+//! Scenarios for presence while nodes fail.
 
 use anyhow::{Result, ensure};
 use fanfare_checker::Report;
@@ -8,7 +8,8 @@ use fanfare_sim::world::World;
 
 use crate::{leader, secs, three};
 
-/// One shard, so that its leader has all lists, and little load beside the people. In the end they hold still.
+/// Returns a plan with one shard, so that one leader has all member lists, and with little other
+/// load. The members stay unchanged at the end.
 fn crowded(seed: u64) -> Plan {
     Plan {
         shards: 1,
@@ -24,7 +25,7 @@ fn saw_people_go(report: &Report) -> Result<()> {
     Ok(())
 }
 
-/// C31: a new leader has only those whom a node claims.
+/// C31: a new leader lists only the members that some node claims.
 #[test]
 fn who_was_at_a_dead_leader_and_goes_is_no_ghost() {
     let tell = |world: &mut World| {
@@ -36,7 +37,7 @@ fn who_was_at_a_dead_leader_and_goes_is_no_ghost() {
     story_that(crowded(21), tell, saw_people_go);
 }
 
-/// C30: the leader stays, and so do the people of a node that dies or restarts.
+/// C30: while the leader stays, the members on a node that dies or restarts remain listed.
 #[test]
 fn people_whose_node_dies_come_back_unnoticed() {
     let tell = |world: &mut World| {
@@ -55,7 +56,7 @@ fn people_whose_node_dies_come_back_unnoticed() {
     });
 }
 
-/// C28, and C31 for those who fall silent: it takes longer than they may stay.
+/// C28, and C31 for silent members, because the run lasts longer than they may stay listed.
 #[test]
 fn lists_between_many_changes_say_nothing_new() {
     let plan = Plan {
@@ -69,7 +70,8 @@ fn lists_between_many_changes_say_nothing_new() {
     });
 }
 
-/// C29, C31: the people of a node that is cut off for long go, and are there again when it is back.
+/// C29, C31: the members on a node that is cut off for a long time are removed, and listed again
+/// when it returns.
 #[test]
 fn the_people_of_a_node_that_was_cut_off_are_listed_again() {
     let tell = |world: &mut World| {
