@@ -8,7 +8,7 @@ impl Shared {
     /// Returns a warning about the nodes whose authentication settings differ from this one's, if
     /// there are any. Nodes of other releases are skipped, because their hash may cover different
     /// settings.
-    pub(crate) fn unlike_access(&self) -> Option<String> {
+    pub(crate) fn access_warning(&self) -> Option<String> {
         let own = (self.deps.access)();
         let differs = |told: u32| told != 0 && own != 0 && told != own;
         let names = self.names_of_same_release(|beat| differs(beat.access));

@@ -12,15 +12,15 @@ use crate::registration::Registration;
 use crate::shared::{Missed, Shared};
 
 /// The maximum number of names in a list. The rest are only counted.
-const NAMED: usize = 8;
-/// How long nodes must be unreachable before a warning is logged, and below it the interval at
-/// which the warning repeats.
-const PATIENCE: Duration = Duration::from_secs(3);
-const AGAIN: Duration = Duration::from_secs(60);
+const MAX_LISTED: usize = 8;
+/// How long nodes must be unreachable before a warning is logged.
+const WARN_AFTER: Duration = Duration::from_secs(3);
+/// The interval at which that warning repeats.
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Formats a list of names for a message.
 pub(crate) fn list(names: &[&str]) -> String {
-    match names.split_at_checked(NAMED) {
+    match names.split_at_checked(MAX_LISTED) {
         Some((named, more)) if !more.is_empty() => {
             format!("{} and {} more", named.join(", "), more.len())
         }
@@ -53,10 +53,10 @@ impl Cluster {
             "its disk has less free space than `log.reserve`, which may be too little to join"
                 .to_owned()
         });
-        let put_off = shared.put_off.borrow().clone().filter(|_| waits);
+        let join_error = shared.join_error.borrow().clone().filter(|_| waits);
         let strangers = shared.strangers.borrow().clone();
-        let (access, views) = (shared.unlike_access(), shared.differing_views());
-        let all = [full, put_off, strangers, access, views];
+        let (access, views) = (shared.access_warning(), shared.view_warning());
+        let all = [full, join_error, strangers, access, views];
         all.into_iter().flatten().collect()
     }
 
@@ -115,10 +115,10 @@ impl Shared {
 }
 
 /// Logs the unreachable nodes while this node is isolated or is waiting to be accepted.
-pub(crate) async fn tell(shared: Arc<Shared>) {
+pub(crate) async fn log_unreachable(shared: Arc<Shared>) {
     let clock = Arc::clone(shared.deps.clock());
     let mut since: Option<Duration> = None;
-    let mut told: Option<(BTreeSet<String>, Duration)> = None;
+    let mut logged: Option<(BTreeSet<String>, Duration)> = None;
     loop {
         clock.sleep(shared.config.times.round).await;
         let now = clock.now();
@@ -127,16 +127,16 @@ pub(crate) async fn tell(shared: Arc<Shared>) {
         let alone = others > 0 && missed.len() == others;
         if missed.is_empty() || !(alone || waits) {
             since = None;
-            if told.take().is_some() {
+            if logged.take().is_some() {
                 tracing::info!("other nodes respond again");
             }
             continue;
         }
-        let lasted = now.saturating_sub(*since.get_or_insert(now)) >= PATIENCE;
+        let lasted = now.saturating_sub(*since.get_or_insert(now)) >= WARN_AFTER;
         let whom: BTreeSet<String> = missed.keys().cloned().collect();
-        let known = told
+        let known = logged
             .as_ref()
-            .is_some_and(|(before, at)| *before == whom && now.saturating_sub(*at) < AGAIN);
+            .is_some_and(|(before, at)| *before == whom && now.saturating_sub(*at) < WARN_INTERVAL);
         if !lasted || known {
             continue;
         }
@@ -149,6 +149,6 @@ pub(crate) async fn tell(shared: Arc<Shared>) {
             ),
             false => tracing::warn!(why, "no other node responds: {whom_text}"),
         }
-        told = Some((whom, now));
+        logged = Some((whom, now));
     }
 }

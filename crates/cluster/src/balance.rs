@@ -15,7 +15,7 @@ use fanfare_rpc::members::{HandOver, ReplicaStatus};
 
 /// The state of the cluster in one round.
 #[derive(Clone, Copy)]
-pub(crate) struct World<'a> {
+pub(crate) struct Observation<'a> {
     pub(crate) view: &'a View,
     /// The replica reports of all live nodes, including this one.
     pub(crate) reports: &'a [ReplicaStatus],
@@ -29,7 +29,7 @@ pub(crate) struct World<'a> {
 
 /// The state that must stay unchanged for the cluster to count as stable.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Picture {
+struct ClusterState {
     terms: BTreeMap<ShardId, Term>,
     replicas: BTreeMap<ShardId, Vec<Replica>>,
     starts: BTreeMap<NodeId, Generation>,
@@ -39,15 +39,15 @@ struct Picture {
 #[derive(Debug)]
 pub(crate) struct Balance {
     calm: Duration,
-    seen: Option<(Picture, Duration)>,
+    seen: Option<(ClusterState, Duration)>,
     /// The transfers that were requested recently.
-    asked: BTreeMap<ShardId, Asked>,
+    asked: BTreeMap<ShardId, PendingTransfer>,
 }
 
 /// A requested transfer. Between distant nodes it takes several rounds, and the shard may have no
 /// leader in some of them.
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct PendingTransfer {
     /// The leader's term at the time of the request. The change from this term does not count as
     /// instability.
     term: Term,
@@ -73,32 +73,32 @@ impl Balance {
     }
 
     /// Returns the transfer to request now, if any.
-    pub(crate) fn round(&mut self, now: Duration, world: &World<'_>) -> Option<HandOver> {
+    pub(crate) fn round(&mut self, now: Duration, observed: &Observation<'_>) -> Option<HandOver> {
         self.asked.retain(|_, asked| asked.until > now);
-        let leaders = leaders(world.reports);
-        let Some(picture) = picture(world, &leaders, &self.asked) else {
+        let leaders = leaders(observed.reports);
+        let Some(cluster_state) = cluster_state(observed, &leaders, &self.asked) else {
             self.seen = None;
             return None;
         };
         let since = match self.seen.take() {
-            Some((before, since)) if self.is_same(&before, &picture) => since,
+            Some((before, since)) if self.is_same(&before, &cluster_state) => since,
             Some(_) | None => now,
         };
-        self.seen = Some((picture, since));
+        self.seen = Some((cluster_state, since));
         let calm = now.saturating_sub(since) >= self.calm;
         // Do not wait for stability if the leader is slow. A stalling node keeps causing elections,
         // and its clients are delayed meanwhile.
         let urgent = |leader: &ReplicaStatus| {
-            let node = world.view.node_of(leader.replica);
-            node.is_some_and(|node| world.slow.contains(&node))
+            let node = observed.view.node_of(leader.replica);
+            node.is_some_and(|node| observed.slow.contains(&node))
         };
         let asked = &self.asked;
-        let led = led(world, &leaders);
+        let led = led(observed, &leaders);
         let hand_over = leaders
             .values()
             .filter(|leader| !asked.contains_key(&leader.shard) && (calm || urgent(leader)))
-            .find_map(|leader| hand_over(world, leader, &led))?;
-        let asked = Asked {
+            .find_map(|leader| hand_over(observed, leader, &led))?;
+        let asked = PendingTransfer {
             term: hand_over.term,
             until: now + self.calm,
         };
@@ -107,7 +107,7 @@ impl Balance {
     }
 
     /// Returns true if nothing changed between two rounds except the requested transfers.
-    fn is_same(&self, before: &Picture, now: &Picture) -> bool {
+    fn is_same(&self, before: &ClusterState, now: &ClusterState) -> bool {
         let kept = |(shard, term): (&ShardId, &Term)| {
             let asked = self.asked.get(shard);
             asked.is_some_and(|asked| asked.term == *term) || now.terms.get(shard) == Some(term)
@@ -131,12 +131,12 @@ pub(crate) fn leaders(reports: &[ReplicaStatus]) -> BTreeMap<ShardId, &ReplicaSt
 
 /// Returns the cluster's state, or `None` unless it is healthy. Every node must be live and active.
 /// Every shard must have a leader and exactly its planned replicas, or be in a requested transfer.
-fn picture(
-    world: &World<'_>,
+fn cluster_state(
+    observed: &Observation<'_>,
     leaders: &BTreeMap<ShardId, &ReplicaStatus>,
-    asked: &BTreeMap<ShardId, Asked>,
-) -> Option<Picture> {
-    let World { view, silent, .. } = world;
+    asked: &BTreeMap<ShardId, PendingTransfer>,
+) -> Option<ClusterState> {
+    let Observation { view, silent, .. } = observed;
     let stays = |node: &Node| node.state == NodeState::Active;
     if !silent.is_empty() || !view.departing.is_empty() || !view.living().all(stays) {
         return None;
@@ -155,7 +155,7 @@ fn picture(
     }
     let (rows, nodes) = (view.shards.iter(), view.living());
     let terms = leaders.iter().map(|(id, leader)| (*id, leader.term));
-    Some(Picture {
+    Some(ClusterState {
         terms: terms.collect(),
         replicas: rows.map(|row| (row.id, row.replicas.clone())).collect(),
         starts: nodes.map(|node| (node.id, node.generation)).collect(),
@@ -163,10 +163,13 @@ fn picture(
 }
 
 /// Counts the shards that each node leads.
-fn led(world: &World<'_>, leaders: &BTreeMap<ShardId, &ReplicaStatus>) -> BTreeMap<NodeId, usize> {
+fn led(
+    observed: &Observation<'_>,
+    leaders: &BTreeMap<ShardId, &ReplicaStatus>,
+) -> BTreeMap<NodeId, usize> {
     let mut led = BTreeMap::new();
     for leader in leaders.values() {
-        if let Some(node) = world.view.node_of(leader.replica) {
+        if let Some(node) = observed.view.node_of(leader.replica) {
             *led.entry(node).or_default() += 1;
         }
     }
@@ -179,13 +182,13 @@ fn led(world: &World<'_>, leaders: &BTreeMap<ShardId, &ReplicaStatus>) -> BTreeM
 /// If there is no preferred node or its disk is slow, a slow leader transfers to the healthy node
 /// that leads the fewest shards.
 fn hand_over(
-    world: &World<'_>,
+    observed: &Observation<'_>,
     leader: &ReplicaStatus,
     led: &BTreeMap<NodeId, usize>,
 ) -> Option<HandOver> {
-    let World {
+    let Observation {
         view, full, slow, ..
-    } = world;
+    } = observed;
     let row = view.shard(leader.shard)?;
     let near = |replica: &&Replica| {
         let behind = leader.behind.iter().find(|(id, _)| *id == replica.id);

@@ -9,7 +9,7 @@ use fanfare_core::view::{Command, View};
 use crate::shared::Shared;
 
 /// Keeps this node's current budget in the view.
-pub(crate) async fn tell(shared: Arc<Shared>, me: Identity) {
+pub(crate) async fn report(shared: Arc<Shared>, me: Identity) {
     let mut budget = shared.history_budget.subscribe();
     loop {
         let history = *budget.borrow_and_update();
@@ -22,23 +22,23 @@ pub(crate) async fn tell(shared: Arc<Shared>, me: Identity) {
 
 /// Proposes the budget until the view has it for this generation, and again whenever it differs.
 async fn propose(shared: &Arc<Shared>, me: Identity, history: u64) {
-    let told = Command::SetBudget {
+    let command = Command::SetBudget {
         node: me.node,
         generation: me.generation,
         history,
     };
-    let untold = |view: &View| {
+    let outdated = |view: &View| {
         let node = view.nodes.get(&me.node);
         // Nodes at an older feature level could not decode the command, so wait until the level is
         // raised.
-        view.level >= told.level()
+        view.level >= command.level()
             && node.is_some_and(|node| {
                 node.generation == me.generation && node.history_budget != history
             })
     };
     let mut views = shared.views.subscribe();
-    while views.wait_for(|view| untold(view)).await.is_ok() {
-        let proposed = shared.propose(&told, shared.config.times.propose).await;
+    while views.wait_for(|view| outdated(view)).await.is_ok() {
+        let proposed = shared.propose(&command, shared.config.times.propose).await;
         if let Err(error) = proposed {
             tracing::debug!(%error, "the history budget was not reported yet");
         }

@@ -9,18 +9,20 @@ use fanfare_core::id::NodeId;
 use crate::shared::Shared;
 
 /// A response that takes this long is too imprecise for estimating skew.
-const LATE: Duration = Duration::from_millis(400);
+const MAX_ROUND_TRIP: Duration = Duration::from_millis(400);
 
 impl Shared {
     /// Records the wall clock time that a node reported in a response with round-trip time `took`.
     /// A time of 0 means that it reported none.
-    pub(crate) fn note_clock(&self, node: NodeId, told: u64, took: Duration) {
-        if told == 0 || took >= LATE {
+    pub(crate) fn note_clock(&self, node: NodeId, reported: u64, took: Duration) {
+        if reported == 0 || took >= MAX_ROUND_TRIP {
             return;
         }
         let ms = |time: u64| i64::try_from(time).unwrap_or(i64::MAX);
+        // Assume that the response took half of the round trip.
         let back = u64::try_from(took.as_millis() / 2).unwrap_or_default();
-        let ahead = ms(told.saturating_add(back)).saturating_sub(ms(self.deps.clock().wall_ms()));
+        let ahead =
+            ms(reported.saturating_add(back)).saturating_sub(ms(self.deps.clock().wall_ms()));
         self.ahead.lock().insert(node, ahead);
     }
 
@@ -40,7 +42,7 @@ impl Shared {
 
     /// Logs the nodes whose clocks have become skewed or have recovered. Every node runs this
     /// check.
-    pub(crate) fn judge_clocks(&self, known: &mut BTreeSet<NodeId>) {
+    pub(crate) fn check_clocks(&self, known: &mut BTreeSet<NodeId>) {
         let ahead = self.clocks();
         let off = clocks::off(known, &ahead);
         for node in off.difference(known) {

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use fanfare_consensus::IdentityError;
 use fanfare_rpc::members::{Members, Stage};
 
-use crate::registration::Word;
+use crate::registration::Verdict;
 use crate::shared::Shared;
 use crate::{
     ClusterHandle, Config, Deps, StartError, alone, budget, controller, heartbeats, join,
@@ -59,9 +59,9 @@ impl Cluster {
         if shared.started.swap(true, Ordering::SeqCst) {
             return Err(StartError::Running);
         }
-        shared.run(alone::tell(Arc::clone(shared)));
-        shared.run(own_address::look(Arc::clone(shared)));
-        shared.run(strangers::look(Arc::clone(shared)));
+        shared.run(alone::log_unreachable(Arc::clone(shared)));
+        shared.run(own_address::monitor(Arc::clone(shared)));
+        shared.run(strangers::monitor(Arc::clone(shared)));
         let marker = match shared.marker().await {
             Err(IdentityError::Missing { .. }) => {
                 shared.is_unused().await?;
@@ -72,17 +72,17 @@ impl Cluster {
         };
         shared.keep_name().await?;
         let hint = shared.read_hint(marker).await?;
-        shared.knows(hint.as_ref())?;
+        shared.check_level(hint.as_ref())?;
         let (marker, replica) = Box::pin(shared.own_replica(marker, hint.as_ref())).await?;
         // Publish the identity first, because other starting nodes may query this one while it
         // queries them.
         shared.enter(marker);
         let renewed = shared.renewed().await;
         shared.renewed.get_or_init(|| renewed);
-        let heard = match Box::pin(shared.is_the_last(marker)).await? {
-            Word::Fine => true,
-            Word::Nothing => false,
-            copied @ (Word::RanOn | Word::Later(_) | Word::Runs(_)) => {
+        let heard = match Box::pin(shared.verify_latest_start(marker)).await? {
+            Verdict::Current => true,
+            Verdict::NoResponse => false,
+            copied @ (Verdict::RanOn | Verdict::LaterStart(_) | Verdict::RunningAt(_)) => {
                 return Err(shared.copied(marker, copied));
             }
         };
@@ -107,7 +107,7 @@ impl Cluster {
         shared.run(register::register(Arc::clone(shared), identity, heard));
         shared.run(losses::report(Arc::clone(shared), identity));
         if shared.config.history_budget > 0 {
-            shared.run(budget::tell(Arc::clone(shared), identity));
+            shared.run(budget::report(Arc::clone(shared), identity));
         }
         shared.run(renew::renew(Arc::clone(shared), identity));
         shared.run(renew::learn(Arc::clone(shared)));

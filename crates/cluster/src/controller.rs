@@ -21,22 +21,22 @@ use fanfare_rpc::members::ReplicaStatus;
 use tokio::task::JoinHandle;
 
 use crate::MetaMachine;
-use crate::balance::{Balance, World};
+use crate::balance::{Balance, Observation};
 use crate::moves;
-use crate::shared::{Shared, tell};
+use crate::shared::{Shared, publish_if_changed};
 
 /// The nodes that are not responding.
-struct Unheard<'a> {
+struct Unresponsive<'a> {
     silent: &'a BTreeSet<NodeId>,
     /// The nodes that have been silent for long enough to be replaced.
     away: &'a BTreeSet<NodeId>,
 }
 
 /// The time allowed for a successor to catch up on the whole log.
-const HAND_OVER: Duration = Duration::from_secs(1);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A new leader uses this empty set of down nodes until it has observed the cluster for a while.
-static NOBODY: BTreeSet<NodeId> = BTreeSet::new();
+static NO_NODES: BTreeSet<NodeId> = BTreeSet::new();
 
 /// Runs the controller until it is cancelled. Every node checks disks and clocks and writes
 /// snapshots, but only the leader does the rest.
@@ -49,8 +49,8 @@ pub(crate) async fn control(shared: Arc<Shared>) {
     let mut clocks = BTreeSet::new();
     loop {
         shared.deps.clock().sleep(shared.config.times.round).await;
-        shared.judge_disks(&mut disks);
-        shared.judge_clocks(&mut clocks);
+        shared.check_disks(&mut disks);
+        shared.check_clocks(&mut clocks);
         // There is no group during a repair. This loop ends by cancellation when the node stops.
         let Some(group) = shared.group() else {
             continue;
@@ -77,14 +77,14 @@ pub(crate) async fn control(shared: Arc<Shared>) {
         }
         let since = *led_since.get_or_insert(now);
         let calm = now.saturating_sub(since) >= shared.config.times.calm;
-        let rebuilt = if calm { &now_away } else { &NOBODY };
+        let rebuilt = if calm { &now_away } else { &NO_NODES };
         let mut status = group.status();
         status.pass_over(|id| group.could_take_over(id, CAUGHT_UP));
-        let unheard = Unheard {
+        let unresponsive = Unresponsive {
             silent: &shared.silent(&view),
             away: rebuilt,
         };
-        if let Some(step) = next_step(&view, &status, group.replica(), &unheard) {
+        if let Some(step) = next_step(&view, &status, group.replica(), &unresponsive) {
             if let Step::Vote(_) = step {
                 shared.deps.barriers.pass(Barrier::MetaVoters, None).await;
             }
@@ -96,7 +96,7 @@ pub(crate) async fn control(shared: Arc<Shared>) {
                 Err(error) => tracing::debug!(?step, %error, "metadata group not changed"),
             }
         }
-        shared.give_successors(&view, &group).await;
+        shared.replace_lost_replicas(&view, &group).await;
         shared.place(&view, rebuilt).await;
         shared.remove_empty(&group.status()).await;
         shared.balance(&mut balance, &view);
@@ -131,7 +131,7 @@ impl Shared {
 
     /// Replaces metadata replicas that have lost acknowledged entries and no longer receive the
     /// log. It replaces one at a time, so that the rest remain a majority.
-    async fn give_successors(&self, view: &View, group: &Group<MetaMachine>) {
+    async fn replace_lost_replicas(&self, view: &View, group: &Group<MetaMachine>) {
         let went_back = group.went_back();
         let Some(lost) = view.meta.iter().find(|row| went_back.contains(&row.id)) else {
             return;
@@ -191,7 +191,7 @@ impl Shared {
 
     /// Updates the set of nodes with slow disks. Every node does this, and gets the same result
     /// from the same heartbeats.
-    fn judge_disks(&self, disks: &mut SlowDisks) {
+    fn check_disks(&self, disks: &mut SlowDisks) {
         let syncs = self.syncs();
         let slow = disks.round(self.deps.clock().now(), &syncs);
         let known = self.slow.borrow().clone();
@@ -203,19 +203,19 @@ impl Shared {
         for node in known.difference(&slow) {
             tracing::info!(%node, "a node is as fast as the others again");
         }
-        tell(&self.slow, slow);
+        publish_if_changed(&self.slow, slow);
     }
 
     /// Requests the next leadership transfer, if one is due.
     fn balance(&self, balance: &mut Balance, view: &View) {
-        let world = World {
+        let observed = Observation {
             view,
             reports: &self.reports(),
             silent: &self.silent(view),
             full: &self.full(),
             slow: &self.slow.borrow().clone(),
         };
-        let hand_over = balance.round(self.deps.clock().now(), &world);
+        let hand_over = balance.round(self.deps.clock().now(), &observed);
         if let Some(asked) = hand_over {
             let (shard, heir) = (asked.shard, asked.successor);
             tracing::info!(%shard, %heir, "a shard moves to the node that should lead it");
@@ -288,7 +288,12 @@ impl Shared {
 ///
 /// A silent or departing node is never made a voter, and a voter keeps its vote during a short
 /// outage.
-fn next_step(view: &View, status: &Status, me: ReplicaId, unheard: &Unheard<'_>) -> Option<Step> {
+fn next_step(
+    view: &View,
+    status: &Status,
+    me: ReplicaId,
+    unresponsive: &Unresponsive<'_>,
+) -> Option<Step> {
     let mut members = Members::from(status);
     // Do not promote a node before its first start is recorded, because the cluster cannot hold it
     // to its promises until then.
@@ -298,8 +303,8 @@ fn next_step(view: &View, status: &Status, me: ReplicaId, unheard: &Unheard<'_>)
     });
     let near = |id: &ReplicaId| members.behind.get(id).is_some_and(|n| *n < CAUGHT_UP);
     let rank = |replica: &Replica| match members.voters.contains(&replica.id) {
-        true => Some(unheard.away.contains(&replica.node)),
-        false if unheard.silent.contains(&replica.node) => None,
+        true => Some(unresponsive.away.contains(&replica.node)),
+        false if unresponsive.silent.contains(&replica.node) => None,
         false if view.departing.contains_key(&replica.node) => None,
         false => Some(!near(&replica.id)),
     };
@@ -320,7 +325,7 @@ async fn take(group: &Group<MetaMachine>, step: Step) -> Result<(), ChangeError>
         Step::Vote(voters) => group.change_voters(voters).await,
         Step::Leave(gone) => group.remove_learners(gone).await,
         Step::HandOver(to) => {
-            let handed = group.hand_over(to, HAND_OVER).await;
+            let handed = group.hand_over(to, HAND_OVER_TIMEOUT).await;
             handed.map_err(|error| ChangeError::Refused(error.to_string()))
         }
     }

@@ -19,9 +19,9 @@ use crate::shared::Shared;
 use crate::{ProposeFailed, StartError};
 
 /// A voter must be fewer than this many entries behind to take over the metadata group.
-const SUCCESSOR_BEHIND: u64 = 64;
+const MAX_SUCCESSOR_LAG: u64 = 64;
 /// The timeout for the transfer, and again for the successor's election.
-const HAND_OVER: Duration = Duration::from_millis(500);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A running node's handle to the cluster metadata. Clones share the same state.
 #[derive(Clone)]
@@ -128,7 +128,9 @@ impl ClusterHandle {
                 let known = self.shared.config.level;
                 Err(StartError::BinaryTooOld { level, known })
             }
-            Registration::Copied(word) => Err(self.shared.copied(self.identity.before(), word)),
+            Registration::Copied(verdict) => {
+                Err(self.shared.copied(self.identity.before(), verdict))
+            }
             Registration::Refused(refusal) | Registration::Left(refusal) => {
                 Err(StartError::Refused(refusal))
             }
@@ -202,15 +204,15 @@ impl ClusterHandle {
         };
         let voters = group.status().voters;
         let mut fit = voters.into_iter().filter(|id| stays(*id));
-        let Some(successor) = fit.find(|id| group.could_take_over(*id, SUCCESSOR_BEHIND)) else {
+        let Some(successor) = fit.find(|id| group.could_take_over(*id, MAX_SUCCESSOR_LAG)) else {
             return;
         };
-        match group.hand_over(successor, HAND_OVER).await {
+        match group.hand_over(successor, HAND_OVER_TIMEOUT).await {
             Ok(()) => {
                 let mut role = group.role();
                 // An error means that the group has stopped, so it is not the leader either.
                 let led = role.wait_for(|role| role.leader.is_some() && !role.leads);
-                within(&**self.shared.deps.clock(), HAND_OVER, led).await;
+                within(&**self.shared.deps.clock(), HAND_OVER_TIMEOUT, led).await;
             }
             Err(why) => {
                 tracing::debug!(heir = %successor, %why, "the metadata group was not handed over")
@@ -288,7 +290,7 @@ impl Shared {
         within: Duration,
     ) -> Result<Outcome, ProposeFailed> {
         let clock = self.deps.clock();
-        let time = Time {
+        let time = ProposalBudget {
             deadline: clock.now().saturating_add(within),
             least: within.min(self.config.times.call) / 4,
         };
@@ -316,7 +318,11 @@ impl Shared {
     }
 
     /// Tries this node, then the node that it believes is the leader, then the other likely voters.
-    async fn propose_round(&self, command: &Command, time: Time) -> Result<Outcome, ProposeError> {
+    async fn propose_round(
+        &self,
+        command: &Command,
+        time: ProposalBudget,
+    ) -> Result<Outcome, ProposeError> {
         let clock = &**self.deps.clock();
         let mut last = ProposeError::NotLeader { leader: None };
         let Some(left) = time.left(clock) else {
@@ -324,7 +330,7 @@ impl Shared {
         };
         let here = self.propose_here(command.clone(), left).await;
         let cut_off = here == Err(ProposeError::NoQuorum);
-        let mut told = match here {
+        let mut leader_hint = match here {
             Err(ProposeError::NotLeader { leader }) => leader,
             // This node may be cut off from the other voters only, and not know yet that it was
             // deposed.
@@ -347,7 +353,7 @@ impl Shared {
         let mut voters: Vec<NodeId> = voters.into_iter().map(|r| r.node).collect();
         let mut asked = BTreeSet::from([me.node]);
         loop {
-            let next = told.take().filter(|node| !asked.contains(node));
+            let next = leader_hint.take().filter(|node| !asked.contains(node));
             let Some(node) = next.or_else(|| voters.pop()) else {
                 return Err(last);
             };
@@ -362,7 +368,7 @@ impl Shared {
             let proposed = self.propose_at(&*member, envelope, command.clone(), within);
             match proposed.await {
                 Err(ProposeError::NotLeader { leader }) => {
-                    told = leader;
+                    leader_hint = leader;
                     last = ProposeError::NotLeader { leader };
                 }
                 Err(
@@ -378,14 +384,14 @@ impl Shared {
 
 /// The time budget of a proposal.
 #[derive(Clone, Copy)]
-struct Time {
+struct ProposalBudget {
     deadline: Duration,
     /// No request is sent with less time than this. If it timed out, a definite failure would
     /// become an unknown outcome.
     least: Duration,
 }
 
-impl Time {
+impl ProposalBudget {
     /// Returns the remaining time, if it is enough for another request.
     fn left(self, clock: &dyn Clock) -> Option<Duration> {
         let left = self.deadline.saturating_sub(clock.now());

@@ -13,7 +13,7 @@ use fanfare_rpc::members::{CallError, HandOver, Heartbeat};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 
-use crate::shared::{Shared, tell};
+use crate::shared::{Shared, publish_if_changed};
 
 /// The state of another node, based on its heartbeats.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,13 +69,13 @@ async fn call(shared: Arc<Shared>, node: NodeId) -> NodeId {
         Ok(heartbeat) if heartbeat.generation >= target.generation => {
             let took = clock.now().saturating_sub(began);
             shared.note_clock(node, heartbeat.wall_ms, took);
-            shared.astray.lock().remove(&node);
+            shared.misrouted.lock().remove(&node);
             shared.answered(node, &heartbeat);
         }
         Err(CallError::NotForMe {
             cluster: Some(cluster),
             ..
-        }) if cluster != target.cluster => shared.note_astray(node, &target.address).await,
+        }) if cluster != target.cluster => shared.note_misrouted(node, &target.address).await,
         // The response is from an earlier generation, so it is not from the current process of that
         // node.
         Ok(_) => {}
@@ -133,7 +133,7 @@ impl Shared {
     /// Publishes the metadata leader's transfer request, in case this node leads that shard.
     pub(crate) fn ask(&self, hand_over: Option<HandOver>) {
         if hand_over.is_some() {
-            tell(&self.asked, hand_over);
+            publish_if_changed(&self.asked, hand_over);
         }
     }
 
@@ -142,8 +142,8 @@ impl Shared {
         let mut replicas = self.deps.replicas.borrow().clone();
         replicas.truncate(Heartbeat::MAX_REPLICAS);
         let store = self.deps.groups.store.log().store();
-        // A borrow inside the struct below would last until its end. Borrowing the view again meanwhile, as `view_hash`
-        // does, deadlocks if a new view is waiting to be published.
+        // A borrow inside the struct below would last until its end. Borrowing the view again
+        // meanwhile, as `view_hash` does, deadlocks if a new view is waiting to be published.
         let view = self.views.borrow().version;
         Heartbeat {
             generation: self.member().map(|me| me.generation).unwrap_or_default(),

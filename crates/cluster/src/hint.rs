@@ -19,7 +19,7 @@ const MAGIC: &[u8; 8] = b"ffview1\n";
 /// The size of the header: magic, the `begun` flag, and a CRC-32C of that flag and the view.
 const HEAD: usize = 13;
 /// The maximum number of bytes that are read from the file.
-const MAX: u64 = 64 << 20;
+const MAX_BYTES: u64 = 64 << 20;
 
 /// The contents of the hint file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Hint {
         codec: &dyn Codec<View>,
     ) -> Result<Option<Self>, HintError> {
         let path = path(dir);
-        match read_file(disk, &path, MAX) {
+        match read_file(disk, &path, MAX_BYTES) {
             Ok(stored) => Ok(parse(&stored, codec)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(source) => Err(HintError::Disk { path, source }),
@@ -67,9 +67,9 @@ impl Hint {
 /// Serializes writes to a file. The blocking work owns the lock, because a write continues even if
 /// its caller is cancelled.
 #[derive(Debug, Default)]
-pub(crate) struct Turns(Arc<Mutex<()>>);
+pub(crate) struct WriteLock(Arc<Mutex<()>>);
 
-impl Turns {
+impl WriteLock {
     /// Acquires the lock, and returns `work` wrapped so that it releases the lock when it finishes.
     pub(crate) async fn take<T, F: FnOnce(&dyn Disk) -> T>(
         &self,
@@ -164,7 +164,7 @@ mod tests {
         let disk = MemDisk::new();
         disk.create_dir_all(dir).unwrap();
         hint().write(&disk, dir, &Stored).unwrap();
-        let now = read_file(&disk, &path(dir), MAX).unwrap();
+        let now = read_file(&disk, &path(dir), MAX_BYTES).unwrap();
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/v1/hint.txt");
         let now = [("view.hint".to_owned(), now)].into();
         let old = fanfare_host::golden::values(Path::new(file), &now);
@@ -173,7 +173,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_write_that_nobody_waits_for_any_more_keeps_its_turn() {
-        let (turns, disk) = (Turns::default(), MemDisk::new());
+        let (turns, disk) = (WriteLock::default(), MemDisk::new());
         let first = turns.take(|_| 1).await;
         let second = turns.take(|_| 2);
         pin_mut!(second);

@@ -14,7 +14,7 @@ use fanfare_core::view::{
 use fanfare_rpc::members::{Adopt, Members as _, NodeInfo, Stage};
 use tokio::sync::watch;
 
-use crate::ask::Answer;
+use crate::requests::SeedResponse;
 use crate::{Cluster, InitError, ProposeFailed};
 
 /// A founding node, and the seed address at which it responded. The address is `None` for this
@@ -159,7 +159,7 @@ impl Cluster {
 
     /// Returns the seeds' responses. It retries for a while if one is silent, because nodes often
     /// start together.
-    async fn awake_seeds(&self) -> Vec<Answer> {
+    async fn awake_seeds(&self) -> Vec<SeedResponse> {
         let shared = &self.shared;
         let clock = shared.deps.clock();
         let deadline = clock.now().saturating_add(shared.config.times.call);

@@ -11,10 +11,10 @@ use fanfare_core::view::{Command, Outcome, StoreState};
 use fanfare_rpc::members::{Envelope, JoinError, Known, ProposeError, Stage};
 
 use crate::StartError;
-use crate::shared::{Shared, tell};
+use crate::shared::{Shared, publish_if_changed};
 
 /// The number of rounds in which no seed has a cluster before the node reports that there is none.
-const ROUNDS: u32 = 2;
+const NO_CLUSTER_ROUNDS: u32 = 2;
 
 /// The result of querying the seeds once.
 enum Round {
@@ -45,7 +45,7 @@ impl Shared {
         let mut alive_since: Option<Duration> = None;
         let mut alone = 0;
         loop {
-            let found = self.ask_who_i_am().await;
+            let found = self.query_seeds().await;
             // The node may only present itself as empty after it has queried the seeds once.
             self.stage.send_if_modified(|stage| {
                 let first = stage.is_none();
@@ -57,7 +57,7 @@ impl Shared {
             let none = matches!(&found, Round::New(seeds) if seeds.is_empty());
             // Wait a few rounds, because an `init` that includes this node may be in progress.
             alone = if none { alone + 1 } else { 0 };
-            self.note_no_cluster(alone > ROUNDS);
+            self.note_no_cluster(alone > NO_CLUSTER_ROUNDS);
             match found {
                 // A node that was just killed still counts as alive for a while.
                 Round::Alive(node) => {
@@ -79,7 +79,7 @@ impl Shared {
 
     /// Records whether no seed belongs to a cluster, and logs when that becomes true.
     fn note_no_cluster(&self, none: bool) {
-        if tell(&self.no_cluster, none) && none {
+        if publish_if_changed(&self.no_cluster, none) && none {
             tracing::info!(
                 "this node does not belong to a cluster yet: it waits until one is created (`fanfare cluster \
                  init`), or until it reaches its own"
@@ -87,7 +87,7 @@ impl Shared {
         }
     }
 
-    async fn ask_who_i_am(&self) -> Result<Round, StartError> {
+    async fn query_seeds(&self) -> Result<Round, StartError> {
         let mut members: Vec<(String, NodeId)> = Vec::new();
         let mut running: Vec<String> = Vec::new();
         let mut found: Option<(ClusterId, Known)> = None;
@@ -145,7 +145,7 @@ impl Shared {
             "this node has lost its data; this will be recorded once the metadata has a leader"
         );
         let lost = "this node has lost its data, and the other nodes cannot record that without a majority";
-        self.put_off.send_replace(Some(lost.to_owned()));
+        self.join_error.send_replace(Some(lost.to_owned()));
         Ok(Round::NotRecorded)
     }
 
@@ -156,7 +156,7 @@ impl Shared {
             match self.dial(seed).join(self.empty_info()).await {
                 Ok(node) => {
                     tracing::info!(%node, by = %seed, "joined");
-                    self.put_off.send_replace(None);
+                    self.join_error.send_replace(None);
                     return Ok(());
                 }
                 Err(JoinError::Refused(refusal)) => return Err(StartError::Refused(refusal)),
@@ -166,7 +166,7 @@ impl Shared {
                 Err(why @ (JoinError::Later(_) | JoinError::Call(_))) => {
                     tracing::info!(%why, by = %seed, "not accepted yet");
                     let why = format!("{seed} did not accept it yet: {why}");
-                    self.put_off.send_replace(Some(why));
+                    self.join_error.send_replace(Some(why));
                 }
             }
         }

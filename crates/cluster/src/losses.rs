@@ -19,7 +19,7 @@ pub(crate) async fn report(shared: Arc<Shared>, me: Identity) {
     }
     // The view now includes this start, so a replica that it does not know was never assigned to
     // this node.
-    shared.put_aside_strangers(me).await;
+    shared.set_aside_unknown_replicas(me).await;
     let mut told: Option<String> = None;
     loop {
         let view = Arc::clone(&shared.views.borrow());
@@ -64,7 +64,7 @@ fn is_known(view: &View, group: GroupId, replica: ReplicaId) -> bool {
 }
 
 impl Shared {
-    async fn put_aside_strangers(&self, me: Identity) {
+    async fn set_aside_unknown_replicas(&self, me: Identity) {
         let view = Arc::clone(&self.views.borrow());
         let stored = match self.stored_replicas().await {
             Ok(stored) => stored,

@@ -11,7 +11,7 @@ use fanfare_rpc::members::ReplicaStatus;
 use crate::balance::leaders;
 
 /// The maximum number of concurrent moves that involve one node.
-const MOVES: usize = 2;
+const MAX_MOVES: usize = 2;
 
 /// How closely a shard's group matches its row in the view, according to its leader's report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,13 +60,13 @@ pub(crate) fn due(
         let moved: Vec<NodeId> = moved.collect();
         let free = moved
             .iter()
-            .all(|node| busy.get(node).is_none_or(|moves| *moves < MOVES));
+            .all(|node| busy.get(node).is_none_or(|moves| *moves < MAX_MOVES));
         // A replica that dies before becoming a voter never finishes its move. Allow a new
         // placement, or the shard would wait for it forever.
-        let in_vain = row.replicas.iter().any(|r| !counts(view, away, r.node));
+        let has_dead_replica = row.replicas.iter().any(|r| !counts(view, away, r.node));
         let ready = match progress(row) {
             Progress::Settled => true,
-            Progress::Moving => in_vain,
+            Progress::Moving => has_dead_replica,
             Progress::Unknown => false,
         };
         if !free || !ready || (then.iter().any(is_back) && !view.takes_back()) {
@@ -232,7 +232,7 @@ mod tests {
                 .iter()
                 .filter(|row| row.nodes.contains(&NodeId(4)))
                 .count();
-            assert!(seats <= MOVES, "{seats} moves at once");
+            assert!(seats <= MAX_MOVES, "{seats} moves at once");
             view.apply(&Command::Place {
                 base: view.version,
                 rows,
@@ -277,7 +277,7 @@ mod tests {
         let before = view.shards.clone();
         let reports = settled(&view);
         let moved = place(&mut view, &reports, &NONE);
-        assert_eq!(moved.len(), MOVES);
+        assert_eq!(moved.len(), MAX_MOVES);
         // The old replicas still vote. The new one had barely started to catch up when its node
         // died.
         let report = |(row, old): (&ShardRow, &ShardRow)| {

@@ -14,16 +14,16 @@ use fanfare_rpc::members::{Envelope, NodeInfo, Stage};
 use futures_util::future::join_all;
 
 use crate::StartError;
-use crate::ask::Answer;
+use crate::requests::SeedResponse;
 use crate::shared::Shared;
 
 /// The file in the data directory that holds the cluster name.
 const FILE: &str = "cluster";
 /// The maximum number of bytes that are read from the file.
-const MAX: u64 = 256;
+const MAX_BYTES: u64 = 256;
 
 fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<String>> {
-    let bytes = match read_file(disk, path, MAX) {
+    let bytes = match read_file(disk, path, MAX_BYTES) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => read?,
     };
@@ -79,14 +79,14 @@ impl Shared {
 
     /// Fails if a seed belongs to a cluster with another name. One member with a matching name is
     /// enough, because members may have been configured with different names.
-    pub(crate) async fn check_seeds(&self, answers: &[Answer]) -> Result<(), StartError> {
+    pub(crate) async fn check_seeds(&self, answers: &[SeedResponse]) -> Result<(), StartError> {
         let other = |seed: &str, found: &str| StartError::OtherCluster {
             seed: seed.to_owned(),
             found: found.to_owned(),
             name: self.config.cluster.clone(),
         };
         let mut clusters: BTreeMap<ClusterId, Vec<(&str, NodeId, &NodeInfo)>> = BTreeMap::new();
-        for Answer { seed, info } in answers {
+        for SeedResponse { seed, info } in answers {
             let Ok(info) = info else { continue };
             match info.stage {
                 Stage::Member { cluster, node, .. } => {
@@ -144,8 +144,8 @@ impl Shared {
 
     /// Logs that a node's address leads to another cluster. It does not repeat until the node has
     /// been reached again.
-    pub(crate) async fn note_astray(&self, node: NodeId, address: &str) {
-        if !self.astray.lock().insert(node) {
+    pub(crate) async fn note_misrouted(&self, node: NodeId, address: &str) {
+        if !self.misrouted.lock().insert(node) {
             return;
         }
         let theirs = self.identify(address).await.map(|info| info.cluster_name);

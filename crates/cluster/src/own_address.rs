@@ -7,16 +7,16 @@ use std::time::Duration;
 use fanfare_rpc::members::NodeInfo;
 
 use crate::registration::Registration;
-use crate::shared::{Shared, tell};
+use crate::shared::{Shared, publish_if_changed};
 
 /// The number of failed checks before a warning, since one request may time out on a busy machine.
-const MISSES: u32 = 2;
+const WARN_AFTER_MISSES: u32 = 2;
 /// The longest interval between checks once the node is registered, when the others can probably
 /// reach it.
-const SELDOM: Duration = Duration::from_secs(60);
+const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Retries until the node reaches itself, and logs a warning while it cannot.
-pub(crate) async fn look(shared: Arc<Shared>) {
+pub(crate) async fn monitor(shared: Arc<Shared>) {
     let mut stage = shared.stage.subscribe();
     // The node serves no requests until its stage is known.
     if stage.wait_for(Option::is_some).await.is_err() {
@@ -25,15 +25,15 @@ pub(crate) async fn look(shared: Arc<Shared>) {
     let mut misses = 0;
     let shortest = shared.config.times.round.max(shared.config.times.retry);
     let mut pause = shortest;
-    while let Err(why) = shared.meet_itself().await {
+    while let Err(why) = shared.reach_self().await {
         misses += 1;
-        if misses >= MISSES && tell(&shared.not_met, Some(why.clone())) {
+        if misses >= WARN_AFTER_MISSES && publish_if_changed(&shared.not_met, Some(why.clone())) {
             tracing::warn!("{why}");
         }
         let let_in = *shared.registration.borrow() == Registration::Done;
-        pause = match let_in && misses >= MISSES {
+        pause = match let_in && misses >= WARN_AFTER_MISSES {
             // Back off gradually, so that the warning clears soon after DNS has caught up.
-            true => SELDOM.min(pause * 2),
+            true => MAX_INTERVAL.min(pause * 2),
             false => shortest,
         };
         shared.deps.clock().sleep(pause).await;
@@ -46,9 +46,9 @@ pub(crate) async fn look(shared: Arc<Shared>) {
 impl Shared {
     /// Connects to the advertised address. The error describes what responded instead, and how to
     /// fix it.
-    async fn meet_itself(&self) -> Result<(), String> {
+    async fn reach_self(&self) -> Result<(), String> {
         let address = &self.config.addresses.peer;
-        let who = match self.who_is(address).await {
+        let who = match self.identify_anonymously(address).await {
             Ok(info) if self.is_mine(&info) => return Ok(()),
             Ok(NodeInfo { name, .. }) => format!("another node, {name}, answers"),
             Err(_) => "nobody answers".to_owned(),

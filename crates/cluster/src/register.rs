@@ -6,7 +6,7 @@ use fanfare_consensus::Identity;
 use fanfare_core::view::{Command, Outcome, Refusal};
 
 use crate::ProposeFailed;
-use crate::registration::{Registration, Word};
+use crate::registration::{Registration, Verdict};
 use crate::shared::Shared;
 
 /// Proposes `NodeStarted` until it is applied locally or permanently refused.
@@ -20,9 +20,9 @@ pub(crate) async fn register(shared: Arc<Shared>, me: Identity, mut heard: bool)
         // No node can know this generation before it is proposed. If one does, it learned it from
         // another copy of this node.
         if !heard {
-            match shared.is_the_last(me.before()).await {
-                Ok(Word::Fine) => heard = true,
-                Ok(Word::Nothing) => {}
+            match shared.verify_latest_start(me.before()).await {
+                Ok(Verdict::Current) => heard = true,
+                Ok(Verdict::NoResponse) => {}
                 Ok(copied) => {
                     return shared.refuse(me, Registration::Copied(copied)).await;
                 }
@@ -47,10 +47,14 @@ pub(crate) async fn register(shared: Arc<Shared>, me: Identity, mut heard: bool)
             Ok(Outcome::Refused(Refusal::NotBootstrapped)) => {}
             Ok(Outcome::Refused(refusal)) => {
                 tracing::error!(%refusal, "the cluster refuses this node");
-                return shared.refuse(me, shared.judged(me, refusal)).await;
+                return shared
+                    .refuse(me, shared.classify_refusal(me, refusal))
+                    .await;
             }
             Ok(Outcome::Done { .. } | Outcome::Added { .. }) => break,
             Err(error @ (ProposeFailed::NoLeader | ProposeFailed::Unknown)) => {
+                // The proposal may have been committed, so peers that know this generation no
+                // longer prove that the directory is a copy.
                 heard |= error == ProposeFailed::Unknown;
                 // Other nodes may have changed their addresses while this one was down.
                 shared.find_members().await;
@@ -91,22 +95,22 @@ impl Shared {
     /// that its next start is refused too.
     async fn refuse(&self, me: Identity, refused: Registration) {
         let copied = matches!(refused, Registration::Copied(_));
-        if copied && let Err(error) = self.uncount(me.before()).await {
+        if copied && let Err(error) = self.revert_generation(me.before()).await {
             tracing::warn!(%error, "this start could not be uncounted");
         }
         self.registration.send_replace(refused);
     }
 
     /// Interprets a refusal of this start, which may reveal that the directory is a copy.
-    fn judged(&self, me: Identity, refusal: Refusal) -> Registration {
+    fn classify_refusal(&self, me: Identity, refusal: Refusal) -> Registration {
         if let Refusal::OldGeneration { recorded, .. } = refusal {
-            return Registration::Copied(Word::Later(recorded));
+            return Registration::Copied(Verdict::LaterStart(recorded));
         }
         // The same generation is already registered at another address.
         if refusal == (Refusal::NameTaken { node: me.node }) {
             let runs = self.deps.routes.node(me.node);
             let runs = runs.map(|target| target.address);
-            return Registration::Copied(Word::Runs(runs.unwrap_or_default()));
+            return Registration::Copied(Verdict::RunningAt(runs.unwrap_or_default()));
         }
         Registration::Refused(refusal)
     }

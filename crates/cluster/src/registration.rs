@@ -11,21 +11,21 @@ pub(crate) enum Registration {
     Done,
     Refused(Refusal),
     /// Other nodes report that the directory is not the one that this node last used.
-    Copied(Word),
+    Copied(Verdict),
     /// The node was registered, but the cluster has since continued without it.
     Left(Refusal),
 }
 
 /// What other nodes' responses reveal about this node's directory. Later variants take precedence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Word {
+pub(crate) enum Verdict {
     /// No member of this cluster responded.
-    Nothing,
-    Fine,
+    NoResponse,
+    Current,
     /// The node kept running after this directory was copied.
     RanOn,
     /// The node has started with a later generation than the directory has.
-    Later(Generation),
+    LaterStart(Generation),
     /// The node is already running at this address.
-    Runs(String),
+    RunningAt(String),
 }

@@ -54,14 +54,14 @@ pub(crate) async fn renew(shared: Arc<Shared>, me: Identity) {
 pub(crate) async fn learn(shared: Arc<Shared>) {
     for round in 0.. {
         shared.deps.clock().sleep(shared.config.times.round).await;
-        shared.ask_how_far(round).await;
+        shared.fetch_renewal_counts(round).await;
     }
 }
 
 impl Shared {
     /// Asks one live node, a different one in each round, for the renewal counts of the silent
     /// nodes.
-    async fn ask_how_far(&self, round: usize) {
+    async fn fetch_renewal_counts(&self, round: usize) {
         let (Some(me), now) = (self.member(), self.deps.clock().now()) else {
             return;
         };

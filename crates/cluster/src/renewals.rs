@@ -12,7 +12,7 @@ use fanfare_host::{Disk, read_file, replace_file};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::hint::Turns;
+use crate::hint::WriteLock;
 
 const MAGIC: &[u8; 8] = b"ffrenew1";
 /// The size of the file: magic, generation, count, and a CRC-32C of those.
@@ -36,7 +36,7 @@ pub(crate) struct Renewals {
     pub(crate) wanted: Notify,
     /// Signals that a new count should be sent to the other nodes.
     pub(crate) news: Notify,
-    pub(crate) file: Turns,
+    pub(crate) file: WriteLock,
 }
 
 impl Renewals {

@@ -24,7 +24,7 @@ use crate::{ClusterHandle, HintError, MetaMachine, Routes, StartError};
 
 /// After this many rounds without a leader, the node asks the others whether the group was
 /// recreated without it.
-const QUIET: u32 = 3;
+const LEADERLESS_ROUNDS: u32 = 3;
 
 /// The reason why a repair of the metadata group failed. The old copy is unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -77,7 +77,10 @@ impl ClusterHandle {
         let old = old.ok_or(RepairError::NoGroup)?;
         let from = old.replica();
         old.stop().await;
-        let begun = shared.begin_anew(from, self.identity().node, lost).await;
+        let begun = shared
+            .recreate_group(from, self.identity().node, lost)
+            .await;
+        // If the repair failed, restart the old replica before returning the error.
         let replica = begun.as_ref().map_or(from, |(replica, _)| *replica);
         let group = shared.start_group(replica).await;
         let group = group.map_err(RepairError::Start)?;
@@ -169,7 +172,7 @@ impl Shared {
     }
 
     /// Creates the first replica of the new group, and returns it with its view.
-    async fn begin_anew(
+    async fn recreate_group(
         &self,
         from: ReplicaId,
         node: NodeId,
@@ -251,7 +254,7 @@ impl Shared {
 
     /// Registers this start again, to clear a record of a missing disk. It does nothing until the
     /// node is registered.
-    async fn is_here(&self, identity: Identity) {
+    async fn register_again(&self, identity: Identity) {
         if *self.registration.borrow() != Registration::Done {
             return;
         }
@@ -266,7 +269,7 @@ impl Shared {
     }
 
     /// Makes the node exit, because the cluster has continued without it.
-    async fn give_way(&self, view: Arc<View>, refusal: Refusal) {
+    async fn exit_excluded(&self, view: Arc<View>, refusal: Refusal) {
         tracing::error!(%refusal, version = view.version, "the cluster continued without this node");
         // Save the view so that the next start is refused immediately. Otherwise other abandoned
         // nodes could accept it.
@@ -284,7 +287,7 @@ impl Shared {
     }
 
     /// Switches from the old metadata group to the recreated one.
-    async fn move_on(&self, replica: ReplicaId, view: Arc<View>) {
+    async fn switch_group(&self, replica: ReplicaId, view: Arc<View>) {
         let _one = self.adoption.lock().await;
         tracing::warn!(%replica, version = view.version, "the metadata group restarted from a copy: following \
                                                           it");
@@ -334,7 +337,7 @@ pub(crate) async fn follow(shared: Arc<Shared>, identity: Identity) {
         // Another process started with this node's name on an empty disk, but this is the real
         // node.
         if known.missed.contains(&me.node) {
-            shared.is_here(identity).await;
+            shared.register_again(identity).await;
         }
         let own = known.version;
         let told = shared.heartbeats.lock().values().map(|one| one.view).max();
@@ -344,8 +347,9 @@ pub(crate) async fn follow(shared: Arc<Shared>, identity: Identity) {
         last = own;
         let led = group.role().borrow().leader.is_some();
         quiet = if led && !stands { 0 } else { quiet + 1 };
+        // Only a repair raises the view version by this much.
         let left_behind = newest > own.saturating_add(View::REPAIR_STEP / 2);
-        if quiet < QUIET && !left_behind {
+        if quiet < LEADERLESS_ROUNDS && !left_behind {
             continue;
         }
         quiet = 0;
@@ -354,12 +358,12 @@ pub(crate) async fn follow(shared: Arc<Shared>, identity: Identity) {
         };
         let given = view.meta_on(me.node);
         if view.missed.contains(&me.node) {
-            shared.is_here(identity).await;
+            shared.register_again(identity).await;
         }
         if let Some(refusal) = left_out(&view, me.node) {
-            shared.give_way(view, refusal).await;
+            shared.exit_excluded(view, refusal).await;
         } else if let Some(replica) = given.filter(|replica| *replica > group.replica()) {
-            shared.move_on(replica, view).await;
+            shared.switch_group(replica, view).await;
             shared.run(Arc::clone(&shared).drop_older(replica));
         }
     }

@@ -36,11 +36,11 @@ impl Target {
 /// A node's address book. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct Routes {
-    book: Arc<RwLock<Book>>,
+    table: Arc<RwLock<RouteTable>>,
 }
 
 #[derive(Debug, Default)]
-struct Book {
+struct RouteTable {
     version: u64,
     targets: BTreeMap<NodeId, Target>,
     /// The addresses that seeds reported. One overrides the view's if its generation is later.
@@ -58,53 +58,53 @@ impl Routes {
     /// Returns the node that hosts a replica of any group, or `None` if it is unknown or removed.
     #[must_use]
     pub fn replica(&self, replica: ReplicaId) -> Option<Target> {
-        let book = self.book.read();
-        book.target(*book.replicas.get(&replica)?)
+        let table = self.table.read();
+        table.target(*table.replicas.get(&replica)?)
     }
 
     /// Returns a node's target, or `None` if it is unknown or removed.
     #[must_use]
     pub fn node(&self, node: NodeId) -> Option<Target> {
-        self.book.read().target(node)
+        self.table.read().target(node)
     }
 
     /// Returns all known nodes, ordered by id.
     pub(crate) fn nodes(&self) -> Vec<Target> {
-        let book = self.book.read();
-        let nodes = book.targets.keys();
-        nodes.filter_map(|node| book.target(*node)).collect()
+        let table = self.table.read();
+        let nodes = table.targets.keys();
+        nodes.filter_map(|node| table.target(*node)).collect()
     }
 
     /// Updates the addresses from `view`, unless a newer view was already seen. A node passes
     /// through old views while it replays its log.
     pub(crate) fn update(&self, view: &View) {
-        let mut book = self.book.write();
-        if view.version < book.version || !view.is_bootstrapped() {
+        let mut table = self.table.write();
+        if view.version < table.version || !view.is_bootstrapped() {
             return;
         }
-        book.version = view.version;
+        table.version = view.version;
         let targets = view.living().map(|node| (node.id, Target::of(view, node)));
-        book.targets = targets.collect();
+        table.targets = targets.collect();
         let shards = view.shards.iter().flat_map(ShardRow::present);
         let replicas = view.meta.iter().chain(shards);
-        book.replicas = replicas.map(|r| (r.id, r.node)).collect();
-        let Book { heard, targets, .. } = &mut *book;
+        table.replicas = replicas.map(|r| (r.id, r.node)).collect();
+        let RouteTable { heard, targets, .. } = &mut *table;
         heard.retain(|node, _| targets.contains_key(node));
     }
 
     /// Records the address of a known node, if it is from a later generation.
     pub(crate) fn heard(&self, target: Target) {
-        let mut book = self.book.write();
-        let known = book.target(target.node);
+        let mut table = self.table.write();
+        let known = table.target(target.node);
         if known.is_some_and(|known| {
             known.cluster == target.cluster && known.generation < target.generation
         }) {
-            book.heard.insert(target.node, target);
+            table.heard.insert(target.node, target);
         }
     }
 }
 
-impl Book {
+impl RouteTable {
     fn target(&self, node: NodeId) -> Option<Target> {
         let told = self.targets.get(&node)?;
         let heard = self.heard.get(&node);

@@ -20,7 +20,7 @@ use crate::shared::Shared;
 use crate::{Cluster, moves};
 
 /// Returns the error for a request that arrives before the node knows its identity.
-fn starts() -> CallError {
+fn starting_error() -> CallError {
     CallError::Unreachable("the node is starting".to_owned())
 }
 
@@ -37,7 +37,7 @@ impl Members for Cluster {
                 shared.namesakes.asked(shared.deps.clock().now());
             }
         }
-        async move { info.ok_or_else(starts) }.boxed()
+        async move { info.ok_or_else(starting_error) }.boxed()
     }
 
     fn adopt(&self, adopt: Adopt) -> BoxFuture<'static, Result<(), AdoptError>> {
@@ -166,7 +166,7 @@ impl Shared {
     pub(crate) async fn adopt(&self, adopt: Adopt) -> Result<(), AdoptError> {
         let _one = self.adoption.lock().await;
         let stage = *self.stage.borrow();
-        match stage.ok_or_else(starts).map_err(AdoptError::Call)? {
+        match stage.ok_or_else(starting_error).map_err(AdoptError::Call)? {
             Stage::Member { cluster, node, .. } => {
                 let same = cluster == adopt.cluster && node == adopt.node;
                 let other = AdoptError::Member { cluster, node };

@@ -13,8 +13,8 @@ use fanfare_rpc::members::{HandOver, Heartbeat, Stage};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::hint::{Hint, Turns};
-use crate::namesakes::Namesakes;
+use crate::duplicates::DuplicateNodeDetector;
+use crate::hint::{Hint, WriteLock};
 use crate::registration::Registration;
 use crate::renewals::{Renewals, Renewed};
 use crate::{Config, Deps, Detector, HintError, MetaMachine, StartError};
@@ -23,7 +23,7 @@ use crate::{Config, Deps, Detector, HintError, MetaMachine, StartError};
 pub(crate) type Missed = BTreeMap<String, String>;
 
 /// Publishes `now`, but only notifies receivers if the value changed. Returns true if it did.
-pub(crate) fn tell<T: PartialEq>(sender: &watch::Sender<T>, now: T) -> bool {
+pub(crate) fn publish_if_changed<T: PartialEq>(sender: &watch::Sender<T>, now: T) -> bool {
     sender.send_if_modified(|known| {
         let is_news = *known != now;
         *known = now;
@@ -46,21 +46,22 @@ pub(crate) struct Shared {
     pub(crate) slow: watch::Sender<BTreeSet<NodeId>>,
     pub(crate) group: watch::Sender<Option<Group<MetaMachine>>>,
     pub(crate) registration: watch::Sender<Registration>,
-    /// Allows one `init` at a time. The next field does the same for adoptions.
+    /// Allows one `init` at a time.
     pub(crate) init: tokio::sync::Mutex<()>,
+    /// Allows one adoption or repair at a time.
     pub(crate) adoption: tokio::sync::Mutex<()>,
     /// Held while shards are placed or the feature level is raised.
     pub(crate) placing: tokio::sync::Mutex<()>,
     pub(crate) started: AtomicBool,
     hint: Mutex<Option<Hint>>,
     /// Held while the hint is written, because concurrent writes would use the same temporary file.
-    hint_file: Turns,
+    hint_file: WriteLock,
     pub(crate) detector: Mutex<Detector>,
     /// The last heartbeat of each node.
     pub(crate) heartbeats: Mutex<BTreeMap<NodeId, Heartbeat>>,
     pub(crate) view_hash: Mutex<CachedHash>,
     /// The nodes whose addresses lead to another cluster.
-    pub(crate) astray: Mutex<BTreeSet<NodeId>>,
+    pub(crate) misrouted: Mutex<BTreeSet<NodeId>>,
     /// The addresses that did not respond to the last request.
     pub(crate) missed: Mutex<Missed>,
     /// A warning for as long as this node cannot reach itself at its advertised address.
@@ -68,7 +69,7 @@ pub(crate) struct Shared {
     /// A warning about seeds that belong to another cluster.
     pub(crate) strangers: watch::Sender<Option<String>>,
     /// The reason why the cluster has not admitted this node yet.
-    pub(crate) put_off: watch::Sender<Option<String>>,
+    pub(crate) join_error: watch::Sender<Option<String>>,
     /// How many milliseconds each other node's wall clock is ahead of this one's.
     pub(crate) ahead: Mutex<BTreeMap<NodeId, i64>>,
     /// True while no seed that responds belongs to a cluster.
@@ -76,7 +77,7 @@ pub(crate) struct Shared {
     /// The bytes of history that this node may currently hold.
     pub(crate) history_budget: watch::Sender<u64>,
     pub(crate) renewals: Renewals,
-    pub(crate) namesakes: Namesakes,
+    pub(crate) namesakes: DuplicateNodeDetector,
     /// The renewal count that the data directory had at startup.
     pub(crate) renewed: OnceLock<Option<Renewed>>,
 }
@@ -108,19 +109,19 @@ impl Shared {
             placing: tokio::sync::Mutex::new(()),
             started: AtomicBool::new(false),
             hint: Mutex::new(None),
-            hint_file: Turns::default(),
+            hint_file: WriteLock::default(),
             detector: Mutex::new(detector),
             heartbeats: Mutex::new(BTreeMap::new()),
             view_hash: Mutex::default(),
-            astray: Mutex::default(),
+            misrouted: Mutex::default(),
             missed: Mutex::default(),
             not_met: watch::Sender::new(None),
             strangers: watch::Sender::new(None),
-            put_off: watch::Sender::new(None),
+            join_error: watch::Sender::new(None),
             ahead: Mutex::default(),
             no_cluster: watch::Sender::new(false),
             renewals: Renewals::default(),
-            namesakes: Namesakes::default(),
+            namesakes: DuplicateNodeDetector::default(),
             renewed: OnceLock::new(),
         }
     }
@@ -215,7 +216,7 @@ impl Shared {
 
     /// Fails if the cluster's feature level is too high for this binary. Call this before starting
     /// any group.
-    pub(crate) fn knows(&self, hint: Option<&Hint>) -> Result<(), StartError> {
+    pub(crate) fn check_level(&self, hint: Option<&Hint>) -> Result<(), StartError> {
         let (level, known) = (hint.map_or(0, |hint| hint.view.level), self.config.level);
         if level > known {
             return Err(StartError::BinaryTooOld { level, known });
@@ -275,7 +276,7 @@ impl Shared {
 
     /// Restores the previous generation after a refused start, so that a copy cannot catch up with
     /// the original by restarting.
-    pub(crate) async fn uncount(&self, marker: Identity) -> Result<(), IdentityError> {
+    pub(crate) async fn revert_generation(&self, marker: Identity) -> Result<(), IdentityError> {
         let (store, dir) = (self.deps.groups.store.clone(), self.deps.dir.clone());
         self.disk(move |disk| {
             marker.put(disk, &dir)?;

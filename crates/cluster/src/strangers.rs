@@ -7,35 +7,35 @@ use std::time::Duration;
 use fanfare_core::id::ClusterId;
 use fanfare_rpc::members::{NodeInfo, Stage};
 
-use crate::shared::{Shared, tell};
+use crate::shared::{Shared, publish_if_changed};
 
 /// The interval between checks.
-const SELDOM: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Checks the seeds for as long as the node runs, and logs a warning when the result changes.
-pub(crate) async fn look(shared: Arc<Shared>) {
+pub(crate) async fn monitor(shared: Arc<Shared>) {
     let mut stage = shared.stage.subscribe();
     let is_member = |stage: &Option<Stage>| matches!(stage, Some(Stage::Member { .. }));
     if stage.wait_for(is_member).await.is_err() {
         return;
     }
     while let Some(me) = shared.member() {
-        let found = shared.seeds_apart_from(me.cluster).await;
-        if tell(&shared.strangers, found.clone())
+        let found = shared.foreign_seed_warning(me.cluster).await;
+        if publish_if_changed(&shared.strangers, found.clone())
             && let Some(what) = found
         {
             tracing::warn!("{what}");
         }
-        shared.deps.clock().sleep(SELDOM).await;
+        shared.deps.clock().sleep(CHECK_INTERVAL).await;
     }
 }
 
 impl Shared {
     /// Returns a warning about the seeds that are members of another cluster, if there are any.
-    async fn seeds_apart_from(&self, own: ClusterId) -> Option<String> {
+    async fn foreign_seed_warning(&self, own: ClusterId) -> Option<String> {
         let mut apart = Vec::new();
         for seed in &self.config.seeds {
-            if let Ok(NodeInfo { stage, .. }) = self.who_is(seed).await
+            if let Ok(NodeInfo { stage, .. }) = self.identify_anonymously(seed).await
                 && matches!(stage, Stage::Member { cluster, .. } if cluster != own)
             {
                 apart.push(seed.as_str());

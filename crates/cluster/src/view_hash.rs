@@ -1,5 +1,5 @@
-//! Compares the replicas of the metadata group. Nodes that have applied the same version of the view must have the same
-//! view, so each sends a hash of it with its heartbeats.
+//! Compares the replicas of the metadata group. Nodes that have applied the same version of the
+//! view must have the same view, so each sends a hash of it with its heartbeats.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ impl Shared {
 
     /// Returns a warning about the nodes whose view differs from this one's. Nodes of other
     /// releases are skipped, because they may encode it differently.
-    pub(crate) fn differing_views(&self) -> Option<String> {
+    pub(crate) fn view_warning(&self) -> Option<String> {
         let own = self.view_hash()?;
         let differs = |other: ViewHash| other.version == own.version && other.crc != own.crc;
         let names = self.names_of_same_release(|beat| beat.view_hash.is_some_and(differs));

@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 /// The acknowledged index of each follower. Clones share the same state. To bound its size, entries
 /// from earlier terms are only kept for followers that lost data.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Acked(Arc<Mutex<BTreeMap<ReplicaId, Known>>>);
+pub(crate) struct Acked(Arc<Mutex<BTreeMap<ReplicaId, AckState>>>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Known {
+struct AckState {
     term: u64,
     /// The highest index that the follower acknowledged in `term`.
     index: u64,

@@ -262,7 +262,7 @@ fn write_log(disk: &MemDisk) {
     commit(1, vec![record(RecordKind::Purge, 1, 2)]);
     commit(1, vec![Record::committed(Some(at(1, 5)))]);
     commit(3, vec![record(RecordKind::Removal, 0, 0)]);
-    wal.rest().unwrap();
+    wal.mark_durable().unwrap();
 }
 
 #[test]
@@ -323,8 +323,8 @@ fn counter() -> Counter {
 }
 
 fn write_snapshot(disk: &MemDisk) {
-    use crate::snapshot::{Haste, NodeShare, Snapshots};
-    let share = NodeShare::new(
+    use crate::snapshot::{SnapshotContext, Snapshots, WriteSpeed};
+    let share = SnapshotContext::new(
         Arc::new(disk.clone()),
         Arc::new(fanfare_host::RealClock::new()),
         crate::Reserve::default(),
@@ -334,7 +334,7 @@ fn write_snapshot(disk: &MemDisk) {
     let snapshots = Snapshots::open(share, DIR.into()).unwrap();
     let mut state = counter().freeze();
     snapshots
-        .write(&meta(), state.as_mut(), Haste::Hurried)
+        .write(&meta(), state.as_mut(), WriteSpeed::Unthrottled)
         .unwrap();
 }
 

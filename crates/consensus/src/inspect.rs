@@ -8,10 +8,10 @@ use fanfare_core::id::{ReplicaId, Term};
 use fanfare_host::Disk;
 
 use crate::dirs::{name, parse};
-use crate::lost::{Losses, MARK, QUARANTINE, UNKNOWN};
+use crate::lost::{LOST_FILE, LostReplicas, QUARANTINE, UNKNOWN};
 use crate::markers::Dirs;
 use crate::snapshot::SnapshotFile;
-use crate::wal::{SegmentFacts, survey};
+use crate::wal::{SegmentReport, survey};
 use crate::{GroupId, Identity, IdentityError, LogPosition, OpenError, format};
 
 /// The contents of a data directory, and the problems found in it.
@@ -21,7 +21,7 @@ pub struct Report {
     /// case a fault explains why.
     pub marker: Option<Identity>,
     pub replicas: Vec<ReplicaFacts>,
-    pub segments: Vec<SegmentFacts>,
+    pub segments: Vec<SegmentReport>,
     /// The files that earlier starts quarantined, with their sizes in bytes.
     pub quarantine: Vec<(PathBuf, u64)>,
     /// The replicas that were set aside because no view listed them, with their sizes in bytes.
@@ -69,10 +69,10 @@ impl Fault {
     }
 }
 
-const REPLACE: &str = "the node cannot start like this: replace it. Start an empty node under another name, \
+const REPLACE_ADVICE: &str = "the node cannot start like this: replace it. Start an empty node under another name, \
                        and once it has joined run `fanfare cluster replace OLD NEW`; keep this directory \
                        until then";
-const START: &str = "start the node: it sets the file aside, and the cluster copies the affected replicas \
+const START_ADVICE: &str = "start the node: it sets the file aside, and the cluster copies the affected replicas \
                      from the other nodes. If there are none, as in a cluster of one node, copy the directory \
                      first: data that only this node has will be lost";
 
@@ -94,7 +94,7 @@ pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<Report, OpenError> {
         log: &of_log,
         replicas: &homes,
     };
-    if let Some(Err(why)) = marker.as_ref().map(|marker| dirs.look(disk, marker)) {
+    if let Some(Err(why)) = marker.as_ref().map(|marker| dirs.verify(disk, marker)) {
         let what = "some of its parts are not the ones that the node used last";
         faults.push(Fault::new(dir, what, why.to_string()));
     }
@@ -105,7 +105,7 @@ pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<Report, OpenError> {
     let mut lost = BTreeSet::new();
     for (id, path) in &here {
         let files = list(disk, path).map_err(OpenError::at(path))?;
-        if files.contains(&path.join(MARK)) {
+        if files.contains(&path.join(LOST_FILE)) {
             lost.insert(id.1.0);
         }
     }
@@ -115,16 +115,20 @@ pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<Report, OpenError> {
     match &no_marker {
         Some(IdentityError::Missing { .. }) if unused => {}
         Some(error) => {
-            let advice = marker_back(disk, dir, &of_log);
+            let advice = marker_advice(disk, dir, &of_log);
             faults.push(Fault::new(&dir.join("identity"), error.to_string(), advice));
         }
         None => {}
     }
     let of_meta = |replica: &u64| here.contains_key(&(GroupId::Meta, ReplicaId(*replica)));
     let suspects = found.suspects.as_ref();
-    let mends = suspects.is_some_and(|suspects| !suspects.iter().any(of_meta));
+    let recoverable = suspects.is_some_and(|suspects| !suspects.iter().any(of_meta));
     for bad in &found.bad {
-        let advice = if mends { START } else { REPLACE };
+        let advice = if recoverable {
+            START_ADVICE
+        } else {
+            REPLACE_ADVICE
+        };
         let whose = match &found.suspects {
             None => "; it is not known which replicas had records there".to_owned(),
             Some(some) if some.is_empty() => "; no replica has lost anything".to_owned(),
@@ -154,8 +158,8 @@ pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<Report, OpenError> {
             lost: is_lost,
         };
         let advice = match group {
-            GroupId::Meta => REPLACE,
-            GroupId::Shard(_) => START,
+            GroupId::Meta => REPLACE_ADVICE,
+            GroupId::Shard(_) => START_ADVICE,
         };
         match extent.vote.as_ref().map(format::read_vote).transpose() {
             Ok(vote) => {
@@ -192,7 +196,7 @@ pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<Report, OpenError> {
     }
     if !here.keys().any(|(group, _)| *group == GroupId::Meta) && marker.is_some() {
         let what = "there is no replica of the metadata group here";
-        faults.push(Fault::new(&homes, what, REPLACE));
+        faults.push(Fault::new(&homes, what, REPLACE_ADVICE));
     }
     Ok(Report {
         marker,
@@ -205,7 +209,7 @@ pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<Report, OpenError> {
 }
 
 /// Returns advice on restoring a missing or corrupt marker.
-fn marker_back(disk: &dyn Disk, dir: &Path, log: &Path) -> String {
+fn marker_advice(disk: &dyn Disk, dir: &Path, log: &Path) -> String {
     match Identity::read(disk, log) {
         Ok(_) => format!(
             "the log has a copy of it: restore it with `cp {} {}`, then start the node",
@@ -214,7 +218,7 @@ fn marker_back(disk: &dyn Disk, dir: &Path, log: &Path) -> String {
         ),
         Err(_) => format!(
             "restore it from any backup of this directory, however old, and start the node; without a backup, \
-             {REPLACE}"
+             {REPLACE_ADVICE}"
         ),
     }
 }
@@ -231,6 +235,6 @@ fn sizes(disk: &dyn Disk, dir: &Path) -> Result<Vec<(PathBuf, u64)>, OpenError> 
     let failed = OpenError::at(dir);
     let entries = list(disk, dir).map_err(failed)?;
     let entries = entries.into_iter();
-    let sized = entries.map(|path| Losses::bytes(disk, &path).map(|bytes| (path, bytes)));
+    let sized = entries.map(|path| LostReplicas::bytes(disk, &path).map(|bytes| (path, bytes)));
     sized.collect::<io::Result<_>>().map_err(failed)
 }

@@ -42,7 +42,7 @@ pub use inspect::{Fault, ReplicaFacts, Report, inspect};
 pub use markers::Misplaced;
 pub use metrics::Metrics;
 pub use pace::Pace;
-pub use rebootstrap::{Founded, RebootstrapError, rebootstrap};
+pub use rebootstrap::{RebootstrapError, Rebootstrapped, rebootstrap};
 pub use replicated::{Codec, FrozenState, GroupId, LogPosition, Malformed, OnPoison, StateMachine};
 pub use role::{ConfirmError, ProposeError, Role, Status};
 pub use server::RaftServer;

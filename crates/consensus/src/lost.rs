@@ -14,13 +14,13 @@ use fanfare_host::{Disk, Open};
 use parking_lot::Mutex;
 
 use crate::dirs::parse;
-use crate::wal::aside::{free_name, set_aside};
-use crate::wal::mend::mend;
+use crate::wal::mend::correct_bit_flips;
+use crate::wal::quarantine::{free_name, set_aside};
 use crate::wal::{Job, Record, RecordKind, Wal, WalOptions, create_dir, survey};
 use crate::{GroupId, Metrics, OpenError, snapshot};
 
 /// The name of the file that marks a replica as lost.
-pub(crate) const MARK: &str = "lost";
+pub(crate) const LOST_FILE: &str = "lost";
 /// The subdirectory of the data directory that holds corrupt files.
 pub(crate) const QUARANTINE: &str = "quarantine";
 
@@ -35,27 +35,27 @@ pub(crate) fn is_bad_data(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::InvalidData || error.raw_os_error() == Some(IO)
 }
 
-type Known = BTreeMap<(GroupId, ReplicaId), String>;
+type Reasons = BTreeMap<(GroupId, ReplicaId), String>;
 
 /// The lost replicas of one store. Clones share the same state.
 #[derive(Clone)]
-pub(crate) struct Losses {
+pub(crate) struct LostReplicas {
     disk: Arc<dyn Disk>,
     replicas: PathBuf,
     quarantine: PathBuf,
     unknown: PathBuf,
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<Reasons>>,
     metrics: Arc<Metrics>,
 }
 
-impl Losses {
+impl LostReplicas {
     /// Loads the replicas in `dir` that were previously marked as lost. This blocks.
     pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path, metrics: Arc<Metrics>) -> io::Result<Self> {
         let replicas = dir.join("replicas");
-        let mut known = Known::new();
+        let mut known = Reasons::new();
         for path in disk.list(&replicas)? {
             let Some(id) = parse(&path) else { continue };
-            match disk.open(&path.join(MARK), Open::Read) {
+            match disk.open(&path.join(LOST_FILE), Open::Read) {
                 Ok(_) => drop(known.insert(id, "this was found at an earlier start".to_owned())),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
@@ -103,7 +103,7 @@ impl Losses {
     /// Durably marks a replica as lost, so that it never runs again. This blocks.
     pub(crate) fn mark(&self, group: GroupId, replica: ReplicaId, why: &str) -> io::Result<()> {
         let dir = self.dir(group, replica);
-        match self.disk.open(&dir.join(MARK), Open::Create) {
+        match self.disk.open(&dir.join(LOST_FILE), Open::Create) {
             Ok(file) => {
                 file.write_all_at(why.as_bytes(), 0)?;
                 file.sync()?;
@@ -122,7 +122,12 @@ impl Losses {
 
     /// Marks a shard replica with an unusable snapshot as lost, and quarantines its snapshots. This
     /// blocks.
-    pub(crate) fn condemn(&self, group: GroupId, replica: ReplicaId, why: &str) -> io::Result<()> {
+    pub(crate) fn mark_and_quarantine(
+        &self,
+        group: GroupId,
+        replica: ReplicaId,
+        why: &str,
+    ) -> io::Result<()> {
         self.mark(group, replica, why)?;
         self.set_snapshots_aside(group, replica)
     }
@@ -194,9 +199,9 @@ impl Losses {
             why: why.to_owned(),
         };
         let mut found = survey(disk.as_ref(), dir, &options.lost)?;
-        let mended = mend(disk.as_ref(), dir, &found.bad).map_err(failed)?;
-        if mended > 0 {
-            self.metrics.flipped_bits.add(mended);
+        let corrected_bits = correct_bit_flips(disk.as_ref(), dir, &found.bad).map_err(failed)?;
+        if corrected_bits > 0 {
+            self.metrics.flipped_bits.add(corrected_bits);
             match Wal::open(Arc::clone(&disk), dir, options.clone()) {
                 Err(OpenError::Corrupt { .. }) => {}
                 done => return done,

@@ -16,9 +16,9 @@ use parking_lot::Mutex;
 use tokio::task::coop::consume_budget;
 
 use crate::raft_types::{
-    Answer, CommittedLeaderId, LogId, SnapshotMeta, StoredMembership, Types, position,
+    ApplyResult, CommittedLeaderId, LogId, SnapshotMeta, StoredMembership, Types, position,
 };
-use crate::snapshot::{Haste, SnapshotFile, Snapshots};
+use crate::snapshot::{SnapshotFile, Snapshots, WriteSpeed};
 use crate::storage::Damage;
 use crate::wal::RECORD_HEAD;
 use crate::{Codec, FrozenState, Log, StateMachine};
@@ -156,7 +156,7 @@ impl<M: StateMachine> RaftStateMachine<Types<M>> for Machine<M> {
             self.applied = Some(entry.log_id);
             self.damage.applied(entry.log_id.index);
             if let Some(responder) = responder {
-                responder.send(Answer::new(outcome));
+                responder.send(ApplyResult::new(outcome));
             }
         }
         Ok(())
@@ -250,7 +250,7 @@ impl<M: StateMachine> RaftSnapshotBuilder<Types<M>> for Builder {
                 self.log.settled(self.replica).await?;
                 let (snapshots, meta) = (self.snapshots.clone(), self.meta.clone());
                 let disk = Arc::clone(&self.snapshots.share().disk);
-                let write = move || snapshots.write(&meta, state.as_mut(), Haste::Hurried);
+                let write = move || snapshots.write(&meta, state.as_mut(), WriteSpeed::Unthrottled);
                 blocking(&*disk, write).await?
             }
         };

@@ -13,7 +13,7 @@ use fanfare_host::Disk;
 use crate::{Identity, IdentityError, Store};
 
 /// The advice for a directory that is permanently lost.
-const ELSE: &str = "If it is lost for good, replace the node, because it no longer knows what it \
+const REPLACE_ADVICE: &str = "If it is lost for good, replace the node, because it no longer knows what it \
                     acknowledged: start an empty one under another name, and once it has joined run `fanfare \
                     cluster replace`";
 
@@ -22,12 +22,12 @@ const ELSE: &str = "If it is lost for good, replace the node, because it no long
 pub enum Misplaced {
     #[error(
         "{dir} does not have the log that this node wrote. If the log is on a volume of its own, mount that \
-         and start again: nothing is lost then. {ELSE}"
+         and start again: nothing is lost then. {REPLACE_ADVICE}"
     )]
     LogGone { dir: PathBuf },
     #[error(
         "{dir} is an old copy of this node's log: it ends with start {found}, and the node also wrote to its \
-         log in start {known}. Restore the newest copy and start again. {ELSE}"
+         log in start {known}. Restore the newest copy and start again. {REPLACE_ADVICE}"
     )]
     LogOlder {
         dir: PathBuf,
@@ -36,12 +36,12 @@ pub enum Misplaced {
     },
     #[error(
         "{dir} is empty, and {count} replicas in the log need what was there. If that is on a volume of \
-         its own, mount it and start again: nothing is lost then. {ELSE}"
+         its own, mount it and start again: nothing is lost then. {REPLACE_ADVICE}"
     )]
     ReplicasGone { dir: PathBuf, count: usize },
     #[error(
         "{dir} belongs to node {node} of cluster {cluster}. Put back the directory of this node and start \
-         again. {ELSE}"
+         again. {REPLACE_ADVICE}"
     )]
     Foreign {
         dir: PathBuf,
@@ -54,14 +54,14 @@ pub enum Misplaced {
 
 /// The result of reading a directory's marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
+pub(crate) enum MarkerState {
     Nothing,
     /// The marker exists but is corrupt, so only the directory's contents can be checked.
     Unreadable,
     Marker(Identity),
 }
 
-impl Found {
+impl MarkerState {
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Self, IdentityError> {
         match Identity::read(disk, dir) {
             Ok(marker) => Ok(Self::Marker(marker)),
@@ -88,7 +88,7 @@ pub(crate) struct Dirs<'a> {
 impl Dirs<'_> {
     /// Verifies that these are the directories that the node `own` last used, and returns the
     /// newest generation in their markers.
-    pub(crate) fn look(
+    pub(crate) fn verify(
         &self,
         disk: &dyn Disk,
         own: &Identity,
@@ -97,17 +97,22 @@ impl Dirs<'_> {
             let dir = self.log.to_path_buf();
             return Err(Misplaced::LogGone { dir });
         }
-        let log = Found::read(disk, self.log)?;
-        let replicas = Found::read(disk, self.replicas)?;
-        self.judge(own, log, replicas)?;
+        let log = MarkerState::read(disk, self.log)?;
+        let replicas = MarkerState::read(disk, self.replicas)?;
+        self.compare_markers(own, log, replicas)?;
         Ok(log.generation().max(replicas.generation()))
     }
 
     /// Compares the directories' markers with the node's. A start writes the log's marker before
     /// that of the replicas, so a log with an older marker is a stale copy.
-    fn judge(&self, own: &Identity, log: Found, replicas: Found) -> Result<(), Misplaced> {
+    fn compare_markers(
+        &self,
+        own: &Identity,
+        log: MarkerState,
+        replicas: MarkerState,
+    ) -> Result<(), Misplaced> {
         for (dir, found) in [(self.log, log), (self.replicas, replicas)] {
-            let Found::Marker(other) = found else {
+            let MarkerState::Marker(other) = found else {
                 continue;
             };
             if (other.cluster, other.node, other.disk) != (own.cluster, own.node, own.disk) {
@@ -120,7 +125,7 @@ impl Dirs<'_> {
         }
         let dir = || self.log.to_path_buf();
         match (log, log.generation(), replicas.generation()) {
-            (Found::Nothing, _, _) if replicas != Found::Nothing => {
+            (MarkerState::Nothing, _, _) if replicas != MarkerState::Nothing => {
                 Err(Misplaced::LogGone { dir: dir() })
             }
             (_, Some(found), Some(known)) if found < known => Err(Misplaced::LogOlder {
@@ -151,7 +156,7 @@ impl Store {
     /// generation in the store's markers, or `None` if it has none yet. This blocks.
     pub fn check(&self, marker: &Identity) -> Result<Option<Generation>, Misplaced> {
         let dirs = self.dirs();
-        let known = dirs.look(self.disk(), marker)?;
+        let known = dirs.verify(self.disk(), marker)?;
         let extents = self.log().extents().into_values();
         let count = extents.filter(|extent| extent.purged.is_some()).count();
         let replicas = || self.replicas().map_err(IdentityError::at(dirs.replicas));
@@ -179,8 +184,8 @@ impl Store {
     /// be restored. This blocks.
     pub fn copied_marker(&self) -> Result<Option<PathBuf>, IdentityError> {
         let dir = self.dirs().log;
-        let found = Found::read(self.disk(), dir)?;
-        Ok(matches!(found, Found::Marker(_)).then(|| crate::identity::path(dir)))
+        let found = MarkerState::read(self.disk(), dir)?;
+        Ok(matches!(found, MarkerState::Marker(_)).then(|| crate::identity::path(dir)))
     }
 }
 

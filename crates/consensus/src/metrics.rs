@@ -13,9 +13,9 @@ pub struct Metrics {
     pub snapshots_installed: Counter,
     /// Snapshots that could not be written, sent or received.
     pub snapshots_failed: Counter,
-    /// The total size of the log's segments, and below it the size of the records that are still
-    /// needed.
+    /// The total size of the log's segments.
     pub log_bytes: Gauge,
+    /// The size of the records that are still needed.
     pub log_live_bytes: Gauge,
     /// The log size above which snapshots are written to free the oldest segment.
     pub log_budget: Gauge,
@@ -30,8 +30,9 @@ pub struct Metrics {
     pub log_full: Gauge,
     /// 1 while the disk is much slower than those of most other nodes.
     pub log_slow: Gauge,
-    /// The last sampled free space on the data volume, and below it the reserve, in bytes.
+    /// The last sampled free space on the data volume.
     pub free_bytes: Gauge,
+    /// The free space below which the log counts as full.
     pub reserve_bytes: Gauge,
     /// The number of lost replicas on this node that have not been removed yet.
     pub replicas_lost: Gauge,

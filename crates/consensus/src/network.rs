@@ -32,19 +32,19 @@ const WINDOW: usize = 8;
 /// How long a commit notification waits for an append to piggyback on. Without the delay, each
 /// isolated entry would cost two requests for each follower. Until a follower has applied an entry,
 /// history reads of it go to the leader.
-const NEWS: Duration = Duration::from_millis(50);
+const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(50);
 
 type Rpc<M, T> = Result<T, RPCError<Types<M>>>;
-type Answers<'s, M> = BoxStream<'s, Rpc<M, StreamAppendResult<Types<M>>>>;
+type Responses<'s, M> = BoxStream<'s, Rpc<M, StreamAppendResult<Types<M>>>>;
 
 /// The lowest index that replication streams may still read. Clones share the same value.
 ///
 /// openraft does not purge entries that a stream is still sending. To force a purge, streams that
 /// need earlier entries are ended, and their followers receive a snapshot.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Kept(Arc<AtomicU64>);
+pub(crate) struct RetentionFloor(Arc<AtomicU64>);
 
-impl Kept {
+impl RetentionFloor {
     /// Ends the streams that need any entry up to `index`.
     pub(crate) fn behind(&self, index: u64) {
         self.0.fetch_max(index.saturating_add(1), Ordering::Relaxed);
@@ -66,7 +66,7 @@ pub(crate) struct Network {
     pub(crate) append_timeout: Duration,
     pub(crate) sender: Sender,
     pub(crate) acked: Acked,
-    pub(crate) kept: Kept,
+    pub(crate) kept: RetentionFloor,
 }
 
 impl<M: StateMachine> RaftNetworkFactory<Types<M>> for Network {
@@ -118,26 +118,26 @@ impl Peer {
     ) -> Rpc<M, T> {
         let route = self.route;
         let call = self.network.wire.call(Call { route, kind, body });
-        let answer = fanfare_host::within(&*self.network.clock, within, call).await;
-        let answer = answer.unwrap_or(Err(WireError::Timeout));
-        read(answer.map_err(unreachable::<M>)?).map_err(unreachable::<M>)
+        let response = fanfare_host::within(&*self.network.clock, within, call).await;
+        let response = response.unwrap_or(Err(WireError::Timeout));
+        read(response.map_err(unreachable::<M>)?).map_err(unreachable::<M>)
     }
 
     /// Records the index that a response acknowledges. If the peer has lost acknowledged entries,
     /// reports it as unreachable instead.
     fn note<M: StateMachine>(
         &self,
-        flying: &Flying,
-        answer: &AppendEntriesResponse<Types<M>>,
+        in_flight: &InFlight,
+        response: &AppendEntriesResponse<Types<M>>,
     ) -> Rpc<M, ()> {
         let (acked, to) = (&self.network.acked, self.route.to);
-        let stored = match answer {
-            AppendEntriesResponse::Success => flying.last,
+        let stored = match response {
+            AppendEntriesResponse::Success => in_flight.last,
             AppendEntriesResponse::PartialSuccess(last) => *last,
             AppendEntriesResponse::HigherVote(_) => None,
             AppendEntriesResponse::Conflict => {
-                let lacks = flying.previous.map(|at| at.index);
-                return match lacks.is_some_and(|index| acked.lacks(to, flying.term, index)) {
+                let lacks = in_flight.previous.map(|at| at.index);
+                return match lacks.is_some_and(|index| acked.lacks(to, in_flight.term, index)) {
                     true => Err(unreachable::<M>(
                         "it lacks entries that it had acknowledged",
                     )),
@@ -146,7 +146,7 @@ impl Peer {
             }
         };
         if let Some(stored) = stored {
-            acked.stored(to, flying.term, stored.index);
+            acked.stored(to, in_flight.term, stored.index);
         }
         Ok(())
     }
@@ -162,26 +162,26 @@ impl<M: StateMachine> RaftNetworkV2<Types<M>> for Peer {
     ) -> Rpc<M, AppendEntriesResponse<Types<M>>> {
         let body = format::append_request(&request);
         let read = format::read_append_response::<M>;
-        let answer = if request.entries.is_empty() {
+        let response = if request.entries.is_empty() {
             // openraft times out heartbeats itself, so they need no timer here.
-            let answer = self.network.wire.heartbeat(self.route, body).await;
-            read(answer.map_err(unreachable::<M>)?).map_err(unreachable::<M>)?
+            let response = self.network.wire.heartbeat(self.route, body).await;
+            read(response.map_err(unreachable::<M>)?).map_err(unreachable::<M>)?
         } else {
             // openraft's timeout is the heartbeat interval, which is too short for entries on a
             // busy disk.
             let within = self.network.append_timeout;
             self.call(Kind::Append, body, within, read).await?
         };
-        let flying = Flying::new(&request, Duration::ZERO);
-        self.note::<M>(&flying, &answer)?;
-        Ok(answer)
+        let in_flight = InFlight::new(&request, Duration::ZERO);
+        self.note::<M>(&in_flight, &response)?;
+        Ok(response)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<M, Answers<'s, M>>>
+    ) -> BoxFuture<'s, Rpc<M, Responses<'s, M>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types<M>>> + Send + Unpin + 'static,
     {
@@ -192,19 +192,19 @@ impl<M: StateMachine> RaftNetworkV2<Types<M>> for Peer {
             peer: &*self,
             input: Some(input),
             bodies: None,
-            answers: None,
-            flying: VecDeque::with_capacity(WINDOW),
-            news: None::<(AppendEntriesRequest<Types<M>>, Duration)>,
+            responses: None,
+            in_flight: VecDeque::with_capacity(WINDOW),
+            commit_notice: None::<(AppendEntriesRequest<Types<M>>, Duration)>,
         };
-        let answers: Answers<'s, M> = stream::unfold(Some(pipeline), |pipeline| async {
+        let responses: Responses<'s, M> = stream::unfold(Some(pipeline), |pipeline| async {
             let mut pipeline = pipeline?;
-            let answer = pipeline.next().await?;
-            let goes_on = matches!(answer, Ok((Ok(_), true)));
-            let answer = answer.map(|(answer, _)| answer);
-            Some((answer, goes_on.then_some(pipeline)))
+            let response = pipeline.next().await?;
+            let goes_on = matches!(response, Ok((Ok(_), true)));
+            let response = response.map(|(response, _)| response);
+            Some((response, goes_on.then_some(pipeline)))
         })
         .boxed();
-        Box::pin(async move { Ok(answers) })
+        Box::pin(async move { Ok(responses) })
     }
 
     async fn vote(
@@ -267,7 +267,7 @@ impl<M: StateMachine> RaftNetworkV2<Types<M>> for Peer {
 }
 
 /// An append that is waiting for its response.
-struct Flying {
+struct InFlight {
     /// The leader's term.
     term: u64,
     previous: Option<LogId>,
@@ -277,7 +277,7 @@ struct Flying {
     outdated: bool,
 }
 
-impl Flying {
+impl InFlight {
     fn new<M: StateMachine>(request: &AppendEntriesRequest<Types<M>>, until: Duration) -> Self {
         let last = request.entries.last().map(|entry| entry.log_id);
         Self {
@@ -298,18 +298,18 @@ struct Pipeline<'p, M: StateMachine, S> {
     bodies: Option<mpsc::Sender<Bytes>>,
     /// This is `None` until the first append, which openraft delays with a backoff after a failure.
     /// Opening the stream earlier would reconnect to an unreachable replica in a tight loop.
-    answers: Option<mpsc::Receiver<Result<Bytes, WireError>>>,
-    flying: VecDeque<Flying>,
+    responses: Option<mpsc::Receiver<Result<Bytes, WireError>>>,
+    in_flight: VecDeque<InFlight>,
     /// A delayed commit notification, which is a request without entries, and its send deadline. A
     /// later request supersedes it, and the response to that request counts for both.
-    news: Option<(AppendEntriesRequest<Types<M>>, Duration)>,
+    commit_notice: Option<(AppendEntriesRequest<Types<M>>, Duration)>,
 }
 
 /// An event that wakes the pipeline.
 enum Event<R> {
-    Answer(Option<Result<Bytes, WireError>>),
-    Late,
-    News,
+    Response(Option<Result<Bytes, WireError>>),
+    TimedOut,
+    CommitNotice,
     Request(Option<R>),
 }
 
@@ -322,30 +322,30 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
     {
         loop {
             let clock = &self.peer.network.clock;
-            if self.flying.is_empty() && self.input.is_none() {
+            if self.in_flight.is_empty() && self.input.is_none() {
                 return None;
             }
-            if let Some(oldest) = self.flying.front()
+            if let Some(oldest) = self.in_flight.front()
                 && !self.peer.network.kept.serves(oldest.previous)
             {
                 let why = "the log has no room for a replica that is so far behind";
                 return Some(Err(unreachable::<M>(why)));
             }
-            let news = self.news.as_ref().map(|(_, at)| *at);
-            let oldest = self.flying.front().map(|flying| flying.until);
-            let full = self.flying.len() >= WINDOW;
+            let commit_notice = self.commit_notice.as_ref().map(|(_, at)| *at);
+            let oldest = self.in_flight.front().map(|in_flight| in_flight.until);
+            let full = self.in_flight.len() >= WINDOW;
             let event = tokio::select! {
                 biased;
-                answer = async {
-                    match &mut self.answers {
-                        Some(answers) => answers.recv().await,
+                response = async {
+                    match &mut self.responses {
+                        Some(responses) => responses.recv().await,
                         None => std::future::pending().await,
                     }
-                } => Event::Answer(answer),
+                } => Event::Response(response),
                 () = async { clock.sleep_until(oldest.unwrap_or_default()).await },
-                    if oldest.is_some() => Event::Late,
-                () = async { clock.sleep_until(news.unwrap_or_default()).await },
-                    if news.is_some() => Event::News,
+                    if oldest.is_some() => Event::TimedOut,
+                () = async { clock.sleep_until(commit_notice.unwrap_or_default()).await },
+                    if commit_notice.is_some() => Event::CommitNotice,
                 request = async {
                     match &mut self.input {
                         Some(input) => input.next().await,
@@ -355,39 +355,43 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
             };
             match event {
                 Event::Request(None) => {
-                    if let Err(error) = self.tell_news() {
+                    if let Err(error) = self.send_commit_notice() {
                         return Some(Err(unreachable::<M>(error)));
                     }
                     self.input = None;
                     self.bodies = None;
                 }
-                Event::News => {
-                    if let Err(error) = self.tell_news() {
+                Event::CommitNotice => {
+                    if let Err(error) = self.send_commit_notice() {
                         return Some(Err(unreachable::<M>(error)));
                     }
                 }
                 Event::Request(Some(request)) => {
                     if !self.outdate(&request) && self.may_wait(&request) {
-                        let at = news.unwrap_or_else(|| clock.now().saturating_add(NEWS));
-                        self.news = Some((request, at));
+                        let at = commit_notice
+                            .unwrap_or_else(|| clock.now().saturating_add(COMMIT_NOTICE_DELAY));
+                        self.commit_notice = Some((request, at));
                         continue;
                     }
-                    self.news = None;
+                    self.commit_notice = None;
                     if let Err(error) = self.send(&request) {
                         return Some(Err(unreachable::<M>(error)));
                     }
                 }
-                Event::Late => return Some(Err(unreachable::<M>(WireError::Timeout))),
-                Event::Answer(None) => {
+                Event::TimedOut => return Some(Err(unreachable::<M>(WireError::Timeout))),
+                Event::Response(None) => {
                     let ended = WireError::Unreachable("the stream of appends ended".to_owned());
                     return Some(Err(unreachable::<M>(ended)));
                 }
-                Event::Answer(Some(Err(error))) => return Some(Err(unreachable::<M>(error))),
-                Event::Answer(Some(Ok(body))) => {
-                    let outdated = self.flying.front().is_some_and(|flying| flying.outdated);
-                    let answer = self.answered(body);
-                    if !(outdated && matches!(answer, Ok((Ok(_), true)))) {
-                        return Some(answer);
+                Event::Response(Some(Err(error))) => return Some(Err(unreachable::<M>(error))),
+                Event::Response(Some(Ok(body))) => {
+                    let outdated = self
+                        .in_flight
+                        .front()
+                        .is_some_and(|in_flight| in_flight.outdated);
+                    let response = self.handle_response(body);
+                    if !(outdated && matches!(response, Ok((Ok(_), true)))) {
+                        return Some(response);
                     }
                 }
             }
@@ -399,7 +403,7 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
     ///
     /// openraft matches a response to the latest request that ends at the same entry, and takes it
     /// as proof that the peer still followed this leader when that request was sent. A long-delayed
-    /// response could therefore confirm a deposed leader. A difference within `NEWS` is harmless,
+    /// response could therefore confirm a deposed leader. A difference within `COMMIT_NOTICE_DELAY` is harmless,
     /// because a follower that has just received an append does not vote for another leader.
     fn outdate(&mut self, request: &AppendEntriesRequest<Types<M>>) -> bool {
         if !request.entries.is_empty() {
@@ -408,9 +412,11 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
         let network = &self.peer.network;
         let until = network.clock.now().saturating_add(network.append_timeout);
         let mut any = false;
-        for flying in &mut self.flying {
-            if flying.last == request.prev_log_id && until.saturating_sub(flying.until) > NEWS {
-                (flying.outdated, any) = (true, true);
+        for in_flight in &mut self.in_flight {
+            if in_flight.last == request.prev_log_id
+                && until.saturating_sub(in_flight.until) > COMMIT_NOTICE_DELAY
+            {
+                (in_flight.outdated, any) = (true, true);
             }
         }
         any
@@ -421,11 +427,11 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
     /// metadata group, whose commits every node waits for.
     fn may_wait(&self, request: &AppendEntriesRequest<Types<M>>) -> bool {
         let of_shard = self.peer.route.group != GroupId::Meta;
-        of_shard && request.entries.is_empty() && self.answers.is_some()
+        of_shard && request.entries.is_empty() && self.responses.is_some()
     }
 
-    fn tell_news(&mut self) -> Result<(), WireError> {
-        match self.news.take() {
+    fn send_commit_notice(&mut self) -> Result<(), WireError> {
+        match self.commit_notice.take() {
             Some((request, _)) => self.send(&request),
             None => Ok(()),
         }
@@ -433,13 +439,13 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
 
     fn send(&mut self, request: &AppendEntriesRequest<Types<M>>) -> Result<(), WireError> {
         let network = &self.peer.network;
-        if self.answers.is_none() {
+        if self.responses.is_none() {
             let (bodies, from_here) = mpsc::channel(WINDOW);
-            self.answers = Some(network.wire.appends(self.peer.route, from_here));
+            self.responses = Some(network.wire.appends(self.peer.route, from_here));
             self.bodies = Some(bodies);
         }
         let until = network.clock.now().saturating_add(network.append_timeout);
-        self.flying.push_back(Flying::new(request, until));
+        self.in_flight.push_back(InFlight::new(request, until));
         // The channel's capacity equals the window, so sending only fails if it is closed.
         let bodies = self.bodies.as_ref();
         let sent = bodies.and_then(|to| to.try_send(format::append_request(request)).ok());
@@ -447,22 +453,22 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
         sent.ok_or_else(closed)
     }
 
-    fn answered(&mut self, body: Bytes) -> Rpc<M, (StreamAppendResult<Types<M>>, bool)> {
-        let Some(flying) = self.flying.pop_front() else {
+    fn handle_response(&mut self, body: Bytes) -> Rpc<M, (StreamAppendResult<Types<M>>, bool)> {
+        let Some(in_flight) = self.in_flight.pop_front() else {
             return Err(unreachable::<M>("an answer without a request"));
         };
-        let answer = format::read_append_response::<M>(body).map_err(unreachable::<M>)?;
-        if answer.is_conflict() && flying.previous.is_none() {
+        let response = format::read_append_response::<M>(body).map_err(unreachable::<M>)?;
+        if response.is_conflict() && in_flight.previous.is_none() {
             return Err(unreachable::<M>("a conflict without a request"));
         }
-        self.peer.note::<M>(&flying, &answer)?;
-        let whole = match &answer {
-            AppendEntriesResponse::PartialSuccess(last) => *last == flying.last,
+        self.peer.note::<M>(&in_flight, &response)?;
+        let whole = match &response {
+            AppendEntriesResponse::PartialSuccess(last) => *last == in_flight.last,
             AppendEntriesResponse::Success
             | AppendEntriesResponse::Conflict
             | AppendEntriesResponse::HigherVote(_) => true,
         };
-        let result = answer.into_stream_result(flying.previous, flying.last);
+        let result = response.into_stream_result(in_flight.previous, in_flight.last);
         Ok((result, whole))
     }
 }

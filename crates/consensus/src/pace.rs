@@ -57,7 +57,7 @@ impl Timer {
     /// Returns the extra wait after a process pause made this replica miss a tick, or `None` for a
     /// leader. The leader's heartbeats may be waiting unread, and must be processed before a
     /// follower starts an election.
-    pub(crate) fn patience(&self) -> Option<Duration> {
+    pub(crate) fn pause_grace(&self) -> Option<Duration> {
         let leads = self.leads.load(Ordering::Relaxed);
         (!leads).then_some(self.period)
     }

@@ -27,7 +27,7 @@ pub(crate) type Entry<M> = openraft::alias::EntryOf<Types<M>>;
 
 impl<M: StateMachine> RaftTypeConfig for Types<M> {
     type D = Encoded<M::Command>;
-    type R = Answer<M::Outcome>;
+    type R = ApplyResult<M::Outcome>;
     type NodeId = u64;
     type Node = EmptyNode;
     type Term = u64;
@@ -128,9 +128,9 @@ impl<C> fmt::Display for Encoded<C> {
 
 /// The outcome of applying an entry. The mutex is needed because openraft requires `Sync`, and an
 /// outcome is only `Send`.
-pub(crate) struct Answer<O>(Mutex<Option<O>>);
+pub(crate) struct ApplyResult<O>(Mutex<Option<O>>);
 
-impl<O> Answer<O> {
+impl<O> ApplyResult<O> {
     pub(crate) fn new(outcome: Option<O>) -> Self {
         Self(Mutex::new(outcome))
     }
@@ -140,7 +140,7 @@ impl<O> Answer<O> {
     }
 }
 
-impl<O> fmt::Debug for Answer<O> {
+impl<O> fmt::Debug for ApplyResult<O> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Answer")
     }

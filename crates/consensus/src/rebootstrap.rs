@@ -14,7 +14,7 @@ use crate::machine::blocking;
 use crate::raft_types::{
     LogId, Membership, SnapshotMeta, StoredMembership, Vote, log_id, position,
 };
-use crate::snapshot::Haste;
+use crate::snapshot::WriteSpeed;
 use crate::storage::LogStore;
 use crate::wal::{Job, Record};
 use crate::{Codec, GroupDeps, GroupId, LogPosition, StateMachine, format};
@@ -44,7 +44,7 @@ pub enum RebootstrapError {
 
 /// The first replica and log position of the new group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Founded {
+pub struct Rebootstrapped {
     pub replica: ReplicaId,
     /// The position of the change that `found` made, which is the last entry in the new replica's
     /// snapshot.
@@ -66,7 +66,7 @@ pub async fn rebootstrap<M: StateMachine>(
     machine: M,
     codec: Arc<dyn Codec<M::Command>>,
     found: impl FnOnce(&mut M, LogPosition) -> io::Result<ReplicaId> + Send + 'static,
-) -> Result<Founded, RebootstrapError> {
+) -> Result<Rebootstrapped, RebootstrapError> {
     let stored = |source| RebootstrapError::Stored {
         replica: from,
         source,
@@ -93,13 +93,13 @@ pub async fn rebootstrap<M: StateMachine>(
         let voted = voted.map_err(io::Error::other)?;
         let at = next(last, voted);
         let replica = found(&mut machine, at)?;
-        Ok(Some((Founded { replica, at }, machine.freeze())))
+        Ok(Some((Rebootstrapped { replica, at }, machine.freeze())))
     });
-    let Some((founded, mut state)) = replayed.await.map_err(stored)? else {
+    let Some((rebootstrapped, mut state)) = replayed.await.map_err(stored)? else {
         return Err(RebootstrapError::Nothing(from));
     };
 
-    let Founded { replica, at } = founded;
+    let Rebootstrapped { replica, at } = rebootstrapped;
     // Write the vote first. The replica exists as soon as its snapshot does, and it must never vote
     // in an old term.
     let vote = Record::vote(format::vote(&Vote::new(at.term.0, replica.0)));
@@ -115,10 +115,10 @@ pub async fn rebootstrap<M: StateMachine>(
             last_membership: StoredMembership::new(Some(log_id(at)), members),
         };
         let snapshots = store.snapshots(group, replica)?;
-        snapshots.write(&meta, state.as_mut(), Haste::Hurried)
+        snapshots.write(&meta, state.as_mut(), WriteSpeed::Unthrottled)
     });
     written.await.map_err(stored)?;
-    Ok(founded)
+    Ok(rebootstrapped)
 }
 
 /// Applies all log entries after `last`, and returns the id of the last one.
@@ -135,7 +135,7 @@ fn replay<M: StateMachine>(
         if from > end {
             return Ok(last);
         }
-        let entries = log.read_here(from, end.saturating_add(1), PAGE)?;
+        let entries = log.read_blocking(from, end.saturating_add(1), PAGE)?;
         if entries
             .first()
             .is_none_or(|first| first.log_id.index != from)

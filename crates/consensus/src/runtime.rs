@@ -29,14 +29,14 @@ tokio::task_local! {
 
 thread_local! {
     /// The timer and failure token for tasks that are being spawned on this thread.
-    static BEGINS: RefCell<Option<(Arc<Timer>, CancellationToken)>> = const { RefCell::new(None) };
+    static SPAWN_CONTEXT: RefCell<Option<(Arc<Timer>, CancellationToken)>> = const { RefCell::new(None) };
 }
 
 /// Calls `begin`, and makes the openraft tasks that it spawns follow `timer`.
 ///
 /// `broken` is cancelled if one of those tasks, or a task that they spawn, panics. openraft would
 /// otherwise keep running without it, and might never again elect a leader or replicate.
-pub(crate) fn keeping_to<T>(
+pub(crate) fn with_timer<T>(
     timer: Arc<Timer>,
     broken: CancellationToken,
     begin: impl FnOnce() -> T,
@@ -44,16 +44,16 @@ pub(crate) fn keeping_to<T>(
     struct Reset;
     impl Drop for Reset {
         fn drop(&mut self) {
-            BEGINS.set(None);
+            SPAWN_CONTEXT.set(None);
         }
     }
-    BEGINS.set(Some((timer, broken)));
+    SPAWN_CONTEXT.set(Some((timer, broken)));
     let _reset = Reset;
     begin()
 }
 
 /// Wraps a task so that a panic in it cancels `broken`.
-fn part_of<T>(
+fn cancel_on_panic<T>(
     broken: CancellationToken,
     task: T,
 ) -> impl Future<Output = T::Output> + OptionalSend + 'static
@@ -71,29 +71,29 @@ where
 }
 
 /// The sleep future that openraft uses.
-pub(crate) struct Wait {
+pub(crate) struct PacedSleep {
     sleep: Pin<Box<Sleep>>,
     /// If the sleep wakes at least this late, it is extended once by this long.
-    patience: Option<Duration>,
+    pause_grace: Option<Duration>,
 }
 
-impl Wait {
-    fn new(sleep: Sleep, patience: Option<Duration>) -> Self {
+impl PacedSleep {
+    fn new(sleep: Sleep, pause_grace: Option<Duration>) -> Self {
         let sleep = Box::pin(sleep);
-        Self { sleep, patience }
+        Self { sleep, pause_grace }
     }
 }
 
-impl Future for Wait {
+impl Future for PacedSleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         ready!(self.sleep.as_mut().poll(context));
         let late = self.sleep.deadline().elapsed();
-        match self.patience.take() {
-            Some(patience) if late >= patience => {
+        match self.pause_grace.take() {
+            Some(pause_grace) if late >= pause_grace => {
                 let now = self.sleep.deadline() + late;
-                self.sleep.as_mut().reset(now + patience);
+                self.sleep.as_mut().reset(now + pause_grace);
                 self.sleep.as_mut().poll(context)
             }
             Some(_) | None => Poll::Ready(()),
@@ -108,7 +108,7 @@ pub(crate) struct Runtime(TokioRuntime);
 impl AsyncRuntime for Runtime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
-    type Sleep = Wait;
+    type Sleep = PacedSleep;
     type Instant = TokioInstant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> =
@@ -120,24 +120,24 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        if let Some((timer, broken)) = BEGINS.with_borrow(Clone::clone) {
-            return TokioRuntime::spawn(TIMER.scope(timer, part_of(broken, future)));
+        if let Some((timer, broken)) = SPAWN_CONTEXT.with_borrow(Clone::clone) {
+            return TokioRuntime::spawn(TIMER.scope(timer, cancel_on_panic(broken, future)));
         }
         match BROKEN.try_with(Clone::clone) {
-            Ok(broken) => TokioRuntime::spawn(part_of(broken, future)),
+            Ok(broken) => TokioRuntime::spawn(cancel_on_panic(broken, future)),
             // This task belongs to a caller of openraft, which notices if it fails.
             Err(_) => TokioRuntime::spawn(future),
         }
     }
 
-    fn sleep(duration: Duration) -> Wait {
-        Wait::new(TokioRuntime::sleep(duration), None)
+    fn sleep(duration: Duration) -> PacedSleep {
+        PacedSleep::new(TokioRuntime::sleep(duration), None)
     }
 
-    fn sleep_until(deadline: TokioInstant) -> Wait {
-        let paced = TIMER.try_with(|timer| (timer.next(deadline), timer.patience()));
-        let (deadline, patience) = paced.unwrap_or((deadline, None));
-        Wait::new(TokioRuntime::sleep_until(deadline), patience)
+    fn sleep_until(deadline: TokioInstant) -> PacedSleep {
+        let paced = TIMER.try_with(|timer| (timer.next(deadline), timer.pause_grace()));
+        let (deadline, pause_grace) = paced.unwrap_or((deadline, None));
+        PacedSleep::new(TokioRuntime::sleep_until(deadline), pause_grace)
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
@@ -197,7 +197,7 @@ mod tests {
         let wanted = began + Duration::from_millis(30);
         let ask = || async move { Runtime::sleep_until(wanted).sleep.deadline() };
         let broken = CancellationToken::new();
-        let paced = keeping_to(Arc::new(timer), broken, || Runtime::spawn(ask()));
+        let paced = with_timer(Arc::new(timer), broken, || Runtime::spawn(ask()));
         let other = Runtime::spawn(ask());
         let asked = Runtime::sleep_until(wanted).sleep.deadline();
         assert_eq!(other.await.unwrap(), asked);
@@ -213,7 +213,7 @@ mod tests {
             timer.set_leads(leads);
             let wanted = TokioInstant::now();
             let look = async move { Runtime::sleep_until(wanted + period).await };
-            let look = keeping_to(Arc::new(timer), CancellationToken::new(), || {
+            let look = with_timer(Arc::new(timer), CancellationToken::new(), || {
                 Runtime::spawn(look)
             });
             // Let the task start its sleep, then simulate a process pause.
@@ -235,12 +235,12 @@ mod tests {
         let (broken, other) = (CancellationToken::new(), CancellationToken::new());
         let fails = || async { panic!("as the test wants it") };
         let begins = move || async move { Runtime::spawn(fails()).await };
-        keeping_to(
+        with_timer(
             Arc::new(timer()),
             other.clone(),
             || Runtime::spawn(async {}),
         );
-        keeping_to(Arc::new(timer()), broken.clone(), || {
+        with_timer(Arc::new(timer()), broken.clone(), || {
             Runtime::spawn(begins())
         });
         broken.cancelled().await;

@@ -25,19 +25,19 @@ use crate::wal::Log;
 use crate::{Call, Codec, GroupId, Kind, Malformed, Route, StateMachine, WireError, format};
 
 /// A replica that handles requests.
-pub(crate) trait Served: Send + Sync {
+pub(crate) trait ReplicaHandler: Send + Sync {
     fn serve(&self, kind: Kind, body: Bytes) -> BoxFuture<'_, Result<Bytes, WireError>>;
 
     fn serve_appends(
         self: Arc<Self>,
         bodies: mpsc::Receiver<Bytes>,
-        answers: mpsc::Sender<Result<Bytes, WireError>>,
+        responses: mpsc::Sender<Result<Bytes, WireError>>,
     ) -> BoxFuture<'static, ()>;
 
     fn serve_snapshot(
         self: Arc<Self>,
         bodies: mpsc::Receiver<Bytes>,
-        answers: mpsc::Sender<Result<Bytes, WireError>>,
+        responses: mpsc::Sender<Result<Bytes, WireError>>,
     ) -> BoxFuture<'static, ()>;
 
     /// Ends the replica's pipelines, including idle ones, after it has been unregistered.
@@ -49,7 +49,7 @@ pub(crate) trait Served: Send + Sync {
 
 #[derive(Default)]
 struct Replicas {
-    here: BTreeMap<(GroupId, ReplicaId), Arc<dyn Served>>,
+    here: BTreeMap<(GroupId, ReplicaId), Arc<dyn ReplicaHandler>>,
     closed: bool,
 }
 
@@ -64,7 +64,7 @@ impl RaftServer {
         Self::default()
     }
 
-    fn find(&self, route: Route) -> Option<Arc<dyn Served>> {
+    fn find(&self, route: Route) -> Option<Arc<dyn ReplicaHandler>> {
         self.0.lock().here.get(&(route.group, route.to)).cloned()
     }
 
@@ -96,12 +96,12 @@ impl RaftServer {
         &self,
         route: Route,
         bodies: mpsc::Receiver<Bytes>,
-        answers: mpsc::Sender<Result<Bytes, WireError>>,
+        responses: mpsc::Sender<Result<Bytes, WireError>>,
     ) {
         match self.find(route) {
-            Some(served) => served.serve_appends(bodies, answers).await,
+            Some(served) => served.serve_appends(bodies, responses).await,
             // Sending only fails if the caller has disconnected.
-            None => drop(answers.send(Err(WireError::NotHere)).await),
+            None => drop(responses.send(Err(WireError::NotHere)).await),
         }
     }
 
@@ -110,12 +110,12 @@ impl RaftServer {
         &self,
         route: Route,
         bodies: mpsc::Receiver<Bytes>,
-        answers: mpsc::Sender<Result<Bytes, WireError>>,
+        responses: mpsc::Sender<Result<Bytes, WireError>>,
     ) {
         match self.find(route) {
-            Some(served) => served.serve_snapshot(bodies, answers).await,
+            Some(served) => served.serve_snapshot(bodies, responses).await,
             // Sending only fails if the caller has disconnected.
-            None => drop(answers.send(Err(WireError::NotHere)).await),
+            None => drop(responses.send(Err(WireError::NotHere)).await),
         }
     }
 
@@ -130,7 +130,7 @@ impl RaftServer {
         &self,
         group: GroupId,
         replica: ReplicaId,
-        served: Arc<dyn Served>,
+        served: Arc<dyn ReplicaHandler>,
     ) -> bool {
         let mut replicas = self.0.lock();
         if replicas.closed || replicas.here.contains_key(&(group, replica)) {
@@ -149,7 +149,7 @@ impl RaftServer {
 }
 
 /// The request handler of a running replica.
-pub(crate) struct Serving<M: StateMachine> {
+pub(crate) struct RaftHandler<M: StateMachine> {
     pub(crate) raft: Raft<M>,
     pub(crate) codec: Arc<dyn Codec<M::Command>>,
     pub(crate) log: Log,
@@ -179,7 +179,7 @@ fn halted<M: StateMachine>(error: &Fatal<Types<M>>) -> WireError {
     }
 }
 
-impl<M: StateMachine> Serving<M> {
+impl<M: StateMachine> RaftHandler<M> {
     fn append_request(&self, body: Bytes) -> Result<AppendEntriesRequest<Types<M>>, WireError> {
         let bytes = body.len();
         let request = format::read_append_request::<M>(body, self.codec.as_ref());
@@ -193,7 +193,7 @@ impl<M: StateMachine> Serving<M> {
     async fn pipeline(
         self: Arc<Self>,
         bodies: mpsc::Receiver<Bytes>,
-        answers: mpsc::Sender<Result<Bytes, WireError>>,
+        responses: mpsc::Sender<Result<Bytes, WireError>>,
     ) {
         let refused = Arc::new(Mutex::new(None));
         let state = (Arc::clone(&self), bodies, Arc::clone(&refused));
@@ -213,37 +213,37 @@ impl<M: StateMachine> Serving<M> {
                 () = self.gone.cancelled() => None,
             };
             let Some(result) = result else { break };
-            let answer = result.map(|result| response_of(&result));
-            let answer = answer.map_err(|error| halted::<M>(&error));
-            let ends = !matches!(answer, Ok(AppendEntriesResponse::PartialSuccess(_)));
-            let body = answer.map(|answer| format::append_response::<M>(&answer));
-            if answers.send(body).await.is_err() || ends {
+            let response = result.map(|result| response_of(&result));
+            let response = response.map_err(|error| halted::<M>(&error));
+            let ends = !matches!(response, Ok(AppendEntriesResponse::PartialSuccess(_)));
+            let body = response.map(|response| format::append_response::<M>(&response));
+            if responses.send(body).await.is_err() || ends {
                 return;
             }
         }
         let refused = refused.lock().take();
         if let Some(error) = refused {
             // Sending only fails if the caller has disconnected.
-            drop(answers.send(Err(error)).await);
+            drop(responses.send(Err(error)).await);
         }
     }
 
-    async fn answer(&self, kind: Kind, body: Bytes) -> Result<Bytes, WireError> {
+    async fn handle(&self, kind: Kind, body: Bytes) -> Result<Bytes, WireError> {
         match kind {
             Kind::Append => {
                 let request = self.append_request(body)?;
-                let answer = self.raft.append_entries(request).await.map_err(stopped)?;
-                Ok(format::append_response(&answer))
+                let response = self.raft.append_entries(request).await.map_err(stopped)?;
+                Ok(format::append_response(&response))
             }
             Kind::Vote => {
                 let request = format::read_vote_request::<M>(body).map_err(|error| bad(&error))?;
-                let answer = self.raft.vote(request).await.map_err(stopped)?;
-                Ok(format::vote_response(&answer))
+                let response = self.raft.vote(request).await.map_err(stopped)?;
+                Ok(format::vote_response(&response))
             }
             Kind::PreVote => {
                 let request = format::read_vote_request::<M>(body).map_err(|error| bad(&error))?;
-                let answer = self.raft.pre_vote(request).await.map_err(stopped)?;
-                Ok(format::vote_response(&answer))
+                let response = self.raft.pre_vote(request).await.map_err(stopped)?;
+                Ok(format::vote_response(&response))
             }
             Kind::Transfer => {
                 let request =
@@ -252,9 +252,9 @@ impl<M: StateMachine> Serving<M> {
                     let term = request.from_leader().leader_id.term;
                     self.asked.store(term, Ordering::Relaxed);
                 }
-                let answer = self.raft.handle_transfer_leader(request).await;
-                let answer = answer.map_err(|error| halted::<M>(&error))?;
-                Ok(format::transfer_response(&answer))
+                let response = self.raft.handle_transfer_leader(request).await;
+                let response = response.map_err(|error| halted::<M>(&error))?;
+                Ok(format::transfer_response(&response))
             }
             Kind::Snapshot => Err(WireError::Unreachable(
                 "a snapshot must come in pieces".to_owned(),
@@ -275,7 +275,7 @@ fn response_of<M: StateMachine>(
     }
 }
 
-impl<M: StateMachine> Served for Serving<M> {
+impl<M: StateMachine> ReplicaHandler for RaftHandler<M> {
     fn leave(&self) {
         self.gone.cancel();
     }
@@ -292,20 +292,20 @@ impl<M: StateMachine> Served for Serving<M> {
     fn serve_appends(
         self: Arc<Self>,
         bodies: mpsc::Receiver<Bytes>,
-        answers: mpsc::Sender<Result<Bytes, WireError>>,
+        responses: mpsc::Sender<Result<Bytes, WireError>>,
     ) -> BoxFuture<'static, ()> {
-        Box::pin(self.pipeline(bodies, answers))
+        Box::pin(self.pipeline(bodies, responses))
     }
 
     fn serve_snapshot(
         self: Arc<Self>,
         bodies: mpsc::Receiver<Bytes>,
-        answers: mpsc::Sender<Result<Bytes, WireError>>,
+        responses: mpsc::Sender<Result<Bytes, WireError>>,
     ) -> BoxFuture<'static, ()> {
-        Box::pin(async move { self.receiver.serve(bodies, answers).await })
+        Box::pin(async move { self.receiver.serve(bodies, responses).await })
     }
 
     fn serve(&self, kind: Kind, body: Bytes) -> BoxFuture<'_, Result<Bytes, WireError>> {
-        Box::pin(self.answer(kind, body))
+        Box::pin(self.handle(kind, body))
     }
 }

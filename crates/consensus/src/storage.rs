@@ -15,7 +15,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
 use crate::lost::is_bad_data;
 use crate::raft_types::{CommittedLeaderId, Entry, LogId, Types, Vote, log_id, position};
-use crate::wal::{For, Job, Log, Read, Record, RecordKind};
+use crate::wal::{Job, Log, Read, ReadPurpose, Record, RecordKind};
 use crate::{StateMachine, format};
 
 /// The number of entry bytes read at a time.
@@ -30,7 +30,7 @@ pub(crate) struct LogStore<M: StateMachine> {
 }
 
 /// The delays before retrying a read that returned bad data, since the fault may be transient.
-const AGAIN: [Duration; 3] = [
+const RETRY_DELAYS: [Duration; 3] = [
     Duration::from_millis(10),
     Duration::from_millis(50),
     Duration::from_millis(200),
@@ -38,10 +38,10 @@ const AGAIN: [Duration; 3] = [
 
 /// The corruption that a running replica has found in its log entries. Clones share the same state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Damage(Arc<Found>);
+pub(crate) struct Damage(Arc<DamageState>);
 
 #[derive(Debug, Default)]
-struct Found {
+struct DamageState {
     /// The first corruption error that the replica cannot recover from.
     why: OnceLock<String>,
     /// The index after the last applied entry.
@@ -88,14 +88,25 @@ impl<M: StateMachine> LogStore<M> {
     }
 
     /// Reads entries without parsing their commands. This blocks.
-    pub(crate) fn read_here(&self, from: u64, to: u64, limit: usize) -> io::Result<Vec<Entry<M>>> {
-        let found = self.log.read_here(self.replica, from, to, limit);
+    pub(crate) fn read_blocking(
+        &self,
+        from: u64,
+        to: u64,
+        limit: usize,
+    ) -> io::Result<Vec<Entry<M>>> {
+        let found = self.log.read_blocking(self.replica, from, to, limit);
         found?.into_iter().map(Self::entry).collect()
     }
 
-    async fn read(&self, from: u64, to: u64, limit: usize, why: For) -> io::Result<Vec<Entry<M>>> {
+    async fn read(
+        &self,
+        from: u64,
+        to: u64,
+        limit: usize,
+        why: ReadPurpose,
+    ) -> io::Result<Vec<Entry<M>>> {
         let mut found = self.log.read(self.replica, from, to, limit, why).await;
-        for pause in AGAIN {
+        for pause in RETRY_DELAYS {
             if !found.as_ref().is_err_and(is_bad_data) {
                 break;
             }
@@ -126,7 +137,7 @@ impl<M: StateMachine> LogStore<M> {
     ///
     /// The snapshot's entries are committed, so the conflicting ones never were. Older releases did
     /// not sync the log before a snapshot, and could leave both on disk.
-    pub(crate) async fn agree_with(&self, last: LogId) -> io::Result<()> {
+    pub(crate) async fn truncate_conflicts(&self, last: LogId) -> io::Result<()> {
         let term = self.log.term(self.replica, last.index);
         if term.is_none_or(|term| term >= last.leader_id.term) {
             return Ok(());
@@ -148,7 +159,7 @@ impl<M: StateMachine> LogStore<M> {
 
     async fn note(&self, record: Record) -> io::Result<()> {
         let mut job = Job::new(self.replica, vec![record]);
-        job.hurry = false;
+        job.urgent = false;
         self.log.submit(job).await
     }
 }
@@ -185,11 +196,11 @@ impl<M: StateMachine> RaftLogReader<Types<M>> for LogStore<M> {
         range: RB,
     ) -> io::Result<Vec<Entry<M>>> {
         let (from, to) = ends(&range);
-        self.read(from, to, usize::MAX, For::Looking).await
+        self.read(from, to, usize::MAX, ReadPurpose::Inspect).await
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry<M>>> {
-        self.read(start, end, PAGE, For::Looking).await
+        self.read(start, end, PAGE, ReadPurpose::Inspect).await
     }
 
     /// openraft uses this only to read the entries that it is about to apply.
@@ -202,7 +213,7 @@ impl<M: StateMachine> RaftLogReader<Types<M>> for LogStore<M> {
         let pages = stream::try_unfold(from, move |next| {
             let store = store.clone();
             async move {
-                let entries = store.read(next, to, PAGE, For::Applying).await?;
+                let entries = store.read(next, to, PAGE, ReadPurpose::Apply).await?;
                 let next = entries.last().map(|entry| entry.log_id.index + 1);
                 let page = stream::iter(entries.into_iter().map(Ok));
                 Ok::<_, io::Error>(next.map(|next| (page, next)))

@@ -9,10 +9,10 @@ use fanfare_core::id::ReplicaId;
 use fanfare_host::{Clock, Disk, Rng};
 
 use crate::dirs::{name, parse};
-use crate::lost::Losses;
+use crate::lost::LostReplicas;
 use crate::machine::blocking;
-use crate::markers::{Dirs, Found, has_log};
-use crate::snapshot::{self, NodeShare, Snapshots};
+use crate::markers::{Dirs, MarkerState, has_log};
+use crate::snapshot::{self, SnapshotContext, Snapshots};
 use crate::wal::{Job, LogParts, Record, RecordKind, WalOptions, create_dir};
 use crate::{GroupId, Log, Metrics, Misplaced, OnPoison, OpenError, Reserve};
 
@@ -70,8 +70,8 @@ pub struct Store {
     replicas: PathBuf,
     of_log: PathBuf,
     log: Log,
-    losses: Losses,
-    share: NodeShare,
+    losses: LostReplicas,
+    share: SnapshotContext,
     options: Arc<StoreOptions>,
 }
 
@@ -93,8 +93,8 @@ impl Store {
         // A marker is only written after the log exists. So a marker without a log means that the
         // log is missing, and creating a new one would lose data.
         for marked in [&dir, &of_log] {
-            let marker = Found::read(disk.as_ref(), marked).map_err(Misplaced::from)?;
-            if marker != Found::Nothing && !has_log(disk.as_ref(), &of_log).map_err(failed)? {
+            let marker = MarkerState::read(disk.as_ref(), marked).map_err(Misplaced::from)?;
+            if marker != MarkerState::Nothing && !has_log(disk.as_ref(), &of_log).map_err(failed)? {
                 let dir = of_log.clone();
                 return Err(Misplaced::LogGone { dir }.into());
             }
@@ -114,10 +114,10 @@ impl Store {
             budget: options.log_budget,
             ..WalOptions::new(Arc::clone(&options.rng))
         };
-        let losses =
-            Losses::open(Arc::clone(&disk), &dir, Arc::clone(&options.metrics)).map_err(failed)?;
+        let losses = LostReplicas::open(Arc::clone(&disk), &dir, Arc::clone(&options.metrics))
+            .map_err(failed)?;
         let wal = losses.open_log(&of_log, wal)?;
-        let share = NodeShare::new(
+        let share = SnapshotContext::new(
             Arc::clone(&disk),
             Arc::clone(&options.clock),
             options.reserve,
@@ -220,7 +220,7 @@ impl Store {
         self.losses.put_aside(group, replica)
     }
 
-    pub(crate) fn losses(&self) -> &Losses {
+    pub(crate) fn losses(&self) -> &LostReplicas {
         &self.losses
     }
 
@@ -263,7 +263,11 @@ impl Store {
 
     /// Returns true if a shard replica's log still has every entry that its snapshot covers, going
     /// by the snapshot's file name. This blocks.
-    pub(crate) fn can_do_without(&self, group: GroupId, replica: ReplicaId) -> io::Result<bool> {
+    pub(crate) fn log_covers_snapshot(
+        &self,
+        group: GroupId,
+        replica: ReplicaId,
+    ) -> io::Result<bool> {
         let last = snapshot::last_named(&*self.disk, &self.replicas.join(name(group, replica)))?;
         let logged =
             last.is_some_and(|(index, term)| self.log.term(replica.0, index) == Some(term));

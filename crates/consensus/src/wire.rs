@@ -72,10 +72,10 @@ pub trait Wire: Send + Sync + 'static {
         bodies: mpsc::Receiver<Bytes>,
     ) -> mpsc::Receiver<Result<Bytes, WireError>> {
         drop((route, bodies));
-        let (answers, refused) = mpsc::channel(1);
+        let (responses, refused) = mpsc::channel(1);
         let text = "snapshots cannot be sent over this connection";
         // The channel is new and empty, so this cannot fail.
-        drop(answers.try_send(Err(WireError::Unreachable(text.to_owned()))));
+        drop(responses.try_send(Err(WireError::Unreachable(text.to_owned()))));
         refused
     }
 }

@@ -51,11 +51,11 @@ pub trait Disk: Send + Sync + 'static {
     }
     /// Opens a file.
     fn open(&self, path: &Path, how: Open) -> io::Result<Box<dyn File>>;
-    /// Reads up to `most` bytes of a file that the configuration names. The file may be a pipe,
+    /// Reads up to `max_bytes` bytes of a file that the configuration names. The file may be a pipe,
     /// such as the shell's `<(…)`. A pipe can only be read once, so later calls return the cached
     /// bytes.
-    fn read_configured(&self, path: &Path, most: u64) -> io::Result<Vec<u8>> {
-        read_start(&*self.open(path, Open::Read)?, most)
+    fn read_configured(&self, path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
+        read_start(&*self.open(path, Open::Read)?, max_bytes)
     }
 
     /// Renames a file, replacing the target. The rename is durable after `sync_dir` on its
@@ -203,13 +203,13 @@ pub trait File: Send + Sync {
     }
 }
 
-/// Reads up to `most` bytes from the start of a file. This blocks.
-pub fn read_file(disk: &dyn Disk, path: &Path, most: u64) -> io::Result<Vec<u8>> {
-    read_start(&*disk.open(path, Open::Read)?, most)
+/// Reads up to `max_bytes` bytes from the start of a file. This blocks.
+pub fn read_file(disk: &dyn Disk, path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
+    read_start(&*disk.open(path, Open::Read)?, max_bytes)
 }
 
-fn read_start(file: &dyn File, most: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; usize::try_from(file.len()?.min(most)).unwrap_or(usize::MAX)];
+fn read_start(file: &dyn File, max_bytes: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::try_from(file.len()?.min(max_bytes)).unwrap_or(usize::MAX)];
     file.read_exact_at(&mut bytes, 0)?;
     Ok(bytes)
 }

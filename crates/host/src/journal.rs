@@ -63,7 +63,7 @@ impl JournalDisk {
         let journal = self.journal.lock();
         let mut cut = journal.start.clone();
         for call in journal.calls.iter().take(calls) {
-            cut.see(call);
+            cut.record(call);
         }
         cut
     }
@@ -133,7 +133,7 @@ impl Disk for JournalDisk {
         let mut journal = self.journal.lock();
         self.inner.remove(path)?;
         journal.names.remove(path);
-        journal.calls.push(Call::Gone(path.to_path_buf()));
+        journal.calls.push(Call::Remove(path.to_path_buf()));
         Ok(())
     }
 
@@ -141,7 +141,7 @@ impl Disk for JournalDisk {
         let mut journal = self.journal.lock();
         self.inner.remove_dir(path)?;
         journal.names.remove(path);
-        journal.calls.push(Call::Gone(path.to_path_buf()));
+        journal.calls.push(Call::Remove(path.to_path_buf()));
         Ok(())
     }
 

@@ -3,7 +3,6 @@
 //! This crate has the traits and their real implementations, which tests and simulations replace.
 //! It contains nothing specific to fanfare.
 
-mod chance;
 mod clock;
 mod count;
 mod disk;
@@ -12,18 +11,18 @@ mod faulty;
 #[cfg(unix)]
 pub mod golden;
 mod journal;
+mod log_throttle;
 mod memory;
 mod net;
+mod peer_certificate;
 mod power_cut;
+mod rng;
 mod rounds;
-mod seldom;
-mod shown;
 mod tasks;
 mod tls;
 mod usage;
 mod volatile;
 
-pub use chance::{Rng, SeededRng, SystemRng};
 pub use clock::{Clock, FastClock, RealClock, within};
 pub use count::{Counter, Gauge, Histogram, Taken};
 #[cfg(unix)]
@@ -35,12 +34,13 @@ pub use disk::{
 pub use escape::escape_controls;
 pub use faulty::{Faults, FaultyDisk, Held, Operation};
 pub use journal::JournalDisk;
+pub use log_throttle::Seldom;
 pub use memory::MemDisk;
 pub use net::{Connector, Listener, Socket, Stream, TcpConnector, TcpListener};
+pub use peer_certificate::Shown;
 pub use power_cut::PowerCut;
+pub use rng::{Rng, SeededRng, SystemRng};
 pub use rounds::Rounds;
-pub use seldom::Seldom;
-pub use shown::Shown;
 pub use tasks::{Panicked, Tasks, Trials};
 pub use tls::{
     BadCertificate, Certificate, Cleartext, Credentials, MutualConnector, Secured, TlsConnector,

@@ -11,7 +11,7 @@ use futures_util::future::{BoxFuture, FutureExt as _, poll_fn};
 use rustix::net::RecvFlags;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 
-use crate::shown::Shown;
+use crate::peer_certificate::Shown;
 
 /// A connected, non-blocking socket. Poll it for readiness, then try the operation.
 pub trait Socket: Send + Sync + 'static {
@@ -220,17 +220,17 @@ impl TcpListener {
         Err(refused.unwrap_or_else(nowhere))
     }
 
-    /// Limits each connection's unsent data in the kernel to about `most` bytes, not counting data
+    /// Limits each connection's unsent data in the kernel to about `max_bytes` bytes, not counting data
     /// in flight (`TCP_NOTSENT_LOWAT`).
     ///
     /// This lets the writer decide late what to send to a slow peer, without limiting throughput.
     /// It has no effect on systems without the option.
-    pub fn unsent(self, most: u32) -> io::Result<Self> {
+    pub fn unsent(self, max_bytes: u32) -> io::Result<Self> {
         // Accepted connections inherit the option from the listener.
         #[cfg(target_os = "linux")]
-        socket2::SockRef::from(&self.0).set_tcp_notsent_lowat(most)?;
+        socket2::SockRef::from(&self.0).set_tcp_notsent_lowat(max_bytes)?;
         #[cfg(not(target_os = "linux"))]
-        let _ = most;
+        let _ = max_bytes;
         Ok(self)
     }
 
@@ -319,7 +319,7 @@ mod tests {
         let crowd = allowed
             .trim()
             .parse()
-            .map_or(0, |most: usize| most.min(400));
+            .map_or(0, |max_bytes: usize| max_bytes.min(400));
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?.to_string();
         let all = (0..crowd).map(|_| TcpConnector.connect(&address));

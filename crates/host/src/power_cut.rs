@@ -34,7 +34,7 @@ pub(crate) enum Call {
         to: PathBuf,
         node: Node,
     },
-    Gone(PathBuf),
+    Remove(PathBuf),
     SyncDir(PathBuf),
     Write {
         file: FileId,
@@ -61,7 +61,7 @@ impl fmt::Display for Call {
             Self::Move { from, to, .. } => {
                 write!(f, "rename {} to {}", from.display(), to.display())
             }
-            Self::Gone(path) => write!(f, "remove {}", path.display()),
+            Self::Remove(path) => write!(f, "remove {}", path.display()),
             Self::SyncDir(path) => write!(f, "sync {}", path.display()),
             Self::Write {
                 file,
@@ -80,11 +80,11 @@ impl fmt::Display for Call {
 
 /// The durability of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum Durability {
     /// The next sync makes it durable.
-    Fresh,
+    Unsynced,
     /// Its write or sync failed, so no later sync makes it durable, even one that reports success.
-    Doubtful,
+    Failed,
     Durable,
 }
 
@@ -128,13 +128,13 @@ impl Change {
 #[derive(Clone, Debug, Default)]
 struct Content {
     base: Vec<u8>,
-    later: Vec<(Change, Fate)>,
+    later: Vec<(Change, Durability)>,
 }
 
 impl Content {
     /// Applies the leading durable changes to the base.
     fn settle(&mut self) {
-        let open = |(_, fate): &(Change, Fate)| *fate != Fate::Durable;
+        let open = |(_, durability): &(Change, Durability)| *durability != Durability::Durable;
         let durable = self.later.iter().position(open);
         for (change, _) in self.later.drain(..durable.unwrap_or(self.later.len())) {
             for block in change.blocks() {
@@ -155,7 +155,7 @@ pub struct PowerCut {
 
 fn paths(call: &Call) -> Vec<&Path> {
     match call {
-        Call::Put(path, _) | Call::Gone(path) => vec![path],
+        Call::Put(path, _) | Call::Remove(path) => vec![path],
         Call::Move { from, to, .. } => vec![from, to],
         Call::SyncDir(_) | Call::Write { .. } | Call::SetLen { .. } | Call::Sync { .. } => vec![],
     }
@@ -164,7 +164,7 @@ fn paths(call: &Call) -> Vec<&Path> {
 fn rename(names: &mut BTreeMap<PathBuf, Node>, call: &Call) {
     match call {
         Call::Put(path, node) => drop(names.insert(path.clone(), *node)),
-        Call::Gone(path) => drop(names.remove(path)),
+        Call::Remove(path) => drop(names.remove(path)),
         Call::Move { from, to, node } => {
             names.remove(from);
             names.insert(to.clone(), *node);
@@ -183,19 +183,19 @@ impl PowerCut {
         self.files.insert(file, Content { base, later });
     }
 
-    pub(crate) fn see(&mut self, call: &Call) {
-        let (file, change, fate) = match call {
-            Call::Put(..) | Call::Move { .. } | Call::Gone(_) => {
+    pub(crate) fn record(&mut self, call: &Call) {
+        let (file, change, durability) = match call {
+            Call::Put(..) | Call::Move { .. } | Call::Remove(_) => {
                 return self.open.push(call.clone());
             }
             Call::SyncDir(dir) => return self.sync_dir(dir),
             Call::Sync { file, done } => {
                 let content = self.files.entry(*file).or_default();
-                let fresh = content.later.iter_mut().map(|(_, fate)| fate);
-                for fate in fresh.filter(|fate| **fate == Fate::Fresh) {
-                    *fate = match done {
-                        true => Fate::Durable,
-                        false => Fate::Doubtful,
+                let fresh = content.later.iter_mut().map(|(_, durability)| durability);
+                for durability in fresh.filter(|durability| **durability == Durability::Unsynced) {
+                    *durability = match done {
+                        true => Durability::Durable,
+                        false => Durability::Failed,
                     };
                 }
                 return content.settle();
@@ -207,16 +207,16 @@ impl PowerCut {
                 done,
             } => {
                 let (at, bytes) = (*at, Arc::clone(bytes));
-                let fate = match done {
-                    true => Fate::Fresh,
-                    false => Fate::Doubtful,
+                let durability = match done {
+                    true => Durability::Unsynced,
+                    false => Durability::Failed,
                 };
-                (*file, Change::Write { at, bytes }, fate)
+                (*file, Change::Write { at, bytes }, durability)
             }
-            Call::SetLen { file, len } => (*file, Change::SetLen(*len), Fate::Fresh),
+            Call::SetLen { file, len } => (*file, Change::SetLen(*len), Durability::Unsynced),
         };
         let content = self.files.entry(file).or_default();
-        content.later.push((change, fate));
+        content.later.push((change, durability));
     }
 
     /// Makes a directory's entries durable. This includes both paths of a rename, and all earlier
@@ -249,7 +249,7 @@ impl PowerCut {
     #[must_use]
     pub fn open(&self) -> usize {
         let later = self.files.values().flat_map(|content| &content.later);
-        let open = later.filter(|(_, fate)| *fate != Fate::Durable);
+        let open = later.filter(|(_, durability)| *durability != Durability::Durable);
         self.open.len() + open.map(|(change, _)| change.blocks().len()).sum::<usize>()
     }
 
@@ -266,9 +266,9 @@ impl PowerCut {
         let mut files: BTreeMap<FileId, Vec<u8>> = BTreeMap::new();
         for (id, content) in &self.files {
             let mut bytes = content.base.clone();
-            for (change, fate) in &content.later {
+            for (change, durability) in &content.later {
                 for block in change.blocks() {
-                    if *fate == Fate::Durable || keep() {
+                    if *durability == Durability::Durable || keep() {
                         change.apply(block, &mut bytes);
                     }
                 }

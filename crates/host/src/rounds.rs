@@ -19,7 +19,7 @@ pub struct Rounds<K: Ord, T> {
     /// runs.
     waiting: Mutex<BTreeMap<K, Vec<oneshot::Sender<T>>>>,
     /// The maximum number of callers that can wait for one request.
-    most: usize,
+    max_waiters: usize,
 }
 
 impl<K, T> Rounds<K, T>
@@ -27,34 +27,34 @@ where
     K: Ord + Clone + Send + 'static,
     T: Clone + Send + 'static,
 {
-    /// Creates a coalescer that lets up to `most` callers wait for one request.
-    pub fn new(most: usize) -> Arc<Self> {
+    /// Creates a coalescer that lets up to `max_waiters` callers wait for one request.
+    pub fn new(max_waiters: usize) -> Arc<Self> {
         Arc::new(Self {
             waiting: Mutex::default(),
-            most,
+            max_waiters,
         })
     }
 
     /// Returns a receiver for the result of a request that starts after this call, or `None` if too
-    /// many callers are already waiting. `ask` makes the request, and is passed the number of
+    /// many callers are already waiting. `request` makes the request, and is passed the number of
     /// callers that share it.
     pub fn join<F: Future<Output = T> + Send + 'static>(
         self: &Arc<Self>,
         key: K,
         tasks: &Tasks,
-        ask: impl Fn(usize) -> F + Send + Sync + 'static,
+        request: impl Fn(usize) -> F + Send + Sync + 'static,
     ) -> Option<oneshot::Receiver<T>> {
-        let (answer, answered) = oneshot::channel();
+        let (result, receiver) = oneshot::channel();
         let mut waiting = self.waiting.lock();
         match waiting.get_mut(&key) {
-            Some(others) if others.len() >= self.most => return None,
-            Some(others) => others.push(answer),
+            Some(others) if others.len() >= self.max_waiters => return None,
+            Some(others) => others.push(result),
             None => {
-                waiting.insert(key.clone(), vec![answer]);
-                tasks.spawn(Asking::run(Arc::clone(self), key, ask));
+                waiting.insert(key.clone(), vec![result]);
+                tasks.spawn(RequestTask::run(Arc::clone(self), key, request));
             }
         }
-        Some(answered)
+        Some(receiver)
     }
 
     /// Takes the callers that wait for the next request. If there are none, removes the key.
@@ -70,13 +70,13 @@ where
 }
 
 /// The task that makes one key's requests. If it panics, dropping it releases the waiting callers.
-struct Asking<K: Ord, T> {
+struct RequestTask<K: Ord, T> {
     rounds: Arc<Rounds<K, T>>,
     key: K,
     is_done: bool,
 }
 
-impl<K, T> Asking<K, T>
+impl<K, T> RequestTask<K, T>
 where
     K: Ord + Clone + Send + 'static,
     T: Clone + Send + 'static,
@@ -84,7 +84,7 @@ where
     async fn run<F: Future<Output = T>>(
         rounds: Arc<Rounds<K, T>>,
         key: K,
-        ask: impl Fn(usize) -> F,
+        request: impl Fn(usize) -> F,
     ) {
         let is_done = false;
         let mut asking = Self {
@@ -93,17 +93,17 @@ where
             is_done,
         };
         while let Some(waiting) = asking.rounds.next(&asking.key) {
-            let answer = ask(waiting.len()).await;
+            let result = request(waiting.len()).await;
             for one in waiting {
                 // Sending only fails if the caller has stopped waiting.
-                one.send(answer.clone()).ok();
+                one.send(result.clone()).ok();
             }
         }
         asking.is_done = true;
     }
 }
 
-impl<K: Ord, T> Drop for Asking<K, T> {
+impl<K: Ord, T> Drop for RequestTask<K, T> {
     fn drop(&mut self) {
         if !self.is_done {
             self.rounds.waiting.lock().remove(&self.key);
@@ -147,7 +147,7 @@ mod tests {
         let (rounds, tasks) = (Rounds::new(9), Tasks::default().apart());
         let failed = rounds.join(7, &tasks, |_| async { panic!("no answer") });
         assert!(failed.unwrap().await.is_err());
-        let answered = rounds.join(7, &tasks, |_| async {});
-        assert_eq!(answered.unwrap().await, Ok(()));
+        let receiver = rounds.join(7, &tasks, |_| async {});
+        assert_eq!(receiver.unwrap().await, Ok(()));
     }
 }

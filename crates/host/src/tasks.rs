@@ -19,7 +19,7 @@ pub struct Panicked {
     pub why: String,
 }
 
-type Answer = dyn Fn(Panicked) + Send + Sync;
+type PanicHandler = dyn Fn(Panicked) + Send + Sync;
 
 /// Spawns tasks and waits for them to finish.
 ///
@@ -29,25 +29,25 @@ type Answer = dyn Fn(Panicked) + Send + Sync;
 pub struct Tasks {
     tracker: TaskTracker,
     /// The panic handler, if any.
-    answer: Option<Arc<Answer>>,
-    trials: Trials,
+    on_panic: Option<Arc<PanicHandler>>,
+    fail_points: Trials,
 }
 
 impl Tasks {
-    /// Creates a set of tasks that calls `answer` for each task that panics.
-    pub fn new(trials: Trials, answer: impl Fn(Panicked) + Send + Sync + 'static) -> Self {
+    /// Creates a set of tasks that calls `on_panic` for each task that panics.
+    pub fn new(fail_points: Trials, on_panic: impl Fn(Panicked) + Send + Sync + 'static) -> Self {
         Self {
             tracker: TaskTracker::new(),
-            answer: Some(Arc::new(answer)),
-            trials,
+            on_panic: Some(Arc::new(on_panic)),
+            fail_points,
         }
     }
 
     /// Returns a handle to the same set of tasks with a different panic handler.
     #[must_use]
-    pub fn under(&self, answer: impl Fn(Panicked) + Send + Sync + 'static) -> Self {
+    pub fn under(&self, on_panic: impl Fn(Panicked) + Send + Sync + 'static) -> Self {
         Self {
-            answer: Some(Arc::new(answer)),
+            on_panic: Some(Arc::new(on_panic)),
             ..self.clone()
         }
     }
@@ -57,7 +57,7 @@ impl Tasks {
     #[must_use]
     pub fn apart(&self) -> Self {
         Self {
-            answer: None,
+            on_panic: None,
             ..self.clone()
         }
     }
@@ -87,7 +87,7 @@ impl Tasks {
         F: Future<Output: Send> + Send + 'static,
     {
         let at = Location::caller();
-        let task = AssertUnwindSafe(self.trials.over(at, task)).catch_unwind();
+        let task = AssertUnwindSafe(self.fail_points.over(at, task)).catch_unwind();
         let task = task.map(move |done| end(done.map_err(|why| panicked(at, &*why))));
         self.tracker.spawn(self.watched(at, task));
     }
@@ -99,7 +99,7 @@ impl Tasks {
         F: Future<Output: Send> + Send + 'static,
     {
         let at = Location::caller();
-        self.watched(at, self.trials.over(at, task))
+        self.watched(at, self.fail_points.over(at, task))
     }
 
     /// Monitors an actor that has no supervisor. Reports a failure if the actor stops while `over`
@@ -114,7 +114,7 @@ impl Tasks {
                     Ok(()) => "it ended early".to_owned(),
                     Err(error) => error.to_string(),
                 };
-                tasks.tell(Panicked { at, why });
+                tasks.report(Panicked { at, why });
             }
         });
     }
@@ -123,19 +123,19 @@ impl Tasks {
     #[track_caller]
     pub fn give_up(&self, why: String) {
         let at = Location::caller();
-        self.tell(Panicked { at, why });
+        self.report(Panicked { at, why });
     }
 
-    fn tell(&self, why: Panicked) {
-        if let Some(answer) = &self.answer {
-            answer(why);
+    fn report(&self, why: Panicked) {
+        if let Some(on_panic) = &self.on_panic {
+            on_panic(why);
         }
     }
 
     /// Marks a fail point at which a test can make an actor panic. It does nothing otherwise.
     #[track_caller]
     pub fn trial(&self) {
-        self.trials.here(Location::caller());
+        self.fail_points.here(Location::caller());
     }
 
     fn watched<F>(
@@ -146,11 +146,11 @@ impl Tasks {
     where
         F: Future<Output: Send> + Send + 'static,
     {
-        let answer = self.answer.clone();
+        let on_panic = self.on_panic.clone();
         AssertUnwindSafe(task).catch_unwind().map(move |done| {
             done.unwrap_or_else(|why| {
-                if let Some(answer) = answer {
-                    answer(panicked(at, &*why));
+                if let Some(on_panic) = on_panic {
+                    on_panic(panicked(at, &*why));
                 }
                 // Propagate the panic, so that the `JoinHandle` reports it too.
                 resume_unwind(why)
@@ -190,8 +190,8 @@ impl From<TaskTracker> for Tasks {
     fn from(tracker: TaskTracker) -> Self {
         Self {
             tracker,
-            answer: None,
-            trials: Trials::default(),
+            on_panic: None,
+            fail_points: Trials::default(),
         }
     }
 }
@@ -211,14 +211,14 @@ fn panicked(at: &'static Location<'static>, why: &(dyn std::any::Any + Send)) ->
     }
 }
 
-type Trial = dyn Fn(&'static Location<'static>) -> bool + Send + Sync;
+type FailPredicate = dyn Fn(&'static Location<'static>) -> bool + Send + Sync;
 
 /// Injects panics for tests, and does nothing by default.
 ///
 /// The predicate is called after each poll of a task, with the location that spawned it, and
 /// whenever an actor reaches [`Tasks::trial`].
 #[derive(Clone, Default)]
-pub struct Trials(Option<Arc<Trial>>);
+pub struct Trials(Option<Arc<FailPredicate>>);
 
 impl Trials {
     /// Creates fail points that panic at each location for which `fails` returns true.
@@ -241,11 +241,11 @@ impl Trials {
         if self.0.is_none() {
             return Either::Left(task);
         }
-        let trials = self.clone();
+        let fail_points = self.clone();
         let mut task = Box::pin(task);
         Either::Right(std::future::poll_fn(move |cx| {
             let polled = task.as_mut().poll(cx);
-            trials.here(at);
+            fail_points.here(at);
             polled
         }))
     }
@@ -265,8 +265,8 @@ mod tests {
 
     fn heard() -> (Tasks, mpsc::UnboundedReceiver<Panicked>) {
         #[expect(clippy::disallowed_methods, reason = "a test hears a few")]
-        let (tell, told) = mpsc::unbounded_channel();
-        let tasks = Tasks::new(Trials::default(), move |why| drop(tell.send(why)));
+        let (report, told) = mpsc::unbounded_channel();
+        let tasks = Tasks::new(Trials::default(), move |why| drop(report.send(why)));
         (tasks, told)
     }
 
@@ -293,9 +293,9 @@ mod tests {
     #[tokio::test]
     async fn an_end_that_is_waited_for_is_heard_of_a_panic_too() {
         let (tasks, mut told) = heard();
-        let (tell, ends) = tokio::sync::oneshot::channel();
-        let tell = |end: Result<u32, Panicked>| drop(tell.send(end.map_err(|why| why.why)));
-        tasks.spawn_for(async { panic!("no milk") }, tell);
+        let (report, ends) = tokio::sync::oneshot::channel();
+        let report = |end: Result<u32, Panicked>| drop(report.send(end.map_err(|why| why.why)));
+        tasks.spawn_for(async { panic!("no milk") }, report);
         assert_eq!(ends.await.unwrap(), Err("no milk".to_owned()));
         assert!(told.try_recv().is_err());
     }
@@ -316,8 +316,8 @@ mod tests {
     async fn a_test_has_a_task_fail_that_runs() {
         let fails = Arc::new(std::sync::atomic::AtomicBool::new(false));
         let now = Arc::clone(&fails);
-        let trials = Trials::new(move |_| now.load(std::sync::atomic::Ordering::SeqCst));
-        let tasks = Tasks::new(trials, |_| {});
+        let fail_points = Trials::new(move |_| now.load(std::sync::atomic::Ordering::SeqCst));
+        let tasks = Tasks::new(fail_points, |_| {});
         let (go, mut gone) = mpsc::channel::<()>(1);
         let task = tasks.spawn(async move { while gone.recv().await.is_some() {} });
         go.send(()).await.unwrap();

@@ -200,15 +200,16 @@ impl Shared {
             }
             return Ok(false);
         }
-        let mut born = path.as_os_str().to_os_string();
-        born.push(".unsynced");
-        let born = PathBuf::from(born);
-        let file = self.inner.open(&born, Open::Create)?;
+        // Write under a temporary name, so that the file appears below with all its synced data.
+        let mut temporary = path.as_os_str().to_os_string();
+        temporary.push(".unsynced");
+        let temporary = PathBuf::from(temporary);
+        let file = self.inner.open(&temporary, Open::Create)?;
         for change in content.held.drain(..) {
             change.apply(file.as_ref())?;
         }
         file.sync()?;
-        self.inner.rename(&born, path)?;
+        self.inner.rename(&temporary, path)?;
         content.home = Some((path.to_path_buf(), file));
         Ok(false)
     }

@@ -91,14 +91,14 @@ impl Story {
             }
         };
         let reports: Vec<_> = self.view.shards.iter().map(report).collect();
-        let world = World {
+        let observed = Observation {
             view: &self.view,
             reports: &reports,
             silent: &self.silent,
             full: &self.full,
             slow: &self.slow,
         };
-        self.balance.round(now, &world)
+        self.balance.round(now, &observed)
     }
 
     /// Runs one round a second and performs each requested transfer. Returns the time and shard of

@@ -57,13 +57,18 @@ fn next_step(view: &View, status: &Status, me: ReplicaId) -> Option<Step> {
 }
 
 /// Returns the next step, given the nodes that are silent and those that are down.
-fn step_without(view: &View, status: &Status, me: ReplicaId, unheard: [&[u64]; 2]) -> Option<Step> {
-    let [silent, away] = unheard.map(|ids| ids.iter().copied().map(NodeId).collect());
-    let unheard = Unheard {
+fn step_without(
+    view: &View,
+    status: &Status,
+    me: ReplicaId,
+    unresponsive: [&[u64]; 2],
+) -> Option<Step> {
+    let [silent, away] = unresponsive.map(|ids| ids.iter().copied().map(NodeId).collect());
+    let unresponsive = Unresponsive {
         silent: &silent,
         away: &away,
     };
-    super::next_step(view, status, me, &unheard)
+    super::next_step(view, status, me, &unresponsive)
 }
 
 fn status(voters: &[u64], learners: &[u64], behind: &[(u64, u64)]) -> Status {

@@ -37,8 +37,9 @@ pub(super) struct World {
     /// The feature level of nodes that start from now on.
     pub(super) level: u32,
     pub(super) history_budget: u64,
-    /// The cluster's name, and below it the seeds, which default to all nodes.
+    /// The cluster's name.
     pub(super) cluster: &'static str,
+    /// The seeds, which default to all nodes.
     pub(super) seeds: Option<Vec<&'static str>>,
     /// The minimum election timeout.
     pub(super) election: Duration,

@@ -14,18 +14,18 @@ use super::Group;
 use crate::StateMachine;
 use crate::machine::blocking;
 use crate::raft_types::{LogId, Types};
-use crate::snapshot::{Haste, Unsound, is_full};
+use crate::snapshot::{Unsound, WriteSpeed, is_full};
 
 /// The tail of the log that is kept for slow followers is `snapshot_after` divided by this.
-const STRETCH: u64 = 4;
+const TAIL_DIVISOR: u64 = 4;
 /// For live followers that are further behind, up to this multiple of `snapshot_after` is kept.
-const LONGEST: u64 = 4;
+const MAX_TAIL_FACTOR: u64 = 4;
 /// Once the node's log exceeds this many halves of its budget, nothing is kept for followers.
-const HALVES_BEYOND: u64 = 3;
+const HARD_LIMIT_HALVES: u64 = 3;
 /// A follower counts as alive if it responded to this leader within this time.
-const ALIVE: Duration = Duration::from_secs(3);
+const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time allowed for openraft to register a snapshot that has been written.
-const TOLD_WITHIN: Duration = Duration::from_secs(10);
+const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The reason why a snapshot is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,9 +81,12 @@ impl<M: StateMachine> Group<M> {
         // On a full disk the log can never grow to its budget, so treat it as over budget already.
         let bound = all > limits.log_budget || self.0.log.store() == Store::Full;
         let on_disk = bound && self.0.log.oldest_holder() == Some(replica);
-        if on_disk || self.0.log.index_bytes() > limits.index_bytes && self.0.log.crowds(replica) {
+        if on_disk
+            || self.0.log.index_bytes() > limits.index_bytes && self.0.log.uses_index_share(replica)
+        {
             return Some(Due::Full);
         }
+        // Waiting for as much log as the last snapshot took bounds the write amplification.
         let size = self.0.snapshots.current().map_or(0, |file| file.length);
         let grown = self.logged();
         (grown >= limits.snapshot_after.max(size)).then_some(Due::Grown(grown))
@@ -95,21 +98,21 @@ impl<M: StateMachine> Group<M> {
     /// Nothing is purged before the snapshot is durable. A node writes one snapshot at a time, so
     /// this may wait for another group.
     pub async fn snapshot(&self, why: Due) -> Result<u64, SnapshotError> {
-        let index = self.write_snapshot(Haste::Paced).await?;
-        let stretch = match why {
+        let index = self.write_snapshot(WriteSpeed::Throttled).await?;
+        let tail_bytes = match why {
             // Keep no tail, because the goal is to free the oldest segment.
             Due::Full => 0,
             Due::Damaged if self.0.log.last_bad(self.0.config.replica.0).is_some() => 0,
-            Due::Grown(_) | Due::Damaged => self.0.store.options().snapshot_after / STRETCH,
+            Due::Grown(_) | Due::Damaged => self.0.store.options().snapshot_after / TAIL_DIVISOR,
         };
-        self.purge(stretch).await?;
+        self.purge(tail_bytes).await?;
         Ok(index)
     }
 
     /// Writes a snapshot at full speed before a shutdown, so that the next start replays little of
     /// the log.
     pub async fn snapshot_to_stop(&self) -> Result<u64, SnapshotError> {
-        self.write_snapshot(Haste::Hurried).await
+        self.write_snapshot(WriteSpeed::Unthrottled).await
     }
 
     #[cfg(test)]
@@ -122,7 +125,7 @@ impl<M: StateMachine> Group<M> {
         self.0.raft.metrics().borrow_watched().running_state.is_ok()
     }
 
-    async fn write_snapshot(&self, haste: Haste) -> Result<u64, SnapshotError> {
+    async fn write_snapshot(&self, speed: WriteSpeed) -> Result<u64, SnapshotError> {
         let share = self.0.snapshots.share();
         let turn = Arc::clone(&share.building).acquire_owned().await;
         let turn = turn.map_err(|_| SnapshotError::Stopped)?;
@@ -151,7 +154,7 @@ impl<M: StateMachine> Group<M> {
         settled.map_err(|_| SnapshotError::Stopped)?;
         let snapshots = self.0.snapshots.clone();
         let written = blocking(&*share.disk, move || {
-            let written = snapshots.write(&frozen.meta, frozen.state.as_mut(), haste);
+            let written = snapshots.write(&frozen.meta, frozen.state.as_mut(), speed);
             // The blocking work owns the permit, because the future that awaits it may be
             // cancelled.
             Ok((written, turn))
@@ -179,12 +182,12 @@ impl<M: StateMachine> Group<M> {
         let (group, bytes) = (self.0.config.group, file.length);
         tracing::info!(?group, replica = %self.0.config.replica, index, bytes, "wrote a snapshot");
         self.0.snapshots.prepare(file);
-        self.tell(index).await?;
+        self.register_snapshot(index).await?;
         Ok(index)
     }
 
     /// Registers a written snapshot with openraft, and waits until its metrics show it.
-    async fn tell(&self, index: u64) -> Result<(), SnapshotError> {
+    async fn register_snapshot(&self, index: u64) -> Result<(), SnapshotError> {
         let mut metrics = self.0.raft.metrics();
         let trigger = self.0.raft.trigger().snapshot().await;
         trigger.map_err(|_| SnapshotError::Stopped)?;
@@ -198,7 +201,7 @@ impl<M: StateMachine> Group<M> {
                 changed.map_err(|_| SnapshotError::Stopped)?;
             }
         };
-        let in_time = fanfare_host::within(self.0.clock.as_ref(), TOLD_WITHIN, told).await;
+        let in_time = fanfare_host::within(self.0.clock.as_ref(), REGISTER_TIMEOUT, told).await;
         in_time.unwrap_or(Err(SnapshotError::Stopped))
     }
 
@@ -207,16 +210,16 @@ impl<M: StateMachine> Group<M> {
         metrics.borrow_watched().snapshot.map_or(0, |id| id.index)
     }
 
-    /// Purges the log that the snapshot covers, except for the newest `stretch` bytes and, up to a
+    /// Purges the log that the snapshot covers, except for the newest `tail_bytes` bytes and, up to a
     /// limit, the entries that live followers still need.
     ///
     /// If the node's log is far over budget or has a corrupt entry, purges everything that the
     /// snapshot covers. A follower that needs those entries then receives the snapshot.
-    async fn purge(&self, stretch: u64) -> Result<(), SnapshotError> {
+    async fn purge(&self, tail_bytes: u64) -> Result<(), SnapshotError> {
         let replica = self.0.config.replica.0;
         let purged = self.0.log.extent(replica).purged.map_or(0, |at| at.index);
-        let beyond = self.is_log_above(HALVES_BEYOND) || self.0.log.last_bad(replica).is_some();
-        if !beyond && purged < self.0.purging.load(Ordering::Relaxed) {
+        let force = self.is_log_above(HARD_LIMIT_HALVES) || self.0.log.last_bad(replica).is_some();
+        if !force && purged < self.0.purging.load(Ordering::Relaxed) {
             // The previous purge is still waiting for a follower to catch up. Raising the target
             // would only delay it further.
             return Ok(());
@@ -229,14 +232,14 @@ impl<M: StateMachine> Group<M> {
             };
             let before = |keep| self.0.log.last_before(replica, snapshot.index, keep);
             let due = self.0.store.options().snapshot_after;
-            let longest = due.saturating_mul(LONGEST);
-            let Some(upto) = before(stretch) else {
+            let longest = due.saturating_mul(MAX_TAIL_FACTOR);
+            let Some(upto) = before(tail_bytes) else {
                 return Ok(());
             };
-            let needed = self.needed(&metrics, stretch > 0);
+            let needed = self.needed(&metrics, tail_bytes > 0);
             let needed = needed.max(before(longest).map_or(0, |last| last + 1));
             match needed.checked_sub(1) {
-                _ if beyond => snapshot.index,
+                _ if force => snapshot.index,
                 Some(last) => upto.min(last),
                 None => return Ok(()),
             }
@@ -247,7 +250,7 @@ impl<M: StateMachine> Group<M> {
         self.0.purging.store(upto, Ordering::Relaxed);
         let told = self.0.raft.trigger().purge_log(upto).await;
         told.map_err(|_| SnapshotError::Stopped)?;
-        if beyond {
+        if force {
             self.0.kept.behind(upto);
         }
         Ok(())
@@ -266,17 +269,18 @@ impl<M: StateMachine> Group<M> {
     ///
     /// Followers that need already purged entries are ignored, since they need a snapshot anyway. A
     /// follower that is receiving a snapshot needs the entries after it.
-    fn needed(&self, metrics: &RaftMetrics<Types<M>>, patient: bool) -> u64 {
+    fn needed(&self, metrics: &RaftMetrics<Types<M>>, wait_for_followers: bool) -> u64 {
         let next = |id: Option<LogId>| id.map_or(0, |id| id.index + 1);
         let there = next(metrics.purged);
         let mut needed = u64::MAX;
         for (follower, matched) in metrics.replication.iter().flatten() {
             let heard = metrics.heartbeat.as_ref().and_then(|all| all.get(follower));
-            let alive = heard.is_some_and(|at| at.is_some_and(|at| at.elapsed() < ALIVE));
+            let alive =
+                heard.is_some_and(|at| at.is_some_and(|at| at.elapsed() < FOLLOWER_TIMEOUT));
             let first = next(*matched);
             if let Some(sent) = self.0.transfers.to(*follower) {
                 needed = needed.min(sent + 1);
-            } else if patient && alive && *follower != metrics.id && first >= there {
+            } else if wait_for_followers && alive && *follower != metrics.id && first >= there {
                 needed = needed.min(first);
             }
         }

@@ -20,12 +20,12 @@ use openraft::SnapshotPolicy;
 use tokio_util::sync::CancellationToken;
 
 use crate::acked::Acked;
-use crate::lost::{Losses, is_bad_data};
+use crate::lost::{LostReplicas, is_bad_data};
 use crate::machine::{Machine, Raft, blocking};
-use crate::network::{Kept, Network};
+use crate::network::{Network, RetentionFloor};
 use crate::pace::Timer;
 use crate::runtime;
-use crate::server::Serving;
+use crate::server::RaftHandler;
 use crate::snapshot::{Receiver, Sender, Snapshots, Transfers};
 use crate::storage::{Damage, LogStore};
 use crate::{Codec, GroupId, Log, Pace, RaftServer, Role, StateMachine, Store, Wire};
@@ -86,7 +86,7 @@ impl GroupConfig {
 
     /// Builds openraft's configuration. The fields that are not set here are irrelevant or must
     /// keep their defaults.
-    fn of_raft(&self) -> Result<openraft::Config, StartError> {
+    fn raft_config(&self) -> Result<openraft::Config, StartError> {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let config = openraft::Config {
             cluster_name: "fanfare".to_owned(),
@@ -153,7 +153,7 @@ struct Running<M: StateMachine> {
     snapshots: Snapshots,
     transfers: Transfers,
     acked: Acked,
-    kept: Kept,
+    kept: RetentionFloor,
     /// The last index that openraft was asked to purge.
     purging: AtomicU64,
     receiver: Arc<Receiver<M>>,
@@ -186,13 +186,13 @@ impl<M: StateMachine> Group<M> {
         if deps.server.is_here(group, replica) {
             return Err(StartError::Running(replica));
         }
-        let of_raft = Arc::new(config.of_raft()?);
+        let raft_config = Arc::new(config.raft_config()?);
         if let Some(why) = deps.store.losses().why(group, replica) {
             return Err(StartError::Lost(why));
         }
         let log = deps.store.log().clone();
         let open = move |store: &Store| match store.snapshots(group, replica) {
-            Err(error) if is_bad_data(&error) && store.can_do_without(group, replica)? => {
+            Err(error) if is_bad_data(&error) && store.log_covers_snapshot(group, replica)? => {
                 tracing::error!(%replica, %error, "a snapshot is damaged: the replica starts from its log");
                 store.losses().set_snapshots_aside(group, replica)?;
                 store.snapshots(group, replica)
@@ -202,7 +202,14 @@ impl<M: StateMachine> Group<M> {
         let snapshots = match deps.store.beside(open).await {
             Err(error) if is_bad_data(&error) => {
                 let why = error.to_string();
-                return Err(given_up(&deps.store, group, replica, why, Losses::condemn).await);
+                return Err(corruption_error(
+                    &deps.store,
+                    group,
+                    replica,
+                    why,
+                    LostReplicas::mark_and_quarantine,
+                )
+                .await);
             }
             opened => opened.map_err(|error| StartError::Stored(error.to_string()))?,
         };
@@ -213,10 +220,17 @@ impl<M: StateMachine> Group<M> {
             let text =
                 "the log was shortened, and the snapshot that should replace that part is missing"
                     .to_owned();
-            return Err(given_up(&deps.store, group, replica, text, Losses::condemn).await);
+            return Err(corruption_error(
+                &deps.store,
+                group,
+                replica,
+                text,
+                LostReplicas::mark_and_quarantine,
+            )
+            .await);
         }
         let (transfers, acked) = (Transfers::default(), Acked::default());
-        let kept = Kept::default();
+        let kept = RetentionFloor::default();
         let network = Network {
             wire: Arc::clone(&deps.wire),
             clock: Arc::clone(&deps.clock),
@@ -226,27 +240,27 @@ impl<M: StateMachine> Group<M> {
             sender: Sender {
                 snapshots: snapshots.clone(),
                 transfers: transfers.clone(),
-                patience: config.piece_timeout,
+                response_timeout: config.piece_timeout,
             },
             acked: acked.clone(),
             kept: kept.clone(),
         };
         let entries = LogStore::<M>::new(log.clone(), replica.0);
         if let Some(reached) = reached {
-            let agreed = entries.agree_with(reached).await;
+            let agreed = entries.truncate_conflicts(reached).await;
             agreed.map_err(|error| StartError::Stored(error.to_string()))?;
         }
         let damage = entries.damage();
         let of_machine = (snapshots.clone(), log.clone(), replica.0);
         let machine = Machine::new(machine, Arc::clone(&codec), of_machine, damage.clone());
-        let raft = Raft::<M>::build(replica.0, of_raft, network, entries, machine)
+        let raft = Raft::<M>::build(replica.0, raft_config, network, entries, machine)
             .await
             .map_err(|error| StartError::Stored(error.to_string()))?;
         let own = (group, replica);
         let receiver = Receiver::new(raft.clone(), snapshots.clone(), log.clone(), own);
         let receiver = Arc::new(receiver);
         let asked = Arc::new(AtomicU64::new(0));
-        let serving = Serving {
+        let serving = RaftHandler {
             raft: raft.clone(),
             codec: Arc::clone(&codec),
             log: log.clone(),
@@ -261,7 +275,7 @@ impl<M: StateMachine> Group<M> {
         }
         let timer = Arc::new(Timer::new(deps.pace.clone(), replica, config.heartbeat));
         let broken = CancellationToken::new();
-        runtime::keeping_to(Arc::clone(&timer), broken.clone(), || raft.run());
+        runtime::with_timer(Arc::clone(&timer), broken.clone(), || raft.run());
         let role = watch::follow(&raft, timer, broken, &deps.tasks);
         Ok(Self(Arc::new(Running {
             raft,
@@ -299,7 +313,9 @@ impl<M: StateMachine> Group<M> {
         self.stop().await;
         let (group, replica) = (self.0.config.group, self.0.config.replica);
         match self.0.damage.why() {
-            Some(why) => given_up(&self.0.store, group, replica, why, Losses::mark).await,
+            Some(why) => {
+                corruption_error(&self.0.store, group, replica, why, LostReplicas::mark).await
+            }
             None => {
                 // Wait for pending writes. Otherwise a restart could treat unsynced records as
                 // durable, or delete a snapshot that is still being written. An error only means
@@ -328,12 +344,12 @@ impl<M: StateMachine> Group<M> {
 
 /// Returns the error for a replica with corrupt data. A shard replica is recorded as lost by
 /// calling `note`. The files of a metadata replica are left untouched.
-async fn given_up(
+async fn corruption_error(
     store: &Store,
     group: GroupId,
     replica: ReplicaId,
     why: String,
-    note: impl FnOnce(&Losses, GroupId, ReplicaId, &str) -> io::Result<()> + Send + 'static,
+    note: impl FnOnce(&LostReplicas, GroupId, ReplicaId, &str) -> io::Result<()> + Send + 'static,
 ) -> StartError {
     if group == GroupId::Meta {
         return StartError::Stored(format!(

@@ -21,7 +21,7 @@ use crate::{ConfirmError, LogPosition, ProposeError, StateMachine};
 /// A submitted command whose outcome is pending. Dropping this does not cancel the command.
 #[must_use = "only the outcome says whether the command was placed"]
 pub struct Proposal<M: StateMachine> {
-    answer: tokio::sync::oneshot::Receiver<ClientWriteResult<Types<M>>>,
+    response: tokio::sync::oneshot::Receiver<ClientWriteResult<Types<M>>>,
     clock: Arc<dyn Clock>,
 }
 
@@ -38,10 +38,10 @@ impl<M: StateMachine> Proposal<M> {
     }
 
     async fn applied(self) -> Result<(LogPosition, M::Outcome), ProposeError> {
-        let Ok(answer) = self.answer.await else {
+        let Ok(response) = self.response.await else {
             return Err(ProposeError::Unknown);
         };
-        match answer {
+        match response {
             Ok(applied) => {
                 let at = position(&applied.log_id);
                 let outcome = applied.data.into_outcome().ok_or(ProposeError::Unknown)?;
@@ -88,7 +88,7 @@ impl<M: StateMachine> Group<M> {
             bytes,
             command: Some(Arc::new(command)),
         };
-        let (responder, answer) = OneshotResponder::new_pair();
+        let (responder, response) = OneshotResponder::new_pair();
         let request = self
             .0
             .raft
@@ -98,7 +98,7 @@ impl<M: StateMachine> Group<M> {
         let sent = request.responder(responder).await;
         sent.map_err(|_| ProposeError::Stopped)?;
         Ok(Proposal {
-            answer,
+            response,
             clock: Arc::clone(&self.0.clock),
         })
     }

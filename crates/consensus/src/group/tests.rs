@@ -7,7 +7,7 @@ use std::time::Duration;
 use fanfare_core::id::{ReplicaId, Term};
 
 use crate::testing::{Cluster, PANIC, SOON};
-use crate::wal::For;
+use crate::wal::ReadPurpose;
 use crate::{ConfirmError, Due, ProposeError};
 
 const FIRST: Term = Term(0);
@@ -367,7 +367,7 @@ async fn a_command_is_let_go_by_the_log_once_it_is_applied() {
     for (id, member) in &cluster.members {
         member.holds(&all).await;
         let log = member.store.log();
-        let entries = log.read(id.0, 0, u64::MAX, usize::MAX, For::Applying);
+        let entries = log.read(id.0, 0, u64::MAX, usize::MAX, ReadPurpose::Apply);
         let entries = entries.await.unwrap();
         assert!(entries.len() > all.len());
         assert!(entries.iter().all(|entry| entry.parsed.is_none()), "{id}");

@@ -8,15 +8,15 @@ use parking_lot::Mutex;
 use super::*;
 use crate::raft_types::CommittedLeaderId;
 use crate::snapshot::Transfers;
-use crate::testing::{Cluster, Counter, GROUP, Hand};
+use crate::testing::{Cluster, Counter, GROUP, ManualClock};
 
-type Answer = Result<Bytes, WireError>;
+type Response = Result<Bytes, WireError>;
 
 /// A transport on which the test plays the peer replica, with a clock whose timers never fire.
 #[derive(Default)]
 struct World {
-    time: Hand,
-    ends: Mutex<Option<(mpsc::Receiver<Bytes>, mpsc::Sender<Answer>)>>,
+    time: ManualClock,
+    ends: Mutex<Option<(mpsc::Receiver<Bytes>, mpsc::Sender<Response>)>>,
 }
 
 impl World {
@@ -30,14 +30,14 @@ impl World {
 }
 
 impl Wire for World {
-    fn call(&self, _: Call) -> BoxFuture<'static, Answer> {
+    fn call(&self, _: Call) -> BoxFuture<'static, Response> {
         Box::pin(std::future::pending())
     }
 
-    fn appends(&self, _: Route, bodies: mpsc::Receiver<Bytes>) -> mpsc::Receiver<Answer> {
-        let (answers, answered) = mpsc::channel(WINDOW);
+    fn appends(&self, _: Route, bodies: mpsc::Receiver<Bytes>) -> mpsc::Receiver<Response> {
+        let (answers, handle_response) = mpsc::channel(WINDOW);
         *self.ends.lock() = Some((bodies, answers));
-        answered
+        handle_response
     }
 }
 
@@ -86,10 +86,10 @@ async fn an_old_answer_does_not_stand_for_a_new_request() {
         sender: Sender {
             snapshots: store.snapshots(GROUP, ReplicaId(9)).unwrap(),
             transfers: Transfers::default(),
-            patience: Duration::MAX,
+            response_timeout: Duration::MAX,
         },
         acked: Acked::default(),
-        kept: Kept::default(),
+        kept: RetentionFloor::default(),
     };
     let (requests, mut input) = mpsc::channel(WINDOW);
     let input = stream::poll_fn(move |context| input.poll_recv(context));

@@ -28,7 +28,7 @@ async fn refounded(
     cluster: &Cluster,
     from: ReplicaId,
     at: u64,
-) -> Result<Founded, RebootstrapError> {
+) -> Result<Rebootstrapped, RebootstrapError> {
     let found = move |counter: &mut Counter, place: LogPosition| {
         counter.apply(place, Some(&at));
         Ok(FRESH)
@@ -42,13 +42,13 @@ async fn a_new_group_has_all_that_the_copy_had_and_grows_again() {
     let mut cluster = Cluster::of(3).await;
     let (left, term) = survivor(&mut cluster).await;
     cluster.member(left.0).group.stop().await;
-    let founded = refounded(&cluster, left, 99).await.unwrap();
-    assert_eq!(founded.replica, FRESH);
-    assert!(founded.at.term > term);
+    let rebootstrapped = refounded(&cluster, left, 99).await.unwrap();
+    assert_eq!(rebootstrapped.replica, FRESH);
+    assert!(rebootstrapped.at.term > term);
 
     cluster.run(left, FRESH).await;
     let role = cluster.member(FRESH.0).until(|role| role.serves).await;
-    assert!(role.term > founded.at.term, "{role:?}");
+    assert!(role.term > rebootstrapped.at.term, "{role:?}");
     let first = cluster.member(FRESH.0);
     first.holds(&[1, 2, 3, 4, 5, 99]).await;
     assert_eq!(first.group.status().voters, [FRESH]);

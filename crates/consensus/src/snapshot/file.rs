@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fanfare_host::{Disk, File, Open, create_anew};
 
-use super::NodeShare;
+use super::SnapshotContext;
 use crate::raft_types::SnapshotMeta;
 use crate::{StateMachine, format};
 
@@ -18,9 +18,9 @@ const FORMAT: u32 = 1;
 /// The number of bytes written between syncs, which pace the writing.
 const SYNC_EVERY: u64 = 4 << 20;
 /// The longest pause after a sync.
-const LONGEST_PAUSE: Duration = Duration::from_millis(50);
+const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// The maximum block size, which stops a corrupt length from exhausting memory.
-const LARGEST_BLOCK: u32 = 64 << 20;
+const MAX_BLOCK: u32 = 64 << 20;
 
 /// A complete snapshot on disk. It stays readable through this handle after a newer one replaces
 /// it.
@@ -35,11 +35,11 @@ pub(crate) struct SnapshotFile {
 
 /// How fast a snapshot is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Haste {
+pub(crate) enum WriteSpeed {
     /// Pauses after each sync, so that the disk is free for the log half of the time.
-    Paced,
+    Throttled,
     /// Writes as fast as the disk allows.
-    Hurried,
+    Unthrottled,
 }
 
 pub(super) fn corrupt(path: &Path, what: &str) -> io::Error {
@@ -49,21 +49,21 @@ pub(super) fn corrupt(path: &Path, what: &str) -> io::Error {
 
 /// Writes a snapshot to a new file at `path` and syncs it. The directory entry is not synced.
 pub(super) fn fill(
-    share: &NodeShare,
+    share: &SnapshotContext,
     path: &Path,
     meta: &SnapshotMeta,
-    haste: Haste,
+    speed: WriteSpeed,
     blocks: &mut dyn Iterator<Item = io::Result<Bytes>>,
 ) -> io::Result<SnapshotFile> {
     let head = format::snapshot_head(meta.last_log_id.as_ref(), &meta.last_membership);
-    let mut out = Output::create(share, path, haste)?;
+    let mut out = Output::create(share, path, speed)?;
     out.write(MAGIC)?;
     out.write(&FORMAT.to_le_bytes())?;
     let mut sum = out.block(&head)?;
     let mut count = 0_u64;
     for block in blocks {
         let block = block?;
-        if block.len() > LARGEST_BLOCK as usize || block.is_empty() {
+        if block.len() > MAX_BLOCK as usize || block.is_empty() {
             let text = "a block is empty or too large";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
@@ -84,18 +84,22 @@ pub(super) fn fill(
 
 /// A sequential file writer that syncs every few MiB.
 pub(super) struct Output {
-    share: NodeShare,
+    share: SnapshotContext,
     file: Box<dyn File>,
     dir: PathBuf,
     at: u64,
     synced: u64,
     since: Duration,
-    haste: Haste,
+    speed: WriteSpeed,
 }
 
 impl Output {
     /// Creates a file at `path`, replacing any that an earlier failure left there.
-    pub(super) fn create(share: &NodeShare, path: &Path, haste: Haste) -> io::Result<Self> {
+    pub(super) fn create(
+        share: &SnapshotContext,
+        path: &Path,
+        speed: WriteSpeed,
+    ) -> io::Result<Self> {
         let dir = path.parent().unwrap_or(path).to_path_buf();
         share.room(&dir)?;
         Ok(Self {
@@ -105,7 +109,7 @@ impl Output {
             at: 0,
             synced: 0,
             since: share.clock.now(),
-            haste,
+            speed,
         })
     }
 
@@ -122,9 +126,9 @@ impl Output {
             self.synced = self.at;
             self.share.room(&self.dir)?;
             let now = self.share.clock.now();
-            if self.haste == Haste::Paced {
+            if self.speed == WriteSpeed::Throttled {
                 self.share
-                    .pause(now.saturating_sub(self.since).min(LONGEST_PAUSE));
+                    .pause(now.saturating_sub(self.since).min(MAX_PAUSE));
             }
             self.since = self.share.clock.now();
         }
@@ -263,7 +267,7 @@ impl Input {
         if length == 0 {
             return Ok(None);
         }
-        if length > LARGEST_BLOCK {
+        if length > MAX_BLOCK {
             return Err(corrupt(&self.path, "a block is too long"));
         }
         let sum = u32::from_le_bytes(self.take()?);

@@ -11,7 +11,7 @@ use crate::{LogPosition, StateMachine as _};
 const DIR: &str = "/snapshots";
 
 fn open(disk: Arc<dyn Disk>) -> io::Result<Snapshots> {
-    let share = NodeShare::new(
+    let share = SnapshotContext::new(
         disk,
         Arc::new(RealClock::new()),
         Reserve::default(),
@@ -42,7 +42,7 @@ fn write(snapshots: &Snapshots, index: u64) -> io::Result<SnapshotFile> {
         last_membership: crate::raft_types::StoredMembership::default(),
     };
     let mut state = counter(index + 1).freeze();
-    snapshots.write(&meta, state.as_mut(), Haste::Paced)
+    snapshots.write(&meta, state.as_mut(), WriteSpeed::Throttled)
 }
 
 fn names(disk: &dyn Disk) -> Vec<PathBuf> {

@@ -22,16 +22,16 @@ use tokio::sync::Semaphore;
 use crate::raft_types::{LogId, SnapshotMeta};
 use crate::wal::create_dir;
 use crate::{FrozenState, Metrics, OnPoison, Reserve};
-pub(crate) use file::{Haste, SnapshotFile};
+pub(crate) use file::{SnapshotFile, WriteSpeed};
 pub(crate) use receive::Receiver;
 pub(crate) use send::{Sender, Transfers};
 
 /// The maximum number of snapshots that a node receives at once. Further senders are told to retry.
-const RECEIVING: usize = 4;
+const MAX_RECEIVING: usize = 4;
 
 /// The resources that all snapshots on a node share.
 #[derive(Clone)]
-pub(crate) struct NodeShare {
+pub(crate) struct SnapshotContext {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) reserve: Reserve,
@@ -44,7 +44,7 @@ pub(crate) struct NodeShare {
     closed: Arc<AtomicBool>,
 }
 
-impl NodeShare {
+impl SnapshotContext {
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
         clock: Arc<dyn Clock>,
@@ -59,7 +59,7 @@ impl NodeShare {
             metrics,
             on_poison,
             building: Arc::new(Semaphore::new(1)),
-            receiving: Arc::new(Semaphore::new(RECEIVING)),
+            receiving: Arc::new(Semaphore::new(MAX_RECEIVING)),
             closed: Arc::default(),
         }
     }
@@ -124,7 +124,7 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 pub(crate) struct Snapshots(Arc<Inner>);
 
 struct Inner {
-    share: NodeShare,
+    share: SnapshotContext,
     dir: PathBuf,
     current: Mutex<Option<SnapshotFile>>,
     /// A snapshot that is written but not yet handed to openraft.
@@ -174,7 +174,7 @@ impl Growth {
 impl Snapshots {
     /// Opens the snapshots in `dir`, and removes unfinished and superseded files. Fails if the
     /// latest snapshot does not pass a full verification.
-    pub(crate) fn open(share: NodeShare, dir: PathBuf) -> io::Result<Self> {
+    pub(crate) fn open(share: SnapshotContext, dir: PathBuf) -> io::Result<Self> {
         let disk = Arc::clone(&share.disk);
         create_dir(disk.as_ref(), &dir)?;
         for path in disk.list(&dir)? {
@@ -199,7 +199,7 @@ impl Snapshots {
         })))
     }
 
-    pub(crate) fn share(&self) -> &NodeShare {
+    pub(crate) fn share(&self) -> &SnapshotContext {
         &self.0.share
     }
 
@@ -236,13 +236,13 @@ impl Snapshots {
         &self,
         meta: &SnapshotMeta,
         state: &mut dyn FrozenState,
-        haste: Haste,
+        speed: WriteSpeed,
     ) -> io::Result<SnapshotFile> {
         let mut blocks = std::iter::from_fn(|| match state.next_block() {
             None if !state.is_sound() => Some(Err(io::Error::other(Unsound))),
             block => block.map(Ok),
         });
-        let written = self.keep(meta, &mut blocks, haste)?;
+        let written = self.keep(meta, &mut blocks, speed)?;
         self.0.share.metrics.snapshots_written.inc();
         Ok(written)
     }
@@ -260,17 +260,17 @@ impl Snapshots {
         if from.path.parent() == Some(self.0.dir.as_path()) {
             return self.place(from.clone());
         }
-        self.keep(&from.meta, &mut from.blocks()?, Haste::Hurried)
+        self.keep(&from.meta, &mut from.blocks()?, WriteSpeed::Unthrottled)
     }
 
     fn keep(
         &self,
         meta: &SnapshotMeta,
         blocks: &mut dyn Iterator<Item = io::Result<Bytes>>,
-        haste: Haste,
+        speed: WriteSpeed,
     ) -> io::Result<SnapshotFile> {
         let new = self.temporary("written");
-        match file::fill(&self.0.share, &new, meta, haste, blocks) {
+        match file::fill(&self.0.share, &new, meta, speed, blocks) {
             Ok(written) => self.place(written),
             Err(error) => {
                 self.discard(&new);

@@ -15,16 +15,16 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::file::Output;
-use super::{Haste, SnapshotFile, Snapshots, is_full};
+use super::{SnapshotFile, Snapshots, WriteSpeed, is_full};
 use crate::format::{Part, Reply, group_number, read_part, reply};
 use crate::machine::{Raft, Snapshot, blocking};
 use crate::raft_types::{SnapshotMeta, Vote};
 use crate::{GroupId, Log, StateMachine, WireError};
 
 /// The interval between keepalives while a snapshot is verified and installed.
-const SIGN: Duration = Duration::from_secs(1);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// The transfer fails if the sender is silent for this long.
-const SILENCE: Duration = Duration::from_secs(20);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Receives snapshots for one replica, one at a time. A new transfer cancels the previous one.
 pub(crate) struct Receiver<M: StateMachine> {
@@ -40,19 +40,19 @@ pub(crate) struct Receiver<M: StateMachine> {
     count: AtomicU64,
 }
 
-type Answers = mpsc::Sender<Result<Bytes, WireError>>;
+type Responses = mpsc::Sender<Result<Bytes, WireError>>;
 
 fn failed(why: &(impl ToString + ?Sized)) -> WireError {
     WireError::Unreachable(why.to_string())
 }
 
 /// The temporary file of a transfer. It is deleted on drop, unless it has been renamed into place.
-struct Temporary {
+struct TempFile {
     snapshots: Snapshots,
     path: Option<PathBuf>,
 }
 
-impl Temporary {
+impl TempFile {
     async fn remove(mut self) {
         if let Some(path) = self.path.take() {
             let snapshots = self.snapshots.clone();
@@ -67,7 +67,7 @@ impl Temporary {
     }
 }
 
-impl Drop for Temporary {
+impl Drop for TempFile {
     fn drop(&mut self) {
         if let Some(path) = self.path.take() {
             let snapshots = self.snapshots.clone();
@@ -119,14 +119,14 @@ impl<M: StateMachine> Receiver<M> {
     }
 
     /// Receives and installs a snapshot, then sends the final response.
-    pub(crate) async fn serve(&self, mut bodies: mpsc::Receiver<Bytes>, answers: Answers) {
+    pub(crate) async fn serve(&self, mut bodies: mpsc::Receiver<Bytes>, responses: Responses) {
         let mine = self.stop.child_token();
         std::mem::replace(&mut *self.running.lock(), mine.clone()).cancel();
         let _turn = self.turn.lock().await;
         let share = self.snapshots.share();
         let nth = self.count.fetch_add(1, Ordering::Relaxed);
         let path = self.snapshots.temporary(&format!("received-{nth}"));
-        let temporary = Temporary {
+        let temporary = TempFile {
             path: Some(path.clone()),
             snapshots: self.snapshots.clone(),
         };
@@ -138,11 +138,13 @@ impl<M: StateMachine> Receiver<M> {
                     let taken = tokio::select! {
                         biased;
                         () = mine.cancelled() => Err(Err(failed("another one replaced it"))),
-                        () = answers.closed() => Err(Err(failed("the sender disconnected"))),
-                        taken = self.take(incoming, &mut bodies, &answers) => taken,
+                        () = responses.closed() => Err(Err(failed("the sender disconnected"))),
+                        taken = self.take(incoming, &mut bodies, &responses) => taken,
                     };
                     match taken {
-                        Ok((vote, snapshot)) => self.install(vote, snapshot, &answers, &mine).await,
+                        Ok((vote, snapshot)) => {
+                            self.install(vote, snapshot, &responses, &mine).await
+                        }
                         Err(ended) => ended,
                     }
                 }
@@ -155,7 +157,7 @@ impl<M: StateMachine> Receiver<M> {
             Err(error) => self.not_taken(&error.to_string()),
         }
         // Sending only fails if the sender has disconnected.
-        drop(answers.send(last.map(|last| reply(&last))).await);
+        drop(responses.send(last.map(|last| reply(&last))).await);
     }
 
     fn not_taken(&self, why: &str) {
@@ -184,7 +186,7 @@ impl<M: StateMachine> Receiver<M> {
         }
         let (of_task, at) = (self.snapshots.share().clone(), path.to_path_buf());
         let disk = Arc::clone(&of_task.disk);
-        let create = move || Output::create(&of_task, &at, Haste::Hurried);
+        let create = move || Output::create(&of_task, &at, WriteSpeed::Unthrottled);
         let created = blocking(&*disk, create).await;
         Ok(Incoming {
             out: self.checked(created).map_err(Err)?,
@@ -196,7 +198,7 @@ impl<M: StateMachine> Receiver<M> {
     }
 
     async fn next(&self, bodies: &mut mpsc::Receiver<Bytes>) -> Result<Part, WireError> {
-        let body = within(&*self.snapshots.share().clock, SILENCE, bodies.recv()).await;
+        let body = within(&*self.snapshots.share().clock, IDLE_TIMEOUT, bodies.recv()).await;
         let body = body.ok_or(WireError::Timeout)?;
         read_part(body.ok_or_else(|| failed("the transfer was cut off"))?)
             .map_err(|error| failed(&error))
@@ -207,7 +209,7 @@ impl<M: StateMachine> Receiver<M> {
         &self,
         incoming: Incoming,
         bodies: &mut mpsc::Receiver<Bytes>,
-        answers: &Answers,
+        responses: &Responses,
     ) -> Result<(Vote, Snapshot), Result<Reply, WireError>> {
         let Incoming {
             mut out,
@@ -218,7 +220,7 @@ impl<M: StateMachine> Receiver<M> {
         } = incoming;
         while out.at() < length {
             let taken = Reply::Taken(out.at());
-            say(answers, &taken).await.map_err(Err)?;
+            send_reply(responses, &taken).await.map_err(Err)?;
             let Part::Chunk { group, at, bytes } = self.next(bodies).await.map_err(Err)? else {
                 return Err(Err(failed("a second offer")));
             };
@@ -234,7 +236,8 @@ impl<M: StateMachine> Receiver<M> {
                 return Err(Ok(Reply::Done(higher)));
             }
         }
-        let verified = with_signs(self.verify(out, path, &meta), &self.snapshots, answers).await;
+        let verified =
+            with_keepalives(self.verify(out, path, &meta), &self.snapshots, responses).await;
         let snapshot = verified?;
         Ok((vote, Snapshot { meta, snapshot }))
     }
@@ -264,7 +267,7 @@ impl<M: StateMachine> Receiver<M> {
         &self,
         vote: Vote,
         snapshot: Snapshot,
-        answers: &Answers,
+        responses: &Responses,
         mine: &CancellationToken,
     ) -> Result<Reply, WireError> {
         let installing = async {
@@ -282,7 +285,7 @@ impl<M: StateMachine> Receiver<M> {
                 }
             }
         };
-        with_signs(installing, &self.snapshots, answers).await
+        with_keepalives(installing, &self.snapshots, responses).await
     }
 
     /// Returns this replica's vote if its term is higher than the sender's, which means that the
@@ -307,10 +310,10 @@ impl<M: StateMachine> Receiver<M> {
 }
 
 /// Runs `work`, sending a keepalive every second until it finishes.
-async fn with_signs<T>(
+async fn with_keepalives<T>(
     work: impl Future<Output = T>,
     snapshots: &Snapshots,
-    answers: &Answers,
+    responses: &Responses,
 ) -> T {
     let mut work = pin!(work);
     loop {
@@ -318,14 +321,14 @@ async fn with_signs<T>(
             biased;
             done = &mut work => return done,
             // Skip the keepalive if the sender has disconnected or has not read the previous ones.
-            () = snapshots.share().clock.sleep(SIGN) => {
-                drop(answers.try_send(Ok(reply(&Reply::Working))));
+            () = snapshots.share().clock.sleep(KEEPALIVE_INTERVAL) => {
+                drop(responses.try_send(Ok(reply(&Reply::Working))));
             }
         }
     }
 }
 
-async fn say(answers: &Answers, said: &Reply) -> Result<(), WireError> {
-    let sent = answers.send(Ok(reply(said))).await;
+async fn send_reply(responses: &Responses, message: &Reply) -> Result<(), WireError> {
+    let sent = responses.send(Ok(reply(message))).await;
     sent.map_err(|_| failed("the sender disconnected"))
 }

@@ -36,21 +36,21 @@ impl Transfers {
         self.0.lock().get(&replica).copied()
     }
 
-    fn begin(&self, replica: u64, index: u64) -> UnderWay {
+    fn begin(&self, replica: u64, index: u64) -> TransferGuard {
         self.0.lock().insert(replica, index);
-        UnderWay {
+        TransferGuard {
             transfers: self.clone(),
             replica,
         }
     }
 }
 
-struct UnderWay {
+struct TransferGuard {
     transfers: Transfers,
     replica: u64,
 }
 
-impl Drop for UnderWay {
+impl Drop for TransferGuard {
     fn drop(&mut self) {
         self.transfers.0.lock().remove(&self.replica);
     }
@@ -62,7 +62,7 @@ pub(crate) struct Sender {
     pub(crate) snapshots: Snapshots,
     pub(crate) transfers: Transfers,
     /// The timeout for each response.
-    pub(crate) patience: Duration,
+    pub(crate) response_timeout: Duration,
 }
 
 impl Sender {
@@ -81,15 +81,15 @@ impl Sender {
         let bytes = file.length;
         tracing::debug!(group = ?route.group, to = %route.to, index, bytes, "sending a snapshot");
         let (bodies, from_here) = mpsc::channel(usize::try_from(WINDOW).unwrap_or(1) + 1);
-        let met = AtomicBool::new(false);
+        let responded = AtomicBool::new(false);
         let sending = Sending {
-            met: &met,
+            responded: &responded,
             sender: self,
             clock: Arc::clone(&self.snapshots.share().clock),
             route,
             file,
             bodies,
-            answers: wire.snapshot(route, from_here),
+            responses: wire.snapshot(route, from_here),
         };
         let sent = tokio::select! {
             biased;
@@ -105,7 +105,7 @@ impl Sender {
             Err(error) if *error == busy() => {}
             // An unreachable node is retried continually, so it does not count as a failed
             // snapshot.
-            Err(error) if !met.load(Ordering::Relaxed) => {
+            Err(error) if !responded.load(Ordering::Relaxed) => {
                 tracing::debug!(group = ?route.group, to = %route.to, %error, "no node accepts a snapshot");
             }
             Err(error) => {
@@ -131,13 +131,13 @@ fn ended() -> WireError {
 
 struct Sending<'a> {
     /// Whether the receiver has responded at all.
-    met: &'a AtomicBool,
+    responded: &'a AtomicBool,
     sender: &'a Sender,
     clock: Arc<dyn Clock>,
     route: Route,
     file: SnapshotFile,
     bodies: mpsc::Sender<Bytes>,
-    answers: mpsc::Receiver<Result<Bytes, WireError>>,
+    responses: mpsc::Receiver<Result<Bytes, WireError>>,
 }
 
 impl Sending<'_> {
@@ -146,6 +146,7 @@ impl Sending<'_> {
         self.put(offer(vote, &self.file.meta, length)).await?;
         let (mut sent, mut taken) = (0, None);
         loop {
+            // Chunks only flow once the offer is accepted, and while the window has space.
             let going = taken.is_some_and(|taken| sent - taken < WINDOW * CHUNK);
             if going && sent < length {
                 let bytes = self.read(sent).await?;
@@ -154,7 +155,7 @@ impl Sending<'_> {
                 continue;
             }
             let reply = self.reply().await?;
-            self.met.store(true, Ordering::Relaxed);
+            self.responded.store(true, Ordering::Relaxed);
             match reply {
                 Reply::Taken(at) if at <= sent && Some(at) >= taken => taken = Some(at),
                 Reply::Taken(at) => {
@@ -165,7 +166,7 @@ impl Sending<'_> {
                 Reply::Busy => return Err(busy()),
                 Reply::Done(vote) => return Ok(vote),
                 Reply::Corrupt(why) => {
-                    self.look_at_own().await;
+                    self.verify_local_file().await;
                     return Err(WireError::Unreachable(format!("refused: {why}")));
                 }
             }
@@ -173,13 +174,23 @@ impl Sending<'_> {
     }
 
     async fn put(&self, body: Bytes) -> Result<(), WireError> {
-        let sent = within(&*self.clock, self.sender.patience, self.bodies.send(body)).await;
+        let sent = within(
+            &*self.clock,
+            self.sender.response_timeout,
+            self.bodies.send(body),
+        )
+        .await;
         sent.ok_or(WireError::Timeout)?.map_err(|_| ended())
     }
 
     async fn reply(&mut self) -> Result<Reply, WireError> {
-        let answer = within(&*self.clock, self.sender.patience, self.answers.recv()).await;
-        let body = answer.ok_or(WireError::Timeout)?.ok_or_else(ended)??;
+        let response = within(
+            &*self.clock,
+            self.sender.response_timeout,
+            self.responses.recv(),
+        )
+        .await;
+        let body = response.ok_or(WireError::Timeout)?.ok_or_else(ended)??;
         read_reply(body).map_err(|error| WireError::Unreachable(error.to_string()))
     }
 
@@ -192,7 +203,7 @@ impl Sending<'_> {
 
     /// Verifies the local file after the receiver reported corruption. If it is corrupt here too, a
     /// new snapshot becomes due.
-    async fn look_at_own(&self) {
+    async fn verify_local_file(&self) {
         let (file, path) = (self.file.clone(), &self.file.path);
         let disk = &*self.sender.snapshots.share().disk;
         if let Err(error) = reading(disk, path, move || file.verify()).await {

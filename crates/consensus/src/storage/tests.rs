@@ -173,7 +173,7 @@ async fn a_closed_log_has_all_that_was_submitted_and_vouches_for_it() {
         index: 0,
     };
     let mut lazy = Job::new(1, vec![Record::committed(Some(at))]);
-    lazy.hurry = false;
+    lazy.urgent = false;
     store.log().submit(lazy).await.unwrap();
     store.close().await;
     assert!(

@@ -46,16 +46,16 @@ impl Clock for TestClock {
 
 /// A clock that only advances when [`pass`](Self::pass) is called.
 #[derive(Default)]
-pub(crate) struct Hand(AtomicU64);
+pub(crate) struct ManualClock(AtomicU64);
 
-impl Hand {
+impl ManualClock {
     pub(crate) fn pass(&self, time: Duration) {
         let time = u64::try_from(time.as_millis()).unwrap();
         self.0.fetch_add(time, Ordering::SeqCst);
     }
 }
 
-impl Clock for Hand {
+impl Clock for ManualClock {
     fn now(&self) -> Duration {
         Duration::from_millis(self.0.load(Ordering::SeqCst))
     }

@@ -42,7 +42,7 @@ pub(crate) fn options(clock: TestClock) -> StoreOptions {
 
 /// An in-memory network that connects the nodes' servers and can isolate replicas.
 #[derive(Clone, Default)]
-struct Switchboard {
+struct TestNetwork {
     servers: Arc<Mutex<BTreeMap<ReplicaId, RaftServer>>>,
     cut: Arc<Mutex<BTreeSet<ReplicaId>>>,
     /// Whether appends and heartbeats are dropped. Votes still get through.
@@ -59,7 +59,7 @@ struct Switchboard {
 /// Modifies a snapshot message, or returns `None` to break the connection.
 type Pieces = Box<dyn FnMut(Bytes) -> Option<Bytes> + Send>;
 
-impl Switchboard {
+impl TestNetwork {
     fn raft(&self, route: Route) -> Result<RaftServer, WireError> {
         let cut = self.cut.lock();
         if cut.contains(&route.from) || cut.contains(&route.to) {
@@ -88,7 +88,7 @@ impl Switchboard {
     }
 }
 
-impl Wire for Switchboard {
+impl Wire for TestNetwork {
     fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, WireError>> {
         Box::pin(self.clone().carry(call))
     }
@@ -224,7 +224,7 @@ impl Member {
 
 /// Nodes 1 to n, with one replica each. Their disks survive restarts.
 pub(crate) struct Cluster {
-    board: Switchboard,
+    board: TestNetwork,
     disks: BTreeMap<ReplicaId, MemDisk>,
     stores: BTreeMap<ReplicaId, (Store, RaftServer, TestClock)>,
     powers: BTreeMap<ReplicaId, Power>,
@@ -253,7 +253,7 @@ impl Cluster {
     }
 
     async fn with(size: u64, election: Duration, sizes: fn(&mut StoreOptions)) -> Self {
-        let board = Switchboard::default();
+        let board = TestNetwork::default();
         let mut cluster = Self {
             board,
             disks: BTreeMap::new(),

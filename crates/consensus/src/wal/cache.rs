@@ -36,14 +36,14 @@ impl Cached {
 
 /// The cached entries of one replica.
 #[derive(Default)]
-struct Recent {
+struct ReplicaCache {
     entries: ByIndex<Cached>,
     /// This replica's key in `Cache::oldest`.
     known: Option<u64>,
 }
 
 pub(super) struct Cache {
-    replicas: BTreeMap<u64, Recent>,
+    replicas: BTreeMap<u64, ReplicaCache>,
     /// The replicas, keyed by the serial of their oldest cached entry.
     oldest: BTreeMap<u64, u64>,
     bytes: usize,

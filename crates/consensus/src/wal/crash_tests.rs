@@ -12,7 +12,7 @@ use super::testing::scripted::{ScriptedRun, goes_on};
 use crate::testing::{endings, setting};
 
 /// The maximum number of outcomes tried for each power cut.
-const MOST: usize = 16;
+const MAX_OUTCOMES: usize = 16;
 
 #[test]
 fn the_power_may_go_at_any_call() {
@@ -24,7 +24,7 @@ fn the_power_may_go_at_any_call() {
             let cut = told.disk.cut(call);
             let wanted = told.may_end(call);
             cuts += 1;
-            for mut ending in endings(cut.open(), MOST, &rng) {
+            for mut ending in endings(cut.open(), MAX_OUTCOMES, &rng) {
                 disks += 1;
                 let disk = cut.disk(&mut ending);
                 let last = told.disk.tell(call, 12);

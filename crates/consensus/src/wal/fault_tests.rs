@@ -21,7 +21,7 @@ const OPERATIONS: [Operation; 6] = [
 ];
 
 /// The maximum number of outcomes tried for each failure.
-const MOST: usize = 8;
+const MAX_OUTCOMES: usize = 8;
 
 #[test]
 fn after_the_nth_failure_nothing_is_acked_and_a_restart_is_consistent() {
@@ -51,7 +51,7 @@ fn every_nth(operation: Operation, kind: io::ErrorKind, seed: u64) -> u64 {
         let end = told.disk.calls();
         let cut = told.disk.cut(end);
         let wanted = told.may_end(end + 1);
-        for mut ending in endings(cut.open(), MOST, &rng) {
+        for mut ending in endings(cut.open(), MAX_OUTCOMES, &rng) {
             let disk = cut.disk(&mut ending);
             let when = format!("seed {seed}, {operation:?} {nth} failed");
             let (wal, _) = told.find(disk.clone(), &wanted, &when);
@@ -106,14 +106,14 @@ fn a_cut_or_a_flipped_bit_in_the_last_records_is_torn_or_refused() {
                 let disk = told.disk.cut(told.disk.calls()).disk(|| true);
                 let file = disk.open(&path, Open::Write).unwrap();
                 file.write_all_at(&bad, 0).unwrap();
-                let vouched = at < *last_mark;
+                let covered = at < *last_mark;
                 let when = format!("seed {seed}, byte {at} of {end}");
                 match open(disk.clone()) {
-                    Err(OpenError::Corrupt { .. }) if vouched => refused += 1,
+                    Err(OpenError::Corrupt { .. }) if covered => refused += 1,
                     // Synced records vanished together with the marks after them, as on a disk that
                     // ignores syncs. No log can detect that, so it continues with what remains.
-                    Ok(wal) if vouched && cut => goes_on(&disk, wal, &when),
-                    Ok(_) if !vouched => {
+                    Ok(wal) if covered && cut => goes_on(&disk, wal, &when),
+                    Ok(_) if !covered => {
                         torn += 1;
                         // No mark covers the last commit, so it is treated as if it had never been
                         // synced.

@@ -39,7 +39,7 @@ impl ReplicaLog {
 }
 
 /// An open segment, and the number of its bytes that are still needed.
-pub(super) struct Used {
+pub(super) struct SegmentUsage {
     pub(super) segment: Segment,
     pub(super) live: u64,
 }
@@ -58,7 +58,7 @@ pub struct Extent {
 /// The in-memory index of all replicas' logs.
 pub(super) struct Index {
     pub(super) replicas: BTreeMap<u64, ReplicaLog>,
-    pub(super) segments: BTreeMap<u64, Used>,
+    pub(super) segments: BTreeMap<u64, SegmentUsage>,
     /// The live bytes in each segment, by replica.
     holders: BTreeMap<u64, BTreeMap<u64, u64>>,
     /// The last entry of each replica that is known to be corrupt on disk.
@@ -220,7 +220,7 @@ impl Index {
 
     /// Adds a segment to the index.
     pub(super) fn begin(&mut self, segment: Segment) {
-        let used = Used { segment, live: 0 };
+        let used = SegmentUsage { segment, live: 0 };
         self.segments.insert(used.segment.number, used);
     }
 
@@ -255,7 +255,7 @@ impl Index {
     }
 
     /// Returns true if the replica uses at least the average share of the index's memory.
-    pub(super) fn takes_its_part(&self, replica: u64) -> bool {
+    pub(super) fn uses_average_share(&self, replica: u64) -> bool {
         let own = self.replicas.get(&replica).map(|log| log.slots.memory());
         own.is_some_and(|own| own * self.replicas.len() >= self.slots)
     }
@@ -334,7 +334,7 @@ impl Index {
 
     /// Rebuilds the unreadable record at `place` from memory. If it is an entry that is not cached,
     /// marks it as corrupt and returns `None`.
-    pub(super) fn remembered(&mut self, replica: u64, place: Place) -> Option<Record> {
+    pub(super) fn rebuild_from_memory(&mut self, replica: u64, place: Place) -> Option<Record> {
         let log = self.replicas.get(&replica)?;
         if let Some((kind, _)) = log.state.iter().find(|(_, at)| **at == place) {
             return match kind {

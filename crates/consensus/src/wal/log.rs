@@ -19,8 +19,8 @@ use tokio::sync::{Semaphore, watch};
 use super::Reserve;
 use super::index::{Extent, Index};
 use super::queue::{Job, Queue, Work};
-use super::read::{self, For, Found, Read};
-use super::room::Room;
+use super::read::{self, Found, Read, ReadPurpose};
+use super::room::SpaceMonitor;
 use super::segment;
 use super::sync_time::SyncTime;
 use super::value::Wal;
@@ -33,7 +33,7 @@ struct Shared {
     permits: Arc<Semaphore>,
     permit_limit: u32,
     largest_payload: usize,
-    room: Arc<Room>,
+    room: Arc<SpaceMonitor>,
     sync_time: Arc<SyncTime>,
     ended: watch::Receiver<bool>,
 }
@@ -65,7 +65,7 @@ impl Log {
     pub(crate) fn start(wal: Wal, parts: LogParts) -> io::Result<Self> {
         let lag = parts.disk.lag();
         let sync_time = Arc::new(SyncTime::by(Arc::clone(&parts.clock)));
-        let room = Arc::new(Room::new(
+        let room = Arc::new(SpaceMonitor::new(
             Arc::clone(&parts.disk),
             parts.dir,
             parts.clock,
@@ -88,7 +88,7 @@ impl Log {
         if lag.is_some() {
             start_task(writer, Arc::clone(&parts.disk), end);
         } else {
-            let watch = Watch::over(&writer);
+            let watch = PanicGuard::over(&writer);
             let run = move || {
                 let _watch = watch;
                 while writer.step(writer.queue.take(writer.wal.is_quiet())) {}
@@ -170,13 +170,13 @@ impl Log {
         from: u64,
         to: u64,
         limit: usize,
-        why: For,
+        why: ReadPurpose,
     ) -> io::Result<Vec<Read>> {
         let found = read::find(&self.0.index, replica, from, to, limit, why)?;
         let Some(first) = found.iter().find_map(Found::segment) else {
             return read::fetch_all(found);
         };
-        let Room { disk, dir, .. } = &*self.0.room;
+        let SpaceMonitor { disk, dir, .. } = &*self.0.room;
         let path = segment::path(dir, first);
         let fetch = move || match limit {
             usize::MAX => read::fetch_all(found),
@@ -188,14 +188,21 @@ impl Log {
     }
 
     /// A blocking version of `read`, which fails on any unreadable entry.
-    pub(crate) fn read_here(
+    pub(crate) fn read_blocking(
         &self,
         replica: u64,
         from: u64,
         to: u64,
         limit: usize,
     ) -> io::Result<Vec<Read>> {
-        read::read(&self.0.index, replica, from, to, limit, For::Looking)
+        read::read(
+            &self.0.index,
+            replica,
+            from,
+            to,
+            limit,
+            ReadPurpose::Inspect,
+        )
     }
 
     /// Records that an applied entry is corrupt on disk, so a snapshot must replace it.
@@ -248,8 +255,8 @@ impl Log {
     }
 
     /// Returns true if the replica uses at least the average share of the index's memory.
-    pub(crate) fn crowds(&self, replica: u64) -> bool {
-        self.0.index.lock().takes_its_part(replica)
+    pub(crate) fn uses_index_share(&self, replica: u64) -> bool {
+        self.0.index.lock().uses_average_share(replica)
     }
 
     /// Returns the replica's last entry that can be purged while keeping the newest `keep` bytes of
@@ -281,13 +288,16 @@ impl Log {
     /// which never returns an error.
     #[must_use]
     pub fn waits_for(&self) -> Duration {
-        self.0.sync_time.works_for().max(self.0.room.looks_for())
+        self.0
+            .sync_time
+            .work_elapsed()
+            .max(self.0.room.check_elapsed())
     }
 
     /// Returns the average sync latency, or `None` if there was no recent sync.
     #[must_use]
     pub fn sync_time(&self) -> Option<Duration> {
-        self.0.sync_time.lately()
+        self.0.sync_time.average()
     }
 
     /// Returns true if a follower may append `bytes` of entries. On a full disk, a limited amount
@@ -315,7 +325,7 @@ impl Log {
 /// each step.
 #[expect(clippy::disallowed_methods, reason = "in the place of a thread")]
 fn start_task(mut writer: Writer, disk: Arc<dyn Disk>, end: watch::Sender<bool>) {
-    let watch = Watch::over(&writer);
+    let watch = PanicGuard::over(&writer);
     tokio::spawn(async move {
         let _watch = watch;
         let queue = Arc::clone(&writer.queue);
@@ -334,12 +344,12 @@ fn start_task(mut writer: Writer, disk: Arc<dyn Disk>, end: watch::Sender<bool>)
 }
 
 /// Poisons the log if its writer panics. Otherwise jobs would be accepted but never completed.
-struct Watch {
+struct PanicGuard {
     queue: Arc<Queue>,
     on_poison: OnPoison,
 }
 
-impl Watch {
+impl PanicGuard {
     fn over(writer: &Writer) -> Self {
         Self {
             queue: Arc::clone(&writer.queue),
@@ -348,7 +358,7 @@ impl Watch {
     }
 }
 
-impl Drop for Watch {
+impl Drop for PanicGuard {
     fn drop(&mut self) {
         if thread::panicking() {
             let error = io::Error::other("the log's thread panicked");
@@ -378,16 +388,22 @@ impl Writer {
         } = self;
         sync_time.begin();
         let end = matches!(work, Work::End(_));
-        let rests = !matches!(work, Work::Jobs(_));
+        let going_idle = !matches!(work, Work::Jobs(_));
         let (Work::Jobs(jobs) | Work::Quiet(jobs) | Work::End(jobs)) = work;
         let committed = if jobs.is_empty() {
-            sync_time.rest();
+            sync_time.cancel();
             Ok(())
         } else {
             let committed = wal.commit(&jobs);
             committed.inspect(|()| metrics.syncs.add(sync_time.end()))
         };
-        let result = committed.and_then(|()| if rests { wal.rest() } else { Ok(()) });
+        let result = committed.and_then(|()| {
+            if going_idle {
+                wal.mark_durable()
+            } else {
+                Ok(())
+            }
+        });
         if let Err(error) = &result {
             poison(queue, error, jobs);
             on_poison(error);

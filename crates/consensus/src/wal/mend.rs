@@ -8,17 +8,21 @@ use std::path::Path;
 
 use fanfare_host::{Disk, Open};
 
+use super::corrupt_range::CorruptRange;
 use super::record::{self, HEAD};
 use super::segment::{self, BODY, u32_at};
-use super::stretch::Stretch;
 
 /// The size of the largest record that is corrected.
-const LARGEST: usize = 64 << 10;
+const MAX_RECORD: usize = 64 << 10;
 
 /// Durably corrects the single flipped bits in the corrupt ranges, and returns their number. This
 /// blocks.
-pub(crate) fn mend(disk: &dyn Disk, dir: &Path, bad: &[Stretch]) -> io::Result<u64> {
-    let mut mended = 0;
+pub(crate) fn correct_bit_flips(
+    disk: &dyn Disk,
+    dir: &Path,
+    bad: &[CorruptRange],
+) -> io::Result<u64> {
+    let mut corrected_bits = 0;
     for stretch in bad.iter().filter(|stretch| stretch.from >= BODY) {
         let path = segment::path(dir, stretch.segment);
         let whole = segment::read(disk, &path, stretch.segment).map_err(io::Error::other)?;
@@ -34,15 +38,15 @@ pub(crate) fn mend(disk: &dyn Disk, dir: &Path, bad: &[Stretch]) -> io::Result<u
             let at = stretch.from + at as u64;
             file.write_all_at(&[byte], at)?;
             tracing::error!(path = %path.display(), at, "a flipped bit of the log was corrected");
-            mended += 1;
+            corrected_bits += 1;
         }
         file.sync()?;
     }
-    Ok(mended)
+    Ok(corrected_bits)
 }
 
 /// Returns the corrected record if `bytes` is one whole record with a single flipped bit.
-pub(super) fn unflip(bytes: &[u8], salt: u32) -> Option<Vec<u8>> {
+pub(super) fn corrected(bytes: &[u8], salt: u32) -> Option<Vec<u8>> {
     let (at, byte) = flip(bytes, salt)?;
     let mut right = bytes.to_vec();
     *right.get_mut(at)? = byte;
@@ -58,8 +62,8 @@ fn flips(bytes: &[u8], salt: u32) -> Option<Vec<(usize, u8)>> {
         let rest = &bytes[at..];
         // The record ends where its length field says or, if that field is damaged, at the end of
         // the range.
-        let told = usize::try_from(u32_at(rest, 4)?).ok()?.checked_add(HEAD)?;
-        let sizes = [told, rest.len()].into_iter();
+        let stored_length = usize::try_from(u32_at(rest, 4)?).ok()?.checked_add(HEAD)?;
+        let sizes = [stored_length, rest.len()].into_iter();
         let (size, (flip, byte)) = sizes
             .filter(|size| (HEAD..=rest.len()).contains(size))
             .find_map(|size| Some((size, flip(&rest[..size], salt)?)))?;
@@ -72,12 +76,12 @@ fn flips(bytes: &[u8], salt: u32) -> Option<Vec<(usize, u8)>> {
 /// Returns the offset and correct value of the record's byte that has a flipped bit.
 fn flip(bytes: &[u8], salt: u32) -> Option<(usize, u8)> {
     let length = u32::try_from(bytes.len().checked_sub(HEAD)?).ok()?;
-    if bytes.len() > LARGEST {
+    if bytes.len() > MAX_RECORD {
         return None;
     }
-    let told = u32_at(bytes, 4)?;
-    let (at, mask) = if told != length {
-        one_bit(told ^ length).map(|(at, mask)| (4 + at, mask))?
+    let stored_length = u32_at(bytes, 4)?;
+    let (at, mask) = if stored_length != length {
+        one_bit(stored_length ^ length).map(|(at, mask)| (4 + at, mask))?
     } else {
         let wrong = u32_at(bytes, 0)? ^ crc32c::crc32c_append(salt, &bytes[4..]);
         if wrong == 0 {
@@ -135,7 +139,7 @@ mod tests {
         for bit in 0..one.len() * 8 {
             let mut bad = one.to_vec();
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(unflip(&bad, 0xABCD).as_deref(), Some(one), "bit {bit}");
+            assert_eq!(corrected(&bad, 0xABCD).as_deref(), Some(one), "bit {bit}");
         }
     }
 

@@ -1,12 +1,13 @@
 //! The node's write-ahead log: segments, group commit, recovery and purging. It tracks replicas and
 //! indexes, but does not interpret entries.
 
-pub(crate) mod aside;
 mod by_index;
 mod cache;
+mod corrupt_range;
 mod index;
 mod log;
 pub(crate) mod mend;
+pub(crate) mod quarantine;
 mod queue;
 mod read;
 mod record;
@@ -15,7 +16,6 @@ mod room;
 mod roster;
 mod segment;
 mod slot;
-mod stretch;
 mod survey;
 mod sync_time;
 mod value;
@@ -23,16 +23,16 @@ mod value;
 use std::io;
 use std::path::{Path, PathBuf};
 
+pub use corrupt_range::CorruptRange;
 pub use index::Extent;
 pub use log::Log;
 pub(crate) use log::LogParts;
 pub use queue::{Done, Job};
-pub(crate) use read::For;
 pub use read::Read;
+pub(crate) use read::ReadPurpose;
 pub(crate) use record::HEAD as RECORD_HEAD;
 pub use record::{Parsed, Record, RecordKind};
-pub use stretch::Stretch;
-pub use survey::{SegmentFacts, Survey, survey};
+pub use survey::{SegmentReport, Survey, survey};
 pub(crate) use value::create_dir;
 pub use value::{Wal, WalOptions};
 

@@ -13,9 +13,9 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 use super::record::Record;
 
 /// After this long without urgent work, the writer appends a durability mark.
-const QUIET_AFTER: Duration = Duration::from_millis(50);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(50);
 /// The maximum number of bytes in one group commit, unless a single job is larger.
-const BUFFER: usize = 4 << 20;
+const MAX_BATCH_BYTES: usize = 4 << 20;
 
 /// A callback that runs once, when a job is durable or has failed.
 pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
@@ -26,7 +26,7 @@ pub struct Job {
     pub records: Vec<Record>,
     /// Whether the job is urgent. If not, it may wait for the next urgent job or until the log is
     /// idle.
-    pub hurry: bool,
+    pub urgent: bool,
     pub done: Option<Done>,
     pub(super) permit: Option<OwnedSemaphorePermit>,
 }
@@ -38,7 +38,7 @@ impl Job {
         Self {
             replica,
             records,
-            hurry: true,
+            urgent: true,
             done: None,
             permit: None,
         }
@@ -83,13 +83,13 @@ enum Asleep {
     /// The writer is sleeping without a timeout, so any job must wake it.
     UntilAny,
     /// The writer is sleeping with a short timeout, so only an urgent job must wake it.
-    UntilHurry,
+    UntilUrgent,
 }
 
 #[derive(Default)]
 struct Waiting {
     jobs: VecDeque<Job>,
-    hurried: usize,
+    urgent_jobs: usize,
     closed: bool,
     asleep: Asleep,
     /// The kind and message of the first failure.
@@ -150,10 +150,10 @@ impl Queue {
                 waiting.asleep = Asleep::No;
                 continue;
             }
-            waiting.asleep = Asleep::UntilHurry;
-            let timeout = self.wake.wait_for(&mut waiting, QUIET_AFTER);
+            waiting.asleep = Asleep::UntilUrgent;
+            let timeout = self.wake.wait_for(&mut waiting, IDLE_TIMEOUT);
             waiting.asleep = Asleep::No;
-            if timeout.timed_out() && waiting.hurried == 0 && !waiting.closed {
+            if timeout.timed_out() && waiting.urgent_jobs == 0 && !waiting.closed {
                 return Work::Quiet(waiting.jobs.drain(..).collect());
             }
         }
@@ -175,9 +175,9 @@ impl Queue {
             };
             if idle {
                 woken().await;
-            } else if tokio::time::timeout(QUIET_AFTER, woken()).await.is_err() {
+            } else if tokio::time::timeout(IDLE_TIMEOUT, woken()).await.is_err() {
                 let mut waiting = self.waiting.lock();
-                if waiting.hurried == 0 && !waiting.closed {
+                if waiting.urgent_jobs == 0 && !waiting.closed {
                     return Work::Quiet(waiting.jobs.drain(..).collect());
                 }
             }
@@ -201,7 +201,7 @@ impl Queue {
     pub(super) fn poison(&self, why: &io::Error) -> Vec<Job> {
         let mut waiting = self.waiting.lock();
         waiting.poison = Some((why.kind(), why.to_string()));
-        waiting.hurried = 0;
+        waiting.urgent_jobs = 0;
         waiting.jobs.drain(..).collect()
     }
 }
@@ -212,19 +212,19 @@ impl Waiting {
         let wakes = match self.asleep {
             Asleep::No => false,
             Asleep::UntilAny => true,
-            Asleep::UntilHurry => job.hurry,
+            Asleep::UntilUrgent => job.urgent,
         };
         if wakes {
             self.asleep = Asleep::No;
         }
-        self.hurried += usize::from(job.hurry);
+        self.urgent_jobs += usize::from(job.urgent);
         self.jobs.push_back(job);
         wakes
     }
 
     /// Takes the work that must be done now, if there is any.
     fn next(&mut self) -> Option<Work> {
-        if self.hurried == 0 {
+        if self.urgent_jobs == 0 {
             return self
                 .closed
                 .then(|| Work::End(self.jobs.drain(..).collect()));
@@ -232,14 +232,14 @@ impl Waiting {
         let mut jobs = Vec::new();
         let mut bytes = 0;
         while let Some(job) = self.jobs.front() {
-            if !jobs.is_empty() && bytes + job.bytes() > BUFFER {
+            if !jobs.is_empty() && bytes + job.bytes() > MAX_BATCH_BYTES {
                 break;
             }
             bytes += job.bytes();
             let Some(job) = self.jobs.pop_front() else {
                 break;
             };
-            self.hurried -= usize::from(job.hurry);
+            self.urgent_jobs -= usize::from(job.urgent);
             jobs.push(job);
         }
         Some(Work::Jobs(jobs))
@@ -250,12 +250,12 @@ impl Waiting {
 mod tests {
     use super::*;
 
-    fn job(hurry: bool) -> Job {
+    fn job(urgent: bool) -> Job {
         let mut job = Job::new(
             1,
             vec![Record::new(super::super::RecordKind::Committed, 1, 1)],
         );
-        job.hurry = hurry;
+        job.urgent = urgent;
         job
     }
 
@@ -263,7 +263,7 @@ mod tests {
     fn the_writer_is_woken_once_and_only_for_what_it_must_do() {
         let mut waiting = Waiting::default();
         assert!(!waiting.push(job(true)), "it is at work");
-        waiting.asleep = Asleep::UntilHurry;
+        waiting.asleep = Asleep::UntilUrgent;
         assert!(!waiting.push(job(false)), "it will look soon");
         assert!(waiting.push(job(true)));
         assert!(!waiting.push(job(true)), "it is on its way");

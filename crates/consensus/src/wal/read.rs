@@ -23,11 +23,11 @@ pub struct Read {
 
 /// The purpose of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum For {
+pub(crate) enum ReadPurpose {
     /// The entries will be applied, so their parsed commands are moved out of the cache.
-    Applying,
+    Apply,
     /// The entries will be sent or inspected, so only their bytes are needed.
-    Looking,
+    Inspect,
 }
 
 /// An entry that is either cached or still has to be read from disk.
@@ -50,7 +50,7 @@ pub(super) fn read(
     from: u64,
     to: u64,
     limit: usize,
-    why: For,
+    why: ReadPurpose,
 ) -> io::Result<Vec<Read>> {
     fetch_all(find(index, replica, from, to, limit, why)?)
 }
@@ -81,7 +81,7 @@ pub(super) fn find(
     from: u64,
     to: u64,
     limit: usize,
-    why: For,
+    why: ReadPurpose,
 ) -> io::Result<Vec<Found>> {
     let mut index = index.lock();
     let Index {
@@ -124,7 +124,7 @@ pub(super) fn find(
         if bytes > limit && !all.is_empty() {
             break;
         }
-        if let (Found::Here(read), For::Applying) = (&mut found, why) {
+        if let (Found::Here(read), ReadPurpose::Apply) = (&mut found, why) {
             read.parsed = cache.take_parsed(replica, at);
         }
         all.push(found);
@@ -153,7 +153,7 @@ impl Found {
             } => {
                 let mut bytes = fetch(&segment, place)?;
                 if record::decode(&bytes, segment.salt).is_none()
-                    && let Some(right) = mend::unflip(&bytes, segment.salt)
+                    && let Some(right) = mend::corrected(&bytes, segment.salt)
                 {
                     bytes = right;
                 }

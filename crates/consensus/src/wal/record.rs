@@ -157,7 +157,7 @@ impl Record {
     }
 
     /// Creates a filler record of `size` bytes, which must be at least the header size.
-    pub(super) fn filling(size: usize) -> Self {
+    pub(super) fn filler(size: usize) -> Self {
         Self {
             form: 1,
             payload: Bytes::from(vec![0; size.saturating_sub(HEAD)]),

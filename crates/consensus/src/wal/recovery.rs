@@ -12,8 +12,8 @@ use bytes::Bytes;
 use fanfare_host::Disk;
 
 use super::OpenError;
-use super::aside;
 use super::index::Index;
+use super::quarantine;
 use super::record::{self, Found, HEAD, Record, RecordKind};
 use super::roster::{Roster, StoredRoster};
 use super::segment::{self, BODY, Place, Segment};
@@ -39,7 +39,7 @@ pub(super) fn recover(
     index: &mut Index,
     roster: &mut Roster,
 ) -> Result<Option<(Segment, u64)>, OpenError> {
-    aside::finish(disk, dir).map_err(OpenError::at(dir))?;
+    quarantine::finish(disk, dir).map_err(OpenError::at(dir))?;
     let mut numbers = Vec::new();
     let mut unfinished = Vec::new();
     for path in disk.list(dir).map_err(OpenError::at(dir))? {
@@ -49,7 +49,7 @@ pub(super) fn recover(
             numbers.push(number);
         }
     }
-    let mut vouched: BTreeMap<u64, u64> = BTreeMap::new();
+    let mut durable_ends: BTreeMap<u64, u64> = BTreeMap::new();
     let mut scans = Vec::with_capacity(numbers.len());
     let mut newest = Vec::new();
     for (nth, &number) in numbers.iter().enumerate() {
@@ -64,15 +64,16 @@ pub(super) fn recover(
         }
         let opened = segment::open(disk, &path, number)?;
         index.begin(opened.clone());
-        let scan = scan(opened, index, roster, &mut vouched);
+        let scan = scan(opened, index, roster, &mut durable_ends);
         let mut scan = scan.map_err(OpenError::at(&path))?;
         if scan.end > BODY {
             newest = std::mem::take(&mut scan.buffer);
         }
         scans.push(scan);
     }
+    // If a mark points past the last readable record, the segment is corrupt and not just torn.
     for scan in &scans {
-        if let Some(&durable) = vouched.get(&scan.segment.number)
+        if let Some(&durable) = durable_ends.get(&scan.segment.number)
             && durable > scan.end
         {
             return Err(OpenError::Corrupt {
@@ -87,6 +88,7 @@ pub(super) fn recover(
     for path in unfinished {
         disk.remove(&path).map_err(OpenError::at(&path))?;
     }
+    // Segments after the last record were only preallocated, and will be created again.
     let tail = scans.iter().rposition(|scan| scan.end > BODY).unwrap_or(0);
     for scan in scans.drain(scans.len().min(tail + 1)..) {
         let path = segment::path(dir, scan.segment.number);
@@ -102,17 +104,17 @@ pub(super) fn recover(
     Ok(Some((last.segment, last.end)))
 }
 
-/// Loads one segment's records into `index`, and its durability marks into `vouched`.
+/// Loads one segment's records into `index`, and its durability marks into `durable_ends`.
 fn scan(
     segment: Segment,
     index: &mut Index,
     roster: &mut Roster,
-    vouched: &mut BTreeMap<u64, u64>,
+    durable_ends: &mut BTreeMap<u64, u64>,
 ) -> io::Result<Scanned> {
     let mut bytes = vec![0; usize::try_from(segment.bytes).unwrap_or(usize::MAX)];
     segment.file.read_exact_at(&mut bytes, 0)?;
     let mut vouch = |(number, durable): (u64, u64)| {
-        let known = vouched.entry(number).or_default();
+        let known = durable_ends.entry(number).or_default();
         *known = durable.max(*known);
     };
     let mut at = usize::try_from(BODY).unwrap_or(0);

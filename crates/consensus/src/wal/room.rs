@@ -15,9 +15,9 @@ use super::{Reserve, segment};
 use crate::Metrics;
 
 /// The interval between free space checks.
-const SAMPLE: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) struct Room {
+pub(super) struct SpaceMonitor {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
     /// A handle to the log's directory, unless the disk is private to this process.
@@ -25,14 +25,14 @@ pub(super) struct Room {
     pub(super) clock: Arc<dyn Clock>,
     reserve: Reserve,
     metrics: Arc<Metrics>,
-    known: Mutex<Known>,
+    known: Mutex<Sample>,
 }
 
 #[derive(Clone, Copy)]
-struct Known {
+struct Sample {
     /// The time at which the last check finished, or the running check started.
     at: Duration,
-    looking: bool,
+    checking: bool,
     store: Store,
     /// Whether the last check failed, in which case the previous result still applies.
     failing: bool,
@@ -40,7 +40,7 @@ struct Known {
     spare: u64,
 }
 
-impl Room {
+impl SpaceMonitor {
     /// Creates the monitor and runs the first check. This blocks.
     pub(super) fn new(
         disk: Arc<dyn Disk>,
@@ -49,9 +49,9 @@ impl Room {
         reserve: Reserve,
         metrics: Arc<Metrics>,
     ) -> io::Result<Self> {
-        let known = Mutex::new(Known {
+        let known = Mutex::new(Sample {
             at: clock.now(),
-            looking: false,
+            checking: false,
             store: Store::Takes,
             failing: false,
             spare: 0,
@@ -65,7 +65,7 @@ impl Room {
             metrics,
             known,
         };
-        room.look();
+        room.check();
         Ok(room)
     }
 
@@ -75,9 +75,9 @@ impl Room {
     }
 
     /// Returns how long the current check has been running.
-    pub(super) fn looks_for(&self) -> Duration {
+    pub(super) fn check_elapsed(&self) -> Duration {
         let known = *self.known.lock();
-        match known.looking {
+        match known.checking {
             true => self.clock.now().saturating_sub(known.at),
             false => Duration::ZERO,
         }
@@ -90,22 +90,23 @@ impl Room {
         let before = {
             let mut known = self.known.lock();
             let before = *known;
-            if before.looking || now.saturating_sub(before.at) < SAMPLE {
+            if before.checking || now.saturating_sub(before.at) < CHECK_INTERVAL {
                 return before.store;
             }
-            (known.at, known.looking) = (now, true);
+            (known.at, known.checking) = (now, true);
             before
         };
+        // Check in the background where possible, so that a hung disk cannot block the caller.
         if Handle::try_current().is_err() {
-            self.look();
+            self.check();
             return self.known.lock().store;
         }
         let room = Arc::clone(self);
-        drop(begin(&*self.disk, move || room.look()));
+        drop(begin(&*self.disk, move || room.check()));
         before.store
     }
 
-    fn look(&self) {
+    fn check(&self) {
         let found = self.is_gone().and_then(|gone| match gone {
             true => Ok(None),
             false => self.disk.space(&self.dir).map(Some),
@@ -114,7 +115,7 @@ impl Room {
         let (before, failing) = (known.store, found.is_err());
         known.store = match found {
             Ok(Some(space)) => {
-                let enough = self.judge(space, before != Store::Full);
+                let enough = self.has_enough_space(space, before != Store::Full);
                 if before != Store::Full && !enough {
                     known.spare = space.free / 4;
                 }
@@ -134,8 +135,8 @@ impl Room {
                 before
             }
         };
-        self.tell(before, known.store);
-        (known.at, known.looking) = (self.clock.now(), false);
+        self.log_transition(before, known.store);
+        (known.at, known.checking) = (self.clock.now(), false);
         known.failing = failing;
         self.metrics
             .log_full
@@ -155,7 +156,7 @@ impl Room {
         Ok(!files.iter().any(|path| segment::number(path).is_some()))
     }
 
-    fn tell(&self, before: Store, now: Store) {
+    fn log_transition(&self, before: Store, now: Store) {
         let dir = self.dir.display();
         match (before == Store::Gone, now == Store::Gone) {
             (false, true) => tracing::error!(
@@ -168,7 +169,7 @@ impl Room {
         }
     }
 
-    fn judge(&self, space: Space, before: bool) -> bool {
+    fn has_enough_space(&self, space: Space, before: bool) -> bool {
         let (free, reserve) = (space.free, self.reserve.of(space.total));
         // Require a little extra space before leaving the full state, so that it does not flap.
         let wanted = match before {
@@ -215,7 +216,7 @@ mod tests {
     use fanfare_host::{Open, RealDisk};
 
     use super::*;
-    use crate::testing::Hand;
+    use crate::testing::ManualClock;
 
     const RESERVE: Reserve = Reserve {
         bytes: 0,
@@ -234,8 +235,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let (dir, aside) = (root.path().join("log"), root.path().join("aside"));
         make(&dir);
-        let (hand, metrics) = (Arc::new(Hand::default()), Arc::default());
-        let room = Room::new(
+        let (hand, metrics) = (Arc::new(ManualClock::default()), Arc::default());
+        let room = SpaceMonitor::new(
             Arc::new(RealDisk),
             dir.clone(),
             hand.clone(),
@@ -243,24 +244,24 @@ mod tests {
             metrics,
         );
         let room = Arc::new(room.unwrap());
-        let look = || {
-            hand.pass(SAMPLE);
+        let check = || {
+            hand.pass(CHECK_INTERVAL);
             room.store()
         };
-        assert_eq!(look(), Store::Takes);
+        assert_eq!(check(), Store::Takes);
         RealDisk.rename(&dir, &aside).unwrap();
-        assert_eq!(look(), Store::Gone);
+        assert_eq!(check(), Store::Gone);
         assert!(!room.takes(1), "nothing is left to take it from");
         // Another log takes its place, as if a backup had been restored.
         make(&dir);
-        assert_eq!(look(), Store::Gone);
+        assert_eq!(check(), Store::Gone);
         RealDisk.remove(&segment::path(&dir, 7)).unwrap();
         RealDisk.remove_dir(&dir).unwrap();
         RealDisk.rename(&aside, &dir).unwrap();
-        assert_eq!(look(), Store::Takes);
+        assert_eq!(check(), Store::Takes);
         // Only the files are removed, and the directory stays.
         RealDisk.remove(&segment::path(&dir, 7)).unwrap();
-        assert_eq!(look(), Store::Gone);
+        assert_eq!(check(), Store::Gone);
         assert_eq!(room.metrics.log_full.get(), 0, "it is not full");
     }
 
@@ -270,14 +271,14 @@ mod tests {
         let (data, aside) = (root.path().join("data"), root.path().join("aside"));
         let dir = data.join("log");
         make(&dir);
-        let hand = Arc::new(Hand::default());
+        let hand = Arc::new(ManualClock::default());
         let disk = Arc::new(RealDisk);
-        let room = Room::new(disk, dir, hand.clone(), RESERVE, Arc::default());
+        let room = SpaceMonitor::new(disk, dir, hand.clone(), RESERVE, Arc::default());
         let room = Arc::new(room.unwrap());
         // A symlink loop makes the check fail.
         RealDisk.rename(&data, &aside).unwrap();
         std::os::unix::fs::symlink(&data, &data).unwrap();
-        hand.pass(SAMPLE);
+        hand.pass(CHECK_INTERVAL);
         assert_eq!(room.store(), Store::Takes);
         assert!(room.known.lock().failing);
     }

@@ -10,15 +10,15 @@ use bytes::Bytes;
 use super::record::{Found, Record, RecordKind};
 
 /// The minimum number of record bytes between two periodic rosters.
-const EVERY: u64 = 16 << 10;
+const MIN_INTERVAL: u64 = 16 << 10;
 /// The interval is also at least this multiple of the roster's own size, which bounds the overhead.
-const SHARE: u64 = 16;
+const SIZE_FACTOR: u64 = 16;
 /// A roster lists the replicas that wrote within this many bytes before it, and at least all that
 /// wrote since the previous roster.
 const WINDOW: u64 = 1 << 20;
 
 /// A location in the log: segment number and byte offset.
-pub(super) type Spot = (u64, u64);
+pub(super) type LogOffset = (u64, u64);
 
 /// The roster's data for one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(super) struct Row {
     /// The number of records so far.
     pub(super) count: u64,
     /// The location of the last record.
-    pub(super) last: Spot,
+    pub(super) last: LogOffset,
 }
 
 /// The writer's in-memory roster.
@@ -36,20 +36,20 @@ pub(super) struct Roster {
     since: u64,
     size: u64,
     /// The location of the previous roster, or the start of the log if there is none.
-    before: Spot,
+    before: LogOffset,
 }
 
 /// A roster read from the log.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct StoredRoster {
     /// A replica that is not listed has no records between this location and the roster.
-    pub(super) horizon: Spot,
+    pub(super) horizon: LogOffset,
     pub(super) rows: BTreeMap<u64, Row>,
 }
 
 impl Roster {
     /// Counts a record of `replica` that was written or recovered.
-    pub(super) fn note(&mut self, replica: u64, at: Spot, size: usize) {
+    pub(super) fn note(&mut self, replica: u64, at: LogOffset, size: usize) {
         let none = Row { count: 0, last: at };
         let row = self.rows.entry(replica).or_insert(none);
         row.count += 1;
@@ -58,24 +58,24 @@ impl Roster {
     }
 
     /// Merges a roster that was read during recovery.
-    pub(super) fn learn(&mut self, told: &StoredRoster, at: Spot) {
-        self.rows.extend(&told.rows);
+    pub(super) fn learn(&mut self, stored: &StoredRoster, at: LogOffset) {
+        self.rows.extend(&stored.rows);
         self.since = 0;
         self.before = at;
     }
 
     /// Returns true if a roster should be written now.
     pub(super) fn is_due(&self) -> bool {
-        self.since >= EVERY.max(self.size * SHARE)
+        self.since >= MIN_INTERVAL.max(self.size * SIZE_FACTOR)
     }
 
     /// Returns true if records were written since the last roster.
-    pub(super) fn has_news(&self) -> bool {
+    pub(super) fn has_new_records(&self) -> bool {
         self.since > 0
     }
 
     /// Builds the roster record to write at `at`. `segment` is the segment size.
-    pub(super) fn record(&self, at: Spot, segment: u64) -> Record {
+    pub(super) fn record(&self, at: LogOffset, segment: u64) -> Record {
         let window = match at.1.checked_sub(WINDOW) {
             Some(offset) => (at.0, offset),
             None => (at.0.saturating_sub(1), segment.saturating_sub(WINDOW)),
@@ -97,7 +97,7 @@ impl Roster {
     }
 
     /// Records that a roster of `size` bytes was written at `at`.
-    pub(super) fn written(&mut self, size: usize, at: Spot) {
+    pub(super) fn written(&mut self, size: usize, at: LogOffset) {
         self.since = 0;
         self.before = at;
         self.size = size as u64;
@@ -162,14 +162,14 @@ mod tests {
         roster
             .record((4, 6 << 20), 64 << 20)
             .encode(0, 5, &mut bytes);
-        let told = StoredRoster::read(&record::decode(&bytes, 5).unwrap(), 4).unwrap();
-        assert_eq!(told.horizon, (4, 5 << 20));
+        let stored = StoredRoster::read(&record::decode(&bytes, 5).unwrap(), 4).unwrap();
+        assert_eq!(stored.horizon, (4, 5 << 20));
         let row = |count, offset| Row {
             count,
             last: (4, offset),
         };
         let rows = [(3, row(2, 5 << 20)), (u64::MAX, row(1, 6 << 20))];
-        assert_eq!(told.rows, BTreeMap::from(rows));
+        assert_eq!(stored.rows, BTreeMap::from(rows));
     }
 
     #[test]
@@ -186,9 +186,9 @@ mod tests {
         let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/v1/roster.txt");
         let old = fanfare_host::golden::values(std::path::Path::new(dir), &now);
         let found = record::decode(&old["roster"], 5).unwrap();
-        let told = StoredRoster::read(&found, 4).unwrap();
-        let ids: Vec<u64> = told.rows.keys().copied().collect();
-        assert_eq!((told.horizon, ids), ((4, 5 << 20), vec![3, u64::MAX]));
+        let stored = StoredRoster::read(&found, 4).unwrap();
+        let ids: Vec<u64> = stored.rows.keys().copied().collect();
+        assert_eq!((stored.horizon, ids), ((4, 5 << 20), vec![3, u64::MAX]));
     }
 
     #[test]
@@ -198,8 +198,8 @@ mod tests {
         roster.written(40, (2, (64 << 20) - 4_000));
         let mut bytes = Vec::new();
         roster.record((3, 500), 64 << 20).encode(0, 5, &mut bytes);
-        let told = StoredRoster::read(&record::decode(&bytes, 5).unwrap(), 3).unwrap();
-        assert_eq!(told.horizon, (2, 63 << 20));
-        assert_eq!(told.rows[&1].last, (2, (64 << 20) - 5_000));
+        let stored = StoredRoster::read(&record::decode(&bytes, 5).unwrap(), 3).unwrap();
+        assert_eq!(stored.horizon, (2, 63 << 20));
+        assert_eq!(stored.rows[&1].last, (2, (64 << 20) - 5_000));
     }
 }

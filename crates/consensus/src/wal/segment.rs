@@ -104,7 +104,7 @@ pub(super) fn prepare(
 }
 
 /// The full contents of a segment file, which may be damaged.
-pub(super) struct Whole {
+pub(super) struct SegmentContents {
     pub(super) salt: u32,
     /// The contents, at the length given in the header. A short file is padded with zeros.
     pub(super) bytes: Vec<u8>,
@@ -120,7 +120,7 @@ pub(super) fn read(
     disk: &dyn Disk,
     path: &Path,
     number: u64,
-) -> Result<Result<Whole, String>, OpenError> {
+) -> Result<Result<SegmentContents, String>, OpenError> {
     let mut bytes = read_file(disk, path, u64::MAX).map_err(OpenError::at(path))?;
     let length = bytes.len() as u64;
     let Some(&found) = bytes.first_chunk::<HEAD>() else {
@@ -130,7 +130,9 @@ pub(super) fn read(
     let head = match Head::read(&found) {
         Some(head) => head,
         None => {
-            let Some((head, mended)) = mend(found).filter(|(head, _)| head.number == number) else {
+            let Some((head, mended)) =
+                correct_header(found).filter(|(head, _)| head.number == number)
+            else {
                 return Ok(Err("bad head".to_owned()));
             };
             bytes[..HEAD].copy_from_slice(&mended);
@@ -155,7 +157,7 @@ pub(super) fn read(
         flaw = Some(format!("it has {length} bytes instead of {}", head.bytes));
         bytes.resize(usize::try_from(head.bytes).unwrap_or(usize::MAX), 0);
     }
-    Ok(Ok(Whole {
+    Ok(Ok(SegmentContents {
         salt: head.salt,
         bytes,
         flaw,
@@ -164,7 +166,7 @@ pub(super) fn read(
 }
 
 /// Finds a valid header that differs from `found` in one byte.
-fn mend(found: [u8; HEAD]) -> Option<(Head, [u8; HEAD])> {
+fn correct_header(found: [u8; HEAD]) -> Option<(Head, [u8; HEAD])> {
     for at in 0..HEAD {
         for other in 1..=u8::MAX {
             let mut head = found;
@@ -238,7 +240,7 @@ pub(super) fn open(disk: &dyn Disk, path: &Path, number: u64) -> Result<Segment,
 }
 
 /// A source of new segments.
-pub(super) trait Supply: Send {
+pub(super) trait SegmentSource: Send {
     /// Announces that segment `number` will be needed.
     fn ask(&mut self, number: u64);
     /// Returns segment `number`, whether or not it was announced.
@@ -247,14 +249,14 @@ pub(super) trait Supply: Send {
 
 /// Creates segments.
 #[derive(Clone)]
-pub(super) struct Maker {
+pub(super) struct SegmentFactory {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
     pub(super) rng: Arc<dyn Rng>,
     pub(super) bytes: u64,
 }
 
-impl Maker {
+impl SegmentFactory {
     pub(super) fn make(&self, number: u64) -> io::Result<Segment> {
         let salt = u32::try_from(self.rng.next_u64() >> 32).unwrap_or(1);
         prepare(self.disk.as_ref(), &self.dir, number, salt, self.bytes)
@@ -262,7 +264,7 @@ impl Maker {
 }
 
 /// Creates each segment on demand.
-impl Supply for Maker {
+impl SegmentSource for SegmentFactory {
     fn ask(&mut self, _number: u64) {}
 
     fn take(&mut self, number: u64) -> io::Result<Segment> {
@@ -271,30 +273,30 @@ impl Supply for Maker {
 }
 
 /// Creates the next segment in advance, on a thread that stops when this value is dropped.
-pub(super) struct Ahead {
-    maker: Maker,
+pub(super) struct Preallocator {
+    factory: SegmentFactory,
     asks: Option<mpsc::SyncSender<u64>>,
     made: mpsc::Receiver<(u64, io::Result<Segment>)>,
     asked: Option<u64>,
     thread: Option<thread::JoinHandle<()>>,
 }
 
-impl Ahead {
-    pub(super) fn spawn(maker: Maker) -> io::Result<Self> {
+impl Preallocator {
+    pub(super) fn spawn(factory: SegmentFactory) -> io::Result<Self> {
         let (asks, asked) = mpsc::sync_channel(1);
         let (make, made) = mpsc::sync_channel(1);
-        let own = maker.clone();
+        let own = factory.clone();
         let thread = thread::Builder::new()
             .name("log-fill".to_owned())
             .spawn(move || {
                 for number in asked {
-                    if make.send((number, maker.make(number))).is_err() {
+                    if make.send((number, factory.make(number))).is_err() {
                         return;
                     }
                 }
             })?;
         Ok(Self {
-            maker: own,
+            factory: own,
             asks: Some(asks),
             made,
             asked: None,
@@ -304,7 +306,7 @@ impl Ahead {
 }
 
 /// Joins the thread, so that no segment is still being created when the log is reopened.
-impl Drop for Ahead {
+impl Drop for Preallocator {
     fn drop(&mut self) {
         self.asks = None;
         if let Some(thread) = self.thread.take()
@@ -315,7 +317,7 @@ impl Drop for Ahead {
     }
 }
 
-impl Supply for Ahead {
+impl SegmentSource for Preallocator {
     fn ask(&mut self, number: u64) {
         if self.asked.is_none()
             && let Some(asks) = &self.asks
@@ -336,7 +338,7 @@ impl Supply for Ahead {
         debug_assert_eq!(made, number);
         match segment {
             // Space may have been freed since the background attempt.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => self.maker.make(number),
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => self.factory.make(number),
             made => made,
         }
     }

@@ -8,7 +8,7 @@ use super::segment::Place;
 pub(super) struct Slot {
     pub(super) term: u64,
     /// The segment number or, until the entry is written, its staging serial.
-    whence: u64,
+    segment_or_serial: u64,
     offset: u32,
     /// The record's size, or 0 until it is written.
     size: u32,
@@ -19,7 +19,7 @@ impl Slot {
     pub(super) fn staged(term: u64, serial: u64) -> Self {
         Self {
             term,
-            whence: serial,
+            segment_or_serial: serial,
             offset: 0,
             size: 0,
         }
@@ -28,7 +28,7 @@ impl Slot {
     pub(super) fn written(term: u64, place: Place) -> Self {
         Self {
             term,
-            whence: place.segment,
+            segment_or_serial: place.segment,
             offset: place.offset,
             size: place.size,
         }
@@ -37,7 +37,7 @@ impl Slot {
     /// Returns the entry's location on disk, or `None` if it is not written yet.
     pub(super) fn place(&self) -> Option<Place> {
         (self.size > 0).then_some(Place {
-            segment: self.whence,
+            segment: self.segment_or_serial,
             offset: self.offset,
             size: self.size,
         })
@@ -47,7 +47,7 @@ impl Slot {
     /// or a rewritten copy.
     pub(super) fn waits_for(&self, record: &Record) -> bool {
         match self.place() {
-            None => self.whence == record.serial,
+            None => self.segment_or_serial == record.serial,
             written => written == record.copies,
         }
     }

@@ -7,21 +7,21 @@ use std::path::{Path, PathBuf};
 
 use fanfare_host::{Disk, Open};
 
+use super::corrupt_range::CorruptRange;
 use super::index::Index;
 use super::record::{self, Found, HEAD, RecordKind};
 use super::recovery::{self, used};
-use super::roster::{Spot, StoredRoster};
+use super::roster::{LogOffset, StoredRoster};
 use super::segment::{self, BODY, Place};
-use super::stretch::Stretch;
 use super::{Extent, OpenError};
 
 /// After a corrupt record, every offset within this distance is tried as the start of the next
 /// record.
-const NEAR: usize = 64 << 10;
+const RESYNC_WINDOW: usize = 64 << 10;
 
 /// The scan result for one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SegmentFacts {
+pub struct SegmentReport {
     pub path: PathBuf,
     pub number: u64,
     pub bytes: u64,
@@ -34,9 +34,9 @@ pub struct SegmentFacts {
 /// The scan result for a whole log.
 #[derive(Debug, Default)]
 pub struct Survey {
-    pub segments: Vec<SegmentFacts>,
+    pub segments: Vec<SegmentReport>,
     /// The corrupt ranges, in log order.
-    pub bad: Vec<Stretch>,
+    pub bad: Vec<CorruptRange>,
     /// The replicas that may have had records in the corrupt ranges, or `None` if they cannot be
     /// identified.
     pub suspects: Option<BTreeSet<u64>>,
@@ -85,7 +85,7 @@ fn resume(bytes: &[u8], salt: u32) -> Option<usize> {
     if told < end && record::decode(&bytes[told..], salt).is_some() {
         return Some(told);
     }
-    let near = (1..NEAR.min(end)).find(|at| record::decode(&bytes[*at..], salt).is_some());
+    let near = (1..RESYNC_WINDOW.min(end)).find(|at| record::decode(&bytes[*at..], salt).is_some());
     if near.is_some() {
         return near;
     }
@@ -98,18 +98,18 @@ fn resume(bytes: &[u8], salt: u32) -> Option<usize> {
 /// Identifies the replicas that had records in corrupt ranges, by comparing record counts with the
 /// rosters.
 #[derive(Default)]
-struct Inquest {
+struct CorruptionScan {
     /// The expected record count so far of each replica for which it is known.
     counts: BTreeMap<u64, u64>,
     /// Whether a replica that is missing from `counts` is known to have no records.
     complete: bool,
     /// The start of the first corrupt range that no later roster has accounted for.
-    open: Option<Spot>,
+    open: Option<LogOffset>,
     suspects: BTreeSet<u64>,
     unknown: bool,
 }
 
-impl Inquest {
+impl CorruptionScan {
     fn record(&mut self, replica: u64) {
         if self.complete {
             self.counts.entry(replica).or_insert(0);
@@ -119,12 +119,13 @@ impl Inquest {
         }
     }
 
-    fn bad(&mut self, at: Spot) {
+    fn bad(&mut self, at: LogOffset) {
         self.open.get_or_insert(at);
     }
 
     fn roster(&mut self, told: &StoredRoster) {
         if let Some(open) = self.open.take() {
+            // A roster that does not reach back to the corruption may omit affected replicas.
             self.unknown |= told.horizon > open;
             for (replica, row) in told.rows.iter().filter(|(_, row)| row.last >= open) {
                 let none = self.complete.then_some(&0);
@@ -149,7 +150,7 @@ impl Inquest {
 pub fn survey(disk: &dyn Disk, dir: &Path, lost: &BTreeSet<u64>) -> Result<Survey, OpenError> {
     let listed = disk.list(dir).map_err(OpenError::at(dir))?;
     let numbers: Vec<u64> = listed.iter().filter_map(|p| segment::number(p)).collect();
-    let mut vouched: BTreeMap<u64, u64> = BTreeMap::new();
+    let mut durable_ends: BTreeMap<u64, u64> = BTreeMap::new();
     for &number in &numbers {
         let Ok(whole) = segment::read(disk, &segment::path(dir, number), number)? else {
             continue;
@@ -158,7 +159,7 @@ pub fn survey(disk: &dyn Disk, dir: &Path, lost: &BTreeSet<u64>) -> Result<Surve
             if let Step::Record(_, found) = step
                 && found.kind == RecordKind::Mark
             {
-                let known = vouched.entry(found.term).or_default();
+                let known = durable_ends.entry(found.term).or_default();
                 *known = found.index.max(*known);
             }
             true
@@ -166,15 +167,15 @@ pub fn survey(disk: &dyn Disk, dir: &Path, lost: &BTreeSet<u64>) -> Result<Surve
     }
 
     let mut survey = Survey::default();
-    let mut inquest = Inquest {
+    let mut scan = CorruptionScan {
         // If the first segment still exists, every count starts at 0.
         complete: numbers.first() == Some(&1),
-        ..Inquest::default()
+        ..CorruptionScan::default()
     };
     let mut index = Index::new(0);
     for (nth, &number) in numbers.iter().enumerate() {
         let path = segment::path(dir, number);
-        let stretch = |from, to, what: &str| Stretch {
+        let stretch = |from, to, what: &str| CorruptRange {
             path: path.clone(),
             segment: number,
             from,
@@ -182,14 +183,14 @@ pub fn survey(disk: &dyn Disk, dir: &Path, lost: &BTreeSet<u64>) -> Result<Surve
             what: what.to_owned(),
         };
         if nth > 0 && numbers[nth - 1] + 1 != number {
-            inquest.bad((numbers[nth - 1] + 1, 0));
+            scan.bad((numbers[nth - 1] + 1, 0));
             let what = format!("segment {} before it is missing", number - 1);
             survey.bad.push(stretch(0, 0, &what));
         }
         let whole = match segment::read(disk, &path, number)? {
             Ok(whole) => whole,
             Err(what) => {
-                inquest.bad((number, 0));
+                scan.bad((number, 0));
                 survey.bad.push(stretch(0, 0, &what));
                 continue;
             }
@@ -205,31 +206,32 @@ pub fn survey(disk: &dyn Disk, dir: &Path, lost: &BTreeSet<u64>) -> Result<Surve
             file: std::sync::Arc::from(file),
         };
         index.begin(segment);
-        let durable = vouched.get(&number).copied().unwrap_or(0);
+        let durable = durable_ends.get(&number).copied().unwrap_or(0);
         let mut end = BODY;
         walk(&whole.bytes, whole.salt, |step| {
             let (from, to) = match step {
                 Step::Record(at, found) => {
                     end = (at + found.size()) as u64;
-                    take(&found, (number, at as u64), lost, &mut index, &mut inquest);
+                    take(&found, (number, at as u64), lost, &mut index, &mut scan);
                     return true;
                 }
                 Step::Bad(from, to) => (from as u64, to as u64),
                 Step::End(at) => (at as u64, durable),
             };
+            // Anything past the last durability mark is a torn write, not corruption.
             if from >= durable {
                 return false;
             }
-            inquest.bad((number, from));
+            scan.bad((number, from));
             let what = format!("the log was saved up to byte {durable}");
             survey.bad.push(stretch(from, to, &what));
             true
         });
         if let Some(cut) = whole.cut {
             // The marks in the truncated part are gone, so assume that it held durable records.
-            inquest.bad((number, cut.min(end)));
+            scan.bad((number, cut.min(end)));
         }
-        survey.segments.push(SegmentFacts {
+        survey.segments.push(SegmentReport {
             path,
             number,
             bytes: whole.bytes.len() as u64,
@@ -241,7 +243,7 @@ pub fn survey(disk: &dyn Disk, dir: &Path, lost: &BTreeSet<u64>) -> Result<Surve
         let used = index.segments.get(&facts.number);
         facts.live = used.map_or(0, |used| used.live);
     }
-    survey.suspects = inquest.end();
+    survey.suspects = scan.end();
     let ids = index.replicas.keys();
     survey.replicas = ids.map(|id| (*id, index.extent(*id))).collect();
     survey.live = index.live_of_each();
@@ -251,7 +253,7 @@ pub fn survey(disk: &dyn Disk, dir: &Path, lost: &BTreeSet<u64>) -> Result<Surve
         && let Err(OpenError::Corrupt { path, offset, what }) = recovery::check_holes(dir, &index)
     {
         let segment = segment::number(&path).unwrap_or(0);
-        survey.bad.push(Stretch {
+        survey.bad.push(CorruptRange {
             path,
             segment,
             from: offset,
@@ -265,18 +267,18 @@ pub fn survey(disk: &dyn Disk, dir: &Path, lost: &BTreeSet<u64>) -> Result<Surve
 
 fn take(
     found: &Found<'_>,
-    at: Spot,
+    at: LogOffset,
     lost: &BTreeSet<u64>,
     index: &mut Index,
-    inquest: &mut Inquest,
+    scan: &mut CorruptionScan,
 ) {
     match found.kind {
         RecordKind::Mark => {}
         RecordKind::Roster => {
             match StoredRoster::read(found, at.0) {
-                Some(told) => inquest.roster(&told),
+                Some(told) => scan.roster(&told),
                 // This is filler, so records were lost here earlier.
-                None => inquest.bad(at),
+                None => scan.bad(at),
             }
         }
         RecordKind::Entry
@@ -285,7 +287,7 @@ fn take(
         | RecordKind::Purge
         | RecordKind::Committed
         | RecordKind::Removal => {
-            inquest.record(found.replica);
+            scan.record(found.replica);
             if !lost.contains(&found.replica) {
                 index.replay(found, Place::new(at.0, at.1, found.size()));
             }

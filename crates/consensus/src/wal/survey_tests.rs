@@ -9,7 +9,7 @@ use bytes::Bytes;
 use fanfare_host::{Disk, Faults, FaultyDisk, MemDisk, Open, Operation, SeededRng};
 
 use super::*;
-use crate::wal::aside::set_aside;
+use crate::wal::quarantine::set_aside;
 
 const DIR: &str = "/data/log";
 const ASIDE: &str = "/data/quarantine";
@@ -88,8 +88,8 @@ fn log_of_five() -> (MemDisk, Vec<(u64, Extent)>) {
             commit(&mut wal, replica, entry(index, 30));
         }
     }
-    wal.rest().unwrap();
-    // Commit once more, so that a later mark covers what `rest` wrote.
+    wal.mark_durable().unwrap();
+    // Commit once more, so that a later mark covers what `mark_durable` wrote.
     commit(&mut wal, 1, entry(6, 1));
     let replicas = wal.replicas().into_iter();
     let extents = replicas.map(|id| (id, wal.extent(id))).collect();
@@ -164,7 +164,7 @@ fn a_segments_bad_head_or_length_costs_nobody_anything() {
     for index in 0..400 {
         commit(&mut wal, 1 + index % 3, entry(index / 3, 300));
     }
-    wal.rest().unwrap();
+    wal.mark_durable().unwrap();
     let read = |wal: &Wal, id| wal.read(id, 0, u64::MAX, usize::MAX).unwrap().len();
     let before: Vec<usize> = (1..=3).map(|id| read(&wal, id)).collect();
     assert!(disk.list(Path::new(DIR)).unwrap().len() > 2);
@@ -231,7 +231,7 @@ fn a_log_at_rest_tells_whose_records_were_in_any_lost_sector() {
     let mut wal = open_long(&disk);
     let count = 40;
     commit_all(&mut wal, 2, count);
-    wal.rest().unwrap();
+    wal.mark_durable().unwrap();
     let end = usize::try_from(count * 1_000).unwrap();
     for lost in (64..end).step_by(512) {
         let suspects = suspects_of(&disk, |bytes| bytes[lost..lost + 512].fill(0));

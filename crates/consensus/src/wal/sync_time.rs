@@ -7,18 +7,18 @@ use fanfare_host::Clock;
 use parking_lot::Mutex;
 
 /// The newest sample has a weight of one over this, so one slow sync fades quickly.
-const PARTS: u32 = 8;
+const SMOOTHING: u32 = 8;
 /// The average expires after this long without a sync.
-const FRESH: Duration = Duration::from_secs(60);
+const MAX_AGE: Duration = Duration::from_secs(60);
 
 /// The average sync latency, and the duration of the writer's current operation.
 pub(super) struct SyncTime {
     clock: Arc<dyn Clock>,
-    known: Mutex<Known>,
+    known: Mutex<Timings>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Known {
+struct Timings {
     /// The start time of the current sync.
     began: Option<Duration>,
     /// The start time of the writer's current work, which also includes creating and removing
@@ -51,7 +51,7 @@ impl SyncTime {
     }
 
     /// Returns how long the writer's current work has been running.
-    pub(super) fn works_for(&self) -> Duration {
+    pub(super) fn work_elapsed(&self) -> Duration {
         let since = self.known.lock().works;
         since.map_or(Duration::ZERO, |since| {
             self.clock.now().saturating_sub(since)
@@ -59,7 +59,7 @@ impl SyncTime {
     }
 
     /// Cancels the current sample, because there was nothing to sync.
-    pub(super) fn rest(&self) {
+    pub(super) fn cancel(&self) {
         self.known.lock().began = None;
     }
 
@@ -69,21 +69,23 @@ impl SyncTime {
         let mut known = self.known.lock();
         let began = known.began.take().unwrap_or(now);
         let took = now.saturating_sub(began);
-        let mean = known.lately(now);
-        let mean = mean.map_or(took, |old| (old * (PARTS - 1) + took) / PARTS);
+        let mean = known.average(now);
+        let mean = mean.map_or(took, |old| (old * (SMOOTHING - 1) + took) / SMOOTHING);
         known.mean = Some((mean, now));
         took
     }
 
     /// Returns the average, unless it has expired.
-    pub(super) fn lately(&self) -> Option<Duration> {
-        self.known.lock().lately(self.clock.now())
+    pub(super) fn average(&self) -> Option<Duration> {
+        self.known.lock().average(self.clock.now())
     }
 }
 
-impl Known {
-    fn lately(&self, now: Duration) -> Option<Duration> {
-        let fresh = self.mean.filter(|(_, at)| now.saturating_sub(*at) < FRESH);
+impl Timings {
+    fn average(&self, now: Duration) -> Option<Duration> {
+        let fresh = self
+            .mean
+            .filter(|(_, at)| now.saturating_sub(*at) < MAX_AGE);
         fresh.map(|(mean, _)| mean)
     }
 }
@@ -91,42 +93,42 @@ impl Known {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Hand;
+    use crate::testing::ManualClock;
 
     #[test]
     fn one_slow_sync_among_quick_ones_is_soon_forgotten() {
-        let hand = Arc::new(Hand::default());
+        let hand = Arc::new(ManualClock::default());
         let time = SyncTime::by(hand.clone());
         let sync = |took| {
             time.begin();
             hand.pass(Duration::from_millis(took));
             time.end();
-            time.lately().unwrap()
+            time.average().unwrap()
         };
-        assert_eq!(time.lately(), None);
+        assert_eq!(time.average(), None);
         assert_eq!(sync(1), Duration::from_millis(1));
         assert_eq!(sync(801), Duration::from_millis(101));
         (0..50).for_each(|_| assert!(sync(1) < Duration::from_millis(101)));
         assert!(sync(1) < Duration::from_millis(2));
         hand.pass(Duration::from_secs(61));
-        assert_eq!(time.lately(), None, "the disk has rested");
+        assert_eq!(time.average(), None, "the disk has rested");
     }
 
     #[test]
     fn work_that_does_not_end_is_known() {
-        let hand = Arc::new(Hand::default());
+        let hand = Arc::new(ManualClock::default());
         let time = SyncTime::by(hand.clone());
-        hand.pass(FRESH);
-        assert_eq!(time.works_for(), Duration::ZERO, "it rests");
+        hand.pass(MAX_AGE);
+        assert_eq!(time.work_elapsed(), Duration::ZERO, "it rests");
         for _ in 0..2 {
             time.begin();
             hand.pass(Duration::from_secs(7));
             time.begin();
             time.end();
             hand.pass(Duration::from_secs(1));
-            assert_eq!(time.works_for(), Duration::from_secs(8), "it tidies up");
+            assert_eq!(time.work_elapsed(), Duration::from_secs(8), "it tidies up");
             time.done();
-            assert_eq!(time.works_for(), Duration::ZERO);
+            assert_eq!(time.work_elapsed(), Duration::ZERO);
         }
     }
 }

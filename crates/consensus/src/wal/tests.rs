@@ -242,7 +242,7 @@ fn a_flipped_bit_below_a_mark_is_refused_and_named() {
     let disk = MemDisk::new();
     let mut wal = open(disk.clone()).unwrap();
     commit(&mut wal, 1, entries(1, 0..3)).unwrap();
-    wal.rest().unwrap();
+    wal.mark_durable().unwrap();
     let good = bytes_of(&disk, &first());
     let end = good.iter().rposition(|byte| *byte != 0).unwrap();
     let last_mark = last_mark(&good);

@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 
 use super::index::{Extent, Index};
 use super::mend;
-use super::read::{self, For, Read};
+use super::read::{self, Read, ReadPurpose};
 use super::record::{self, HEAD, Record, RecordKind};
 use super::roster::Roster;
-use super::segment::{self, Ahead, BODY, Maker, Place, Segment, Supply};
+use super::segment::{self, BODY, Place, Preallocator, Segment, SegmentFactory, SegmentSource};
 use super::{Job, OpenError, recovery};
 use crate::lost::is_bad_data;
 
@@ -65,7 +65,7 @@ pub struct Wal {
     dir: PathBuf,
     options: WalOptions,
     index: Arc<Mutex<Index>>,
-    supply: Box<dyn Supply>,
+    supply: Box<dyn SegmentSource>,
     current: Segment,
     /// The offset of the next write in the current segment.
     at: u64,
@@ -90,7 +90,7 @@ impl Wal {
         index.lost.clone_from(&options.lost);
         let mut roster = Roster::default();
         let found = recovery::recover(disk.as_ref(), dir, &mut index, &mut roster)?;
-        let maker = Maker {
+        let factory = SegmentFactory {
             disk: Arc::clone(&disk),
             dir: dir.to_path_buf(),
             rng: Arc::clone(&options.rng),
@@ -99,15 +99,15 @@ impl Wal {
         let (current, at) = match found {
             Some(end) => end,
             None => {
-                let first = maker.make(1).map_err(failed)?;
+                let first = factory.make(1).map_err(failed)?;
                 index.begin(first.clone());
                 (first, BODY)
             }
         };
-        let mut supply: Box<dyn Supply> = if options.ahead {
-            Box::new(Ahead::spawn(maker).map_err(failed)?)
+        let mut supply: Box<dyn SegmentSource> = if options.ahead {
+            Box::new(Preallocator::spawn(factory).map_err(failed)?)
         } else {
-            Box::new(maker)
+            Box::new(factory)
         };
         supply.ask(current.number + 1);
         let durable = (current.number, at);
@@ -126,7 +126,7 @@ impl Wal {
             failed: false,
             stuck: None,
         };
-        wal.rest().map_err(failed)?;
+        wal.mark_durable().map_err(failed)?;
         Ok(wal)
     }
 
@@ -163,7 +163,7 @@ impl Wal {
 
     /// Appends a durability mark when the log becomes idle. Otherwise nothing would prove that the
     /// last commit was synced.
-    pub fn rest(&mut self) -> io::Result<()> {
+    pub fn mark_durable(&mut self) -> io::Result<()> {
         if !self.quiet {
             self.write(std::iter::empty(), true)?;
             self.quiet = true;
@@ -203,7 +203,7 @@ impl Wal {
                 // The records that supersede this segment may be in the last commit. Without a mark
                 // after it, corruption there would look like a torn write, and both copies would be
                 // lost.
-                self.rest()?;
+                self.mark_durable()?;
                 self.disk.remove(&segment::path(&self.dir, oldest))?;
                 self.disk.sync_dir(&self.dir)?;
                 self.index.lock().forget(oldest);
@@ -213,7 +213,7 @@ impl Wal {
                 && self.stuck != Some((oldest, live))
             {
                 carried = true;
-                self.carry(oldest)?;
+                self.rewrite_live(oldest)?;
             } else {
                 return Ok(());
             }
@@ -222,7 +222,7 @@ impl Wal {
 
     /// Rewrites the live records of `segment` at the end of the log. A record that is neither
     /// readable nor in memory stays there until its replica writes a snapshot.
-    fn carry(&mut self, segment: u64) -> io::Result<()> {
+    fn rewrite_live(&mut self, segment: u64) -> io::Result<()> {
         let (live, from) = {
             let index = self.index.lock();
             let from = index.segments.get(&segment);
@@ -237,14 +237,14 @@ impl Wal {
         for (replica, place) in live {
             let found = match read::fetch(&from, place) {
                 Ok(bytes) => {
-                    let right = mend::unflip(&bytes, from.salt).unwrap_or(bytes);
+                    let right = mend::corrected(&bytes, from.salt).unwrap_or(bytes);
                     record::decode(&right, from.salt).map(recovery::record)
                 }
                 Err(error) if is_bad_data(&error) => None,
                 Err(error) => return Err(error),
             };
-            let remembered = || self.index.lock().remembered(replica, place);
-            match found.or_else(remembered) {
+            let rebuild_from_memory = || self.index.lock().rebuild_from_memory(replica, place);
+            match found.or_else(rebuild_from_memory) {
                 Some(mut record) => {
                     record.copies = Some(place);
                     records.push((replica, record));
@@ -266,11 +266,11 @@ impl Wal {
         Ok(())
     }
 
-    /// Writes and syncs `records`. `rests` is true if the log becomes idle after them.
+    /// Writes and syncs `records`. `going_idle` is true if the log becomes idle after them.
     fn write<'a>(
         &mut self,
         records: impl Iterator<Item = (u64, &'a Record)>,
-        rests: bool,
+        going_idle: bool,
     ) -> io::Result<()> {
         if self.failed {
             return Err(io::Error::other("the log failed earlier"));
@@ -279,7 +279,7 @@ impl Wal {
         self.failed = true;
         self.quiet = false;
         let mut written = Vec::new();
-        self.begin(rests)?;
+        self.begin(going_idle)?;
         for (replica, record) in records {
             // Injected bug: truncations are not written.
             if bug("B4") && record.kind == RecordKind::Truncation {
@@ -317,14 +317,14 @@ impl Wal {
 
     /// Starts a buffer with a durability mark, and a roster if one is due. A segment's first buffer
     /// has no roster, so that the largest record fits.
-    fn begin(&mut self, rests: bool) -> io::Result<()> {
+    fn begin(&mut self, going_idle: bool) -> io::Result<()> {
         self.buffer.clear();
         if !self.fits(HEAD) {
             self.roll()?;
         }
         let mark = Record::new(RecordKind::Mark, self.durable.0, self.durable.1);
         mark.encode(0, self.current.salt, &mut self.buffer);
-        let due = self.roster.is_due() || (rests && self.roster.has_news());
+        let due = self.roster.is_due() || (going_idle && self.roster.has_new_records());
         if due && self.at > BODY {
             self.list_writers();
         }
@@ -398,7 +398,7 @@ impl Wal {
 
     /// Reads the entries in `from..to`, up to `limit` bytes but at least one entry if there is any.
     pub fn read(&self, replica: u64, from: u64, to: u64, limit: usize) -> io::Result<Vec<Read>> {
-        read::read(&self.index, replica, from, to, limit, For::Looking)
+        read::read(&self.index, replica, from, to, limit, ReadPurpose::Inspect)
     }
 
     /// Like [`Wal::read`], but also moves the parsed commands out of the cache, so that they can be
@@ -410,7 +410,7 @@ impl Wal {
         to: u64,
         limit: usize,
     ) -> io::Result<Vec<Read>> {
-        read::read(&self.index, replica, from, to, limit, For::Applying)
+        read::read(&self.index, replica, from, to, limit, ReadPurpose::Apply)
     }
 
     /// Returns the replicas that have records and are not lost.

@@ -28,7 +28,7 @@ impl Disk for RealDisk {
     }
 
     #[expect(clippy::disallowed_methods, reason = "this is the disk")]
-    fn read_configured(&self, path: &Path, most: u64) -> io::Result<Vec<u8>> {
+    fn read_configured(&self, path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
         /// The contents of pipes that were already read. The cache is global because several nodes
         /// in one process share the same pipes.
         static PIPES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
@@ -38,7 +38,7 @@ impl Disk for RealDisk {
         }
         let file = fs::File::open(path)?;
         let mut bytes = Vec::new();
-        (&file).take(most).read_to_end(&mut bytes)?;
+        (&file).take(max_bytes).read_to_end(&mut bytes)?;
         if file.metadata()?.file_type().is_fifo() {
             pipes.insert(path.to_owned(), bytes.clone());
         }

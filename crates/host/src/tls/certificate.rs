@@ -10,7 +10,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 
-use crate::shown::Shown;
+use crate::peer_certificate::Shown;
 
 /// The reason why a certificate or its private key cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,7 +42,8 @@ impl Certificate {
         }
     }
 
-    /// Checks a private key alone, so that a problem can be reported with the name of the key's file.
+    /// Checks a private key alone, so that a problem can be reported with the name of the key's
+    /// file.
     pub fn check_key(key: &str) -> Result<(), BadCertificate> {
         signing_key(key).map(drop)
     }

@@ -7,16 +7,16 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
-use super::believing::Believing;
 use super::certificate::{BadCertificate, provider, roots};
-use super::{TlsSocket, shake_hands};
+use super::verifier::ServerVerifier;
+use super::{TlsSocket, handshake};
 use crate::net::{Connector, Stream};
 
-/// Connects to `HOST:PORT` in cleartext, to `https://HOST:PORT` over TLS for HTTP/1.1, and to `h2s://HOST:PORT` for
-/// HTTP/2.
+/// Connects to `HOST:PORT` in cleartext, to `https://HOST:PORT` over TLS for HTTP/1.1, and to
+/// `h2s://HOST:PORT` over TLS for HTTP/2.
 #[derive(Clone)]
 pub struct TlsConnector {
-    below: Arc<dyn Connector>,
+    inner: Arc<dyn Connector>,
     roots: Roots,
     /// The configurations for HTTP/1.1 and HTTP/2. They are cached so that a reconnect can resume
     /// its TLS session.
@@ -27,7 +27,7 @@ pub struct TlsConnector {
 #[derive(Clone)]
 enum Roots {
     /// The system's trust store, loaded on first use.
-    Machine(Arc<OnceLock<Result<Arc<RootCertStore>, String>>>),
+    System(Arc<OnceLock<Result<Arc<RootCertStore>, String>>>),
     Given(Arc<RootCertStore>),
 }
 
@@ -39,29 +39,32 @@ pub(super) enum Protocol {
 
 impl TlsConnector {
     /// Creates a connector that uses the system's trust store.
-    pub fn new(below: Arc<dyn Connector>) -> Self {
-        let roots = Roots::Machine(Arc::default());
-        Self::of(below, roots)
+    pub fn new(inner: Arc<dyn Connector>) -> Self {
+        let roots = Roots::System(Arc::default());
+        Self::of(inner, roots)
     }
 
-    fn of(below: Arc<dyn Connector>, roots: Roots) -> Self {
+    fn of(inner: Arc<dyn Connector>, roots: Roots) -> Self {
         Self {
-            below,
+            inner,
             roots,
             configs: Arc::default(),
         }
     }
 
     /// Creates a connector that trusts only the CA certificates in `pem`.
-    pub fn trusting(below: Arc<dyn Connector>, pem: &str) -> Result<Self, BadCertificate> {
+    pub fn trusting(inner: Arc<dyn Connector>, pem: &str) -> Result<Self, BadCertificate> {
         let roots = Roots::Given(Arc::new(roots(pem)?));
-        Ok(Self::of(below, roots))
+        Ok(Self::of(inner, roots))
     }
 
     fn roots(&self) -> io::Result<Arc<RootCertStore>> {
         match &self.roots {
             Roots::Given(roots) => Ok(Arc::clone(roots)),
-            Roots::Machine(known) => known.get_or_init(machine).clone().map_err(io::Error::other),
+            Roots::System(known) => known
+                .get_or_init(system_roots)
+                .clone()
+                .map_err(io::Error::other),
         }
     }
 
@@ -75,7 +78,7 @@ impl TlsConnector {
         let mut config = builder
             .map_err(io::Error::other)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Believing::new(self.roots()?)?))
+            .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(self.roots()?)?))
             .with_no_client_auth();
         config.alpn_protocols = match protocol {
             Protocol::Http1 => vec![b"http/1.1".to_vec()],
@@ -89,9 +92,9 @@ impl TlsConnector {
         let host = host.trim_matches(['[', ']']).to_owned();
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
         let config = self.config(protocol)?;
-        let stream = self.below.connect(&address).await?;
+        let stream = self.inner.connect(&address).await?;
         let begun = begin(&stream, config, name).await;
-        begun.map_err(|why| explained(&why))
+        begun.map_err(|why| explain_handshake_error(&why))
     }
 }
 
@@ -104,11 +107,11 @@ pub(super) async fn begin(
 ) -> io::Result<Stream> {
     let tls = ClientConnection::new(config, name).map_err(io::Error::other)?;
     let socket = TlsSocket::new(Arc::clone(stream.socket()), tls.into());
-    shake_hands(&socket).await?;
+    handshake(&socket).await?;
     Ok(Stream::new(Arc::new(socket)))
 }
 
-fn machine() -> Result<Arc<RootCertStore>, String> {
+fn system_roots() -> Result<Arc<RootCertStore>, String> {
     let found = rustls_native_certs::load_native_certs();
     let mut roots = RootCertStore::empty();
     let (good, _) = roots.add_parsable_certificates(found.certs);
@@ -119,7 +122,7 @@ fn machine() -> Result<Arc<RootCertStore>, String> {
 }
 
 /// Turns a handshake error into a message that gives the cause and the fix.
-fn explained(why: &io::Error) -> io::Error {
+fn explain_handshake_error(why: &io::Error) -> io::Error {
     use rustls::CertificateError::{BadSignature, ExpiredContext, Other, UnknownIssuer};
     use rustls::Error::{InvalidCertificate, InvalidMessage};
     let (kind, cause) = (why.kind(), why.get_ref());
@@ -156,7 +159,7 @@ impl Connector for TlsConnector {
         let (protocol, rest) = match address.split_once("://") {
             Some(("https", rest)) => (Protocol::Http1, rest),
             Some(("h2s", rest)) => (Protocol::Http2, rest),
-            Some(_) | None => return self.below.connect(address),
+            Some(_) | None => return self.inner.connect(address),
         };
         self.clone().secured(rest.to_owned(), protocol).boxed()
     }

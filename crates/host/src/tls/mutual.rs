@@ -117,16 +117,16 @@ impl Credentials {
         own.any(|root| other.authorities.roots.contains(root))
     }
 
-    fn verifier(&self) -> Result<Kin, BadCertificate> {
+    fn verifier(&self) -> Result<PeerVerifier, BadCertificate> {
         let roots = Arc::clone(&self.authorities);
         let signed = WebPkiClientVerifier::builder_with_provider(roots, provider()).build();
-        Ok(Kin {
+        Ok(PeerVerifier {
             signed: signed.map_err(|why| bad(why.to_string()))?,
             common: self.common.clone(),
         })
     }
 
-    fn accepting(&self) -> Result<ServerConfig, BadCertificate> {
+    fn server_config(&self) -> Result<ServerConfig, BadCertificate> {
         let builder = ServerConfig::builder_with_provider(provider());
         let mut config = builder
             .with_protocol_versions(&[&TLS13])
@@ -142,7 +142,7 @@ impl Credentials {
         Ok(config)
     }
 
-    fn connecting(&self) -> Result<ClientConfig, BadCertificate> {
+    fn client_config(&self) -> Result<ClientConfig, BadCertificate> {
         let builder = ClientConfig::builder_with_provider(provider());
         let mut config = builder
             .with_protocol_versions(&[&TLS13])
@@ -162,12 +162,12 @@ impl Credentials {
 
 /// Accepts a client certificate that is signed by a trusted CA and includes the shared name.
 #[derive(Debug)]
-struct Kin {
+struct PeerVerifier {
     signed: Arc<dyn ClientCertVerifier>,
     common: ServerName<'static>,
 }
 
-impl ClientCertVerifier for Kin {
+impl ClientCertVerifier for PeerVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.signed.root_hint_subjects()
     }
@@ -214,19 +214,19 @@ impl Secured {
         credentials: &Credentials,
         cleartext: Option<Arc<Cleartext>>,
     ) -> Result<Self, BadCertificate> {
-        Ok(Self::by(credentials.accepting()?, cleartext))
+        Ok(Self::by(credentials.server_config()?, cleartext))
     }
 
     /// Uses these credentials for new connections.
     pub fn renew(&self, credentials: &Credentials) -> Result<(), BadCertificate> {
-        self.put(credentials.accepting()?);
+        self.put(credentials.server_config()?);
         Ok(())
     }
 }
 
 /// A connector that requires servers to authenticate with matching credentials.
 pub struct MutualConnector {
-    below: Arc<dyn Connector>,
+    inner: Arc<dyn Connector>,
     current: RwLock<(Arc<ClientConfig>, ServerName<'static>)>,
     /// Whether to fall back to cleartext when the handshake fails.
     cleartext: bool,
@@ -242,13 +242,13 @@ impl MutualConnector {
     /// Creates a connector. If `cleartext` is true, it reconnects without TLS when the handshake
     /// fails.
     pub fn new(
-        below: Arc<dyn Connector>,
+        inner: Arc<dyn Connector>,
         credentials: &Credentials,
         cleartext: bool,
     ) -> Result<Self, BadCertificate> {
-        let config = Arc::new(credentials.connecting()?);
+        let config = Arc::new(credentials.client_config()?);
         Ok(Self {
-            below,
+            inner,
             current: RwLock::new((config, credentials.common.clone())),
             cleartext,
         })
@@ -256,7 +256,7 @@ impl MutualConnector {
 
     /// Uses these credentials for new connections.
     pub fn renew(&self, credentials: &Credentials) -> Result<(), BadCertificate> {
-        let config = Arc::new(credentials.connecting()?);
+        let config = Arc::new(credentials.client_config()?);
         let mut current = self.current.write();
         *current = (config, credentials.common.clone());
         Ok(())
@@ -265,15 +265,15 @@ impl MutualConnector {
 
 impl Connector for MutualConnector {
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Stream>> {
-        let (below, cleartext) = (Arc::clone(&self.below), self.cleartext);
+        let (inner, cleartext) = (Arc::clone(&self.inner), self.cleartext);
         let current = self.current.read();
         let (config, common) = current.clone();
         let address = address.to_owned();
         async move {
-            let stream = below.connect(&address).await?;
+            let stream = inner.connect(&address).await?;
             match begin(&stream, config, common).await {
                 Ok(stream) => Ok(stream),
-                Err(_) if cleartext => below.connect(&address).await,
+                Err(_) if cleartext => inner.connect(&address).await,
                 Err(why) => Err(io::Error::new(why.kind(), format!("TLS: {why}"))),
             }
         }

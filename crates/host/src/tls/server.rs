@@ -17,18 +17,18 @@ use super::TlsSocket;
 use super::certificate::{BadCertificate, Certificate, bad, provider};
 use crate::count::Gauge;
 use crate::net::{Socket, Stream};
-use crate::shown::Shown;
+use crate::peer_certificate::Shown;
 
 /// The first byte of a handshake (RFC 8446, 5.1).
 const HANDSHAKE: u8 = 0x16;
 /// The response to an HTTP/1 client that does not use TLS.
-const SPEAK_TLS: &[u8] =
+const TLS_REQUIRED_HTTP1: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 38\r\n\
 Connection: close\r\n\r\nthis port speaks TLS: write https://\r\n";
 /// The start of the HTTP/2 preface (RFC 9113, 3.4). A client that sends it without TLS receives
 /// SETTINGS, then GOAWAY with INADEQUATE_SECURITY.
-const HTTP2: &[u8] = b"PRI";
-const SPEAK_TLS_HTTP2: &[u8] = b"\0\0\0\x04\0\0\0\0\0\0\0\x2c\x07\0\0\0\0\0\0\0\0\0\0\0\0\x0c\
+const HTTP2_PREFACE: &[u8] = b"PRI";
+const TLS_REQUIRED_HTTP2: &[u8] = b"\0\0\0\x04\0\0\0\0\0\0\0\x2c\x07\0\0\0\0\0\0\0\0\0\0\0\0\x0c\
 this port speaks TLS: write https://";
 
 /// The TLS configuration of a listener. Its certificate can be replaced while the listener runs.
@@ -105,11 +105,11 @@ impl Secured {
     /// Wraps a stream that was accepted from `from`. The handshake happens during the first reads.
     pub fn over(&self, stream: &Stream, from: SocketAddr) -> Stream {
         Stream::new(Arc::new(Accepted {
-            under: Arc::clone(stream.socket()),
+            inner: Arc::clone(stream.socket()),
             from,
             config: self.config(),
             cleartext: self.cleartext.clone(),
-            spoken: OnceLock::new(),
+            detected: OnceLock::new(),
             first: Mutex::new(None),
         }))
     }
@@ -117,28 +117,28 @@ impl Secured {
 
 /// An accepted connection whose first byte decides between TLS and cleartext.
 struct Accepted {
-    under: Arc<dyn Socket>,
+    inner: Arc<dyn Socket>,
     from: SocketAddr,
     config: Arc<ServerConfig>,
     cleartext: Option<Arc<Cleartext>>,
-    spoken: OnceLock<Spoken>,
+    detected: OnceLock<Detected>,
     /// The first byte of a cleartext connection, held until the caller reads it.
     first: Mutex<Option<u8>>,
 }
 
-enum Spoken {
+enum Detected {
     Tls(Box<TlsSocket>),
     Cleartext {
-        _open: Counted,
+        _open: CleartextGuard,
     },
     /// The client was sent an error for not using TLS. Its remaining bytes are still read, so that
     /// a reset does not discard that error.
-    Neither,
+    Rejected,
 }
 
-struct Counted(Arc<Cleartext>);
+struct CleartextGuard(Arc<Cleartext>);
 
-impl Drop for Counted {
+impl Drop for CleartextGuard {
     fn drop(&mut self) {
         self.0.open.dec();
     }
@@ -146,54 +146,54 @@ impl Drop for Counted {
 
 impl Accepted {
     /// Detects the protocol from the first byte. Fails with `WouldBlock` until that byte arrives.
-    fn spoken(&self) -> io::Result<&Spoken> {
-        if let Some(spoken) = self.spoken.get() {
-            return Ok(spoken);
+    fn detected(&self) -> io::Result<&Detected> {
+        if let Some(detected) = self.detected.get() {
+            return Ok(detected);
         }
         let mut first = [0];
-        if self.under.try_read(&mut first)? == 0 {
+        if self.inner.try_read(&mut first)? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let spoken = match (first[0], &self.cleartext) {
+        let detected = match (first[0], &self.cleartext) {
             (HANDSHAKE, _) => {
                 let tls = ServerConnection::new(Arc::clone(&self.config));
                 let mut tls = tls.map_err(io::Error::other)?;
                 tls.read_tls(&mut &first[..])?;
-                let socket = TlsSocket::new(Arc::clone(&self.under), tls.into());
-                Spoken::Tls(Box::new(socket))
+                let socket = TlsSocket::new(Arc::clone(&self.inner), tls.into());
+                Detected::Tls(Box::new(socket))
             }
             (byte, Some(count)) => {
                 *self.first.lock() = Some(byte);
                 *count.latest.lock() = Some(self.from);
                 count.open.inc();
-                Spoken::Cleartext {
-                    _open: Counted(Arc::clone(count)),
+                Detected::Cleartext {
+                    _open: CleartextGuard(Arc::clone(count)),
                 }
             }
             (byte, None) => {
                 let mut begun = [byte, 0, 0];
-                self.under.try_read(&mut begun[1..]).ok();
-                let told = if begun == HTTP2 {
-                    SPEAK_TLS_HTTP2
+                self.inner.try_read(&mut begun[1..]).ok();
+                let response = if begun == HTTP2_PREFACE {
+                    TLS_REQUIRED_HTTP2
                 } else {
-                    SPEAK_TLS
+                    TLS_REQUIRED_HTTP1
                 };
                 // This is the first write on the socket, so it fits in the send buffer.
-                self.under.try_write(told).ok();
-                self.spoken.set(Spoken::Neither).ok();
+                self.inner.try_write(response).ok();
+                self.detected.set(Detected::Rejected).ok();
                 let why = "the client does not use TLS";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, why));
             }
         };
-        Ok(self.spoken.get_or_init(|| spoken))
+        Ok(self.detected.get_or_init(|| detected))
     }
 
     /// Returns the socket to use. Callers never write before their first read, so the protocol is
     /// known by then.
-    fn below(&self) -> &dyn Socket {
-        match self.spoken.get() {
-            Some(Spoken::Tls(tls)) => &**tls,
-            Some(Spoken::Cleartext { .. } | Spoken::Neither) | None => &*self.under,
+    fn active_socket(&self) -> &dyn Socket {
+        match self.detected.get() {
+            Some(Detected::Tls(tls)) => &**tls,
+            Some(Detected::Cleartext { .. } | Detected::Rejected) | None => &*self.inner,
         }
     }
 }
@@ -203,25 +203,25 @@ impl Socket for Accepted {
         if self.first.lock().is_some() {
             return Poll::Ready(Ok(()));
         }
-        self.below().poll_read_ready(cx)
+        self.active_socket().poll_read_ready(cx)
     }
 
     fn try_read(&self, buf: &mut [u8]) -> io::Result<usize> {
         if buf.is_empty() {
             return Ok(0);
         }
-        match self.spoken() {
-            Ok(Spoken::Tls(tls)) => tls.try_read(buf),
-            Ok(Spoken::Cleartext { .. }) => match self.first.lock().take() {
+        match self.detected() {
+            Ok(Detected::Tls(tls)) => tls.try_read(buf),
+            Ok(Detected::Cleartext { .. }) => match self.first.lock().take() {
                 Some(first) => {
                     buf[0] = first;
                     // Read the following bytes too, because a caller that sees only one byte treats
                     // the request as incomplete. An error or EOF shows up again on the next read.
-                    Ok(1 + self.under.try_read(&mut buf[1..]).unwrap_or(0))
+                    Ok(1 + self.inner.try_read(&mut buf[1..]).unwrap_or(0))
                 }
-                None => self.under.try_read(buf),
+                None => self.inner.try_read(buf),
             },
-            Ok(Spoken::Neither) => self.under.try_read(buf),
+            Ok(Detected::Rejected) => self.inner.try_read(buf),
             // The client closed the connection without sending anything.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
             Err(error) => Err(error),
@@ -229,26 +229,26 @@ impl Socket for Accepted {
     }
 
     fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.below().poll_write_ready(cx)
+        self.active_socket().poll_write_ready(cx)
     }
 
     fn try_write(&self, buf: &[u8]) -> io::Result<usize> {
-        self.below().try_write(buf)
+        self.active_socket().try_write(buf)
     }
 
     fn try_write_vectored(&self, bufs: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.below().try_write_vectored(bufs)
+        self.active_socket().try_write_vectored(bufs)
     }
 
     fn shutdown_write(&self) -> io::Result<()> {
-        self.below().shutdown_write()
+        self.active_socket().shutdown_write()
     }
 
     fn local_addr(&self) -> Option<SocketAddr> {
-        self.under.local_addr()
+        self.inner.local_addr()
     }
 
     fn shown(&self) -> Option<Shown> {
-        self.below().shown()
+        self.active_socket().shown()
     }
 }

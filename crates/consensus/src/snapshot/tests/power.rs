@@ -14,7 +14,7 @@ use crate::testing::{Counter, DIR, Numbers, TestClock, endings, options, setting
 use crate::{StateMachine as _, Store};
 
 /// The maximum number of outcomes tried for each power cut.
-const MOST: usize = 6;
+const MAX_OUTCOMES: usize = 6;
 
 /// Returns the numbers that a replica recovers from this disk, from its snapshot and the log after
 /// it.
@@ -40,7 +40,7 @@ async fn begins_with(disk: MemDisk, id: ReplicaId) -> Vec<u64> {
             "no snapshot has what is purged"
         );
         let log = LogStore::<Counter>::new(store.log().clone(), id.0);
-        let entries = log.read_here(from, u64::MAX, usize::MAX).unwrap();
+        let entries = log.read_blocking(from, u64::MAX, usize::MAX).unwrap();
         for (index, entry) in (from..).zip(entries) {
             assert_eq!(entry.log_id.index, index, "a hole in the log");
             if let EntryPayload::Normal(mut encoded) = entry.payload {
@@ -61,7 +61,7 @@ async fn cut_everywhere(
     had: impl Fn(usize) -> (u64, u64),
 ) {
     let rng = SeededRng::new(7);
-    let most = MOST * usize::try_from(setting("FANFARE_CRASH_SEEDS", 1)).unwrap();
+    let most = MAX_OUTCOMES * usize::try_from(setting("FANFARE_CRASH_SEEDS", 1)).unwrap();
     let (mut cuts, mut disks) = (0, 0);
     for call in calls {
         let cut = disk.cut(call);

@@ -40,8 +40,9 @@ pub(in crate::wal) fn goes_on(disk: &MemDisk, mut wal: Wal, when: &str) {
 
 /// The progress of one commit.
 struct Step {
-    /// The number of disk calls when the commit began, and below it when it was acknowledged.
+    /// The number of disk calls when the commit began.
     began: usize,
+    /// The number of disk calls when it was acknowledged, if it was.
     acked: Option<usize>,
     /// The number of workload records up to the end of this commit.
     records: usize,
@@ -98,13 +99,16 @@ impl ScriptedRun {
             if let Err(error) = wal.commit(&jobs) {
                 let calls = self.disk.calls();
                 assert!(wal.commit(&jobs).is_err(), "a log that failed takes more");
-                assert!(wal.rest().is_err(), "a log that failed vouches for more");
+                assert!(
+                    wal.mark_durable().is_err(),
+                    "a log that failed vouches for more"
+                );
                 assert_eq!(self.disk.calls(), calls, "a log that failed writes more");
                 return Err(error);
             }
             self.steps[nth].acked = Some(self.disk.calls());
             if rng.below(5) == 0 {
-                wal.rest()?;
+                wal.mark_durable()?;
             }
             wal.reclaim()?;
         }

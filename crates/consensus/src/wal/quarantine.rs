@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use fanfare_host::{Disk, create_anew};
 
+use super::corrupt_range::CorruptRange;
 use super::create_dir;
 use super::record::{HEAD, Record};
 use super::segment::{self, BODY};
-use super::stretch::Stretch;
 
 const CLEAN: &str = "clean";
 
@@ -22,7 +22,7 @@ pub(crate) fn set_aside(
     disk: &dyn Disk,
     dir: &Path,
     to: &Path,
-    bad: &[Stretch],
+    bad: &[CorruptRange],
 ) -> io::Result<Vec<PathBuf>> {
     let mut numbers: Vec<u64> = bad.iter().map(|stretch| stretch.segment).collect();
     numbers.dedup();
@@ -48,7 +48,7 @@ fn copy<'a>(
     disk: &dyn Disk,
     path: &Path,
     number: u64,
-    stretches: impl Iterator<Item = &'a Stretch>,
+    stretches: impl Iterator<Item = &'a CorruptRange>,
 ) -> io::Result<PathBuf> {
     let unreadable = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
     let whole = segment::read(disk, path, number)
@@ -61,9 +61,9 @@ fn copy<'a>(
         let Some(room) = bytes.get_mut(from..to).filter(|room| room.len() >= HEAD) else {
             return Err(unreadable("a damaged part is too short".to_owned()));
         };
-        let mut filling = Vec::with_capacity(room.len());
-        Record::filling(room.len()).encode(0, whole.salt, &mut filling);
-        room.copy_from_slice(&filling);
+        let mut filler = Vec::with_capacity(room.len());
+        Record::filler(room.len()).encode(0, whole.salt, &mut filler);
+        room.copy_from_slice(&filler);
     }
     let clean = path.with_extension(format!("wal.{CLEAN}"));
     let file = create_anew(disk, &clean)?;
@@ -84,6 +84,7 @@ pub(super) fn finish(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
             continue;
         }
         let path = clean.with_extension("");
+        // If the original is still in place, the copy may be incomplete.
         if paths.contains(&path) {
             disk.remove(clean)?;
         } else {

@@ -8,11 +8,11 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 
 /// The time within which this node would recognise a request as its own.
-const ANSWERED: Duration = Duration::from_secs(2);
+const RESPONSE_WINDOW: Duration = Duration::from_secs(2);
 
 /// Counts requests that carry this node's name but come from another process.
 #[derive(Debug, Default)]
-pub(crate) struct Namesakes(Mutex<State>);
+pub(crate) struct DuplicateNodeDetector(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -21,7 +21,7 @@ struct State {
     count: u64,
 }
 
-impl Namesakes {
+impl DuplicateNodeDetector {
     /// Records a request that carries this node's name.
     pub(crate) fn asked(&self, now: Duration) {
         self.settled(now).asked.get_or_insert(now);
@@ -40,7 +40,7 @@ impl Namesakes {
 
     fn settled(&self, now: Duration) -> MutexGuard<'_, State> {
         let mut state = self.0.lock();
-        let is_over = |at: Duration| now.saturating_sub(at) >= ANSWERED;
+        let is_over = |at: Duration| now.saturating_sub(at) >= RESPONSE_WINDOW;
         if state.asked.is_some_and(is_over) {
             state.asked = None;
             state.count += 1;
@@ -56,7 +56,7 @@ mod tests {
     #[test]
     fn a_node_that_meets_itself_is_no_namesake_and_a_copy_is() {
         let at = Duration::from_secs;
-        let namesakes = Namesakes::default();
+        let namesakes = DuplicateNodeDetector::default();
         namesakes.asked(at(1));
         namesakes.was_own();
         assert_eq!(namesakes.count(at(9)), 0);

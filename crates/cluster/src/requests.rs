@@ -15,15 +15,15 @@ use crate::routes::Target;
 use crate::shared::Shared;
 
 /// A seed's response to `identify`.
-pub(crate) struct Answer {
+pub(crate) struct SeedResponse {
     pub(crate) seed: String,
     pub(crate) info: Result<NodeInfo, CallError>,
 }
 
 impl Shared {
     /// Identifies all seeds concurrently, and returns the responses in configuration order.
-    pub(crate) async fn ask_seeds(&self) -> Vec<Answer> {
-        join_all(self.config.seeds.iter().map(async |seed| Answer {
+    pub(crate) async fn ask_seeds(&self) -> Vec<SeedResponse> {
+        join_all(self.config.seeds.iter().map(async |seed| SeedResponse {
             seed: seed.clone(),
             info: self.identify(seed).await,
         }))
@@ -62,7 +62,7 @@ impl Shared {
 
     /// Identifies the node at `address`. The request carries no name, because this node would count
     /// a request with its own name as a duplicate of itself.
-    pub(crate) async fn who_is(&self, address: &str) -> Result<NodeInfo, CallError> {
+    pub(crate) async fn identify_anonymously(&self, address: &str) -> Result<NodeInfo, CallError> {
         self.answer(self.dial(address).identify(String::new()))
             .await
     }
@@ -76,7 +76,7 @@ impl Shared {
     /// local view.
     pub(crate) async fn find_members(&self) {
         let Some(me) = self.member() else { return };
-        for Answer { seed, info } in self.ask_seeds().await {
+        for SeedResponse { seed, info } in self.ask_seeds().await {
             let Ok(info) = info else { continue };
             let Stage::Member {
                 cluster,

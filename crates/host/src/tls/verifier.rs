@@ -16,12 +16,12 @@ use rustls::{
 use super::certificate::provider;
 
 #[derive(Debug)]
-pub(super) struct Believing {
+pub(super) struct ServerVerifier {
     signed: Arc<WebPkiServerVerifier>,
     roots: Arc<RootCertStore>,
 }
 
-impl Believing {
+impl ServerVerifier {
     pub(super) fn new(roots: Arc<RootCertStore>) -> io::Result<Self> {
         let signed = WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), provider());
         let signed = signed.build().map_err(io::Error::other)?;
@@ -38,17 +38,17 @@ impl Believing {
             // A trust anchor stores its key without the DER tag and length. Skip exactly that
             // header instead of comparing suffixes, because an attacker could craft a key with the
             // same suffix.
-            let head = match known.len() {
+            let header_len = match known.len() {
                 0..0x80 => 2,
                 0x80..0x100 => 3,
                 _ => 4,
             };
-            root.name_constraints.is_none() && key.as_ref().get(head..) == Some(known)
+            root.name_constraints.is_none() && key.as_ref().get(header_len..) == Some(known)
         })
     }
 }
 
-impl ServerCertVerifier for Believing {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -57,17 +57,17 @@ impl ServerCertVerifier for Believing {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let judged = self
+        let verified = self
             .signed
             .verify_server_cert(certificate, issuers, name, ocsp, now);
         // webpki checks the dates before the CA flag, so `CaUsedAsEndEntity` implies valid dates.
-        let Err(Error::InvalidCertificate(CertificateError::Other(OtherError(why)))) = &judged
+        let Err(Error::InvalidCertificate(CertificateError::Other(OtherError(why)))) = &verified
         else {
-            return judged;
+            return verified;
         };
         let parsed = ParsedCertificate::try_from(certificate)?;
         if format!("{why:?}") != "CaUsedAsEndEntity" || !self.is_root(&parsed) {
-            return judged;
+            return verified;
         }
         verify_server_name(&parsed, name)?;
         Ok(ServerCertVerified::assertion())

@@ -40,7 +40,8 @@ impl Shown {
         self.ends()?.checked_sub(begins)
     }
 
-    /// rustls has no accessor for the dates, but it checks them before anything else and names them in its error.
+    /// Verifies the certificate at the given time in order to read its dates. rustls has no
+    /// accessor for them, but it checks them first and includes them in its error.
     fn error_at(&self, seconds: u64) -> Option<CertificateError> {
         let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
         let parsed = ParsedCertificate::try_from(&self.0).ok()?;

@@ -14,7 +14,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
 use crate::StartError;
-use crate::registration::Word;
+use crate::registration::Verdict;
 use crate::shared::Shared;
 
 impl Shared {
@@ -23,20 +23,20 @@ impl Shared {
     ///
     /// If none responds, this retries briefly, because nodes often start together. It does not wait
     /// long, because a sole survivor must be able to start in order to be repaired.
-    pub(crate) async fn is_the_last(
+    pub(crate) async fn verify_latest_start(
         self: &Arc<Self>,
         marker: Identity,
-    ) -> Result<Word, StartError> {
+    ) -> Result<Verdict, StartError> {
         let others = self.others();
         if marker.generation == Generation(0) || others.is_empty() {
-            return Ok(Word::Fine);
+            return Ok(Verdict::Current);
         }
         let clock = self.deps.clock();
         let deadline = clock.now().saturating_add(self.config.times.call);
         loop {
-            let word = self.ask_others(&others, marker).await;
-            if word != Word::Nothing || clock.now() >= deadline {
-                return Ok(word);
+            let verdict = self.ask_others(&others, marker).await;
+            if verdict != Verdict::NoResponse || clock.now() >= deadline {
+                return Ok(verdict);
             }
             tokio::select! {
                 biased;
@@ -47,17 +47,19 @@ impl Shared {
     }
 
     /// Returns the startup error for a directory that is not the one that the node last used.
-    pub(crate) fn copied(&self, marker: Identity, word: Word) -> StartError {
+    pub(crate) fn copied(&self, marker: Identity, verdict: Verdict) -> StartError {
         let (name, dir) = (self.config.name.clone(), self.deps.dir.clone());
-        match word {
-            Word::Runs(address) => StartError::Copied { dir, name, address },
-            Word::Later(known) => StartError::OldCopy {
+        match verdict {
+            Verdict::RunningAt(address) => StartError::Copied { dir, name, address },
+            Verdict::LaterStart(known) => StartError::OldCopy {
                 dir,
                 name,
                 found: marker.generation,
                 known,
             },
-            Word::RanOn | Word::Fine | Word::Nothing => StartError::RanOn { dir, name },
+            Verdict::RanOn | Verdict::Current | Verdict::NoResponse => {
+                StartError::RanOn { dir, name }
+            }
         }
     }
 
@@ -73,35 +75,43 @@ impl Shared {
 
     /// Queries all other nodes once. After the first useful response, the rest get only a short
     /// time, since they rarely add anything.
-    async fn ask_others(&self, others: &BTreeSet<String>, marker: Identity) -> Word {
+    async fn ask_others(&self, others: &BTreeSet<String>, marker: Identity) -> Verdict {
         let clock = self.deps.clock();
-        let mut calls: FuturesUnordered<_> = others
-            .iter()
-            .map(|address| async move { self.judge(address, self.identify(address).await, marker) })
-            .collect();
+        let mut calls: FuturesUnordered<_> =
+            others
+                .iter()
+                .map(|address| async move {
+                    self.evaluate(address, self.identify(address).await, marker)
+                })
+                .collect();
         let mut until = clock.now().saturating_add(self.config.times.call);
-        let mut answered = Word::Nothing;
+        let mut answered = Verdict::NoResponse;
         loop {
-            let word = tokio::select! {
+            let verdict = tokio::select! {
                 biased;
-                word = calls.next() => word,
+                verdict = calls.next() => verdict,
                 () = clock.sleep_until(until) => None,
             };
-            match word {
+            match verdict {
                 None => return answered,
-                Some(Word::Nothing) => {}
-                Some(word @ Word::Runs(_)) => return word,
-                Some(word) => {
-                    answered = answered.max(word);
+                Some(Verdict::NoResponse) => {}
+                Some(verdict @ Verdict::RunningAt(_)) => return verdict,
+                Some(verdict) => {
+                    answered = answered.max(verdict);
                     until = until.min(clock.now().saturating_add(self.config.times.heartbeat));
                 }
             }
         }
     }
 
-    fn judge(&self, address: &str, answer: Result<NodeInfo, CallError>, marker: Identity) -> Word {
+    fn evaluate(
+        &self,
+        address: &str,
+        answer: Result<NodeInfo, CallError>,
+        marker: Identity,
+    ) -> Verdict {
         let Ok(info) = answer else {
-            return Word::Nothing;
+            return Verdict::NoResponse;
         };
         let Stage::Member {
             cluster,
@@ -110,31 +120,33 @@ impl Shared {
             ..
         } = info.stage
         else {
-            return Word::Nothing;
+            return Verdict::NoResponse;
         };
         if cluster != marker.cluster || self.is_mine(&info) {
-            return Word::Nothing;
+            return Verdict::NoResponse;
         }
         if node == marker.node {
-            return Word::Runs(address.to_owned());
+            return Verdict::RunningAt(address.to_owned());
         }
         // Without the renewal file the count cannot be compared, and a genuine node must still be
         // able to start.
         let renewed = self.renewed.get().copied().flatten();
         let renewed = renewed.and_then(|renewed| renewed.in_start(marker.generation));
         match info.you.filter(|you| you.node == marker.node) {
-            Some(known) if known.generation > marker.generation => Word::Later(known.generation),
+            Some(known) if known.generation > marker.generation => {
+                Verdict::LaterStart(known.generation)
+            }
             Some(known)
                 if known.generation == marker.generation
                     && renewed.is_some_and(|renewed| renewed < known.renewals) =>
             {
-                Word::RanOn
+                Verdict::RanOn
             }
-            Some(_) => Word::Fine,
+            Some(_) => Verdict::Current,
             // The peer knows the cluster but not this node. The metadata leader will explain why at
             // registration.
-            None if view > 0 => Word::Fine,
-            None => Word::Nothing,
+            None if view > 0 => Verdict::Current,
+            None => Verdict::NoResponse,
         }
     }
 }
