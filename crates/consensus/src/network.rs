@@ -403,8 +403,9 @@ impl<M: StateMachine, S> Pipeline<'_, M, S> {
     ///
     /// openraft matches a response to the latest request that ends at the same entry, and takes it
     /// as proof that the peer still followed this leader when that request was sent. A long-delayed
-    /// response could therefore confirm a deposed leader. A difference within `COMMIT_NOTICE_DELAY` is harmless,
-    /// because a follower that has just received an append does not vote for another leader.
+    /// response could therefore confirm a deposed leader. A difference within `COMMIT_NOTICE_DELAY`
+    /// is harmless, because a follower that has just received an append does not vote for another
+    /// leader.
     fn outdate(&mut self, request: &AppendEntriesRequest<Types<M>>) -> bool {
         if !request.entries.is_empty() {
             return false;

@@ -51,9 +51,8 @@ pub trait Disk: Send + Sync + 'static {
     }
     /// Opens a file.
     fn open(&self, path: &Path, how: Open) -> io::Result<Box<dyn File>>;
-    /// Reads up to `max_bytes` bytes of a file that the configuration names. The file may be a pipe,
-    /// such as the shell's `<(…)`. A pipe can only be read once, so later calls return the cached
-    /// bytes.
+    /// Reads up to `max_bytes` of a file that the configuration names. The file may be a pipe, such
+    /// as the shell's `<(…)`. A pipe can only be read once, so later calls return the cached bytes.
     fn read_configured(&self, path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
         read_start(&*self.open(path, Open::Read)?, max_bytes)
     }

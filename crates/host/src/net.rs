@@ -220,7 +220,7 @@ impl TcpListener {
         Err(refused.unwrap_or_else(nowhere))
     }
 
-    /// Limits each connection's unsent data in the kernel to about `max_bytes` bytes, not counting data
+    /// Limits each connection's unsent data in the kernel to about `max_bytes`, not counting data
     /// in flight (`TCP_NOTSENT_LOWAT`).
     ///
     /// This lets the writer decide late what to send to a slow peer, without limiting throughput.

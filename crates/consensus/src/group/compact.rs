@@ -210,7 +210,7 @@ impl<M: StateMachine> Group<M> {
         metrics.borrow_watched().snapshot.map_or(0, |id| id.index)
     }
 
-    /// Purges the log that the snapshot covers, except for the newest `tail_bytes` bytes and, up to a
+    /// Purges the log that the snapshot covers, except for the newest `tail_bytes` and, up to a
     /// limit, the entries that live followers still need.
     ///
     /// If the node's log is far over budget or has a corrupt entry, purges everything that the
