@@ -47,7 +47,7 @@ pub struct Listeners {
 struct Row {
     at: Position,
     /// True while the first message of a newer stream may follow `at` (C27).
-    opens: bool,
+    may_start_stream: bool,
 }
 
 impl Listeners {
@@ -62,7 +62,7 @@ impl Listeners {
     /// [`Self::CATCH_UP`]. It is not needed if `after` is `None` or the head.
     pub fn attach(
         &mut self,
-        who: Listener,
+        listener: Listener,
         after: Option<Position>,
         state: &Resumed,
         page: Option<Page>,
@@ -79,17 +79,23 @@ impl Listeners {
         let live = match run {
             Some(run) => {
                 let at = run.end();
-                let opens = !state.exists || at.epoch < state.head.epoch;
-                self.rows.insert(who, Row { at, opens });
+                let may_start_stream = !state.exists || at.epoch < state.head.epoch;
+                self.rows.insert(
+                    listener,
+                    Row {
+                        at,
+                        may_start_stream,
+                    },
+                );
                 Live::Yes(run)
             }
             None => {
-                self.rows.remove(&who);
+                self.rows.remove(&listener);
                 Live::No
             }
         };
         Attached {
-            id: who.id,
+            id: listener.id,
             term: state.term,
             head: state.head,
             start: state.start,
@@ -105,21 +111,21 @@ impl Listeners {
     /// the listener is ended as lagging and has to read pages.
     pub fn offer(&mut self, messages: &[Arc<Message>]) -> Vec<Notice> {
         let mut notices = Vec::new();
-        self.rows.retain(|who, row| {
+        self.rows.retain(|listener, row| {
             let seen = messages.partition_point(|message| message.position <= row.at);
             let Some(first) = messages.get(seen) else {
                 return true;
             };
             if !row.is_next(first.position) {
-                notices.push(Notice::Ended(*who, Ended::Lagging));
+                notices.push(Notice::Ended(*listener, Ended::Lagging));
                 return false;
             }
             for run in runs(row.at, &messages[seen..]) {
                 *row = Row {
                     at: run.end(),
-                    opens: false,
+                    may_start_stream: false,
                 };
-                notices.push(Notice::Run(*who, run));
+                notices.push(Notice::Run(*listener, run));
             }
             true
         });
@@ -130,10 +136,10 @@ impl Listeners {
     /// retained.
     pub fn trimmed(&mut self, start: Position) -> Vec<Notice> {
         let mut notices = Vec::new();
-        self.rows.retain(|who, row| {
-            let kept = row.opens || row.at >= start.before();
+        self.rows.retain(|listener, row| {
+            let kept = row.may_start_stream || row.at >= start.before();
             if !kept {
-                notices.push(Notice::Ended(*who, Ended::Lagging));
+                notices.push(Notice::Ended(*listener, Ended::Lagging));
             }
             kept
         });
@@ -144,13 +150,13 @@ impl Listeners {
     pub fn end_all(&mut self, why: &Ended) -> Vec<Notice> {
         let rows = std::mem::take(&mut self.rows);
         rows.into_keys()
-            .map(|who| Notice::Ended(who, why.clone()))
+            .map(|listener| Notice::Ended(listener, why.clone()))
             .collect()
     }
 
     /// Removes a listener. Returns false if it was not attached.
-    pub fn detach(&mut self, who: Listener) -> bool {
-        self.rows.remove(&who).is_some()
+    pub fn detach(&mut self, listener: Listener) -> bool {
+        self.rows.remove(&listener).is_some()
     }
 
     /// Removes all listeners of a link.
@@ -163,9 +169,13 @@ impl Listeners {
             link,
             id: AttachId(u64::MAX),
         };
-        let gone: Vec<_> = self.rows.range(first..=last).map(|(who, _)| *who).collect();
-        for who in gone {
-            self.rows.remove(&who);
+        let gone: Vec<_> = self
+            .rows
+            .range(first..=last)
+            .map(|(listener, _)| *listener)
+            .collect();
+        for listener in gone {
+            self.rows.remove(&listener);
         }
     }
 
@@ -188,7 +198,7 @@ impl Listeners {
 impl Row {
     fn is_next(self, position: Position) -> bool {
         let begins = position.offset.0 == 1 && position.epoch > self.at.epoch;
-        position == self.at.next() || (self.opens && begins)
+        position == self.at.next() || (self.may_start_stream && begins)
     }
 }
 

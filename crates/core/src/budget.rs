@@ -18,22 +18,22 @@ mod tests;
 pub use order::{Order, Rank, stage};
 
 /// Returns the bytes that a shard may retain: the minimum, over its nodes, of the node's budget
-/// divided by its number of replicas. `untold` is assumed for nodes that have not reported a
-/// budget.
+/// divided by its number of replicas. `default_budget` is assumed for nodes that have not reported
+/// a budget.
 #[must_use]
-pub fn share(view: &View, shard: ShardId, untold: u64) -> u64 {
-    share_of(view, shard, &held(view), untold)
+pub fn share(view: &View, shard: ShardId, default_budget: u64) -> u64 {
+    share_of(view, shard, &replica_counts(view), default_budget)
 }
 
 /// Returns the smallest share of any shard. A rule that can match topics of any shard must fit it.
 #[must_use]
-pub fn smallest_share(view: &View, untold: u64) -> u64 {
-    let held = held(view);
+pub fn smallest_share(view: &View, default_budget: u64) -> u64 {
+    let replica_counts = replica_counts(view);
     let shares = view.shards.iter();
     shares
-        .map(|row| share_of(view, row.id, &held, untold))
+        .map(|row| share_of(view, row.id, &replica_counts, default_budget))
         .min()
-        .unwrap_or(untold)
+        .unwrap_or(default_budget)
 }
 
 /// Given the bytes that each shard retains, returns the bytes and the share of the shard that uses
@@ -41,10 +41,15 @@ pub fn smallest_share(view: &View, untold: u64) -> u64 {
 pub fn fullest(
     view: &View,
     shards: impl Iterator<Item = (ShardId, u64)>,
-    untold: u64,
+    default_budget: u64,
 ) -> Option<(u64, u64)> {
-    let held = held(view);
-    let rows = shards.map(|(shard, bytes)| (bytes, share_of(view, shard, &held, untold)));
+    let replica_counts = replica_counts(view);
+    let rows = shards.map(|(shard, bytes)| {
+        (
+            bytes,
+            share_of(view, shard, &replica_counts, default_budget),
+        )
+    });
     rows.max_by(|(a, of_a), (b, of_b)| {
         let parts = |bytes: u64, share: u64| u128::from(bytes) * u128::from(share);
         parts(*a, *of_b).cmp(&parts(*b, *of_a))
@@ -64,23 +69,28 @@ pub fn fits(rules: &RuleLayer, share: u64) -> Result<(), BadRule> {
 }
 
 /// Returns the number of replicas that each node holds in the target placement.
-fn held(view: &View) -> BTreeMap<NodeId, u64> {
-    let mut held = BTreeMap::new();
+fn replica_counts(view: &View) -> BTreeMap<NodeId, u64> {
+    let mut replica_counts = BTreeMap::new();
     for replica in view.shards.iter().flat_map(|row| &row.replicas) {
-        *held.entry(replica.node).or_default() += 1;
+        *replica_counts.entry(replica.node).or_default() += 1;
     }
-    held
+    replica_counts
 }
 
-fn share_of(view: &View, shard: ShardId, held: &BTreeMap<NodeId, u64>, untold: u64) -> u64 {
+fn share_of(
+    view: &View,
+    shard: ShardId,
+    replica_counts: &BTreeMap<NodeId, u64>,
+    default_budget: u64,
+) -> u64 {
     let replicas = view.shard(shard).into_iter().flat_map(|row| &row.replicas);
     let shares = replicas.map(|replica| {
         let node = view.nodes.get(&replica.node);
-        let told = node
+        let reported = node
             .map(|node| node.history_budget)
-            .filter(|told| *told > 0);
-        let held = held.get(&replica.node).copied().unwrap_or(1);
-        told.unwrap_or(untold) / held.max(1)
+            .filter(|reported| *reported > 0);
+        let held = replica_counts.get(&replica.node).copied().unwrap_or(1);
+        reported.unwrap_or(default_budget) / held.max(1)
     });
-    shares.min().unwrap_or(untold)
+    shares.min().unwrap_or(default_budget)
 }

@@ -10,7 +10,7 @@ use crate::id::NodeId;
 /// A clock is skewed once it is this many milliseconds away from the median.
 pub const OFF: u64 = 1_000;
 /// A skewed clock is correct again below this many milliseconds. The lower limit avoids flapping.
-const RIGHT: u64 = 500;
+const RECOVERED_BELOW_MS: u64 = 500;
 
 /// Converts clock offsets from any one node into offsets from the median, in milliseconds.
 ///
@@ -20,20 +20,24 @@ const RIGHT: u64 = 500;
 pub fn ahead_of_most(ahead: &BTreeMap<NodeId, i64>) -> BTreeMap<NodeId, i64> {
     let mut sorted: Vec<i64> = ahead.values().copied().collect();
     sorted.sort_unstable();
-    let most = sorted.get(sorted.len().saturating_sub(1) / 2);
-    let most = most.copied().unwrap_or_default();
-    let of_most = |(node, ahead): (&NodeId, &i64)| (*node, ahead.saturating_sub(most));
-    ahead.iter().map(of_most).collect()
+    let median = sorted.get(sorted.len().saturating_sub(1) / 2);
+    let median = median.copied().unwrap_or_default();
+    let from_median = |(node, ahead): (&NodeId, &i64)| (*node, ahead.saturating_sub(median));
+    ahead.iter().map(from_median).collect()
 }
 
 /// Returns the nodes whose clocks are skewed. `known` is the previous result.
 #[must_use]
 pub fn off(known: &BTreeSet<NodeId>, ahead: &BTreeMap<NodeId, i64>) -> BTreeSet<NodeId> {
-    let is_off = |(node, ahead): &(&NodeId, &i64)| {
-        let least = if known.contains(node) { RIGHT } else { OFF };
-        ahead.unsigned_abs() >= least
+    let is_skewed = |(node, ahead): &(&NodeId, &i64)| {
+        let threshold = if known.contains(node) {
+            RECOVERED_BELOW_MS
+        } else {
+            OFF
+        };
+        ahead.unsigned_abs() >= threshold
     };
-    let off = ahead.iter().filter(is_off);
+    let off = ahead.iter().filter(is_skewed);
     off.map(|(node, _)| *node).collect()
 }
 
@@ -48,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clock_that_is_off_is_the_same_whoever_looks() {
+    fn every_node_finds_the_same_skewed_clock() {
         let by_a_right_one = ahead_of_most(&clocks(&[0, 40, 3 * DAY]));
         let by_the_wrong_one = ahead_of_most(&clocks(&[-3 * DAY - 40, -3 * DAY, 0]));
         for seen in [by_a_right_one, by_the_wrong_one] {
@@ -58,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_the_later_one_is_named() {
+    fn of_two_clocks_the_one_ahead_is_reported() {
         for two in [clocks(&[0, DAY]), clocks(&[-DAY, 0])] {
             let seen = ahead_of_most(&two);
             assert_eq!(off(&BTreeSet::new(), &seen), BTreeSet::from([NodeId(2)]));

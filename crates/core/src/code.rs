@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_publisher_that_met_a_bug_sends_the_same_key_again() {
+    fn a_publisher_retries_an_internal_error_with_the_same_key() {
         assert_eq!(
             Code::Internal.advice(Outcome::Unknown),
             Advice::RetrySameKey

@@ -37,8 +37,8 @@ impl ApiKey {
     /// Validates the name and the grants. All nodes validate commands with this, so it is part of
     /// the replicated format and must not change.
     pub fn check(&self) -> Result<(), &'static str> {
-        let typed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-        if !(1..=Self::MAX_NAME).contains(&self.name.len()) || !self.name.bytes().all(typed) {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        if !(1..=Self::MAX_NAME).contains(&self.name.len()) || !self.name.bytes().all(is_allowed) {
             return Err(
                 "a key's name must have 1 to 64 characters of a-z, A-Z, 0-9, `.`, `_`, `-`",
             );
@@ -138,12 +138,12 @@ impl Credentials {
 }
 
 /// Maximum length of a token's subject, in bytes.
-const SUBJECT: usize = 128;
+const MAX_SUBJECT: usize = 128;
 
 /// Validates the subject of a token. All nodes validate revocations with this, so it is part of the
 /// replicated format and must not change.
 pub fn check_subject(subject: &str) -> Result<(), &'static str> {
-    if !(1..=SUBJECT).contains(&subject.len()) {
+    if !(1..=MAX_SUBJECT).contains(&subject.len()) {
         return Err("must have 1 to 128 bytes");
     }
     if subject.chars().any(char::is_control) {
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_good_until_its_end_or_until_it_is_gone() {
+    fn a_key_is_valid_until_it_expires_or_is_deleted() {
         let digest = KeyDigest([7; 32]);
         let key = ApiKey {
             name: "billing".to_owned(),

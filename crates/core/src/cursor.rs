@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cursors_of_the_protocol_are_ours() {
+    fn cursors_match_the_examples_in_the_protocol() {
         let news = |offset| cursor(&[("news", Position::new(7, offset))]).to_string();
         assert_eq!(news(41), "AQHOpqnAjq0BJAcpA4oFuw");
         assert_eq!(news(42), "AQHOpqnAjq0BJAcqENr2Tw");

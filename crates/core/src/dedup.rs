@@ -105,7 +105,7 @@ impl Window {
 
     /// Returns true if a key that has no row and was first sent `age_ms` ago may have been stored
     /// and have expired since.
-    pub fn is_past(&self, age_ms: u64, now_ms: u64) -> bool {
+    pub fn may_have_expired(&self, age_ms: u64, now_ms: u64) -> bool {
         let narrow = |n: Narrower| age_ms >= n.ms && now_ms.saturating_sub(age_ms) <= n.until_ms;
         age_ms >= self.ms || self.narrower.is_some_and(narrow)
     }
@@ -119,7 +119,7 @@ pub fn window_ms(rules: &Rules) -> u64 {
 
 /// The location of a row: its queue, and its number in that queue.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct RowLocation {
     window: u32,
     number: u32,
 }
@@ -136,10 +136,10 @@ struct Queue {
 #[derive(Debug)]
 pub struct Dedup {
     /// The maximum number of rows.
-    most: usize,
+    max_rows: usize,
     queues: BTreeMap<u32, Queue>,
     /// This map is never iterated, so its order cannot make replicas diverge.
-    index: HashMap<KeyHash, Place, FixedState>,
+    index: HashMap<KeyHash, RowLocation, FixedState>,
 }
 
 impl Default for Dedup {
@@ -155,10 +155,10 @@ impl Dedup {
     /// Maximum number of rows in a shard, which is about 160 MiB with the index.
     pub const MAX_ROWS: usize = 2_000_000;
 
-    /// Creates an empty table that holds at most `most` rows.
-    pub fn of(most: usize) -> Self {
+    /// Creates an empty table that holds at most `max_rows` rows.
+    pub fn of(max_rows: usize) -> Self {
         Self {
-            most,
+            max_rows,
             queues: BTreeMap::new(),
             index: HashMap::default(),
         }
@@ -181,7 +181,7 @@ impl Dedup {
 
     /// Returns how many more rows fit.
     pub fn room(&self) -> usize {
-        self.most.saturating_sub(self.len())
+        self.max_rows.saturating_sub(self.len())
     }
 
     /// Returns the row of a key and the milliseconds of running time that remain of its window.
@@ -207,7 +207,7 @@ impl Dedup {
         let count = u32::try_from(queue.rows.len()).unwrap_or(u32::MAX);
         let number = queue.base.wrapping_add(count);
         queue.rows.push(row);
-        self.index.insert(row.hash, Place { window, number });
+        self.index.insert(row.hash, RowLocation { window, number });
     }
 
     /// Removes the rows that have expired at running time `now_ms`.

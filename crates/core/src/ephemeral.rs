@@ -19,7 +19,7 @@ use crate::message::{Draft, Key, Message};
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset, Position};
 use crate::rule::Rules;
-use crate::shard::{DraftOutcome, Secret, expectation_failed, judge_key};
+use crate::shard::{DraftOutcome, Secret, check_key, expectation_failed};
 use crate::trace::Trace;
 
 /// One ephemeral stream. Times are running times of the shard, in milliseconds.
@@ -85,8 +85,9 @@ impl Ephemeral {
         }
     }
 
-    /// Returns the state from which the stream can be resumed. The stream must [be
-    /// spent](Self::is_spent).
+    /// Returns the state from which the stream can be resumed.
+    ///
+    /// The stream must [be drained](Self::is_drained).
     pub fn trace(&self, now_ms: u64) -> Trace {
         // All keys have expired, so the last one was stored at least one window ago.
         let window = match self.window.ms {
@@ -121,22 +122,22 @@ impl Ephemeral {
     /// original.
     pub fn append(&mut self, draft: &Draft, now_ms: u64, wall_ms: u64) -> Appended {
         self.tick(now_ms);
-        let nothing = |outcome| Appended {
+        let not_appended = |outcome| Appended {
             outcome,
             message: None,
         };
         let hash = match &draft.key {
             None => None,
-            Some(key) => match self.judge(key, draft, now_ms) {
+            Some(key) => match self.check_draft_key(key, draft, now_ms) {
                 Ok(hash) => Some(hash),
-                Err(outcome) => return nothing(outcome),
+                Err(outcome) => return not_appended(outcome),
             },
         };
         let head = self.history.head();
         if !draft.is_expected_at(head) {
             let known = Some(head).filter(|head| head.offset != Offset(0));
             let refused = expectation_failed(known.unwrap_or_default());
-            return nothing(DraftOutcome::Refused(refused));
+            return not_appended(DraftOutcome::Refused(refused));
         }
         let message = self.history.append(&draft.content, wall_ms, now_ms);
         self.history.trim(Limits::from(&self.rules), now_ms);
@@ -163,11 +164,16 @@ impl Ephemeral {
     }
 
     /// Checks an idempotency key, and returns its hash if it is new and may be stored.
-    fn judge(&mut self, key: &Key, draft: &Draft, now_ms: u64) -> Result<KeyHash, DraftOutcome> {
+    fn check_draft_key(
+        &mut self,
+        key: &Key,
+        draft: &Draft,
+        now_ms: u64,
+    ) -> Result<KeyHash, DraftOutcome> {
         self.window.observe(&self.rules, now_ms);
         let epoch = self.history.epoch();
         let hash = KeyHash::new(&self.secret, &self.name, epoch, key);
-        judge_key(&self.keys, &self.window, draft, (epoch, hash), now_ms)?;
+        check_key(&self.keys, &self.window, draft, (epoch, hash), now_ms)?;
         if self.keys.len() >= Self::MAX_KEYS {
             return Err(DraftOutcome::Refused(Code::Overloaded.into()));
         }
@@ -183,7 +189,7 @@ impl Ephemeral {
     /// Drops the oldest messages until `bytes` are freed for the node's budget or none are left.
     /// Returns the number of messages dropped.
     pub fn give_back(&mut self, bytes: u64) -> u64 {
-        let Some(through) = self.history.freeing(bytes) else {
+        let Some(through) = self.history.cut_point_for(bytes) else {
             return 0;
         };
         let before = self.history.len();
@@ -193,7 +199,7 @@ impl Ephemeral {
 
     /// Returns true if no message and no key is retained, so that the stream can be dropped once it
     /// has no listeners.
-    pub fn is_spent(&self) -> bool {
+    pub fn is_drained(&self) -> bool {
         self.history.is_empty() && self.keys.is_empty()
     }
 

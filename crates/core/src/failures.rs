@@ -35,7 +35,7 @@ pub struct Outage {
 
 impl Outage {
     /// An outage is over once the component has not failed for this long.
-    pub const OVER: Duration = Duration::from_secs(60);
+    pub const ENDS_AFTER: Duration = Duration::from_secs(60);
 
     /// Starts an outage at its first failure.
     #[must_use]
@@ -57,7 +57,7 @@ impl Outage {
 
     #[must_use]
     pub fn is_over(&self, now: Duration) -> bool {
-        now.saturating_sub(self.last) >= Self::OVER
+        now.saturating_sub(self.last) >= Self::ENDS_AFTER
     }
 }
 
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failures_far_apart_are_borne_and_one_after_the_other_is_not() {
+    fn occasional_failures_are_tolerated_and_rapid_ones_are_not() {
         let secs = Duration::from_secs;
         let mut failures = Failures::default();
         assert!((0..100).all(|minute| failures.bears(secs(12 * minute))));

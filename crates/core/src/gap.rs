@@ -210,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_to_begin_is_read_as_it_is_written() {
+    fn a_start_position_round_trips_through_text() {
         let places = [
             "latest",
             "first",

@@ -65,7 +65,7 @@ pub enum Act {
 }
 
 impl Act {
-    fn words(self) -> &'static str {
+    fn description(self) -> &'static str {
         match self {
             Self::Subscribe => "subscribe to this topic",
             Self::Read => "read this topic",
@@ -103,7 +103,7 @@ impl Grants {
 
     /// Returns true if the operation is allowed on the topic. Publishing to system topics never is.
     pub fn may(&self, act: Act, topic: &TopicName) -> bool {
-        if let Some(joined) = followed(act, topic) {
+        if let Some(joined) = listed_topic(act, topic) {
             return self.may(Act::Presence, &joined);
         }
         let any = |patterns: &[TopicPattern]| patterns.iter().any(|one| one.matches(topic));
@@ -130,7 +130,7 @@ impl Grants {
 }
 
 /// If the operation reads a member list, returns the topic whose members it lists.
-fn followed(act: Act, topic: &TopicName) -> Option<TopicName> {
+fn listed_topic(act: Act, topic: &TopicName) -> Option<TopicName> {
     let reads = matches!(act, Act::Subscribe | Act::Read);
     reads.then(|| topic.joined()).flatten()
 }
@@ -182,18 +182,18 @@ impl Rights {
         if self.grants.may(act, topic) {
             return Ok(());
         }
-        if let Some(joined) = followed(act, topic) {
+        if let Some(joined) = listed_topic(act, topic) {
             let checked = self.check(Act::Presence, &joined);
             return checked.map_err(|refusal| refusal.topic(topic.clone()));
         }
         // No credential would allow these, so the error must not ask for one.
         let never = matches!(act, Act::Publish | Act::Presence);
-        let nobody = topic.is_system() && (never || self.grants.open.now);
-        let refusal = if nobody {
+        let is_reserved = topic.is_system() && (never || self.grants.open.now);
+        let refusal = if is_reserved {
             let why = "topics that begin with `$` are reserved for the system";
             Refusal::new(Code::InvalidTopic, why).field("topic")
         } else {
-            self.lacks(act.words())
+            self.permission_error(act.description())
         };
         Err(refusal.topic(topic.clone()))
     }
@@ -218,10 +218,13 @@ impl Rights {
             return Ok((Who::Guest, None));
         };
         match (&self.grants.member_data, &join.data) {
-            (Some(vouched), Some(said)) if vouched != said => {
+            (Some(from_token), Some(from_client)) if from_token != from_client => {
                 Err(invalid("data", "leave it out: the token has `member_data`"))
             }
-            (vouched, said) => Ok((Who::Member(id), vouched.as_ref().or(said.as_ref()).cloned())),
+            (from_token, from_client) => Ok((
+                Who::Member(id),
+                from_token.as_ref().or(from_client.as_ref()).cloned(),
+            )),
         }
     }
 
@@ -229,7 +232,7 @@ impl Rights {
     pub fn check_admin(&self) -> Result<(), Refusal> {
         match self.grants.admin {
             true => Ok(()),
-            false => Err(self.lacks("administer the cluster (grant `admin`)")),
+            false => Err(self.permission_error("administer the cluster (grant `admin`)")),
         }
     }
 
@@ -239,7 +242,7 @@ impl Rights {
         let any = self.grants.open.now || !self.grants.publish.is_empty();
         match any || self.subject.is_some() {
             true => Ok(()),
-            false => Err(self.lacks("publish")),
+            false => Err(self.permission_error("publish")),
         }
     }
 
@@ -258,7 +261,7 @@ impl Rights {
         }
     }
 
-    fn lacks(&self, what: &str) -> Refusal {
+    fn permission_error(&self, what: &str) -> Refusal {
         match self.subject {
             // An anonymous caller can fix this by authenticating.
             None => Refusal::new(
@@ -315,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn who_shows_nothing_is_asked_for_a_credential_and_who_has_one_is_forbidden() {
+    fn anonymous_callers_are_unauthenticated_and_known_ones_forbidden() {
         let news = topic("news");
         for act in [Act::Subscribe, Act::Read, Act::Publish] {
             let code = |subject| {

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use crate::gap::{Answer, Gap, GapReason, Policy, Resumed, Since, TrimmedBy};
-use crate::id::Term;
+use crate::gap::TrimmedBy;
 use crate::message::{Content, Message};
 use crate::position::{Epoch, Offset, Position};
 use crate::ring::Ring;
 use crate::rule::Rules;
 
 mod index;
+mod read;
 #[cfg(test)]
 mod tests;
 
@@ -50,7 +50,7 @@ pub struct Record {
 const _: () = assert!(size_of::<Record>() == 40);
 
 /// How many recent messages are searched for equal metadata, since a few authors often alternate.
-const NEAR: usize = 8;
+const META_LOOKBACK: usize = 8;
 
 impl Record {
     /// Creates the record of a message appended at `time_ms` by the log entry at `index`.
@@ -121,14 +121,14 @@ pub struct History {
     epoch: Epoch,
     next: Offset,
     head_chain: u128,
-    kept: Option<Box<Kept>>,
+    retained: Option<Box<Retained>>,
     trimmed_by: Option<TrimmedBy>,
     trimmed: Index,
 }
 
 /// The retained records, of which there is at least one.
 #[derive(Clone, Debug, Default)]
-struct Kept {
+struct Retained {
     records: Ring<Record, 64>,
     bytes: u64,
     /// The chain before the first record.
@@ -142,7 +142,7 @@ impl History {
             epoch,
             next: Offset(1),
             head_chain: 0,
-            kept: None,
+            retained: None,
             trimmed_by: None,
             trimmed: Index::default(),
         }
@@ -189,22 +189,24 @@ impl History {
     }
 
     fn first(&self) -> Option<&Record> {
-        self.kept.as_ref()?.records.first()
+        self.retained.as_ref()?.records.first()
     }
 
     /// Returns the retained bytes, measured by [`Content::cost`].
     pub fn bytes(&self) -> u64 {
-        self.kept.as_ref().map_or(0, |kept| kept.bytes)
+        self.retained.as_ref().map_or(0, |retained| retained.bytes)
     }
 
     /// Returns the number of retained messages.
     pub fn len(&self) -> usize {
-        self.kept.as_ref().map_or(0, |kept| kept.records.len())
+        self.retained
+            .as_ref()
+            .map_or(0, |retained| retained.records.len())
     }
 
     /// Returns true if nothing is retained.
     pub fn is_empty(&self) -> bool {
-        self.kept.is_none()
+        self.retained.is_none()
     }
 
     /// Returns the running time at which the oldest retained message was appended.
@@ -214,8 +216,8 @@ impl History {
 
     /// Returns the chain up to the position before [`start`](Self::start).
     pub fn start_chain(&self) -> u128 {
-        let kept = self.kept.as_ref();
-        kept.map_or(self.head_chain, |kept| kept.start_chain)
+        let retained = self.retained.as_ref();
+        retained.map_or(self.head_chain, |retained| retained.start_chain)
     }
 
     /// Returns the chain up to the head.
@@ -235,16 +237,16 @@ impl History {
 
     /// Corrupts the oldest payload, for [`Shard::damage`](crate::shard::Shard::damage).
     pub(crate) fn damage(&mut self) {
-        let Some(kept) = &mut self.kept else {
+        let Some(retained) = &mut self.retained else {
             return;
         };
-        let mut records: Vec<Record> = kept.records.iter_from(0).cloned().collect();
+        let mut records: Vec<Record> = retained.records.iter_from(0).cloned().collect();
         if let Some(first) = records.first_mut() {
             let mut message = Message::clone(&first.message);
             message.content.payload = Bytes::from_static(b"damaged");
             first.message = Arc::new(message);
         }
-        kept.records = records.into_iter().collect();
+        retained.records = records.into_iter().collect();
     }
 
     /// Returns the limit that trimmed last. Gaps report it for all older messages too.
@@ -260,14 +262,17 @@ impl History {
 
     /// Returns the index of the log entry that appended the newest message, retained or not.
     pub fn newest_index(&self) -> u64 {
-        let last = self.kept.as_ref().and_then(|kept| kept.records.last());
+        let last = self
+            .retained
+            .as_ref()
+            .and_then(|retained| retained.records.last());
         last.map_or(self.trimmed_index(), |record| record.index)
     }
 
     /// Iterates over the retained records, oldest first, skipping the first `skip`.
     pub fn records(&self, skip: usize) -> impl Iterator<Item = &Record> {
-        let kept = self.kept.iter();
-        kept.flat_map(move |kept| kept.records.iter_from(skip))
+        let retained = self.retained.iter();
+        retained.flat_map(move |retained| retained.records.iter_from(skip))
     }
 
     /// Like [`append_by`](Self::append_by), for a stream that has no log.
@@ -284,7 +289,7 @@ impl History {
         wall_ms: u64,
         time_ms: u64,
     ) -> Arc<Message> {
-        let near = self.records(self.len().saturating_sub(NEAR));
+        let near = self.records(self.len().saturating_sub(META_LOOKBACK));
         let same = near
             .map(|record| &record.message.content.meta)
             .find(|meta| meta.is_same(&content.meta));
@@ -299,16 +304,16 @@ impl History {
         });
         let record = Record::new(Arc::clone(&message), time_ms, index);
         let begin = || {
-            Box::new(Kept {
+            Box::new(Retained {
                 start_chain: self.head_chain,
-                ..Kept::default()
+                ..Retained::default()
             })
         };
-        let kept = self.kept.get_or_insert_with(begin);
-        kept.bytes += message.content.cost();
+        let retained = self.retained.get_or_insert_with(begin);
+        retained.bytes += message.content.cost();
         self.head_chain = chain_step(self.head_chain, self.next, record.hash());
         self.next = self.next.next();
-        kept.records.push(record);
+        retained.records.push(record);
         message
     }
 
@@ -329,10 +334,11 @@ impl History {
         self.trim_some(limits, now_ms, usize::MAX)
     }
 
-    /// Like [`trim`](Self::trim), but drops at most `most` messages, so a limit may stay exceeded.
-    pub fn trim_some(&mut self, limits: Limits, now_ms: u64, most: usize) -> u64 {
+    /// Like [`trim`](Self::trim), but drops at most `max_messages` messages, so a limit may stay
+    /// exceeded.
+    pub fn trim_some(&mut self, limits: Limits, now_ms: u64, max_messages: usize) -> u64 {
         let mut freed = 0;
-        for _ in 0..most {
+        for _ in 0..max_messages {
             let Some(by) = self.exceeded(limits, now_ms) else {
                 break;
             };
@@ -374,7 +380,7 @@ impl History {
 
     /// Returns the lowest offset at which [`cut`](Self::cut) frees at least `bytes`, or the head if
     /// less is retained. Returns `None` if nothing is retained or `bytes` is 0.
-    pub fn freeing(&self, bytes: u64) -> Option<Offset> {
+    pub fn cut_point_for(&self, bytes: u64) -> Option<Offset> {
         let mut freed = 0;
         let mut through = None;
         for record in self.records(0) {
@@ -389,101 +395,30 @@ impl History {
 
     /// Drops the oldest message and returns the bytes freed.
     pub(crate) fn drop_oldest(&mut self, by: TrimmedBy) -> u64 {
-        let Some(kept) = &mut self.kept else {
+        let Some(retained) = &mut self.retained else {
             return 0;
         };
-        let before = kept.bytes;
-        if let Some(record) = kept.records.pop() {
-            kept.bytes -= record.message.content.cost();
-            kept.start_chain = chain_step(kept.start_chain, record.offset(), record.hash());
+        let before = retained.bytes;
+        if let Some(record) = retained.records.pop() {
+            retained.bytes -= record.message.content.cost();
+            retained.start_chain = chain_step(retained.start_chain, record.offset(), record.hash());
             self.trimmed_by = Some(by);
             self.trimmed = Index::new(record.index);
         }
-        let freed = before - kept.bytes;
-        if kept.records.is_empty() {
-            self.kept = None;
+        let freed = before - retained.bytes;
+        if retained.records.is_empty() {
+            self.retained = None;
         }
         freed
     }
 
-    /// Returns where a subscriber starts. `gap` computes the gap, if any, after a position.
-    pub(crate) fn resume_from(
-        &self,
-        since: Since,
-        policy: Policy,
-        term: Term,
-        gap: impl FnOnce(Position) -> Option<Gap>,
-    ) -> Resumed {
-        let (start, head) = (self.start(), self.head());
-        let answer = match since {
-            Since::Latest => Answer::Latest,
-            Since::Earliest => Answer::Recovered(start.before()),
-            Since::Last(count) => {
-                let offset = Offset(head.offset.0.saturating_sub(u64::from(count)));
-                let from = Position { offset, ..head };
-                Answer::Recovered(from.max(start.before()))
-            }
-            Since::After(from) => gap(from).map_or(Answer::Recovered(from), Answer::Gap),
-        };
-        Resumed {
-            answer,
-            start,
-            head,
-            exists: true,
-            policy,
-            term,
-        }
-    }
-
-    /// Returns the gap, if any, for a reader at a position of this stream or of a newer one.
-    pub fn gap_after(&self, from: Position) -> Option<Gap> {
-        if from > self.head() {
-            return Some(Gap::new(GapReason::PositionAhead, from, self.head()));
-        }
-        (from.next() < self.start()).then(|| self.trimmed_after(from))
-    }
-
-    /// Returns the `trimmed` gap for a reader at `from`, which is either in this stream and below
-    /// its start, or from before the stream began (C27).
-    pub fn trimmed_after(&self, from: Position) -> Gap {
-        let to = self.start().before();
-        let passed = if from.epoch == self.epoch {
-            from.offset.0
-        } else {
-            0
-        };
-        Gap {
-            reason: GapReason::Trimmed(self.trimmed_by.unwrap_or(TrimmedBy::Count)),
-            from,
-            to,
-            missed: Some(to.offset.0.saturating_sub(passed)),
-        }
-    }
-
-    /// Returns up to `limit` retained messages after `after`. They total at most `bytes`, except
-    /// that the first message is always included.
-    pub fn read(&self, after: Offset, limit: usize, bytes: u64) -> Vec<Arc<Message>> {
-        let skipped = after.next().0.saturating_sub(self.start().offset.0);
-        let place = usize::try_from(skipped).unwrap_or(usize::MAX);
-        let mut messages = Vec::new();
-        let mut cost = 0;
-        for record in self.records(place).take(limit) {
-            cost += record.message.content.cost();
-            if cost > bytes && !messages.is_empty() {
-                break;
-            }
-            messages.push(Arc::clone(&record.message));
-        }
-        messages
-    }
-
     /// Moves the stream to a new epoch with the same offsets and messages, as after a data loss.
-    pub(crate) fn restamp(&mut self, epoch: Epoch) {
+    pub(crate) fn change_epoch(&mut self, epoch: Epoch) {
         self.epoch = epoch;
-        let Some(kept) = &mut self.kept else {
+        let Some(retained) = &mut self.retained else {
             return;
         };
-        let records = std::mem::take(&mut kept.records);
+        let records = std::mem::take(&mut retained.records);
         let restamped = records.iter().map(|record| {
             let mut message = Message::clone(&record.message);
             message.position.epoch = epoch;
@@ -492,6 +427,6 @@ impl History {
                 ..record.clone()
             }
         });
-        kept.records = restamped.collect();
+        retained.records = restamped.collect();
     }
 }

@@ -33,7 +33,7 @@ pub struct Holds<K> {
     /// The keys of `marks`, oldest first.
     ages: BTreeMap<u64, (K, u64)>,
     next_age: u64,
-    most: usize,
+    max_marks: usize,
 }
 
 #[derive(Debug)]
@@ -59,23 +59,23 @@ impl<K: Ord + Clone> Default for Holds<K> {
 }
 
 impl<K: Ord + Clone> Holds<K> {
-    /// Creates holds that keep at most `most` marks.
-    pub fn new(most: usize) -> Self {
+    /// Creates holds that keep at most `max_marks` marks.
+    pub fn new(max_marks: usize) -> Self {
         Self {
             marks: BTreeMap::new(),
             ages: BTreeMap::new(),
             next_age: 0,
-            most,
+            max_marks,
         }
     }
 
     /// Checks an arriving draft. An `in_order` draft is refused if its predecessor was. Any other
     /// draft restarts the sequence.
-    pub fn admit(&mut self, of: &K, turn: Turn) -> Result<(), Refusal> {
+    pub fn admit(&mut self, key: &K, turn: Turn) -> Result<(), Refusal> {
         if self.marks.is_empty() || !turn.answered {
             return Ok(());
         }
-        let before = (of.clone(), 0)..(of.clone(), turn.number);
+        let before = (key.clone(), 0)..(key.clone(), turn.number);
         let last = self.marks.range(before).next_back();
         let Some(refused) = last.and_then(|(_, mark)| mark.refused) else {
             return Ok(());
@@ -83,12 +83,12 @@ impl<K: Ord + Clone> Holds<K> {
         if turn.in_order {
             return Err(refused.behind());
         }
-        self.mark(of, turn.number, None);
+        self.mark(key, turn.number, None);
         Ok(())
     }
 
     /// Records that a draft was refused.
-    pub fn note(&mut self, of: &K, turn: Turn, refusal: &Refusal) {
+    pub fn note(&mut self, key: &K, turn: Turn, refusal: &Refusal) {
         // A new token may allow it, and may arrive before the drafts behind it are checked.
         let needs_token = matches!(
             refusal.code,
@@ -105,31 +105,31 @@ impl<K: Ord + Clone> Holds<K> {
             },
             retry_after_ms: refusal.retry_after_ms,
         };
-        self.mark(of, turn.number, Some(refused));
+        self.mark(key, turn.number, Some(refused));
     }
 
     /// Declares that drafts numbered lower than `below` will not be checked again. Only their last
     /// mark is kept, and only if it is a refusal, so a topic keeps one mark however long an outage
     /// lasts.
-    pub fn settle(&mut self, of: &K, below: u64) {
+    pub fn settle(&mut self, key: &K, below: u64) {
         if self.marks.is_empty() {
             return;
         }
-        let past = self.marks.range((of.clone(), 0)..(of.clone(), below));
+        let past = self.marks.range((key.clone(), 0)..(key.clone(), below));
         let past: Vec<_> = past
             .map(|((_, number), mark)| (*number, mark.age, mark.refused.is_some()))
             .collect();
         let last = past.last().filter(|last| last.2).map(|last| last.0);
         for (number, age, _) in past {
             if Some(number) != last {
-                self.marks.remove(&(of.clone(), number));
+                self.marks.remove(&(key.clone(), number));
                 self.ages.remove(&age);
             }
         }
     }
 
-    fn mark(&mut self, of: &K, number: u64, refused: Option<Refused>) {
-        let at = (of.clone(), number);
+    fn mark(&mut self, key: &K, number: u64, refused: Option<Refused>) {
+        let at = (key.clone(), number);
         if let Some(known) = self.marks.get_mut(&at) {
             known.refused = refused;
             return;
@@ -138,7 +138,7 @@ impl<K: Ord + Clone> Holds<K> {
         self.next_age += 1;
         self.marks.insert(at.clone(), Mark { age, refused });
         self.ages.insert(age, at);
-        if self.ages.len() > self.most
+        if self.ages.len() > self.max_marks
             && let Some((_, oldest)) = self.ages.pop_first()
         {
             self.marks.remove(&oldest);
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sent_behind_a_refused_draft_is_refused_until_it_comes_again() {
+    fn drafts_after_a_refused_one_are_refused_until_it_is_resent() {
         let mut holds = Holds::new(10);
         assert_eq!(holds.admit(&"news", next(1)), Ok(()));
         holds.note(&"news", next(1), &refusal(Code::RateLimited));
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn what_went_before_a_refused_draft_is_not_held_and_frees_nobody() {
+    fn drafts_before_a_refused_one_are_not_blocked_and_unblock_nothing() {
         let mut holds = Holds::new(10);
         holds.note(&"news", next(7), &refusal(Code::Overloaded));
         assert_eq!(holds.admit(&"news", next(6)), Ok(()));
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn of_whom_nobody_hears_holds_nobody_and_is_not_held() {
+    fn a_draft_without_an_ack_neither_blocks_nor_is_blocked() {
         let unheard = |number| Turn {
             answered: false,
             ..next(number)
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_for_good_holds_nobody() {
+    fn a_permanent_refusal_blocks_nothing() {
         let mut holds = Holds::new(10);
         holds.note(&"news", next(1), &refusal(Code::PayloadTooLarge));
         assert_eq!(holds.admit(&"news", next(2)), Ok(()));
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn behind_a_draft_of_unknown_end_one_is_not_placed_for_sure() {
+    fn a_draft_after_an_unknown_outcome_fails_definitely() {
         let mut holds = Holds::new(10);
         holds.note(&"news", next(1), &refusal(Code::OutcomeUnknown));
         let behind = holds.admit(&"news", next(2)).unwrap_err();
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn of_too_many_the_oldest_is_forgotten() {
+    fn the_oldest_mark_is_dropped_at_the_limit() {
         let mut holds = Holds::new(2);
         for (number, topic) in (1..).zip(["a", "b", "c"]) {
             holds.note(&topic, next(number), &refusal(Code::Overloaded));

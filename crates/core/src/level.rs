@@ -30,17 +30,17 @@ pub(crate) const LEAVING: u32 = 2;
 
 /// From this level, a new shard treats everything before its start as forgotten. A client that
 /// waited for a topic in an earlier cluster cannot be sure that the topic never existed.
-pub(crate) const BEGUN_FORGETFUL: u32 = 3;
+pub(crate) const FORGETS_BEFORE_BEGIN: u32 = 3;
 
 /// From this level, a placement may name a node whose replica is leaving, which takes that replica
 /// back.
-pub(crate) const TAKEN_BACK: u32 = 3;
+pub(crate) const TAKES_BACK_LEAVING: u32 = 3;
 
 /// From this level, one entry trims as many topics as needed to bring a shard within its share.
 pub(crate) const TRIMS_TO: u32 = 4;
 
 /// From this level, a tick drops a bounded number of messages, even within one topic.
-pub(crate) const TICKS_IN_PIECES: u32 = 4;
+pub(crate) const BOUNDED_TICKS: u32 = 4;
 
 /// From this level, a lost replica gets a successor only while its shard has a majority without it,
 /// and stays listed until the successor has replaced it. Metadata replicas get successors too.

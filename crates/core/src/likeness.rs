@@ -56,12 +56,12 @@ pub enum Verdict {
 }
 
 /// The number of entries between the checksums that every replica records.
-const EVERY: u64 = 64;
+const CHECKSUM_INTERVAL: u64 = 64;
 
 /// Returns true if every replica records a checksum after the entry at `index`.
 #[must_use]
 pub fn is_common(index: u64) -> bool {
-    index.is_multiple_of(EVERY)
+    index.is_multiple_of(CHECKSUM_INTERVAL)
 }
 
 type Chains = BTreeMap<ReplicaId, Vec<Mark>>;
@@ -80,17 +80,17 @@ impl Reports {
 
 /// Returns the last index at which two replicas are known to have the same state. The checksum
 /// covers all entries, so they also agreed at every earlier index.
-fn agreed(told: &Chains, one: ReplicaId, other: ReplicaId) -> Option<u64> {
-    let (one, other) = (told.get(&one)?, told.get(&other)?);
+fn last_agreement(reported: &Chains, one: ReplicaId, other: ReplicaId) -> Option<u64> {
+    let (one, other) = (reported.get(&one)?, reported.get(&other)?);
     let common = one.iter().filter(|mark| other.contains(mark));
     common.map(|mark| mark.index).max()
 }
 
 /// Compares the reported checksums. Learners are checked, but do not count towards the majority.
 #[must_use]
-pub fn judge(told: &Chains, voters: &BTreeSet<ReplicaId>) -> Verdict {
+pub fn judge(reported: &Chains, voters: &BTreeSet<ReplicaId>) -> Verdict {
     let mut at: BTreeMap<u64, BTreeMap<u128, BTreeSet<ReplicaId>>> = BTreeMap::new();
-    for (replica, marks) in told {
+    for (replica, marks) in reported {
         for mark in marks {
             let chains = at.entry(mark.index).or_default();
             chains.entry(mark.chain).or_default().insert(*replica);
@@ -101,7 +101,9 @@ pub fn judge(told: &Chains, voters: &BTreeSet<ReplicaId>) -> Verdict {
         // A replica that agrees with one of them at a later index also agreed at this one.
         let with = |same: &BTreeSet<ReplicaId>, replica: ReplicaId| {
             let mut same = same.iter();
-            same.any(|one| *one == replica || agreed(told, *one, replica) >= Some(*index))
+            same.any(|one| {
+                *one == replica || last_agreement(reported, *one, replica) >= Some(*index)
+            })
         };
         let votes =
             |same: &BTreeSet<ReplicaId>| voters.iter().filter(|id| with(same, **id)).count();
@@ -132,7 +134,7 @@ mod tests {
     }
 
     /// Compares replicas 1, 2, …, given their (index, checksum) pairs. Replicas 1 to 3 are voters.
-    fn verdict(told: &[&[(u64, u128)]]) -> Verdict {
+    fn verdict(reported: &[&[(u64, u128)]]) -> Verdict {
         let marks = |marks: &&[(u64, u128)]| {
             let mark = |(index, chain): &(u64, u128)| Mark {
                 index: *index,
@@ -140,12 +142,12 @@ mod tests {
             };
             marks.iter().map(mark).collect()
         };
-        let told = (1..).map(ReplicaId).zip(told.iter().map(marks));
-        judge(&told.collect(), &ids(&[1, 2, 3]))
+        let reported = (1..).map(ReplicaId).zip(reported.iter().map(marks));
+        judge(&reported.collect(), &ids(&[1, 2, 3]))
     }
 
     #[test]
-    fn who_runs_other_rules_is_known_by_what_its_node_tells() {
+    fn a_replica_with_another_code_hash_is_recognized() {
         let mut reports = Reports::default();
         for (replica, rules) in [(1, RULES), (2, 0), (3, RULES + 1)] {
             reports.add(ReplicaId(replica), rules, Likeness::default());
@@ -155,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn who_differs_from_a_majority_is_named_whoever_leads() {
+    fn a_replica_that_differs_from_the_majority_is_reported_even_if_it_leads() {
         let odd = |replica| Verdict::Minority(ids(&[replica]));
         assert_eq!(verdict(&[&[(9, 7)], &[(9, 7)], &[(9, 8)]]), odd(3));
         assert_eq!(verdict(&[&[(9, 8)], &[(9, 7)], &[(9, 7)]]), odd(1));
@@ -165,35 +167,35 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_entry_in_common_is_not_compared() {
+    fn replicas_without_a_common_index_are_not_compared() {
         assert_eq!(verdict(&[&[(9, 7)], &[(8, 6)], &[]]), Verdict::Alike);
         // One replica lags, and shares only an older index.
-        let told = verdict(&[&[(4, 1), (9, 7)], &[(4, 1), (8, 6)], &[(4, 2)]]);
-        assert_eq!(told, Verdict::Minority(ids(&[3])));
+        let result = verdict(&[&[(4, 1), (9, 7)], &[(4, 1), (8, 6)], &[(4, 2)]]);
+        assert_eq!(result, Verdict::Minority(ids(&[3])));
     }
 
     #[test]
-    fn who_agrees_later_on_agreed_before() {
+    fn agreement_at_a_later_index_implies_earlier_agreement() {
         // The leader, replica 1, has more checksums. The others reported at different times.
         let leader = [(4, 1), (6, 2), (9, 7)];
-        let told = verdict(&[&leader, &[(6, 3)], &[(9, 7)]]);
-        assert_eq!(told, Verdict::Minority(ids(&[2])));
+        let result = verdict(&[&leader, &[(6, 3)], &[(9, 7)]]);
+        assert_eq!(result, Verdict::Minority(ids(&[2])));
         // Replicas that agreed earlier may differ now.
-        let told = verdict(&[&leader, &[(6, 3)], &[(4, 1)]]);
-        assert_eq!(told, Verdict::Split(ids(&[1, 2])));
+        let result = verdict(&[&leader, &[(6, 3)], &[(4, 1)]]);
+        assert_eq!(result, Verdict::Split(ids(&[1, 2])));
     }
 
     #[test]
-    fn without_a_majority_that_agrees_nobody_is_right() {
+    fn without_an_agreeing_majority_the_verdict_is_split() {
         let split = Verdict::Split(ids(&[1, 2]));
         assert_eq!(verdict(&[&[(9, 7)], &[(9, 8)], &[]]), split);
         let all = Verdict::Split(ids(&[1, 2, 3]));
         assert_eq!(verdict(&[&[(9, 7)], &[(9, 8)], &[(9, 9)]]), all);
         // A learner differs from the only voter that has reported.
-        let told = verdict(&[&[(9, 7)], &[], &[], &[(9, 8)]]);
-        assert_eq!(told, Verdict::Minority(ids(&[4])));
+        let result = verdict(&[&[(9, 7)], &[], &[], &[(9, 8)]]);
+        assert_eq!(result, Verdict::Minority(ids(&[4])));
         // A learner that agrees with one of two voters does not make a majority.
-        let told = verdict(&[&[(9, 7)], &[(9, 8)], &[], &[(9, 7)]]);
-        assert_eq!(told, Verdict::Split(ids(&[1, 2, 4])));
+        let result = verdict(&[&[(9, 7)], &[(9, 8)], &[], &[(9, 7)]]);
+        assert_eq!(result, Verdict::Split(ids(&[1, 2, 4])));
     }
 }

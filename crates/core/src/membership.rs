@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_must_go_is_the_last() {
+    fn a_leader_that_must_leave_is_removed_last() {
         let expected = [
             Step::Learn(ReplicaId(4)),
             Step::Vote(ids(&[1, 2, 3, 4])),
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_votes_who_has_not_caught_up() {
+    fn a_replica_votes_only_after_catching_up() {
         let wanted = Wanted {
             replicas: ids(&[1, 2]),
             voters: ids(&[1, 2]),

@@ -358,7 +358,7 @@ impl Draft {
 
     /// Normalizes an expected offset of 0 to [`Position::NONE`]. Such a head means an empty topic,
     /// whose epoch may have changed by the time the draft arrives.
-    pub(crate) fn expects_empty(&mut self) {
+    pub(crate) fn normalize_expectation(&mut self) {
         let empty = |expect: &Position| expect.offset.0 == 0;
         if self.expect.as_ref().is_some_and(empty) {
             self.expect = Some(Position::NONE);
@@ -467,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_of_one_author_and_anybody_may_repeat_what_has_none() {
+    fn a_key_is_bound_to_its_author_unless_it_has_none() {
         let by = |by: Option<&str>| {
             let mut content = Content {
                 payload: Bytes::from_static(b"a"),

@@ -160,16 +160,16 @@ pub struct TopicPattern(Arc<str>);
 impl TopicPattern {
     /// Returns true if the pattern matches `name`. It takes time linear in the length of the name.
     pub fn matches(&self, name: &TopicName) -> bool {
-        self.means(name.as_str())
+        self.matches_text(name.as_str())
     }
 
     /// Returns true if the pattern matches every topic that `other` matches.
     pub fn covers(&self, other: &Self) -> bool {
-        self.means(&other.0)
+        self.matches_text(&other.0)
     }
 
     /// Implements both `matches` and `covers`, since a name is a pattern that matches only itself.
-    fn means(&self, other: &str) -> bool {
+    fn matches_text(&self, other: &str) -> bool {
         let mut theirs = other.split('.');
         for (i, mine) in self.0.split('.').enumerate() {
             let Some(their) = theirs.next() else {
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_covers_those_that_mean_no_other_topics() {
+    fn a_pattern_covers_narrower_patterns() {
         for (wide, narrow) in [
             (">", "a.>"),
             ("a.>", "a.>"),

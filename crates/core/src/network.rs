@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_of_ipv6_is_its_network() {
+    fn an_ipv6_host_is_its_64_bit_prefix() {
         assert_eq!(host(ip("::ffff:192.0.2.1")), host(ip("192.0.2.1")));
         assert_eq!(host(ip("2001:db8::1")), host(ip("2001:db8::2")));
         assert_ne!(host(ip("2001:db8::1")), host(ip("2001:db8:0:1::1")));

@@ -30,15 +30,15 @@ impl Pace {
 }
 
 /// The number of past time buckets that are kept in addition to the current one.
-const TURNS: u64 = 6;
-const TURN: Duration = Duration::from_secs(10);
+const PAST_BUCKETS: u64 = 6;
+const BUCKET_LENGTH: Duration = Duration::from_secs(10);
 
 /// Counts messages in a sliding window of about a minute.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recent {
-    /// Messages and bytes per bucket. The current bucket is at `turn % (TURNS + 1)`.
-    turns: [(u64, u64); TURNS as usize + 1],
-    turn: u64,
+    /// Messages and bytes per bucket. The current bucket is at `bucket % (PAST_BUCKETS + 1)`.
+    buckets: [(u64, u64); PAST_BUCKETS as usize + 1],
+    bucket: u64,
     /// When the first counted message arrived, or `None` if the window is empty.
     since: Option<Duration>,
 }
@@ -46,50 +46,51 @@ pub struct Recent {
 impl Recent {
     /// Records one message.
     pub fn note(&mut self, now: Duration, bytes: u64) {
-        self.turn_to(now);
+        self.advance_to(now);
         self.since.get_or_insert(now);
-        let (messages, sum) = &mut self.turns[slot(self.turn)];
+        let (messages, sum) = &mut self.buckets[slot(self.bucket)];
         *messages += 1;
         *sum = sum.saturating_add(bytes);
     }
 
     /// Returns the traffic in the window.
     pub fn pace(&mut self, now: Duration) -> Pace {
-        self.turn_to(now);
+        self.advance_to(now);
         let Some(since) = self.since else {
             return Pace::default();
         };
-        let begin =
-            TURN.saturating_mul(u32::try_from(self.turn.saturating_sub(TURNS)).unwrap_or(u32::MAX));
+        let begin = BUCKET_LENGTH.saturating_mul(
+            u32::try_from(self.bucket.saturating_sub(PAST_BUCKETS)).unwrap_or(u32::MAX),
+        );
         let sum = |sum: u64, more: u64| sum.saturating_add(more);
         Pace {
-            messages: self.turns.iter().map(|turn| turn.0).fold(0, sum),
-            bytes: self.turns.iter().map(|turn| turn.1).fold(0, sum),
+            messages: self.buckets.iter().map(|bucket| bucket.0).fold(0, sum),
+            bytes: self.buckets.iter().map(|bucket| bucket.1).fold(0, sum),
             over: now.saturating_sub(since.max(begin)),
         }
     }
 
     /// Returns true if the window is empty.
     pub fn is_quiet(&mut self, now: Duration) -> bool {
-        self.turn_to(now);
+        self.advance_to(now);
         self.since.is_none()
     }
 
-    fn turn_to(&mut self, now: Duration) {
-        let turn = now.as_secs() / TURN.as_secs();
+    fn advance_to(&mut self, now: Duration) {
+        let bucket = now.as_secs() / BUCKET_LENGTH.as_secs();
         // Clearing each bucket once is enough, however long the idle time was.
-        for past in (self.turn + 1..=turn).take(TURNS as usize + 1) {
-            self.turns[slot(past)] = (0, 0);
+        for past in (self.bucket + 1..=bucket).take(PAST_BUCKETS as usize + 1) {
+            self.buckets[slot(past)] = (0, 0);
         }
-        self.turn = self.turn.max(turn);
-        if self.turns.iter().all(|turn| turn.0 == 0) {
+        self.bucket = self.bucket.max(bucket);
+        if self.buckets.iter().all(|bucket| bucket.0 == 0) {
             self.since = None;
         }
     }
 }
 
-fn slot(turn: u64) -> usize {
-    usize::try_from(turn % (TURNS + 1)).unwrap_or(0)
+fn slot(bucket: u64) -> usize {
+    usize::try_from(bucket % (PAST_BUCKETS + 1)).unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -101,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn who_began_a_moment_ago_is_as_loud_as_who_went_on_for_long() {
+    fn the_rate_does_not_depend_on_when_publishing_began() {
         let (mut young, mut old) = (Recent::default(), Recent::default());
         for second in 0..600 {
             for _ in 0..20 {

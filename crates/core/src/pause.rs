@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Shorter delays are normal on a busy machine and do not count as pauses.
-const LEAST: Duration = Duration::from_millis(50);
+const MIN_PAUSE: Duration = Duration::from_millis(50);
 /// The first pause of at least this length in a window is reported at once.
-const LONG: Duration = Duration::from_millis(500);
+const LONG_PAUSE: Duration = Duration::from_millis(500);
 /// The other pauses in a window of this length are reported together, if they include another long
 /// one or add up to a tenth of the window.
 const WINDOW: Duration = Duration::from_secs(60);
@@ -45,9 +45,13 @@ impl Pauses {
     /// Records a tick that was scheduled for `due` and ran at `now`.
     pub fn look(&mut self, due: Duration, now: Duration) -> Paused {
         let late = now.saturating_sub(due);
-        let took = if late < LEAST { Duration::ZERO } else { late };
-        self.long += u32::from(took >= LONG);
-        if took >= LONG && self.long == 1 {
+        let took = if late < MIN_PAUSE {
+            Duration::ZERO
+        } else {
+            late
+        };
+        self.long += u32::from(took >= LONG_PAUSE);
+        if took >= LONG_PAUSE && self.long == 1 {
             let tell = Some(Tell::Once(took));
             return Paused { took, tell };
         }
@@ -75,7 +79,7 @@ pub struct Standstill {
 
 /// A recent period in which the process was paused for a large part of the time.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Lately {
+pub struct PauseSummary {
     pub stood: Duration,
     pub of: Duration,
     /// The mean time that a request waits for the process to run.
@@ -90,7 +94,7 @@ impl Standstill {
     ///
     /// Returns `Some` at the end of each period. It contains a summary if the process was paused
     /// for at least a tenth of the period.
-    pub fn look(&mut self, took: Duration, now: Duration) -> Option<Option<Lately>> {
+    pub fn look(&mut self, took: Duration, now: Duration) -> Option<Option<PauseSummary>> {
         self.stood += took;
         self.waited += took.as_secs_f64().powi(2) / 2.0;
         let of = now.saturating_sub(self.since);
@@ -100,7 +104,7 @@ impl Standstill {
         let Self { stood, waited, .. } = std::mem::take(self);
         self.since = now;
         let wait = Duration::from_secs_f64(waited / of.as_secs_f64());
-        Some((stood >= of / 10).then_some(Lately { stood, of, wait }))
+        Some((stood >= of / 10).then_some(PauseSummary { stood, of, wait }))
     }
 }
 
@@ -108,43 +112,43 @@ impl Standstill {
 #[derive(Debug, Default)]
 pub struct Backlog {
     /// The time of the last tick in milliseconds, or 0 if the timer is not running.
-    looked: AtomicU64,
+    last_tick: AtomicU64,
     /// When the last long pause ended and how long it was, in milliseconds.
-    woke: AtomicU64,
+    resumed_at: AtomicU64,
     stood: AtomicU64,
 }
 
 impl Backlog {
     /// For this long after a pause, a request that is read may have arrived during the pause.
-    const READ: Duration = Duration::from_secs(10);
+    const BACKLOG_PERIOD: Duration = Duration::from_secs(10);
 
     /// Records a timer tick. Call this every [`Pauses::LOOK`].
     pub fn look(&self, now: Duration) {
-        let stood = self.standing(now);
-        if stood >= LONG {
+        let stood = self.since_last_tick(now);
+        if stood >= LONG_PAUSE {
             self.stood.store(millis(stood), Ordering::Relaxed);
-            self.woke.store(millis(now), Ordering::Relaxed);
+            self.resumed_at.store(millis(now), Ordering::Relaxed);
         }
-        self.looked.store(millis(now).max(1), Ordering::Relaxed);
+        self.last_tick.store(millis(now).max(1), Ordering::Relaxed);
     }
 
     /// Returns the maximum age of a request that is read now.
     pub fn age(&self, now: Duration) -> Duration {
         // After a pause, a request may be read before the timer ticks.
-        let standing = self.standing(now);
-        if standing >= LONG {
-            return standing;
+        let since_last_tick = self.since_last_tick(now);
+        if since_last_tick >= LONG_PAUSE {
+            return since_last_tick;
         }
-        let woke = Duration::from_millis(self.woke.load(Ordering::Relaxed));
-        let lately = now.saturating_sub(woke) < Self::READ;
+        let resumed_at = Duration::from_millis(self.resumed_at.load(Ordering::Relaxed));
+        let is_recent = now.saturating_sub(resumed_at) < Self::BACKLOG_PERIOD;
         let stood = Duration::from_millis(self.stood.load(Ordering::Relaxed));
-        if lately { stood } else { Duration::ZERO }
+        if is_recent { stood } else { Duration::ZERO }
     }
 
-    fn standing(&self, now: Duration) -> Duration {
-        match self.looked.load(Ordering::Relaxed) {
+    fn since_last_tick(&self, now: Duration) -> Duration {
+        match self.last_tick.load(Ordering::Relaxed) {
             0 => Duration::ZERO,
-            looked => now.saturating_sub(Duration::from_millis(looked)),
+            last_tick => now.saturating_sub(Duration::from_millis(last_tick)),
         }
     }
 }
@@ -158,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_lay_while_a_process_stood_still_is_as_old_as_that() {
+    fn requests_read_after_a_pause_are_as_old_as_the_pause() {
         let (backlog, second) = (Backlog::default(), Duration::from_secs(1));
         assert_eq!(backlog.age(500 * second), Duration::ZERO);
         backlog.look(500 * second);
@@ -196,13 +200,13 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_was_stopped_says_for_how_long() {
+    fn a_long_pause_is_reported_with_its_length() {
         let told = vec![Tell::Once(MS * 3_000)];
         assert_eq!(run([1, 3_000, 0].into_iter()), (MS * 3_000, told));
     }
 
     #[test]
-    fn one_that_is_stopped_again_and_again_does_not_fill_the_log() {
+    fn repeated_pauses_do_not_flood_the_log() {
         let (_, told) = run([1_400, 0, 0].into_iter().cycle().take(210));
         let [Tell::Once(_), Tell::Often(stood, of), Tell::Once(_), ..] = told[..] else {
             panic!("{told:?}");
@@ -211,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_gets_a_tenth_of_its_time_says_so_once_a_minute() {
+    fn a_throttled_process_is_reported_once_a_minute() {
         let (all, told) = run([0, 30, 60, 90].into_iter().cycle().take(1_000));
         assert_eq!(all, MS * 150 * 250);
         assert!(
@@ -221,26 +225,26 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_machine_says_nothing() {
+    fn a_busy_machine_is_not_reported() {
         assert_eq!(run((0..5_000).map(|n| n % 40)), (Duration::ZERO, vec![]));
         let now_and_then = (0..5_000).map(|n| if n % 50 == 0 { 80 } else { 0 });
         assert_eq!(run(now_and_then), (MS * 8_000, vec![]));
     }
 
     #[test]
-    fn whoever_asks_hears_how_it_was_lately() {
+    fn recent_pauses_are_summarized() {
         let (mut standstill, mut now) = (Standstill::default(), Duration::ZERO);
         let mut told = Vec::new();
         for late in [450; 40].into_iter().chain([0; 120]) {
             now += Pauses::LOOK + MS * late;
             told.extend(standstill.look(MS * late, now));
         }
-        let [Some(lately), Some(_), None] = told[..] else {
+        let [Some(summary), Some(_), None] = told[..] else {
             panic!("{told:?}");
         };
-        assert!(lately.stood > lately.of / 2, "{lately:?}");
+        assert!(summary.stood > summary.of / 2, "{summary:?}");
         // It was paused for 450 of every 550 ms, and a request in a pause waits half of it.
-        let wait = lately.wait.as_millis();
-        assert!((180..190).contains(&wait), "{lately:?}");
+        let wait = summary.wait.as_millis();
+        assert!((180..190).contains(&wait), "{summary:?}");
     }
 }

@@ -22,7 +22,7 @@ pub fn first(nodes: &BTreeSet<NodeId>, shards: u32) -> Vec<Placement> {
     let mut plan = Plan {
         rows: rows.collect(),
         hosts: nodes.clone(),
-        takers: nodes.clone(),
+        targets: nodes.clone(),
         successors: BTreeMap::new(),
         fixed: BTreeSet::new(),
     };
@@ -51,24 +51,24 @@ pub fn plan_around(
 ) -> Vec<Placement> {
     let state = |id: &NodeId| view.nodes.get(id).map(|node| (node.state, node.store));
     let gone = |id: &NodeId| state(id).is_none_or(|(state, _)| state == NodeState::Gone);
-    let sound = |id: &NodeId| {
+    let healthy = |id: &NodeId| {
         let counts = state(id).is_some_and(|(_, store)| store == StoreState::ReadWrite);
         counts && !gone(id) && !away.contains(id)
     };
     // Replicas can be copied from these.
-    let sources: BTreeSet<NodeId> = view.nodes.keys().copied().filter(sound).collect();
+    let sources: BTreeSet<NodeId> = view.nodes.keys().copied().filter(healthy).collect();
     let stays = |id: &NodeId| !view.departing.contains_key(id);
     let hosts: BTreeSet<NodeId> = sources.iter().copied().filter(stays).collect();
     let active = |id: &NodeId| {
         let active = state(id).is_some_and(|(state, _)| state == NodeState::Active);
         active && !silent.contains(id)
     };
-    let takers = hosts.iter().copied().filter(active).collect();
+    let targets = hosts.iter().copied().filter(active).collect();
 
     let mut plan = Plan {
         rows: Vec::new(),
         hosts,
-        takers,
+        targets,
         successors: view
             .departing
             .iter()
@@ -120,10 +120,10 @@ pub fn meta_voters_by<K: Ord>(view: &View, rank: impl Fn(&Replica) -> Option<K>)
         let departs = view.departing.contains_key(&replica.node);
         Some((rank(replica)?, departs, *replica))
     };
-    let sound = view.meta.iter().filter(counts);
-    let mut sound: Vec<(K, bool, Replica)> = sound.filter_map(ranked).collect();
-    sound.sort_unstable();
-    let best = sound.into_iter().take(REPLICAS);
+    let healthy = view.meta.iter().filter(counts);
+    let mut healthy: Vec<(K, bool, Replica)> = healthy.filter_map(ranked).collect();
+    healthy.sort_unstable();
+    let best = healthy.into_iter().take(REPLICAS);
     best.map(|(_, _, replica)| replica).collect()
 }
 
@@ -133,7 +133,7 @@ struct Plan {
     /// The nodes that can keep their replicas.
     hosts: BTreeSet<NodeId>,
     /// The hosts that may be given more replicas.
-    takers: BTreeSet<NodeId>,
+    targets: BTreeSet<NodeId>,
     /// The node that should take over the replicas of each departing node.
     successors: BTreeMap<NodeId, NodeId>,
     /// The indexes of rows whose nodes must not change.
@@ -151,24 +151,25 @@ impl Plan {
         self.prefer();
     }
 
-    /// Returns the number of replicas on each node in `takers`.
-    fn seats(&self) -> BTreeMap<NodeId, usize> {
-        let mut seats: BTreeMap<NodeId, usize> = self.takers.iter().map(|id| (*id, 0)).collect();
+    /// Returns the number of replicas on each node in `targets`.
+    fn replica_counts(&self) -> BTreeMap<NodeId, usize> {
+        let mut replica_counts: BTreeMap<NodeId, usize> =
+            self.targets.iter().map(|id| (*id, 0)).collect();
         for node in self.rows.iter().flat_map(|row| &row.nodes) {
-            if let Some(count) = seats.get_mut(node) {
+            if let Some(count) = replica_counts.get_mut(node) {
                 *count += 1;
             }
         }
-        seats
+        replica_counts
     }
 
     /// Replaces the row's replicas that are not on a host, and adds missing ones.
     fn fill(&mut self, at: usize) {
-        let seats = self.seats();
+        let replica_counts = self.replica_counts();
         let row = &mut self.rows[at];
         let wanted = REPLICAS.min(self.hosts.len()).max(row.nodes.len());
         let mut free: Vec<NodeId> = self
-            .takers
+            .targets
             .iter()
             .copied()
             .filter(|id| !row.nodes.contains(id))
@@ -176,15 +177,15 @@ impl Plan {
         // Prefer the least loaded node. Ties are broken by a hash of the shard, so that the shards
         // of one node spread their other replicas over the whole cluster.
         free.sort_by_key(|id| {
-            let seats = seats.get(id).copied().unwrap_or(0);
-            std::cmp::Reverse((std::cmp::Reverse(seats), draw(row.shard, *id)))
+            let load = replica_counts.get(id).copied().unwrap_or(0);
+            std::cmp::Reverse((std::cmp::Reverse(load), tie_breaker(row.shard, *id)))
         });
-        for seat in row.nodes.iter_mut().filter(|id| !self.hosts.contains(id)) {
-            let successor = self.successors.get(seat);
+        for host in row.nodes.iter_mut().filter(|id| !self.hosts.contains(id)) {
+            let successor = self.successors.get(host);
             let successor =
                 successor.and_then(|successor| free.iter().position(|id| id == successor));
             if !free.is_empty() {
-                *seat = free.remove(successor.unwrap_or(0));
+                *host = free.remove(successor.unwrap_or(0));
             }
         }
         let missing = wanted.saturating_sub(row.nodes.len());
@@ -193,8 +194,9 @@ impl Plan {
 
     /// Moves one replica from the most to the least loaded node, if that improves the balance.
     fn move_one(&mut self) -> bool {
-        let seats = self.seats();
-        let mut by_load: Vec<(usize, NodeId)> = seats.iter().map(|(id, n)| (*n, *id)).collect();
+        let replica_counts = self.replica_counts();
+        let mut by_load: Vec<(usize, NodeId)> =
+            replica_counts.iter().map(|(id, n)| (*n, *id)).collect();
         by_load.sort_unstable();
         for (most, from) in by_load.iter().rev() {
             for (least, to) in &by_load {
@@ -213,8 +215,8 @@ impl Plan {
                     .min_by_key(|(at, row)| (row.preferred == Some(*from), *at))
                     .map(|(at, _)| at);
                 if let Some(at) = found {
-                    for seat in self.rows[at].nodes.iter_mut().filter(|id| *id == from) {
-                        *seat = *to;
+                    for host in self.rows[at].nodes.iter_mut().filter(|id| *id == from) {
+                        *host = *to;
                     }
                     return true;
                 }
@@ -225,7 +227,7 @@ impl Plan {
 
     /// Gives every row a preferred leader, and balances the number of leaderships per node.
     fn prefer(&mut self) {
-        let mut led: BTreeMap<NodeId, usize> = self.takers.iter().map(|id| (*id, 0)).collect();
+        let mut led: BTreeMap<NodeId, usize> = self.targets.iter().map(|id| (*id, 0)).collect();
         for row in &mut self.rows {
             let keeps = |id: &NodeId| row.nodes.contains(id) && self.hosts.contains(id);
             if row.nodes.iter().any(|id| led.contains_key(id)) {
@@ -310,7 +312,7 @@ fn walk_back(
 }
 
 /// Returns a deterministic pseudo-random number for a shard and node.
-fn draw(shard: ShardId, node: NodeId) -> u64 {
+fn tie_breaker(shard: ShardId, node: NodeId) -> u64 {
     let mut bytes = [0_u8; 12];
     bytes[..4].copy_from_slice(&shard.0.to_be_bytes());
     bytes[4..].copy_from_slice(&node.0.to_be_bytes());

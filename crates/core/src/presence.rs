@@ -103,7 +103,8 @@ pub struct Join<D = MemberData> {
     pub member: Option<MemberId>,
     pub guest: bool,
     pub data: Option<D>,
-    /// How long ago the application set `data`. A rejoin with old data does not replace newer data of the member.
+    /// How long ago the application set `data`. A rejoin with old data does not replace newer data
+    /// of the member.
     pub data_age_ms: u64,
 }
 

@@ -15,11 +15,11 @@ use crate::link::{PublishAnswer, PublishRequest, Verdict};
 use crate::message::{Ack, Draft};
 use crate::receipt::{Receipt, Refusal};
 
-mod again;
 mod lane;
 mod leaders;
+mod resend;
 
-use lane::{Flight, Lane, Shard, Way};
+use lane::{Lane, LeaderState, PendingDraft, Shard};
 
 /// Identifies a draft. Tickets increase with each call of [`Publishing::follow`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -53,7 +53,7 @@ pub struct Publishing {
     sent: HashMap<u64, (ShardId, StreamId, Ticket), FixedState>,
     deadlines: BTreeSet<(Duration, Ticket, ShardId, StreamId)>,
     /// Timers for shards, which end a backoff or check for an unresponsive leader.
-    looks: BTreeSet<(Duration, ShardId)>,
+    timers: BTreeSet<(Duration, ShardId)>,
     next_ticket: u64,
     next_seq: u64,
     effects: Vec<Effect>,
@@ -64,8 +64,8 @@ impl Publishing {
     /// node leads.
     pub const SILENCE: Duration = Duration::from_secs(1);
     /// Maximum backoff between two leader lookups.
-    pub const MAX_REST: Duration = Duration::from_millis(500);
-    const FIRST_REST: Duration = Duration::from_millis(10);
+    pub const MAX_BACKOFF: Duration = Duration::from_millis(500);
+    const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
     /// Maximum number of unanswered drafts per shard. Further drafts wait here.
     ///
     /// A node stops reading a link that has too many, so without this limit one unresponsive shard
@@ -95,17 +95,17 @@ impl Publishing {
         });
         lane.flights.insert(
             ticket,
-            Flight {
+            PendingDraft {
                 draft,
                 submitted: now,
                 deadline,
                 seq: None,
-                maybe: false,
+                maybe_stored: false,
                 in_order,
             },
         );
         self.deadlines.insert((deadline, ticket, shard, stream));
-        self.arm(shard, stream);
+        self.mark_ready(shard, stream);
         ticket
     }
 
@@ -132,10 +132,10 @@ impl Publishing {
                 continue;
             };
             lane.queued = false;
-            if row.way != Way::Known(node) || lane.lead != row.lead {
+            if row.leader_state != LeaderState::Known(node) || lane.lead != row.lead {
                 continue;
             }
-            if row.debt.sent >= Self::WINDOW {
+            if row.outstanding.sent >= Self::WINDOW {
                 lane.queued = true;
                 row.held.push_back(stream);
                 continue;
@@ -150,7 +150,7 @@ impl Publishing {
             let turn = turn(ticket, &flight.draft, flight.in_order);
             if let Err(refusal) = lane.holds.admit(&flight.draft.topic, turn) {
                 self.finish(ticket, shard, stream, |flight| {
-                    Err(match flight.maybe {
+                    Err(match flight.maybe_stored {
                         true => unknown("an earlier attempt got no answer"),
                         false => refusal,
                     })
@@ -171,11 +171,11 @@ impl Publishing {
             };
             lane.cursor = Ticket(ticket.0 + 1);
             lane.sent += 1;
-            let look = row.debt.on_sent(now);
+            let look = row.outstanding.on_sent(now);
             if row.look.is_none() {
-                self.look_at(shard, look);
+                self.set_timer(shard, look);
             }
-            self.arm(shard, stream);
+            self.mark_ready(shard, stream);
             return Some(request);
         }
     }
@@ -200,17 +200,17 @@ impl Publishing {
         let Some(lane) = row.lanes.get(&stream) else {
             return;
         };
-        let current = lane.lead == row.lead && matches!(row.way, Way::Known(_));
+        let current = lane.lead == row.lead && matches!(row.leader_state, LeaderState::Known(_));
         if current {
-            row.debt.on_heard(now);
+            row.outstanding.on_response(now);
         }
         match answer.verdict {
             Verdict::Reroute(redirect) => {
                 self.reroute(shard, stream, ticket, false);
                 if current {
-                    self.depose(now, shard, Some(redirect));
+                    self.drop_leader(now, shard, Some(redirect));
                 }
-                self.arm(shard, stream);
+                self.mark_ready(shard, stream);
             }
             Verdict::Placed(receipt) => {
                 row.failures = if current { 0 } else { row.failures };
@@ -220,7 +220,7 @@ impl Publishing {
             Verdict::Refused(refusal) => {
                 row.failures = if current { 0 } else { row.failures };
                 self.finish(ticket, shard, stream, |flight| {
-                    Err(match (flight.maybe, refusal.outcome) {
+                    Err(match (flight.maybe_stored, refusal.outcome) {
                         (true, _) => {
                             unknown("an earlier attempt got no answer, and a later one was refused")
                         }
@@ -237,7 +237,7 @@ impl Publishing {
         let shards: Vec<ShardId> = self.shards.keys().copied().collect();
         for shard in shards {
             let row = self.shards.entry(shard).or_default();
-            let led = row.way == Way::Known(node);
+            let led = row.leader_state == LeaderState::Known(node);
             let lost = row
                 .lanes
                 .iter()
@@ -247,10 +247,10 @@ impl Publishing {
                 self.lose(shard, stream);
             }
             if led {
-                self.depose(now, shard, None);
+                self.drop_leader(now, shard, None);
             }
             for stream in lost {
-                self.arm(shard, stream);
+                self.mark_ready(shard, stream);
             }
         }
     }
@@ -263,11 +263,11 @@ impl Publishing {
             }
             self.expire(ticket, shard, stream);
         }
-        while let Some(&(at, shard)) = self.looks.first() {
+        while let Some(&(at, shard)) = self.timers.first() {
             if at > now {
                 break;
             }
-            self.looks.pop_first();
+            self.timers.pop_first();
             self.look(now, shard);
         }
     }
@@ -275,7 +275,7 @@ impl Publishing {
     /// Returns when [`tick`](Self::tick) next has work to do.
     pub fn next_wake(&self) -> Option<Duration> {
         let deadline = self.deadlines.first().map(|first| first.0);
-        let look = self.looks.first().map(|first| first.0);
+        let look = self.timers.first().map(|first| first.0);
         deadline.into_iter().chain(look).min()
     }
 
@@ -311,8 +311,10 @@ impl Publishing {
     /// Makes lanes that were blocked by the shard's window ready again, as many as now fit.
     fn release(&mut self, shard: ShardId) {
         let row = self.shards.entry(shard).or_default();
-        let Way::Known(node) = row.way else { return };
-        let room = Self::WINDOW.saturating_sub(row.debt.sent);
+        let LeaderState::Known(node) = row.leader_state else {
+            return;
+        };
+        let room = Self::WINDOW.saturating_sub(row.outstanding.sent);
         let some = row.held.drain(..room.min(row.held.len()));
         let ready = some.map(|stream| (shard, stream));
         self.ready.entry(node).or_default().extend(ready);
@@ -321,7 +323,7 @@ impl Publishing {
     /// Marks a lane as ready if it has drafts to send, starting a new run if the leader has
     /// changed. A new run waits for the responses of the previous one, whose drafts may still be
     /// rerouted.
-    fn arm(&mut self, shard: ShardId, stream: StreamId) {
+    fn mark_ready(&mut self, shard: ShardId, stream: StreamId) {
         let row = self.shards.entry(shard).or_default();
         let Some(lane) = row.lanes.get_mut(&stream) else {
             return;
@@ -329,13 +331,13 @@ impl Publishing {
         if lane.flights.range(lane.cursor..).next().is_none() {
             return;
         }
-        match row.way {
-            Way::Unasked => {
-                row.way = Way::Asking;
+        match row.leader_state {
+            LeaderState::Idle => {
+                row.leader_state = LeaderState::LookingUp;
                 let ask = row.failures > 0;
                 self.effects.push(Effect::Seek { shard, ask });
             }
-            Way::Known(node) => {
+            LeaderState::Known(node) => {
                 if lane.lead != row.lead && lane.sent == 0 {
                     lane.run += u32::from(lane.lead > 0);
                     lane.lead = row.lead;
@@ -349,13 +351,13 @@ impl Publishing {
                         .push_back((shard, stream));
                 }
             }
-            Way::Asking | Way::Resting => {}
+            LeaderState::LookingUp | LeaderState::BackingOff => {}
         }
     }
 
     fn expire(&mut self, ticket: Ticket, shard: ShardId, stream: StreamId) {
         let row = self.shards.entry(shard).or_default();
-        let led = matches!(row.way, Way::Known(_));
+        let led = matches!(row.leader_state, LeaderState::Known(_));
         self.finish(ticket, shard, stream, |flight| {
             Err(if flight.maybe_proposed() {
                 unknown("no answer came in time")
@@ -373,7 +375,7 @@ impl Publishing {
         ticket: Ticket,
         shard: ShardId,
         stream: StreamId,
-        result: impl FnOnce(&Flight) -> Result<Receipt, Refusal>,
+        result: impl FnOnce(&PendingDraft) -> Result<Receipt, Refusal>,
     ) {
         let row = self.shards.entry(shard).or_default();
         let Some(lane) = row.lanes.get_mut(&stream) else {
@@ -387,7 +389,7 @@ impl Publishing {
         if let Some(seq) = flight.seq {
             self.sent.remove(&seq);
             lane.sent -= 1;
-            row.debt.answered();
+            row.outstanding.answered();
         }
         let result = result(&flight).map_err(|refusal| match refusal.topic {
             Some(_) => refusal,
@@ -405,7 +407,7 @@ impl Publishing {
         if over {
             row.lanes.remove(&stream);
         } else {
-            self.arm(shard, stream);
+            self.mark_ready(shard, stream);
         }
         self.release(shard);
     }

@@ -129,27 +129,27 @@ impl fmt::Display for Reason {
 pub struct Readiness {
     /// The election timeout.
     election: Duration,
-    looked: Option<Duration>,
+    last_check: Option<Duration>,
     /// The elapsed time, excluding pauses of the process.
     time: Duration,
     /// When each current problem began.
     since: BTreeMap<Reason, Duration>,
-    out: Option<Out>,
+    unready: Option<Unready>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Out {
+struct Unready {
     reason: Reason,
     /// How long the node must be healthy to become ready, and since when it has been.
-    proof: Duration,
-    well: Option<Duration>,
+    recovery_time: Duration,
+    healthy_since: Option<Duration>,
 }
 
 impl Readiness {
     /// A longer interval between checks is a process pause, during which no peer could be reached.
     pub const PAUSE: Duration = Duration::from_secs(1);
     /// How long a node must be healthy before it is ready again.
-    pub const PROOF: Duration = Duration::from_secs(3);
+    pub const RECOVERY_TIME: Duration = Duration::from_secs(3);
     /// How long almost no shard must have a leader, unless elections take longer.
     pub const NO_LEADER: Duration = Duration::from_secs(5);
     /// How long other nodes must reach more leaders than this one.
@@ -164,72 +164,76 @@ impl Readiness {
     pub fn new(election: Duration) -> Self {
         Self {
             election,
-            looked: None,
+            last_check: None,
             time: Duration::ZERO,
             since: BTreeMap::new(),
-            out: Some(Out {
+            unready: Some(Unready {
                 reason: Reason::NoLeader,
                 // A starting node is ready as soon as it can serve.
-                proof: Duration::ZERO,
-                well: None,
+                recovery_time: Duration::ZERO,
+                healthy_since: None,
             }),
         }
     }
 
     /// Returns why the node is unready, or `None` if it is ready. Call this several times a second.
     pub fn look(&mut self, now: Duration, facts: &Facts) -> Option<Reason> {
-        let before = self.looked.replace(now).unwrap_or(now);
+        let before = self.last_check.replace(now).unwrap_or(now);
         self.time += now.saturating_sub(before).min(Self::PAUSE);
         let time = self.time;
-        let troubles = facts.troubles();
-        self.since.retain(|trouble, _| troubles.contains(trouble));
-        for trouble in &troubles {
-            self.since.entry(*trouble).or_insert(time);
+        let problems = facts.problems();
+        self.since.retain(|problem, _| problems.contains(problem));
+        for problem in &problems {
+            self.since.entry(*problem).or_insert(time);
         }
-        match &mut self.out {
+        match &mut self.unready {
             None => {
-                let lasts = |(trouble, since): (&Reason, &Duration)| {
-                    let lasted = time.saturating_sub(*since) >= self.patience(*trouble);
-                    lasted.then_some(*trouble)
+                let lasts = |(problem, since): (&Reason, &Duration)| {
+                    let lasted = time.saturating_sub(*since) >= self.grace_period(*problem);
+                    lasted.then_some(*problem)
                 };
-                self.out = self.since.iter().find_map(lasts).map(|reason| Out {
+                self.unready = self.since.iter().find_map(lasts).map(|reason| Unready {
                     reason,
-                    proof: Self::PROOF,
-                    well: None,
+                    recovery_time: Self::RECOVERY_TIME,
+                    healthy_since: None,
                 });
             }
-            Some(out) => match troubles.first() {
-                Some(reason) => (out.reason, out.well) = (*reason, None),
+            Some(unready) => match problems.first() {
+                Some(reason) => (unready.reason, unready.healthy_since) = (*reason, None),
                 None => {
-                    let well = *out.well.get_or_insert(time);
-                    if time.saturating_sub(well) >= out.proof {
-                        self.out = None;
+                    let healthy_since = *unready.healthy_since.get_or_insert(time);
+                    if time.saturating_sub(healthy_since) >= unready.recovery_time {
+                        self.unready = None;
                     }
                 }
             },
         }
-        self.out.map(|out| self.told(out))
+        self.unready.map(|unready| self.reported_reason(unready))
     }
 
     /// Returns the reason to report for an unready node.
-    fn told(&self, out: Out) -> Reason {
-        let meets = matches!(
-            out.reason,
+    fn reported_reason(&self, unready: Unready) -> Reason {
+        let is_about_leaders = matches!(
+            unready.reason,
             Reason::NoLeader | Reason::FewLeaders | Reason::CutOff | Reason::Uninformed
         );
-        let since = self.since.get(&out.reason).copied().unwrap_or(self.time);
-        let young = self.time.saturating_sub(since) < self.patience(out.reason);
-        match meets && young && out.proof.is_zero() {
+        let since = self
+            .since
+            .get(&unready.reason)
+            .copied()
+            .unwrap_or(self.time);
+        let young = self.time.saturating_sub(since) < self.grace_period(unready.reason);
+        match is_about_leaders && young && unready.recovery_time.is_zero() {
             true => Reason::Meeting,
-            false => out.reason,
+            false => unready.reason,
         }
     }
 
     /// Returns how long a problem must persist before a ready node becomes unready.
-    fn patience(&self, trouble: Reason) -> Duration {
+    fn grace_period(&self, problem: Reason) -> Duration {
         // An election takes up to twice the timeout, and sometimes a second one is needed.
         let elections = self.election.saturating_mul(6);
-        match trouble {
+        match problem {
             Reason::NoLeader => Self::NO_LEADER.max(elections),
             Reason::CutOff | Reason::Uninformed => Self::CUT_OFF.max(elections),
             Reason::FewLeaders => Self::FEW_LEADERS.max(elections),
@@ -250,7 +254,7 @@ impl Readiness {
 
 impl Facts {
     /// Returns all current problems, the most severe first.
-    fn troubles(&self) -> Vec<Reason> {
+    fn problems(&self) -> Vec<Reason> {
         let Self {
             store,
             writing,
@@ -274,7 +278,7 @@ impl Facts {
         let taking = others.iter().filter(|other| other.takes).count();
         let most_take = taking > others.len() + 1 - taking;
         let full = store == Store::Full;
-        let troubles = [
+        let problems = [
             (store == Store::Gone, Reason::StoreGone),
             (store == Store::Failed, Reason::StoreFailed),
             (writing >= Readiness::HANGS, Reason::StoreHangs),
@@ -287,7 +291,7 @@ impl Facts {
                 Reason::StoreFull,
             ),
         ];
-        let there = troubles.into_iter().filter(|(there, _)| *there);
+        let there = problems.into_iter().filter(|(there, _)| *there);
         there.map(|(_, reason)| reason).collect()
     }
 }

@@ -65,8 +65,8 @@ impl Span {
         }
         // While a topic does not exist, its head is the shard's growing epoch counter. Every such
         // head up to the start of the stream directly precedes its first message.
-        let before_birth = at.offset == Offset(0) && self.first.offset == Offset(1);
-        (before_birth && self.after < at && at < self.first).then_some(0)
+        let before_creation = at.offset == Offset(0) && self.first.offset == Offset(1);
+        (before_creation && self.after < at && at < self.first).then_some(0)
     }
 }
 
@@ -184,7 +184,7 @@ impl<R: Clone> Tail<R> {
     }
 
     /// Translates the `after` of an incoming run or gap into the tail position that it follows.
-    pub fn seam(&self, after: Position) -> Position {
+    pub fn join_point(&self, after: Position) -> Position {
         match (self.last(), self.counter) {
             (Some(last), Some(counter)) if (last..=counter).contains(&after) => last,
             _ => after,
@@ -240,7 +240,7 @@ impl<R: Clone> Tail<R> {
         match self.next(at) {
             Next::Block(Block::Gap(gap)) => Some(Answer::Gap(gap)),
             Next::Block(Block::Run(..)) => Some(Answer::Recovered(at)),
-            Next::Head if Some(self.seam(at)) == self.last() => Some(Answer::Recovered(at)),
+            Next::Head if Some(self.join_point(at)) == self.last() => Some(Answer::Recovered(at)),
             Next::Head | Next::Ahead | Next::Below | Next::Unknown => None,
         }
     }
@@ -271,10 +271,10 @@ impl<R: Clone> Follow<R> for Tail<R> {
         if let Some(block) = self.find(at) {
             return Next::Block(block.clone());
         }
-        let unborn = last.offset == Offset(0) && at.offset == Offset(0);
+        let is_nonexistent = last.offset == Offset(0) && at.offset == Offset(0);
         match at.cmp(&last) {
             std::cmp::Ordering::Equal => Next::Head,
-            std::cmp::Ordering::Greater if unborn => Next::Head,
+            std::cmp::Ordering::Greater if is_nonexistent => Next::Head,
             std::cmp::Ordering::Greater => Next::Ahead,
             std::cmp::Ordering::Less => Next::Below,
         }

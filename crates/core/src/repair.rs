@@ -80,8 +80,8 @@ pub fn judge(
         row.is_some_and(|row| row.is_over(id))
     };
     let mut copies: Vec<(NodeId, Copy)> = Vec::new();
-    for (node, told) in answers {
-        let of_group = told.iter().filter(|copy| copy.shard == shard);
+    for (node, reported) in answers {
+        let of_group = reported.iter().filter(|copy| copy.shard == shard);
         let of_group = of_group.filter(|copy| copy.last.is_some() && !over(copy.replica));
         copies.extend(of_group.map(|copy| (*node, copy.clone())));
     }
@@ -99,8 +99,8 @@ pub fn judge(
         };
         replicas.iter().map(|replica| replica.id).collect()
     };
-    let mut told = copies.iter().map(|(_, copy)| copy.voters.clone());
-    let voters = told.find(|voters| !voters.is_empty());
+    let mut reported = copies.iter().map(|(_, copy)| copy.voters.clone());
+    let voters = reported.find(|voters| !voters.is_empty());
     let voters: BTreeSet<ReplicaId> = voters.unwrap_or_else(planned).into_iter().collect();
     let there = |id: &ReplicaId| {
         let mut copies = copies.iter();
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn two_lost_disks_of_three_let_the_third_begin_anew() {
+    fn two_lost_disks_of_three_allow_a_repair_from_the_third() {
         let mut view = cluster(3);
         let left = copy(&view, 1, 4, 90);
         let only = std::slice::from_ref(&left);
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_can_help_itself_is_left_alone() {
+    fn a_group_that_can_recover_by_itself_is_not_repaired() {
         let view = cluster(3);
         let mut answers = [copy(&view, 1, 4, 90), copy(&view, 2, 4, 80)];
         let reachable = 2;
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_is_doubted_that_hears_a_majority_which_nobody_reached() {
+    fn a_leader_whose_majority_was_not_reached_is_doubted() {
         let view = cluster(3);
         let mut answers = [copy(&view, 1, 4, 90), copy(&view, 2, 4, 80)];
         answers[0].1[0].serves = true;
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_of_a_group_that_is_over_count_for_nothing() {
+    fn copies_from_before_a_repair_are_ignored() {
         let mut view = cluster(3);
         let old = copy(&view, 2, 9, 900);
         let from = view.shards[0].on(NodeId(1)).unwrap();

@@ -144,9 +144,9 @@ impl RuleLayer {
         };
         within(self.retain_count, 1, 1_000_000, "retain_count")?;
         within(self.retain_bytes, payload_limit, 1 << 30, "retain_bytes")?;
-        lasts(self.retain_age, 30 * DAY, "retain_age")?;
+        check_duration(self.retain_age, 30 * DAY, "retain_age")?;
         within(self.slow_lag, 1, 1_000_000, "slow_lag")?;
-        lasts(self.dedup_age, DAY, "dedup_age")
+        check_duration(self.dedup_age, DAY, "dedup_age")
     }
 }
 
@@ -154,7 +154,7 @@ impl RuleLayer {
 const DAY: u64 = 86_400;
 
 /// Rejects a duration below one second or above `high` seconds.
-fn lasts(age: Option<Duration>, high: u64, rule: &'static str) -> Result<(), BadRule> {
+fn check_duration(age: Option<Duration>, high: u64, rule: &'static str) -> Result<(), BadRule> {
     let range = Duration::from_secs(1)..=Duration::from_secs(high);
     match age {
         Some(age) if !range.contains(&age) => Err(BadRule { rule, low: 1, high }),
@@ -183,17 +183,17 @@ impl PatternRules {
 
     /// Returns the rules of `pattern` after applying this partial update.
     ///
-    /// Unset fields keep the pattern's values in `said`. If the pattern has no rules yet, they come
-    /// from the wider pattern that covers its topics, which is returned too. `said` must be sorted
-    /// from the least to the most specific pattern.
+    /// Unset fields keep the pattern's values in `configured`. If the pattern has no rules yet,
+    /// they come from the wider pattern that covers its topics, which is returned too. `configured`
+    /// must be sorted from the least to the most specific pattern.
     #[must_use]
     pub fn set_of<'a>(
         &self,
         pattern: &TopicPattern,
-        said: &'a [(TopicPattern, Self)],
+        configured: &'a [(TopicPattern, Self)],
     ) -> (Self, Option<&'a TopicPattern>) {
-        let own = said.iter().find(|(have, _)| have == pattern);
-        let wider = || said.iter().rfind(|(have, _)| have.covers(pattern));
+        let own = configured.iter().find(|(have, _)| have == pattern);
+        let wider = || configured.iter().rfind(|(have, _)| have.covers(pattern));
         let Some((from, before)) = own.or_else(wider) else {
             return (self.clone(), None);
         };
@@ -207,7 +207,7 @@ impl PatternRules {
     /// Checks that every rule is in range. `payload_limit` is the cluster's maximum payload size.
     pub fn check(&self, payload_limit: u64) -> Result<(), BadRule> {
         self.rules.check(payload_limit)?;
-        lasts(self.forget_after, 3_650 * DAY, "forget_after")
+        check_duration(self.forget_after, 3_650 * DAY, "forget_after")
     }
 }
 
@@ -271,14 +271,16 @@ impl RuleTable {
     /// Like [`rows`](Self::rows), but clones the rules.
     pub fn patterns(&self) -> impl Iterator<Item = (&TopicPattern, PatternRules)> {
         let rows = self.rows.iter();
-        rows.map(|(pattern, said)| (pattern, said.clone()))
+        rows.map(|(pattern, configured)| (pattern, configured.clone()))
     }
 
     /// Returns the idle running time after which the topic is removed, if it was created
     /// automatically.
     pub fn forget_after(&self, topic: &TopicName) -> Duration {
-        let said = self.row(topic).and_then(|(_, said)| said.forget_after);
-        said.unwrap_or(Self::FORGET_AFTER)
+        let configured = self
+            .row(topic)
+            .and_then(|(_, configured)| configured.forget_after);
+        configured.unwrap_or(Self::FORGET_AFTER)
     }
 
     /// Returns the most specific pattern that matches the topic.
@@ -297,7 +299,7 @@ impl RuleTable {
         let base = Rules::default();
         let ruled = self
             .row(topic)
-            .map_or(base.clone(), |(_, said)| said.rules.over(&base));
+            .map_or(base.clone(), |(_, configured)| configured.rules.over(&base));
         own.over(&ruled)
     }
 
@@ -349,8 +351,11 @@ mod tests {
         put(&mut table, "user.8", None);
         assert_eq!(after(&table, "user.7"), days(30));
         assert_eq!(after(&table, "user.8"), days(7), "the most specific rules");
-        let said = table.patterns().find(|(of, _)| of.as_str() == "user.*");
-        assert_eq!(said.unwrap().1, PatternRules::new(count(5), Some(days(30))));
+        let configured = table.patterns().find(|(of, _)| of.as_str() == "user.*");
+        assert_eq!(
+            configured.unwrap().1,
+            PatternRules::new(count(5), Some(days(30)))
+        );
         assert!(table.put("user.*".parse().unwrap(), count(6)));
         assert_eq!(after(&table, "user.7"), days(7));
         put(&mut table, "user.*", Some(days(30)));
@@ -367,13 +372,13 @@ mod tests {
             ..RuleLayer::default()
         };
         let both = |n, hours| count(n).with(&age(hours));
-        let said = [
+        let configured = [
             (">".parse().unwrap(), count(9).into()),
             ("audit.>".parse().unwrap(), count(50_000).into()),
         ];
         let set = |pattern: &str| {
             let rules = PatternRules::from(age(24));
-            let (whole, from) = rules.set_of(&pattern.parse().unwrap(), &said);
+            let (whole, from) = rules.set_of(&pattern.parse().unwrap(), &configured);
             (whole.rules, from.map(TopicPattern::as_str))
         };
         assert_eq!(set("audit.>"), (both(50_000, 24), None));

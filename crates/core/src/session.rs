@@ -47,7 +47,7 @@ pub enum Due {
 
 /// A heartbeat that the client has not responded to yet.
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct PendingPing {
     /// When the wait for the response began.
     since: Duration,
     /// When the client last sent something before the heartbeat.
@@ -62,10 +62,10 @@ pub struct Session {
     /// False until `hello` arrives, on a session that needs one.
     open: bool,
     /// True if `hello` is no longer allowed, because it was sent or the URL named the topics.
-    greeted: bool,
+    hello_done: bool,
     rights: Rights,
     heartbeat: Duration,
-    asked: Option<Asked>,
+    pending_ping: Option<PendingPing>,
     /// The subscribed topics. The value is true once the topic is attached.
     topics: BTreeMap<TopicName, bool>,
     hashes: BTreeSet<u64>,
@@ -86,10 +86,10 @@ impl Session {
             limits,
             opened: now,
             open,
-            greeted: open,
+            hello_done: open,
             rights,
             heartbeat,
-            asked: None,
+            pending_ping: None,
             topics: BTreeMap::new(),
             hashes: BTreeSet::new(),
             unanswered: BTreeSet::new(),
@@ -127,13 +127,13 @@ impl Session {
         heartbeat: Option<Duration>,
         rights: Option<Rights>,
     ) -> Result<(), Refusal> {
-        if self.greeted {
+        if self.hello_done {
             return Err(invalid(
                 "`hello` must come first and only once, and not if the URL names topics",
                 "type",
             ));
         }
-        self.greeted = true;
+        self.hello_done = true;
         self.open = true;
         self.heartbeat = heartbeat.unwrap_or(self.heartbeat);
         if let Some(rights) = rights {
@@ -259,7 +259,7 @@ impl Session {
         }
         let quiet = pulse.stuck.is_none() && since(pulse.sent) >= self.heartbeat;
         match pulse.heard.map_or(Due::Nothing, |heard| {
-            self.listen(now, heard, pulse.stuck.is_some())
+            self.check_liveness(now, heard, pulse.stuck.is_some())
         }) {
             Due::Nothing if quiet => Due::Heartbeat,
             due @ (Due::Nothing | Due::Heartbeat | Due::Close(_)) => due,
@@ -268,20 +268,22 @@ impl Session {
 
     /// Checks whether the client must be sent a heartbeat or has failed to respond to one. Outgoing
     /// traffic is irrelevant here, because a client that only reads sends nothing unprompted.
-    fn listen(&mut self, now: Duration, heard: Duration, stuck: bool) -> Due {
-        self.asked = self.asked.filter(|asked| asked.heard == heard);
+    fn check_liveness(&mut self, now: Duration, heard: Duration, stuck: bool) -> Due {
+        self.pending_ping = self
+            .pending_ping
+            .filter(|pending_ping| pending_ping.heard == heard);
         // In these states the heartbeat cannot be sent, or the response would not be read.
-        let deaf = stuck || self.is_full();
-        match &mut self.asked {
-            Some(asked) if deaf => asked.since = now,
-            Some(asked) => {
-                let patience = self.heartbeat.saturating_add(Duration::from_secs(10));
-                if now.saturating_sub(asked.since) >= patience {
+        let is_blocked = stuck || self.is_full();
+        match &mut self.pending_ping {
+            Some(pending_ping) if is_blocked => pending_ping.since = now,
+            Some(pending_ping) => {
+                let timeout = self.heartbeat.saturating_add(Duration::from_secs(10));
+                if now.saturating_sub(pending_ping.since) >= timeout {
                     return Due::Close(Code::HeartbeatTimeout);
                 }
             }
-            None if !deaf && now.saturating_sub(heard) >= self.heartbeat => {
-                self.asked = Some(Asked { since: now, heard });
+            None if !is_blocked && now.saturating_sub(heard) >= self.heartbeat => {
+                self.pending_ping = Some(PendingPing { since: now, heard });
                 return Due::Heartbeat;
             }
             None => {}

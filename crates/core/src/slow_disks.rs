@@ -7,19 +7,19 @@ use std::time::Duration;
 use crate::id::NodeId;
 
 /// A disk is slow if its syncs take this many times the median.
-const SLOW: u32 = 5;
+const SLOW_FACTOR: u32 = 5;
 /// A slow disk is healthy again below this many times the median.
-const WELL: u32 = 2;
+const HEALTHY_FACTOR: u32 = 2;
 /// Syncs below this duration are never slow, whatever the other disks take.
-const QUICK: Duration = Duration::from_millis(1);
-/// A node is stalled if its syncs take at least `STILL` and `STANDS` times the median. It is then
-/// marked slow `SOONER` times faster.
-const STILL: Duration = Duration::from_millis(100);
-const STANDS: u32 = 50;
-const SOONER: u32 = 5;
+const FAST_SYNC: Duration = Duration::from_millis(1);
+/// A node is stalled if its syncs take at least `STALL_LATENCY` and `STALL_FACTOR` times the
+/// median. It is then marked slow `STALL_SPEEDUP` times faster.
+const STALL_LATENCY: Duration = Duration::from_millis(100);
+const STALL_FACTOR: u32 = 50;
+const STALL_SPEEDUP: u32 = 5;
 /// Recovery takes this many times as long as being marked slow, and doubles with each relapse.
-const PROOF: u32 = 4;
-const MOST_RELAPSES: u32 = 5;
+const RECOVERY_FACTOR: u32 = 4;
+const MAX_RELAPSES: u32 = 5;
 
 /// Returns the expected latency of a sync on a node, if known.
 ///
@@ -40,7 +40,7 @@ pub fn latency(sync: Option<Duration>, wait: Option<Duration>, is_slow: bool) ->
 /// are the reference.
 #[derive(Clone, Debug)]
 pub struct SlowDisks {
-    patience: Duration,
+    slow_after: Duration,
     rows: BTreeMap<NodeId, Row>,
 }
 
@@ -48,17 +48,17 @@ pub struct SlowDisks {
 struct Row {
     slow: bool,
     /// Since when the measurements have contradicted `slow`.
-    otherwise: Option<Duration>,
+    contradicted: Option<Duration>,
     /// How often the disk has been marked slow.
     found: u32,
 }
 
 impl SlowDisks {
-    /// Creates a detector that marks a disk as slow once it has been slow for `patience`.
+    /// Creates a detector that marks a disk as slow once it has been slow for `slow_after`.
     #[must_use]
-    pub fn new(patience: Duration) -> Self {
+    pub fn new(slow_after: Duration) -> Self {
         Self {
-            patience,
+            slow_after,
             rows: BTreeMap::new(),
         }
     }
@@ -74,11 +74,11 @@ impl SlowDisks {
         let mut known: Vec<Duration> = syncs.values().flatten().copied().collect();
         known.sort_unstable();
         // With an even count this is the upper median, so one of only two nodes is never slow.
-        if let Some(most) = known.get(known.len() / 2).copied() {
+        if let Some(median) = known.get(known.len() / 2).copied() {
             for (node, sync) in syncs {
                 if let Some(sync) = *sync {
                     let row = self.rows.entry(*node).or_default();
-                    row.judge(now, self.patience, sync, most);
+                    row.update(now, self.slow_after, sync, median);
                 }
             }
         }
@@ -93,26 +93,28 @@ impl SlowDisks {
 }
 
 impl Row {
-    fn judge(&mut self, now: Duration, patience: Duration, sync: Duration, most: Duration) {
-        let otherwise = match self.slow {
-            false => sync >= QUICK && sync >= most.saturating_mul(SLOW),
-            true => sync < QUICK || sync < most.saturating_mul(WELL),
+    fn update(&mut self, now: Duration, slow_after: Duration, sync: Duration, median: Duration) {
+        let contradicted = match self.slow {
+            false => sync >= FAST_SYNC && sync >= median.saturating_mul(SLOW_FACTOR),
+            true => sync < FAST_SYNC || sync < median.saturating_mul(HEALTHY_FACTOR),
         };
-        if !otherwise {
-            self.otherwise = None;
+        if !contradicted {
+            self.contradicted = None;
             return;
         }
-        let since = *self.otherwise.get_or_insert(now);
+        let since = *self.contradicted.get_or_insert(now);
         let needed = match self.slow {
-            false if sync >= STILL && sync >= most.saturating_mul(STANDS) => patience / SOONER,
-            false => patience,
-            true => patience.saturating_mul(PROOF << self.found.saturating_sub(1)),
+            false if sync >= STALL_LATENCY && sync >= median.saturating_mul(STALL_FACTOR) => {
+                slow_after / STALL_SPEEDUP
+            }
+            false => slow_after,
+            true => slow_after.saturating_mul(RECOVERY_FACTOR << self.found.saturating_sub(1)),
         };
         if now.saturating_sub(since) >= needed {
             self.slow = !self.slow;
-            self.otherwise = None;
+            self.contradicted = None;
             if self.slow {
-                self.found = (self.found + 1).min(MOST_RELAPSES);
+                self.found = (self.found + 1).min(MAX_RELAPSES);
             }
         }
     }
@@ -148,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_is_slow_once_it_was_for_a_while_and_well_after_a_longer_one() {
+    fn a_disk_is_marked_slow_after_a_while_and_recovers_after_longer() {
         let mut disks = disks();
         let slow = [Some(1), Some(1), Some(10)];
         assert_eq!(
@@ -169,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_stands_still_is_found_sooner_and_is_well_again_though_nothing_is_written() {
+    fn a_stalled_node_is_detected_sooner_and_recovers_without_writes() {
         let mut disks = disks();
         let ms = Duration::from_millis;
         let told = |sync, wait: Option<u64>, slow| latency(sync, wait.map(ms), slow);
@@ -214,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn where_most_are_slow_or_nobody_knows_none_is() {
+    fn no_disk_is_slow_if_most_are_slow_or_unmeasured() {
         for ms in [
             &[Some(90), Some(90), Some(90)][..],
             &[Some(1), Some(90), Some(90)],
@@ -242,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hiccup_is_nothing_and_a_slow_disk_at_rest_is_still_slow() {
+    fn a_brief_spike_is_ignored_and_an_idle_slow_disk_stays_slow() {
         let mut disks = disks();
         let (slow, well) = ([Some(1), Some(1), Some(90)], [Some(1), Some(1), Some(1)]);
         for minute in 0..10 {

@@ -181,7 +181,7 @@ impl<R: Clone> Subscription<R> {
         if matches!(self.phase, Phase::Attaching | Phase::Detached) {
             return Drained::Idle;
         }
-        let drained = self.pour(tail, sink);
+        let drained = self.write_available(tail, sink);
         self.phase = if drained == Drained::Head {
             Phase::Live
         } else {
@@ -209,15 +209,15 @@ impl<R: Clone> Subscription<R> {
             return Paged::Progress;
         }
         // The topic still does not exist, and only the shard's counter has grown.
-        let unborn = self.at.offset == Offset(0) && page.head.offset == Offset(0);
-        if unborn && page.head > self.at {
+        let is_nonexistent = self.at.offset == Offset(0) && page.head.offset == Offset(0);
+        if is_nonexistent && page.head > self.at {
             self.at = page.head;
             return Paged::Progress;
         }
         Paged::Nothing
     }
 
-    fn pour(&mut self, tail: &impl Follow<R>, sink: &mut impl Sink<R>) -> Drained {
+    fn write_available(&mut self, tail: &impl Follow<R>, sink: &mut impl Sink<R>) -> Drained {
         loop {
             if let Some(gap) = self.due {
                 if !sink.gap(&gap) {

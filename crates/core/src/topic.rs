@@ -62,7 +62,7 @@ impl Topic {
     }
 
     /// Reconstructs a forgotten topic from its trace.
-    pub(crate) fn recalled(trace: &Trace) -> Self {
+    pub(crate) fn from_trace(trace: &Trace) -> Self {
         let (class, own) = (Class::Durable, RuleLayer::default());
         let mut topic = Self::with_history(class, own, trace.history());
         topic.used_ms = trace.used_ms;
@@ -98,7 +98,7 @@ impl Topic {
 
     /// Returns true if a publish would recreate the topic, because it is durable and has no rules
     /// of its own.
-    pub(crate) fn is_made_by_use(&self) -> bool {
+    pub(crate) fn is_auto_created(&self) -> bool {
         let none = RuleLayer::default();
         let own = self.rare.as_ref().map(|rare| &rare.own);
         self.class == Class::Durable && own.is_none_or(|own| *own == none)
@@ -152,7 +152,7 @@ impl Topic {
     }
 
     /// Like [`rules`](Self::rules), but caches the result.
-    pub(crate) fn rules_kept(&mut self, name: &TopicName, table: &RuleTable) -> &Rules {
+    pub(crate) fn cached_rules(&mut self, name: &TopicName, table: &RuleTable) -> &Rules {
         let kept = self.resolved.take();
         let kept = kept.filter(|(version, _)| *version == table.version);
         let fresh = kept.unwrap_or_else(|| (table.version, Box::new(self.resolve(name, table))));

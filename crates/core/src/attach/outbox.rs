@@ -22,23 +22,23 @@ pub struct Outbox {
     waiting: u64,
     /// Bytes of runs that were sent and not yet credited. The last run may exceed the window.
     sent: u64,
-    live: BTreeMap<AttachId, LiveRow>,
+    live: BTreeMap<AttachId, LiveAttachment>,
     /// Attachments that ended since the last call of `take_ended`.
     ended: Vec<AttachId>,
     digests: BTreeMap<ShardId, Digest>,
 }
 
-/// A live attachment. It counts in the digest once `told` is set, when its attach response has been
-/// sent.
+/// A live attachment. It counts in the digest once `announced` is set, when its attach response has
+/// been sent.
 #[derive(Clone, Copy, Debug)]
-struct LiveRow {
+struct LiveAttachment {
     shard: ShardId,
     topic: u64,
     /// The last position sent.
     sent: Position,
     /// The last position queued.
     queued: Position,
-    told: bool,
+    announced: bool,
 }
 
 /// The result of queueing a run.
@@ -63,12 +63,12 @@ impl Outbox {
         self.forget(attached.id);
         if let Live::Yes(run) = &attached.live {
             let end = run.end();
-            let row = LiveRow {
+            let row = LiveAttachment {
                 shard,
                 topic,
                 sent: end,
                 queued: end,
-                told: false,
+                announced: false,
             };
             self.live.insert(attached.id, row);
         } else {
@@ -113,7 +113,7 @@ impl Outbox {
     pub fn next_message(&mut self) -> Option<LeaderMessage> {
         if let Some(message) = self.answers.pop_front() {
             if let LeaderMessage::Attached(attached) = &message {
-                self.told(attached.id);
+                self.mark_announced(attached.id);
             }
             return Some(message);
         }
@@ -167,16 +167,16 @@ impl Outbox {
         self.live.contains_key(&id)
     }
 
-    fn told(&mut self, id: AttachId) {
+    fn mark_announced(&mut self, id: AttachId) {
         if let Some(row) = self.live.get_mut(&id) {
-            row.told = true;
+            row.announced = true;
             let digest = self.digests.entry(row.shard).or_default();
             digest.add(row.topic, row.sent);
         }
     }
 
     fn forget(&mut self, id: AttachId) {
-        let Some(row) = self.live.remove(&id).filter(|row| row.told) else {
+        let Some(row) = self.live.remove(&id).filter(|row| row.announced) else {
             return;
         };
         if let Some(digest) = self.digests.get_mut(&row.shard) {

@@ -92,7 +92,7 @@ fn offers_at_or_below_the_position_are_dropped() {
 }
 
 #[test]
-fn an_offer_that_is_not_the_next_sends_the_listener_back() {
+fn an_offer_with_a_hole_ends_the_listener_as_lagging() {
     let mut listeners = Listeners::default();
     listeners.attach(alice(), None, &state(5), None);
     let notices = listeners.offer(&messages(7..=8));
@@ -118,7 +118,7 @@ fn too_far_behind_ahead_or_of_another_stream_is_not_live() {
 }
 
 #[test]
-fn a_listener_of_no_topic_gets_the_stream_from_its_first_message() {
+fn a_listener_of_a_missing_topic_gets_its_first_message() {
     let mut listeners = Listeners::default();
     let nothing = Resumed {
         exists: false,
@@ -147,7 +147,7 @@ fn a_batch_is_cut_into_runs_within_their_bounds() {
 }
 
 #[test]
-fn unlinking_forgets_the_links_listeners_alone() {
+fn unlinking_removes_only_that_links_listeners() {
     let mut listeners = Listeners::default();
     let bob = Listener {
         link: LinkId(2),
@@ -160,7 +160,7 @@ fn unlinking_forgets_the_links_listeners_alone() {
 }
 
 #[test]
-fn answers_pass_runs_that_have_no_credit() {
+fn responses_overtake_runs_that_have_no_credit() {
     let mut outbox = Outbox::default();
     let mut listeners = Listeners::default();
     outbox.attached(

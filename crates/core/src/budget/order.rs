@@ -14,7 +14,7 @@ pub struct Rank {
 }
 
 /// An entry counts as small if it holds less than about the budget divided by this number.
-const LITTLE: u64 = 256;
+const SMALL_DIVISOR: u64 = 256;
 
 /// Keys, ordered by size class (a power of two) and then by turn.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ impl<K> Default for Order<K> {
 }
 
 /// Returns the size class of `bytes`: the exponent of the next higher power of two, or 0 for none.
-fn size(bytes: u64) -> u32 {
+fn size_class(bytes: u64) -> u32 {
     u64::BITS - bytes.leading_zeros()
 }
 
@@ -39,52 +39,55 @@ fn size(bytes: u64) -> u32 {
 /// with `budget`. An entry need not shrink below that bound before others are evicted.
 #[must_use]
 pub fn stage(bytes: u64, budget: u64) -> Option<u64> {
-    let size = size(bytes);
-    (size > self::size(budget / LITTLE)).then(|| (1_u64 << (size - 1)) - 1)
+    let size_class = size_class(bytes);
+    (size_class > self::size_class(budget / SMALL_DIVISOR)).then(|| (1_u64 << (size_class - 1)) - 1)
 }
 
 impl<K: Ord + Clone> Order<K> {
     /// Moves `key` from one rank to another. `None` means that it is not in the order.
     pub fn change(&mut self, key: &K, from: Option<Rank>, to: Option<Rank>) {
-        let at = |rank: Option<Rank>| rank.map(|rank| (size(rank.bytes), rank.turn));
+        let at = |rank: Option<Rank>| rank.map(|rank| (size_class(rank.bytes), rank.turn));
         let (from, to) = (at(from), at(to));
         if from == to {
             return;
         }
-        if let Some((size, turn)) = from
-            && let Some(alike) = self.sizes.get_mut(&size)
+        if let Some((size_class, turn)) = from
+            && let Some(same_class) = self.sizes.get_mut(&size_class)
         {
-            alike.remove(&(turn, key.clone()));
-            if alike.is_empty() {
-                self.sizes.remove(&size);
+            same_class.remove(&(turn, key.clone()));
+            if same_class.is_empty() {
+                self.sizes.remove(&size_class);
             }
         }
-        if let Some((size, turn)) = to {
-            let alike = self.sizes.entry(size).or_default();
-            alike.insert((turn, key.clone()));
+        if let Some((size_class, turn)) = to {
+            let same_class = self.sizes.entry(size_class).or_default();
+            same_class.insert((turn, key.clone()));
         }
     }
 
     /// Returns the key to evict first.
     pub fn first(&self, budget: u64) -> Option<&K> {
-        let little = size(budget / LITTLE);
-        let large = self.sizes.range(little + 1..).next_back();
+        let small_class = size_class(budget / SMALL_DIVISOR);
+        let large = self.sizes.range(small_class + 1..).next_back();
         let small = || {
             let firsts = self
                 .sizes
-                .range(1..little + 1)
-                .map(|(_, alike)| alike.first());
+                .range(1..small_class + 1)
+                .map(|(_, same_class)| same_class.first());
             firsts.flatten().min()
         };
-        let first = large.map_or_else(small, |(_, alike)| alike.first());
+        let first = large.map_or_else(small, |(_, same_class)| same_class.first());
         first.map(|(_, key)| key)
     }
 
     /// Returns the size class of the largest entries, for comparison with another order, or 0 if
     /// all entries are small.
     pub fn large(&self, budget: u64) -> u32 {
-        let largest = self.sizes.last_key_value().map_or(0, |(size, _)| *size);
-        match largest > size(budget / LITTLE) {
+        let largest = self
+            .sizes
+            .last_key_value()
+            .map_or(0, |(size_class, _)| *size_class);
+        match largest > size_class(budget / SMALL_DIVISOR) {
             true => largest,
             false => 0,
         }
@@ -92,16 +95,19 @@ impl<K: Ord + Clone> Order<K> {
 
     /// Returns the lowest turn of all entries, including empty ones.
     pub fn first_turn(&self) -> Option<u64> {
-        let firsts = self.sizes.values().filter_map(|alike| alike.first());
+        let firsts = self
+            .sizes
+            .values()
+            .filter_map(|same_class| same_class.first());
         firsts.map(|(turn, _)| *turn).min()
     }
 
     /// Iterates by turn over the keys to evict first: the largest size class, or all non-empty
     /// entries if all are small.
     pub fn giving_way(&self, budget: u64) -> impl Iterator<Item = &K> {
-        let little = size(budget / LITTLE);
+        let small_class = size_class(budget / SMALL_DIVISOR);
         let sizes = match self.large(budget) {
-            0 => 1..little + 1,
+            0 => 1..small_class + 1,
             large => large..large + 1,
         };
         self.merged(sizes).map(|(_, key)| key)
@@ -115,7 +121,7 @@ impl<K: Ord + Clone> Order<K> {
     /// Iterates over the entries of the given size classes, by turn and then by key.
     fn merged(&self, sizes: Range<u32>) -> impl Iterator<Item = (u64, &K)> {
         let sizes = self.sizes.range(sizes);
-        let mut rest: Vec<_> = sizes.map(|(_, alike)| alike.iter()).collect();
+        let mut rest: Vec<_> = sizes.map(|(_, same_class)| same_class.iter()).collect();
         let heads = rest.iter_mut().enumerate();
         let mut heads: BTreeMap<&(u64, K), usize> = heads
             .filter_map(|(at, rest)| Some((rest.next()?, at)))
@@ -152,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_large_give_way_before_the_small_and_these_by_turn() {
+    fn large_entries_are_evicted_first_and_small_ones_by_turn() {
         let mut order = order(&[
             ("old and small", 100, 1),
             ("new and small", 20, 9),
@@ -176,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_large_need_not_go_below_those_that_pass_for_equal() {
+    fn a_large_entry_shrinks_only_to_the_next_size_class() {
         assert_eq!(stage(5_000, BUDGET), Some(4_095));
         assert_eq!(stage(4_096, BUDGET), Some(4_095));
         assert_eq!(stage(100, BUDGET), None);
@@ -186,7 +192,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_order_is_what_a_sort_gives(
+        fn the_order_matches_a_plain_sort(
             steps in prop::collection::vec((0_u8..8, prop::option::of((0_u64..4_000, 0_u64..5))), 1..60),
             budget in 0_u64..400_000,
         ) {
@@ -200,11 +206,11 @@ mod tests {
             let mut wanted: Vec<_> = plain.iter().filter(|(_, rank)| rank.bytes > 0).collect();
             wanted.sort_by_key(|(key, rank)| {
                 let much = stage(rank.bytes, budget).is_some();
-                (Reverse(much.then_some(size(rank.bytes))), rank.turn, **key)
+                (Reverse(much.then_some(size_class(rank.bytes))), rank.turn, **key)
             });
             let group = |key: &u8| {
                 let bytes = plain[key].bytes;
-                stage(bytes, budget).map(|_| size(bytes))
+                stage(bytes, budget).map(|_| size_class(bytes))
             };
             let mut wanted: Vec<u8> = wanted.into_iter().map(|(key, _)| *key).collect();
             prop_assert_eq!(order.first(budget), wanted.first());
@@ -217,7 +223,7 @@ mod tests {
             turns.sort();
             prop_assert_eq!(order.first_turn(), turns.first().map(|(turn, _)| *turn));
             prop_assert_eq!(order.by_turn().collect::<Vec<_>>(), turns);
-            prop_assert!(order.sizes.values().all(|alike| !alike.is_empty()));
+            prop_assert!(order.sizes.values().all(|same_class| !same_class.is_empty()));
         }
     }
 }

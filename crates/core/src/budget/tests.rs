@@ -82,14 +82,14 @@ fn shares_of_all_shards_fit_the_budget_of_every_node() {
 }
 
 #[test]
-fn a_budget_that_is_not_told_limits_nothing() {
+fn an_unreported_budget_limits_nothing() {
     let mut view = cluster(3, 2);
     tell(&mut view, 2, 1_000);
     assert_eq!(share(&view, ShardId(1), u64::MAX), 500);
 }
 
 #[test]
-fn a_budget_is_told_once_and_not_by_an_older_start() {
+fn a_budget_is_recorded_once_and_not_from_an_older_generation() {
     let mut view = cluster(1, 1);
     assert_eq!(tell(&mut view, 1, 1_000), Outcome::Done { version: 2 });
     assert_eq!(tell(&mut view, 1, 1_000), Outcome::Done { version: 2 });
@@ -111,7 +111,7 @@ fn a_budget_is_told_once_and_not_by_an_older_start() {
 }
 
 #[test]
-fn a_rule_beyond_the_share_is_told_what_would_fit() {
+fn a_rule_above_the_share_is_refused_with_the_limit() {
     let layer = |bytes| RuleLayer {
         retain_bytes: Some(bytes),
         ..RuleLayer::default()

@@ -15,7 +15,7 @@ pub struct Meaning {
 impl Code {
     /// Returns when the code occurs and what to do about it.
     pub fn meaning(self) -> Meaning {
-        let (when, remedy) = self.words();
+        let (when, remedy) = self.texts();
         Meaning { when, remedy }
     }
 
@@ -38,7 +38,7 @@ impl Code {
         }
     }
 
-    fn words(self) -> (&'static str, &'static str) {
+    fn texts(self) -> (&'static str, &'static str) {
         match self {
             Self::InvalidArgument => (
                 "A parameter, header or member is missing, unknown, malformed or out of range; `field` names \
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_can_win_by_it_tries_again() {
+    fn a_retry_is_advised_only_if_it_can_succeed() {
         assert!(Code::Forbidden.retry().starts_with("Nobody"));
         assert!(Code::NotReady.retry().contains("another node"));
         assert!(

@@ -29,7 +29,7 @@ fn a_row_is_forty_bytes() {
 }
 
 #[test]
-fn a_key_is_of_one_topic_one_epoch_and_one_secret() {
+fn a_key_hash_depends_on_topic_epoch_and_secret() {
     let key = |raw: &'static str| Key::new(Bytes::from_static(raw.as_bytes())).unwrap();
     let of = |secret: u8, topic: &str, epoch: u64, raw: &'static str| {
         let secret = Secret([secret; 32]);
@@ -96,26 +96,29 @@ fn a_frozen_table_does_not_change() {
 }
 
 #[test]
-fn a_longer_window_does_not_vouch_for_keys_of_the_shorter_one() {
+fn a_longer_window_does_not_cover_keys_of_the_shorter_one() {
     let mut window = Window::default();
     window.observe(&rules(1_000), 10_000);
-    assert!(!window.is_past(999, 10_000));
-    assert!(window.is_past(1_000, 10_000));
+    assert!(!window.may_have_expired(999, 10_000));
+    assert!(window.may_have_expired(1_000, 10_000));
 
     window.observe(&rules(60_000), 20_000);
-    assert!(!window.is_past(999, 20_500), "a row would still be there");
     assert!(
-        window.is_past(1_500, 20_500),
+        !window.may_have_expired(999, 20_500),
+        "a row would still be there"
+    );
+    assert!(
+        window.may_have_expired(1_500, 20_500),
         "may have been forgotten at 20,000"
     );
     assert!(
-        !window.is_past(1_500, 21_600),
+        !window.may_have_expired(1_500, 21_600),
         "first sent after the change"
     );
-    assert!(window.is_past(30_000, 45_000));
+    assert!(window.may_have_expired(30_000, 45_000));
     window.observe(&rules(60_000), 80_000);
     assert_eq!(window.narrower, None, "no key can be that old any more");
-    assert!(!window.is_past(59_999, 80_000));
+    assert!(!window.may_have_expired(59_999, 80_000));
 }
 
 #[test]
@@ -124,7 +127,7 @@ fn the_shortest_of_several_windows_counts() {
     for (ms, now) in [(10_000, 0), (1_000, 5_000), (5_000, 6_000), (20_000, 7_000)] {
         window.observe(&rules(ms), now);
     }
-    assert!(window.is_past(1_000, 7_500));
-    assert!(!window.is_past(1_000, 8_500));
-    assert!(window.is_past(2_000, 8_500));
+    assert!(window.may_have_expired(1_000, 7_500));
+    assert!(!window.may_have_expired(1_000, 8_500));
+    assert!(window.may_have_expired(2_000, 8_500));
 }

@@ -152,7 +152,7 @@ fn an_expectation_is_the_head_or_that_there_is_none() {
 }
 
 #[test]
-fn a_reader_of_another_stream_is_told() {
+fn a_reader_of_another_stream_gets_a_gap() {
     let mut stream = stream(2);
     for _ in 0..5 {
         stream.append(&draft("x"), 0, 0);
@@ -190,7 +190,7 @@ fn a_reader_of_another_stream_is_told() {
 }
 
 #[test]
-fn messages_and_keys_grow_old_by_running_time() {
+fn messages_and_keys_expire_by_running_time() {
     let mut stream = stream(10);
     stream.append(&keyed("x", "k"), 0, 0);
     stream.tick(59_999);
@@ -202,13 +202,13 @@ fn messages_and_keys_grow_old_by_running_time() {
 }
 
 #[test]
-fn a_quiet_stream_goes_on_where_it_ended() {
+fn an_idle_stream_resumes_where_it_ended() {
     let mut stream = stream(10);
     for payload in ["a", "b"] {
         stream.append(&keyed(payload, payload), 0, 0);
     }
     stream.tick(60_000);
-    assert!(stream.is_spent());
+    assert!(stream.is_drained());
     let trace = stream.trace(60_000);
     let (name, rules) = (stream.name.clone(), stream.rules.clone());
     let mut stream = Ephemeral::resume(name, &trace, rules, Secret([1; 32]), 90_000);
@@ -280,7 +280,7 @@ proptest! {
 }
 
 #[test]
-fn who_followed_a_stream_that_an_accepted_loss_ended_is_told_so() {
+fn a_reader_from_before_an_accepted_loss_gets_a_data_loss_gap() {
     let stream = stream(10).after_loss(Epoch(EPOCH - 1));
     let at = |epoch| Position {
         epoch: Epoch(epoch),
@@ -295,7 +295,7 @@ fn who_followed_a_stream_that_an_accepted_loss_ended_is_told_so() {
 }
 
 #[test]
-fn what_is_given_back_for_the_budget_is_named_and_no_more_than_needed() {
+fn a_budget_trim_is_reported_and_frees_no_more_than_needed() {
     let mut stream = stream(100);
     for _ in 0..10 {
         stream.append(&draft("hi"), 0, 0);

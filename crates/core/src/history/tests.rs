@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::gap::{Gap, GapReason};
 use crate::message::Meta;
 
 fn content(size: usize, fill: u8) -> Content {
@@ -69,7 +70,7 @@ impl Plain {
 
 proptest! {
     #[test]
-    fn a_history_is_the_end_of_all_that_was_placed(
+    fn a_history_is_a_suffix_of_all_appended_messages(
         steps in prop::collection::vec(step(), 1..80),
         limit in 1_usize..10,
         bytes in 1_u64..2_000,
@@ -103,7 +104,7 @@ proptest! {
                 }
                 Step::Restamp => {
                     epoch += 1;
-                    history.restamp(Epoch(epoch));
+                    history.change_epoch(Epoch(epoch));
                 }
             }
             let (gone, placed) = (plain.gone as u64, plain.placed.len() as u64);
@@ -194,7 +195,7 @@ fn a_kept_payload_does_not_hold_the_frame_it_came_in() {
 }
 
 #[test]
-fn equal_descriptions_are_kept_once() {
+fn equal_metadata_is_stored_once() {
     let mut history = History::new(Epoch(1));
     let first = history.append(&content(1, 1), 0, 0);
     let second = history.append(&content(2, 2), 0, 0);

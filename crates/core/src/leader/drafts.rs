@@ -48,7 +48,7 @@ pub enum BatchEnd {
 pub struct Drafts<T> {
     term: Term,
     /// The maximum size of a batch, in bytes.
-    most: u64,
+    max_batch_bytes: u64,
     /// Drafts that have not been proposed yet.
     queue: VecDeque<Work<T>>,
     in_flight: VecDeque<InFlight<T>>,
@@ -86,7 +86,7 @@ impl<T: Ticket> Drafts<T> {
     pub fn new(term: Term, largest: usize) -> Self {
         Self {
             term,
-            most: Self::MAX_BYTES.min(largest as u64 / 2),
+            max_batch_bytes: Self::MAX_BYTES.min(largest as u64 / 2),
             queue: VecDeque::new(),
             in_flight: VecDeque::new(),
             pending: Counts::default(),
@@ -106,7 +106,7 @@ impl<T: Ticket> Drafts<T> {
     ) -> Option<Decision<T>> {
         // This is normalized here and not on apply, where replicas of older releases must reach the
         // same result.
-        work.draft.expects_empty();
+        work.draft.normalize_expectation();
         if work.ticket.must_reroute() || !standing.leads {
             return Some(Decision::Reroute(work));
         }
@@ -173,7 +173,7 @@ impl<T: Ticket> Drafts<T> {
         let mut within = Duration::ZERO;
         while let Some(work) = self.queue.front() {
             let cost = work.draft.cost();
-            let full = drafts.len() >= Self::MAX_DRAFTS || bytes + cost > self.most;
+            let full = drafts.len() >= Self::MAX_DRAFTS || bytes + cost > self.max_batch_bytes;
             if full && !drafts.is_empty() {
                 break;
             }
@@ -345,7 +345,7 @@ fn decided<T>(answers: Vec<Answer<T>>) -> Vec<Decision<T>> {
 }
 
 fn unknown<T>(works: Vec<Option<Work<T>>>, why: &str) -> Vec<Answer<T>> {
-    let told = |work| {
+    let to_answer = |work| {
         // Injected bug: a proposed draft without a result is reported as definitely not stored.
         let refusal = match bug("B12") {
             true => refusals::too_late(),
@@ -353,7 +353,7 @@ fn unknown<T>(works: Vec<Option<Work<T>>>, why: &str) -> Vec<Answer<T>> {
         };
         refuse(work, refusal)
     };
-    works.into_iter().flatten().map(told).collect()
+    works.into_iter().flatten().map(to_answer).collect()
 }
 
 #[cfg(test)]

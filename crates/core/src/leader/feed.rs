@@ -96,7 +96,7 @@ impl Feed {
     /// to.
     pub fn attach(
         &mut self,
-        who: Listener,
+        listener: Listener,
         after: Option<Position>,
         term: Term,
         shard: &Shard,
@@ -116,7 +116,7 @@ impl Feed {
                 })?
             }
         };
-        Ok(self.listeners.attach(who, after, &state, page))
+        Ok(self.listeners.attach(listener, after, &state, page))
     }
 
     /// Offers the new messages of a durable topic to its listeners.
@@ -138,7 +138,7 @@ impl Feed {
         let limit = u32::try_from(Run::MAX_MESSAGES).unwrap_or(u32::MAX);
         let page = shard.page(&self.topic, *at, limit, Run::MAX_BYTES);
         let page = match page {
-            Ok(page) if is_same_stream && goes_on(&page, *at) => page,
+            Ok(page) if is_same_stream && continues_stream(&page, *at) => page,
             // The topic was deleted, recreated or damaged. Listeners attach again and learn then
             // what they missed.
             other => {
@@ -234,15 +234,15 @@ impl Feed {
     }
 
     /// Removes a listener. Returns false if it was not attached.
-    pub fn detach(&mut self, who: Listener) -> bool {
-        self.listeners.detach(who)
+    pub fn detach(&mut self, listener: Listener) -> bool {
+        self.listeners.detach(listener)
     }
 
     /// Returns `Some` if the feed can be dropped: it has no listeners and, if ephemeral, retains
     /// nothing.
     pub fn unused(&mut self, now_ms: u64) -> Option<Unused> {
         let resume_at = match self.stream(now_ms) {
-            Some(stream) if !stream.is_spent() => return None,
+            Some(stream) if !stream.is_drained() => return None,
             stream => stream.map(|stream| stream.trace(now_ms)),
         };
         let is_unused = self.listeners.is_empty();
@@ -251,7 +251,7 @@ impl Feed {
 }
 
 /// Returns true if the page continues the stream after `at`, apart from trimmed messages.
-fn goes_on(page: &Page, at: Position) -> bool {
+fn continues_stream(page: &Page, at: Position) -> bool {
     let is_trimmed = |reason: GapReason| matches!(reason, GapReason::Trimmed(_));
     page.head >= at && page.gap.is_none_or(|gap| is_trimmed(gap.reason))
 }

@@ -13,15 +13,15 @@ use crate::id::ReplicaId;
 /// are held. The caller of [`Handover::begin`] checks this.
 pub const MAX_BEHIND: u64 = 64;
 /// How long to wait for a successor to catch up.
-const WANTED_WITHIN: Duration = Duration::from_secs(2);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the batches in flight may take to be applied and reach the successor. After that, this
 /// replica continues to lead.
-const SETTLE_WITHIN: Duration = Duration::from_millis(300);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(300);
 /// How long the successor may take to win its election. After that, this replica continues if it
 /// still leads.
-const TAKE_WITHIN: Duration = Duration::from_secs(5);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait after a failed handover before trying another.
-const REST: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The state of a leadership transfer.
 #[derive(Clone, Debug)]
@@ -30,11 +30,11 @@ pub struct Handover<R> {
     wanted: Option<(ReplicaId, Duration)>,
     /// No handover starts before this time.
     not_before: Duration,
-    under_way: Option<UnderWay<R>>,
+    transfer: Option<Transfer<R>>,
 }
 
 #[derive(Clone, Debug)]
-struct UnderWay<R> {
+struct Transfer<R> {
     successor: ReplicaId,
     step: Step,
     began: Duration,
@@ -66,7 +66,7 @@ impl<R> Default for Handover<R> {
         Self {
             wanted: None,
             not_before: Duration::ZERO,
-            under_way: None,
+            transfer: None,
         }
     }
 }
@@ -74,7 +74,7 @@ impl<R> Default for Handover<R> {
 impl<R: Request> Handover<R> {
     /// Requests that `successor` take over as soon as it has nearly caught up.
     pub fn want(&mut self, now: Duration, successor: ReplicaId) {
-        self.wanted = Some((successor, now + WANTED_WITHIN));
+        self.wanted = Some((successor, now + CATCH_UP_TIMEOUT));
     }
 
     /// Returns the requested successor. Returns `None` while a handover is in progress or has just
@@ -92,24 +92,24 @@ impl<R: Request> Handover<R> {
         self.wanted = None;
         let mut held = Waiting::default();
         queued.for_each(|request| held.push(request));
-        self.under_way = Some(UnderWay {
+        self.transfer = Some(Transfer {
             successor,
             step: Step::Settling,
             began: now,
-            until: now + SETTLE_WITHIN,
+            until: now + DRAIN_TIMEOUT,
             held,
         });
     }
 
     pub fn is_under_way(&self) -> bool {
-        self.under_way.is_some()
+        self.transfer.is_some()
     }
 
     /// Holds a request until the leader is known. Returns it if no handover is in progress.
     pub fn hold(&mut self, request: R) -> Result<(), R> {
-        match &mut self.under_way {
-            Some(under_way) => {
-                under_way.held.push(request);
+        match &mut self.transfer {
+            Some(transfer) => {
+                transfer.held.push(request);
                 Ok(())
             }
             None => Err(request),
@@ -118,15 +118,15 @@ impl<R: Request> Handover<R> {
 
     /// Drops the held requests that match `which`.
     pub fn withdraw(&mut self, which: impl FnMut(&R) -> bool) {
-        if let Some(under_way) = &mut self.under_way {
-            under_way.held.take_if(which);
+        if let Some(transfer) = &mut self.transfer {
+            transfer.held.take_if(which);
         }
     }
 
     /// Returns true if the handover is waiting for the batches in flight.
     pub fn is_settling(&self) -> bool {
-        let under_way = self.under_way.as_ref();
-        under_way.is_some_and(|one| one.step == Step::Settling)
+        let transfer = self.transfer.as_ref();
+        transfer.is_some_and(|one| one.step == Step::Settling)
     }
 
     /// Returns the replica to ask to take over, and how long it may take to receive the last
@@ -135,50 +135,50 @@ impl<R: Request> Handover<R> {
         if !self.is_settling() || !none_in_flight {
             return None;
         }
-        let under_way = self.under_way.as_mut()?;
-        under_way.step = Step::Asking;
-        let within = under_way.until.saturating_sub(now);
-        Some((under_way.successor, within))
+        let transfer = self.transfer.as_mut()?;
+        transfer.step = Step::Asking;
+        let within = transfer.until.saturating_sub(now);
+        Some((transfer.successor, within))
     }
 
     /// Records that the successor was asked. Returns it and the time since the handover began.
     pub fn asked(&mut self, now: Duration) -> Option<(ReplicaId, Duration)> {
-        let under_way = self.under_way.as_mut()?;
-        under_way.step = Step::Asked;
-        under_way.until = now + TAKE_WITHIN;
-        let took = now.saturating_sub(under_way.began);
-        Some((under_way.successor, took))
+        let transfer = self.transfer.as_mut()?;
+        transfer.step = Step::Asked;
+        transfer.until = now + ELECTION_TIMEOUT;
+        let took = now.saturating_sub(transfer.began);
+        Some((transfer.successor, took))
     }
 
     /// Removes and returns the held requests that have timed out.
     pub fn expire(&mut self, now: Duration) -> Vec<R> {
-        let under_way = self.under_way.as_mut();
-        under_way.map_or_else(Vec::new, |under_way| under_way.held.expire(now))
+        let transfer = self.transfer.as_mut();
+        transfer.map_or_else(Vec::new, |transfer| transfer.held.expire(now))
     }
 
     /// Returns true if the handover has timed out, because batches did not end or the successor did
     /// not take over.
     pub fn is_late(&self, now: Duration) -> bool {
-        let under_way = self.under_way.as_ref();
+        let transfer = self.transfer.as_ref();
         // During `Asking`, the caller that makes the request reports the timeout.
-        under_way.is_some_and(|one| one.until <= now && one.step != Step::Asking)
+        transfer.is_some_and(|one| one.until <= now && one.step != Step::Asking)
     }
 
     /// Aborts the handover. This replica continues to lead, and the held requests must be admitted
     /// again.
     pub fn give_up(&mut self, now: Duration) -> Option<Finished<R>> {
         let over = self.end(now)?;
-        self.not_before = now + REST;
+        self.not_before = now + RETRY_DELAY;
         Some(over)
     }
 
     /// Finishes the handover when the leadership ends. The held requests go to the new leader.
     pub fn end(&mut self, now: Duration) -> Option<Finished<R>> {
-        let mut under_way = self.under_way.take()?;
+        let mut transfer = self.transfer.take()?;
         Some(Finished {
-            successor: under_way.successor,
-            took: now.saturating_sub(under_way.began),
-            held: under_way.held.take(),
+            successor: transfer.successor,
+            took: now.saturating_sub(transfer.began),
+            held: transfer.held.take(),
         })
     }
 }
@@ -205,7 +205,7 @@ mod tests {
         }
     }
 
-    fn under_way() -> Handover<Until> {
+    fn in_progress() -> Handover<Until> {
         let mut handover = Handover::default();
         assert_eq!(handover.hold(Until(MS)), Err(Until(MS)));
         handover.want(Duration::ZERO, SUCCESSOR);
@@ -216,12 +216,12 @@ mod tests {
     }
 
     #[test]
-    fn a_successor_is_asked_once_when_all_is_placed_and_gets_what_came_meanwhile() {
-        let mut handover = under_way();
+    fn a_successor_is_asked_once_after_draining_and_gets_the_held_requests() {
+        let mut handover = in_progress();
         assert_eq!(handover.hold(Until(900 * MS)), Ok(()));
         assert_eq!(handover.ask(2 * MS, false), None);
         let (successor, within) = handover.ask(11 * MS, true).unwrap();
-        assert_eq!((successor, within), (SUCCESSOR, SETTLE_WITHIN - 10 * MS));
+        assert_eq!((successor, within), (SUCCESSOR, DRAIN_TIMEOUT - 10 * MS));
         assert_eq!(handover.ask(12 * MS, true), None);
         assert!(!handover.is_late(900 * MS), "the group says so");
         assert_eq!(handover.asked(20 * MS), Some((SUCCESSOR, 19 * MS)));
@@ -232,23 +232,23 @@ mod tests {
     }
 
     #[test]
-    fn one_that_takes_too_long_is_given_up_and_not_tried_again_at_once() {
-        let mut handover = under_way();
-        let late = MS + SETTLE_WITHIN;
+    fn a_slow_handover_is_aborted_and_not_retried_at_once() {
+        let mut handover = in_progress();
+        let late = MS + DRAIN_TIMEOUT;
         assert!(!handover.is_late(late - MS) && handover.is_late(late));
         assert_eq!(handover.give_up(late).unwrap().held, [Until(50 * MS)]);
         handover.want(late, SUCCESSOR);
         assert_eq!(handover.wanted(late + MS), None);
-        assert!(handover.wanted(late + REST).is_some());
-        assert_eq!(handover.wanted(late + WANTED_WITHIN), None, "gone");
+        assert!(handover.wanted(late + RETRY_DELAY).is_some());
+        assert_eq!(handover.wanted(late + CATCH_UP_TIMEOUT), None, "gone");
     }
 
     #[test]
     fn a_successor_that_never_takes_over_leaves_the_leadership_where_it_was() {
-        let mut handover = under_way();
+        let mut handover = in_progress();
         handover.ask(2 * MS, true).unwrap();
         handover.asked(3 * MS).unwrap();
-        assert!(!handover.is_late(TAKE_WITHIN));
-        assert!(handover.is_late(TAKE_WITHIN + 3 * MS));
+        assert!(!handover.is_late(ELECTION_TIMEOUT));
+        assert!(handover.is_late(ELECTION_TIMEOUT + 3 * MS));
     }
 }

@@ -9,9 +9,9 @@ use crate::rule::RuleTable;
 use crate::shard::{Command, Secret, Shard, Ticks};
 
 /// How often the leader reports that the shard has its first entry, until the metadata records it.
-const BEGUN_EVERY: Duration = Duration::from_secs(5);
+const REPORT_BEGUN_INTERVAL: Duration = Duration::from_secs(5);
 /// A trim frees an extra 1/N of the share, so that not every new message causes another trim.
-const SPARE: u64 = 32;
+const TRIM_HEADROOM_DIVISOR: u64 = 32;
 
 /// The state that a shard should have according to the cluster's metadata.
 #[derive(Clone, Copy, Debug)]
@@ -48,32 +48,32 @@ pub enum Due {
 #[derive(Clone, Debug, Default)]
 pub struct Maintenance {
     /// True while a proposal is in flight.
-    is_out: bool,
+    in_flight: bool,
     /// True if the last proposal failed and [`Self::on_tick`] has not been called since.
-    rests: bool,
+    backing_off: bool,
     ticks: Ticks,
-    tell_at: Duration,
+    report_at: Duration,
 }
 
 impl Maintenance {
     /// Allows a failed proposal to be retried. The leader's actor calls this on its timer.
     pub fn on_tick(&mut self) {
-        self.rests = false;
+        self.backing_off = false;
     }
 
     /// Records that the proposal in flight has ended.
     pub fn on_ended(&mut self, failed: bool) {
-        self.is_out = false;
-        self.rests |= failed;
+        self.in_flight = false;
+        self.backing_off |= failed;
     }
 
     /// Returns true if the leader should now report to the cluster that the shard has begun.
     pub fn tells_begun(&mut self, now: Duration, is_known: bool, shard: &Shard) -> bool {
-        let tells = !is_known && now >= self.tell_at && shard.begun();
-        if tells {
-            self.tell_at = now + BEGUN_EVERY;
+        let is_due = !is_known && now >= self.report_at && shard.begun();
+        if is_due {
+            self.report_at = now + REPORT_BEGUN_INTERVAL;
         }
-        tells
+        is_due
     }
 
     /// Returns the most urgent action, or `None` while a proposal is in flight or has just failed.
@@ -89,7 +89,7 @@ impl Maintenance {
         shard: &Shard,
         begin: impl FnOnce() -> (u64, Secret),
     ) -> Option<Due> {
-        if self.is_out || self.rests {
+        if self.in_flight || self.backing_off {
             return None;
         }
         let command = if !shard.begun() {
@@ -116,7 +116,7 @@ impl Maintenance {
                 other @ (Some(Due::GiveBack { .. }) | None) => return other,
             }
         };
-        self.is_out = true;
+        self.in_flight = true;
         Some(Due::Propose(command))
     }
 }
@@ -127,7 +127,7 @@ impl Maintenance {
 fn over_share(share: u64, streams: &dyn Streams, shard: &Shard) -> Option<Due> {
     let all = shard.bytes().saturating_add(streams.bytes());
     let excess = all.checked_sub(share).filter(|excess| *excess > 0)?;
-    let bytes = excess + share / SPARE;
+    let bytes = excess + share / TRIM_HEADROOM_DIVISOR;
     if streams.weight(share) > shard.weight(share) {
         return Some(Due::GiveBack { bytes, share });
     }

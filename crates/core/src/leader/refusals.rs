@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_publisher_is_told_that_it_is_keys_there_are_too_many_of() {
+    fn a_full_key_table_is_named_in_the_error() {
         let refusal = of_refused(Code::Overloaded.into());
         assert!(refusal.detail.contains("keys"), "{}", refusal.detail);
     }

@@ -114,7 +114,7 @@ fn what_older_binaries_cannot_read_waits_for_the_level() {
 }
 
 #[test]
-fn a_replica_that_leaves_is_taken_back_from_the_level_on_at_which_all_binaries_do_so() {
+fn a_leaving_replica_is_taken_back_only_from_its_feature_level() {
     let placed_back = |level| {
         let mut view = cluster(4, level);
         let shard = ShardId(0);

@@ -133,7 +133,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_new_table_is_sound_even_and_stays(nodes in 1_u64..12, shards in 1_u32..100) {
+    fn a_new_placement_is_valid_balanced_and_stable(nodes in 1_u64..12, shards in 1_u32..100) {
         let view = cluster(nodes, shards);
         assert_sound(&view, REPLICAS.min(usize::try_from(nodes).unwrap()));
         prop_assert!(spread(&seats(&view, &ids(nodes))) <= 1);
@@ -165,7 +165,7 @@ proptest! {
     }
 
     #[test]
-    fn a_node_that_is_away_loses_its_seats_alone(
+    fn only_the_replicas_of_an_absent_node_move(
         nodes in 4_u64..12, shards in 1_u32..100, lost in 0_u64..12,
     ) {
         let lost = NodeId(1 + lost % nodes);
@@ -183,7 +183,7 @@ proptest! {
     }
 
     #[test]
-    fn any_history_of_joins_and_losses_ends_sound_and_settled(
+    fn any_history_of_joins_and_losses_ends_valid_and_stable(
         nodes in 3_u64..7, shards in 1_u32..40, steps in prop::collection::vec(any::<u8>(), 1..8),
     ) {
         let mut view = cluster(nodes, shards);
@@ -208,7 +208,7 @@ proptest! {
 }
 
 #[test]
-fn a_lone_node_away_keeps_its_seats_until_there_is_another_place() {
+fn an_absent_node_keeps_its_replicas_until_another_can_take_them() {
     let mut view = cluster(3, 8);
     let away = BTreeSet::from([NodeId(2)]);
     assert_eq!(follow(&mut view, &away), 0);
@@ -240,7 +240,7 @@ fn a_shard_that_lost_all_its_replicas_waits_for_an_operator() {
 }
 
 #[test]
-fn a_draining_node_keeps_its_seats_and_its_preferences() {
+fn a_draining_node_keeps_its_replicas_and_its_preferences() {
     let mut view = cluster(3, 8);
     view.apply(&Command::Draining {
         node: NodeId(1),
@@ -254,7 +254,7 @@ fn a_draining_node_keeps_its_seats_and_its_preferences() {
 }
 
 #[test]
-fn a_departing_nodes_seats_go_to_its_successor_where_that_has_none_and_else_where_there_is_room() {
+fn a_departing_nodes_replicas_go_to_its_successor_where_possible() {
     let mut view = cluster(4, 12);
     let successor = join(&mut view, "heir");
     let depart = |successor| Command::Depart {
@@ -290,7 +290,7 @@ fn a_silent_node_gets_nothing_and_keeps_what_it_has() {
 }
 
 #[test]
-fn who_departs_votes_in_the_metadata_group_only_if_nobody_else_can() {
+fn a_departing_node_is_a_metadata_voter_only_as_a_last_resort() {
     let mut view = cluster(4, 1);
     view.apply(&Command::Depart {
         node: NodeId(1),

@@ -12,9 +12,9 @@ use crate::id::{NodeId, ShardId};
 use crate::name::TopicName;
 
 /// The memory overhead of a row, excluding its strings.
-const ROW: u64 = 256;
+const ROW_OVERHEAD: u64 = 256;
 /// The bytes of rows in one batch of claims, which is at most about a thousand rows.
-const BATCH: u64 = 256 << 10;
+const BATCH_BYTES: u64 = 256 << 10;
 
 /// A member, or the guests, of one topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,7 +50,7 @@ pub struct Local {
     bytes: u64,
     limit: u64,
     /// Until this time, members that this node had before a restart may still return.
-    unsure_until: u64,
+    rejoin_deadline: u64,
 }
 
 #[derive(Debug, Default)]
@@ -102,7 +102,7 @@ impl Local {
             links: BTreeMap::new(),
             bytes: 0,
             limit,
-            unsure_until: if restarted { now + GRACE_MS } else { 0 },
+            rejoin_deadline: if restarted { now + GRACE_MS } else { 0 },
         }
     }
 
@@ -230,14 +230,14 @@ impl Local {
             bytes += cost(visit, row.and_then(|row| row.data.as_ref()));
             let gone = Row::default();
             claims.push(claim(visit, row.unwrap_or(&gone), least_grace_ms, now));
-            bytes < BATCH
+            bytes < BATCH_BYTES
         };
         if let Some(from) = ask.rest.take() {
             let rest = self.rows.range((from, Bound::Unbounded));
             let mut rest = rest.take_while(|(visit, _)| visit.shard == shard);
             match rest.find(|(visit, row)| !add(visit, Some(row))) {
                 Some((last, _)) => ask.rest = Some(Bound::Excluded(last.clone())),
-                None => complete = Some(self.unsure_until.saturating_sub(now)),
+                None => complete = Some(self.rejoin_deadline.saturating_sub(now)),
             }
         } else {
             while let Some(visit) = ask.changed.pop_first()
@@ -292,7 +292,7 @@ impl Local {
 fn cost(visit: &Visit, data: Option<&MemberData>) -> u64 {
     let id = visit.who.id().map_or(0, |id| id.as_str().len());
     let data = data.map_or(0, |data| data.as_str().len());
-    ROW + (visit.topic.as_str().len() + id + data) as u64
+    ROW_OVERHEAD + (visit.topic.as_str().len() + id + data) as u64
 }
 
 fn claim(visit: &Visit, row: &Row, least_grace_ms: u64, now: u64) -> Claim {

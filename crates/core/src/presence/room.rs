@@ -16,11 +16,11 @@ use super::{
 use crate::injected::bug;
 
 /// The memory overhead of a non-empty room, excluding its members.
-pub(super) const ROOM: u64 = 1_536;
+pub(super) const ROOM_OVERHEAD: u64 = 1_536;
 /// The memory overhead of a member, excluding its strings.
-const MEMBER: u64 = 256;
+const MEMBER_OVERHEAD: u64 = 256;
 /// The JSON overhead of a member in a list, excluding its strings.
-const LISTED: u64 = 18;
+const LIST_ENTRY_OVERHEAD: u64 = 18;
 
 /// Orders members by the hash of their ID. The first members are then a fair sample, which changes
 /// only when one of them does.
@@ -35,7 +35,7 @@ impl From<MemberId> for Key {
 
 /// What has changed since subscribers were last sent a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum News {
+pub(super) enum Changes {
     #[default]
     None,
     Guests,
@@ -45,31 +45,31 @@ pub(super) enum News {
 /// The members and guests of one topic, merged from the claims of all nodes.
 #[derive(Debug, Default)]
 pub(super) struct Room {
-    members: BTreeMap<Key, Present>,
+    members: BTreeMap<Key, MemberState>,
     /// The members that no node claims, by expiry time.
     ends: BTreeSet<(u64, Key)>,
     guests: BTreeMap<Claimant, u32>,
     /// The total bytes of all IDs and data.
     texts: u64,
     /// True if a member was omitted for lack of memory.
-    lacks: bool,
-    news: News,
+    is_partial: bool,
+    changes: Changes,
 }
 
 #[derive(Debug, Default)]
-struct Present {
+struct MemberState {
     data: Option<MemberData>,
     /// When the data was set. It is negative if that was before the shard's running time began.
     data_ms: i64,
-    /// The node that reported it, and until when that node remembers the member. Until then the node compares the ages
-    /// itself, so its later claims win, whatever delay the link has added.
+    /// The node that reported it, and until when that node remembers the member. Until then the
+    /// node compares the ages itself, so its later claims win, whatever delay the link has added.
     data_by: Option<(Claimant, u64)>,
     claimants: Vec<Claimant>,
     grace_until: u64,
     stays_until: u64,
 }
 
-impl Present {
+impl MemberState {
     fn end(&self) -> Option<u64> {
         let unclaimed = self.claimants.is_empty();
         unclaimed.then(|| self.grace_until.max(self.stays_until))
@@ -107,11 +107,11 @@ impl Room {
         present.apply(by, &claim, now);
         if present.end().is_some_and(|end| end <= now) {
             if !is_new {
-                self.news = News::Members;
+                self.changes = Changes::Members;
             }
             return Ok(());
         }
-        let said_ms = set_at(now, claim.data_age_ms);
+        let set_ms = set_at(now, claim.data_age_ms);
         let remembers_until = match claim.connected {
             true => u64::MAX,
             false => now.saturating_add(claim.grace_ms.max(claim.stays_ms)),
@@ -122,12 +122,12 @@ impl Room {
                 *until = remembers_until;
                 true
             }
-            Some(_) => said_ms >= present.data_ms,
+            Some(_) => set_ms >= present.data_ms,
         };
         let data = claim.data.filter(|_| is_newer);
         let had = texts(&key, present.data.as_ref());
         let more = match is_new {
-            true => MEMBER + texts(&key, data.as_ref()),
+            true => MEMBER_OVERHEAD + texts(&key, data.as_ref()),
             false => texts(&key, data.as_ref()).saturating_sub(had),
         };
         if more > spare {
@@ -137,10 +137,10 @@ impl Room {
             return Err(Full);
         }
         if is_new || (data.is_some() && data != present.data) {
-            self.news = News::Members;
+            self.changes = Changes::Members;
         }
         if data.is_some() {
-            (present.data, present.data_ms) = (data, said_ms);
+            (present.data, present.data_ms) = (data, set_ms);
             present.data_by = Some((by, remembers_until));
         }
         self.put(key, present);
@@ -154,7 +154,7 @@ impl Room {
             _ => self.guests.insert(by, count),
         };
         if before.unwrap_or(0) != count {
-            self.news = self.news.max(News::Guests);
+            self.changes = self.changes.max(Changes::Guests);
         }
     }
 
@@ -187,7 +187,7 @@ impl Room {
     pub(super) fn expire(&mut self, now: u64) {
         while let Some((_, key)) = self.ends.first().filter(|(end, _)| *end <= now).cloned() {
             self.take(&key);
-            self.news = News::Members;
+            self.changes = Changes::Members;
         }
     }
 
@@ -196,28 +196,28 @@ impl Room {
         self.ends.first().map(|(end, _)| *end)
     }
 
-    pub(super) fn lacks(&self) -> bool {
-        self.lacks
+    pub(super) fn is_partial(&self) -> bool {
+        self.is_partial
     }
 
-    pub(super) fn set_lacks(&mut self, lacks: bool) {
-        if std::mem::replace(&mut self.lacks, lacks) != lacks {
-            self.news = News::Members;
+    pub(super) fn set_partial(&mut self, is_partial: bool) {
+        if std::mem::replace(&mut self.is_partial, is_partial) != is_partial {
+            self.changes = Changes::Members;
         }
     }
 
-    pub(super) fn news(&self) -> News {
-        self.news
+    pub(super) fn changes(&self) -> Changes {
+        self.changes
     }
 
     /// Records that subscribers are up to date.
-    pub(super) fn told(&mut self) {
-        self.news = News::None;
+    pub(super) fn mark_published(&mut self) {
+        self.changes = Changes::None;
         // An empty room is accounted as 0 bytes, but emptied maps keep memory, so they are
         // replaced.
         if self.is_empty() {
             *self = Self {
-                lacks: self.lacks,
+                is_partial: self.is_partial,
                 ..Self::default()
             };
         }
@@ -244,13 +244,13 @@ impl Room {
     pub(super) fn bytes(&self) -> u64 {
         match self.is_empty() {
             true => 0,
-            false => ROOM + self.texts + self.len() as u64 * MEMBER,
+            false => ROOM_OVERHEAD + self.texts + self.len() as u64 * MEMBER_OVERHEAD,
         }
     }
 
     /// Returns the size of a list of all members, ignoring escapes.
     pub(super) fn list_bytes(&self) -> u64 {
-        self.texts + self.len() as u64 * LISTED
+        self.texts + self.len() as u64 * LIST_ENTRY_OVERHEAD
     }
 
     /// Iterates over all members in key order.
@@ -261,7 +261,7 @@ impl Room {
 
     pub(super) fn list(&self, query: &MemberQuery, settling: bool) -> MemberList {
         let limit = query.limit as usize;
-        let member = |(key, present): (&Key, &Present)| Member {
+        let member = |(key, present): (&Key, &MemberState)| Member {
             id: key.1.clone(),
             data: present.data.clone(),
         };
@@ -281,13 +281,13 @@ impl Room {
         members.truncate(limit);
         MemberList {
             counts: (!settling).then(|| self.counts()),
-            partial: self.lacks,
+            partial: self.is_partial,
             members,
             more,
         }
     }
 
-    fn take(&mut self, key: &Key) -> Option<Present> {
+    fn take(&mut self, key: &Key) -> Option<MemberState> {
         let present = self.members.remove(key)?;
         self.texts -= texts(key, present.data.as_ref());
         if let Some(end) = present.end() {
@@ -296,7 +296,7 @@ impl Room {
         Some(present)
     }
 
-    fn put(&mut self, key: Key, present: Present) {
+    fn put(&mut self, key: Key, present: MemberState) {
         self.texts += texts(&key, present.data.as_ref());
         self.ends
             .extend(present.end().map(|end| (end, key.clone())));
@@ -306,7 +306,7 @@ impl Room {
 
 /// Returns the size of a member in a list, ignoring escapes.
 pub(super) fn listed_bytes(key: &Key, data: Option<&MemberData>) -> u64 {
-    texts(key, data) + LISTED
+    texts(key, data) + LIST_ENTRY_OVERHEAD
 }
 
 fn texts(key: &Key, data: Option<&MemberData>) -> u64 {

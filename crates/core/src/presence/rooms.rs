@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::link::{Claim, Claimant, Claims};
-use super::room::{ROOM, Room};
+use super::room::{ROOM_OVERHEAD, Room};
 use super::settling::{Phase, Settling};
 use super::stream::{Moment, Stream};
 use super::{Full, MemberList, MemberQuery};
@@ -18,11 +18,11 @@ use crate::name::TopicName;
 use crate::position::Epoch;
 
 /// The most memory that one claim can add: a room, and a member with the longest ID and data.
-const CLAIM: u64 = 3 << 10;
+const MAX_CLAIM_BYTES: u64 = 3 << 10;
 /// The interval between checks of the memory budgets.
-const LOOK_MS: u64 = 1_000;
+const CHECK_INTERVAL_MS: u64 = 1_000;
 /// How long the nodes may take to resend all claims.
-const AGAIN_MS: u64 = 5_000;
+const RECLAIM_TIMEOUT_MS: u64 = 5_000;
 
 /// Bytes used for members, and for the lists and changes retained for subscribers. The two budgets
 /// are independent.
@@ -70,7 +70,8 @@ pub struct Rooms {
     round: u64,
     /// The number of streams that would take less memory as a single list.
     shrinkable: usize,
-    /// When to check again whether they must shrink. Other shards use up the node's budget without notice.
+    /// When to check again whether they must shrink. Other shards use up the node's budget without
+    /// notice.
     shrink_ms: u64,
 }
 
@@ -161,12 +162,12 @@ impl Rooms {
         for claim in claims.claims {
             if self.take(claims.claimant, claim, now).is_err() {
                 left_out += 1;
-                self.shortage = Shortage::LeftOut(now + LOOK_MS);
+                self.shortage = Shortage::LeftOut(now + CHECK_INTERVAL_MS);
             }
         }
         self.left_out += left_out;
-        if let Some(unsure_ms) = claims.complete {
-            self.settling.heard(node, unsure_ms, now);
+        if let Some(rejoin_ms) = claims.complete {
+            self.settling.on_complete(node, rejoin_ms, now);
         }
         left_out
     }
@@ -190,7 +191,7 @@ impl Rooms {
         let spare = self
             .spare()
             .checked_sub(if room.is_none_or(Room::is_empty) {
-                ROOM
+                ROOM_OVERHEAD
             } else {
                 0
             });
@@ -202,7 +203,7 @@ impl Rooms {
                 }
                 Claim::Member(_, member) => row.room.claim(by, member, spare, now),
             });
-            taken.inspect_err(|_| row.room.set_lacks(true))
+            taken.inspect_err(|_| row.room.set_partial(true))
         })
     }
 
@@ -242,10 +243,10 @@ impl Rooms {
         if self.settling.advance(now) {
             self.change_all(|_| {});
         }
-        self.mend_shortage(now);
+        self.recover_from_shortage(now);
         self.shrink_streams(now);
         let at = self.moment(now, wall_ms);
-        let frugal = self.used.streams > self.allowed.streams / 2;
+        let low_memory = self.used.streams > self.allowed.streams / 2;
         let due = self.due.iter().take_while(|(due, _)| *due <= now);
         let due: Vec<TopicName> = due.take(most).map(|(_, topic)| topic.clone()).collect();
         let mut sent = Vec::new();
@@ -254,7 +255,7 @@ impl Rooms {
                 row.room.expire(now);
                 row.stream
                     .take_if(|stream| stream.end_ms().is_some_and(|end| end <= now));
-                Some(row.stream.as_mut()?.write(&mut row.room, at, frugal))
+                Some(row.stream.as_mut()?.write(&mut row.room, at, low_memory))
             });
             sent.extend(notices.map(|notices| (topic, notices)));
         }
@@ -266,7 +267,7 @@ impl Rooms {
         if now < self.shrink_ms {
             return;
         }
-        self.shrink_ms = now + LOOK_MS;
+        self.shrink_ms = now + CHECK_INTERVAL_MS;
         if self.shrinkable == 0 || self.used.streams < self.allowed.streams {
             return;
         }
@@ -277,21 +278,24 @@ impl Rooms {
         }
     }
 
-    fn mend_shortage(&mut self, now: u64) {
+    fn recover_from_shortage(&mut self, now: u64) {
         match self.shortage {
             // Wait until all omitted claims fit, or many do. Otherwise memory would run out again
             // at once.
             Shortage::LeftOut(at)
                 if at <= now
-                    && self.spare() >= (self.left_out * CLAIM).min(self.allowed.members / 4) =>
+                    && self.spare()
+                        >= (self.left_out * MAX_CLAIM_BYTES).min(self.allowed.members / 4) =>
             {
                 (self.round, self.left_out) = (self.round + 1, 0);
-                self.shortage = Shortage::AskedAgain(now + AGAIN_MS);
+                self.shortage = Shortage::AskedAgain(now + RECLAIM_TIMEOUT_MS);
             }
-            Shortage::LeftOut(at) if at <= now => self.shortage = Shortage::LeftOut(now + LOOK_MS),
+            Shortage::LeftOut(at) if at <= now => {
+                self.shortage = Shortage::LeftOut(now + CHECK_INTERVAL_MS)
+            }
             Shortage::AskedAgain(at) if at <= now => {
                 self.shortage = Shortage::None;
-                self.change_all(|row| row.room.set_lacks(false));
+                self.change_all(|row| row.room.set_partial(false));
             }
             Shortage::None | Shortage::LeftOut(_) | Shortage::AskedAgain(_) => {}
         }
@@ -326,10 +330,10 @@ impl Rooms {
     }
 
     /// Removes a listener.
-    pub fn detach(&mut self, topic: &TopicName, who: Listener, now: u64) {
+    pub fn detach(&mut self, topic: &TopicName, listener: Listener, now: u64) {
         self.change(topic, |row| {
             if let Some(stream) = &mut row.stream {
-                stream.detach(who);
+                stream.detach(listener);
                 stream.note_use(now);
             }
         });
@@ -366,7 +370,7 @@ impl Rooms {
     fn new_row(&self) -> Row {
         let mut row = Row::default();
         // The whole room may have been omitted for lack of memory.
-        row.room.set_lacks(self.shortage != Shortage::None);
+        row.room.set_partial(self.shortage != Shortage::None);
         row
     }
 

@@ -25,9 +25,9 @@ pub(super) struct Settling {
     phase: Phase,
     begun: u64,
     /// The nodes that have not sent all their claims.
-    unheard: BTreeSet<NodeId>,
+    pending_nodes: BTreeSet<NodeId>,
     /// Until this time, members that a restarted node has forgotten may still return.
-    unsure_until: u64,
+    rejoin_deadline: u64,
 }
 
 impl Settling {
@@ -35,8 +35,8 @@ impl Settling {
         Self {
             phase: Phase::Asking,
             begun: now,
-            unheard: nodes,
-            unsure_until: 0,
+            pending_nodes: nodes,
+            rejoin_deadline: 0,
         }
     }
 
@@ -45,18 +45,18 @@ impl Settling {
     }
 
     /// Records that a node has sent all its claims.
-    pub(super) fn heard(&mut self, node: NodeId, unsure_ms: u64, now: u64) {
-        self.unheard.remove(&node);
-        self.unsure_until = self.unsure_until.max(now.saturating_add(unsure_ms));
+    pub(super) fn on_complete(&mut self, node: NodeId, rejoin_ms: u64, now: u64) {
+        self.pending_nodes.remove(&node);
+        self.rejoin_deadline = self.rejoin_deadline.max(now.saturating_add(rejoin_ms));
     }
 
     /// Returns when the next phase begins, based on the responses so far.
     pub(super) fn due_ms(&self) -> Option<u64> {
-        let (all_heard, last) = (self.unheard.is_empty(), self.begun + GRACE_MS);
+        let (all_complete, last) = (self.pending_nodes.is_empty(), self.begun + GRACE_MS);
         match self.phase {
-            Phase::Asking if all_heard => Some(self.begun),
+            Phase::Asking if all_complete => Some(self.begun),
             Phase::Asking => Some(self.begun + FIRST_LIST_MS),
-            Phase::Settling if all_heard => Some(self.unsure_until.min(last)),
+            Phase::Settling if all_complete => Some(self.rejoin_deadline.min(last)),
             Phase::Settling => Some(last),
             Phase::Settled => None,
         }

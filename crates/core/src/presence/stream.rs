@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::json::{self, Change};
-use super::room::{Key, News, Room, listed_bytes};
+use super::room::{Changes, Key, Room, listed_bytes};
 use super::{Counts, MemberData};
 use crate::attach::{Listener, Listeners, Notice};
 use crate::gap::{Answer, Gap, GapReason, Page, Policy, Resumed, Since, TrimmedBy};
@@ -20,16 +20,16 @@ use crate::rule::Class;
 
 /// Maximum members and bytes of a full list. A larger room is sampled until it falls below four
 /// fifths of both.
-const WHOLE: (u64, u64) = (1_000, 256 << 10);
+const MAX_FULL_LIST: (u64, u64) = (1_000, 256 << 10);
 /// The number of members in a sampled list.
-const SAMPLE: usize = 100;
+const SAMPLE_SIZE: usize = 100;
 /// Up to this many bytes of changes, a new list is not worthwhile.
-const FEW_CHANGES: u64 = 16 << 10;
+const MIN_CHANGE_BYTES: u64 = 16 << 10;
 /// How long a stream without listeners is kept, because short polls return to it.
 const LINGER_MS: u64 = 300_000;
 /// The memory overhead of a stream, excluding its messages, and of each listed member.
-const STREAM: u64 = 1 << 10;
-const SHOWN: u64 = 40;
+const STREAM_OVERHEAD: u64 = 1 << 10;
+const LISTED_MEMBER_OVERHEAD: u64 = 40;
 
 /// History beyond one and a half lists and this many bytes is dropped when memory is short.
 const SLACK: u64 = 512;
@@ -54,7 +54,7 @@ pub(super) struct Moment {
 
 /// A room as subscribers see it.
 #[derive(Debug, Default)]
-struct Shown {
+struct PublishedState {
     members: Vec<(Key, Option<MemberData>)>,
     /// `None` while the leader is settling.
     counts: Option<Counts>,
@@ -65,16 +65,16 @@ struct Shown {
     bytes: u64,
 }
 
-impl Shown {
+impl PublishedState {
     fn of(room: &Room, settling: bool, was_sample: bool) -> Self {
         let (members, bytes) = (room.len() as u64, room.list_bytes());
         let sample = match was_sample {
-            true => members * 5 >= WHOLE.0 * 4 || bytes * 5 >= WHOLE.1 * 4,
-            false => members > WHOLE.0 || bytes > WHOLE.1,
+            true => members * 5 >= MAX_FULL_LIST.0 * 4 || bytes * 5 >= MAX_FULL_LIST.1 * 4,
+            false => members > MAX_FULL_LIST.0 || bytes > MAX_FULL_LIST.1,
         };
         let named = room
             .members()
-            .take(if sample { SAMPLE } else { room.len() });
+            .take(if sample { SAMPLE_SIZE } else { room.len() });
         let named = named.map(|(key, data)| (key.clone(), data.cloned()));
         let members: Vec<_> = named.collect();
         Self {
@@ -85,7 +85,7 @@ impl Shown {
             members,
             counts: (!settling).then(|| room.counts()),
             sample,
-            partial: sample || room.lacks(),
+            partial: sample || room.is_partial(),
         }
     }
 
@@ -125,7 +125,7 @@ pub struct Stream {
     /// The retained messages. The first one is a list.
     history: History,
     listeners: Listeners,
-    shown: Shown,
+    published: PublishedState,
     /// The position before the last list.
     beginning: Position,
     /// The bytes of the last list, and of the changes since then.
@@ -146,26 +146,28 @@ impl Stream {
             beginning: history.head(),
             history,
             listeners: Listeners::default(),
-            shown: Shown::of(room, at.settling, false),
+            published: PublishedState::of(room, at.settling, false),
             list_bytes: 0,
             change_bytes: 0,
             written_ms: 0,
             used_ms: at.now,
             compacting: false,
         };
-        room.told();
+        room.mark_published();
         stream.write_list(at);
         stream
     }
 
     /// Returns the memory in use, in bytes.
     pub(super) fn bytes(&self) -> u64 {
-        STREAM + self.history.bytes() + self.shown.members.len() as u64 * SHOWN
+        STREAM_OVERHEAD
+            + self.history.bytes()
+            + self.published.members.len() as u64 * LISTED_MEMBER_OVERHEAD
     }
 
     /// Returns true if a single list would take much less memory than the history does.
     pub(super) fn can_shrink(&self) -> bool {
-        self.history.len() > 1 && self.history.bytes() > self.shown.bytes * 3 / 2 + SLACK
+        self.history.len() > 1 && self.history.bytes() > self.published.bytes * 3 / 2 + SLACK
     }
 
     /// Makes the next write replace the history with a single list. Readers that are behind get a
@@ -181,14 +183,14 @@ impl Stream {
 
     /// Returns the delay between the last message and the next one, if one is needed.
     fn pause_ms(&self, room: &Room, settling: bool) -> Option<u64> {
-        let present = match room.news() {
-            _ if settling != self.shown.counts.is_none() => room.len() as u64,
-            News::Members => room.len() as u64,
-            News::None if self.compacting => room.counts().count,
+        let present = match room.changes() {
+            _ if settling != self.published.counts.is_none() => room.len() as u64,
+            Changes::Members => room.len() as u64,
+            Changes::None if self.compacting => room.counts().count,
             // Guests count only here, so a few members among many guests still appear within a
             // second (C29).
-            News::Guests => room.counts().count,
-            News::None => return None,
+            Changes::Guests => room.counts().count,
+            Changes::None => return None,
         };
         Some(pause(present))
     }
@@ -204,23 +206,23 @@ impl Stream {
         self.used_ms = now;
     }
 
-    /// Writes the message that is due, if any. If `frugal` is set, memory is short, and a list
+    /// Writes the message that is due, if any. If `low_memory` is set, memory is short, and a list
     /// replaces changes sooner.
-    pub(super) fn write(&mut self, room: &mut Room, at: Moment, frugal: bool) -> Vec<Notice> {
+    pub(super) fn write(&mut self, room: &mut Room, at: Moment, low_memory: bool) -> Vec<Notice> {
         let paused = self.pause_ms(room, at.settling);
         let Some(paused) = paused.filter(|ms| self.written_ms + ms <= at.now) else {
             return Vec::new();
         };
-        let next = Shown::of(room, at.settling, self.shown.sample);
-        let change = self.shown.change_to(&next);
-        let is_news = !change.is_empty() || next.counts != self.shown.counts;
-        let few = if frugal { 0 } else { FEW_CHANGES };
+        let next = PublishedState::of(room, at.settling, self.published.sample);
+        let change = self.published.change_to(&next);
+        let has_changes = !change.is_empty() || next.counts != self.published.counts;
+        let few = if low_memory { 0 } else { MIN_CHANGE_BYTES };
         let wants_list =
-            self.compacting || (is_news && self.change_bytes > self.list_bytes.max(few));
+            self.compacting || (has_changes && self.change_bytes > self.list_bytes.max(few));
         // Injected bug: pending changes are lost when a list is written.
-        if next.kind() != self.shown.kind() || (wants_list && bug("B21")) {
-            self.shown = next;
-            room.told();
+        if next.kind() != self.published.kind() || (wants_list && bug("B21")) {
+            self.published = next;
+            room.mark_published();
             return self.write_list(at);
         }
         // This list repeats the known state. A large room gets one message per interval (C32), so
@@ -228,9 +230,9 @@ impl Stream {
         if wants_list && paused > pause(0) {
             return self.write_list(at);
         }
-        let json = is_news.then(|| change.json(next.counts, next.partial));
-        self.shown = next;
-        room.told();
+        let json = has_changes.then(|| change.json(next.counts, next.partial));
+        self.published = next;
+        room.mark_published();
         let change = json.map(|json| self.append(EventName::change(), json, at));
         let (bytes, mut notices) = change.unwrap_or_default();
         self.change_bytes += bytes;
@@ -248,9 +250,9 @@ impl Stream {
         if std::mem::take(&mut self.compacting) {
             self.history.cut(self.beginning.offset);
         }
-        let members = self.shown.members.iter();
+        let members = self.published.members.iter();
         let members = members.map(|(key, data)| (&key.1, data.as_ref()));
-        let json = json::list(self.shown.counts, self.shown.partial, members);
+        let json = json::list(self.published.counts, self.published.partial, members);
         let (bytes, notices) = self.append(EventName::members(), json, at);
         (self.list_bytes, self.change_bytes) = (bytes, 0);
         notices
@@ -273,18 +275,19 @@ impl Stream {
 
     /// Starts an attachment. Without a position it starts at the last list, which the node's
     /// subscribers will need.
-    pub fn attach(&mut self, who: Listener, after: Option<Position>) -> Attached {
+    pub fn attach(&mut self, listener: Listener, after: Option<Position>) -> Attached {
         let after = after.unwrap_or(self.beginning);
         let (limit, bytes) = Listeners::CATCH_UP;
         let (state, page) = (
             self.resume_from(Since::Latest),
             self.page(after, limit, bytes),
         );
-        self.listeners.attach(who, Some(after), &state, Some(page))
+        self.listeners
+            .attach(listener, Some(after), &state, Some(page))
     }
 
-    pub(super) fn detach(&mut self, who: Listener) {
-        self.listeners.detach(who);
+    pub(super) fn detach(&mut self, listener: Listener) {
+        self.listeners.detach(listener);
     }
 
     pub(super) fn end_all(&mut self, why: &Ended) -> Vec<Notice> {

@@ -14,7 +14,7 @@ use crate::position::Position;
 /// What is known of a shard's leader, and the streams that publish to it.
 #[derive(Debug, Default)]
 pub(super) struct Shard {
-    pub(super) way: Way,
+    pub(super) leader_state: LeaderState,
     /// Counts the changes of the assumed leader. Each run of a lane belongs to one value.
     pub(super) lead: u64,
     /// When the current leader was adopted.
@@ -24,7 +24,7 @@ pub(super) struct Shard {
     /// The number of consecutive failures. A response from the leader resets it.
     pub(super) failures: u32,
     pub(super) look: Option<Duration>,
-    pub(super) debt: Debt,
+    pub(super) outstanding: Outstanding,
     pub(super) lanes: BTreeMap<StreamId, Lane>,
     /// The lanes that wait for room in the window of unanswered drafts.
     pub(super) held: VecDeque<StreamId>,
@@ -33,32 +33,32 @@ pub(super) struct Shard {
 impl Shard {
     /// After this many failures, a leader with an older term is accepted after all. By then the
     /// backoff has taken longer than a deposed leader can keep serving.
-    const PATIENCE: u32 = 10;
+    const STALE_LEADER_FAILURES: u32 = 10;
 
     /// Returns the leader to use according to a redirect or lookup.
     ///
     /// A leader with an older term than the highest seen was deposed. Ephemeral messages that it
     /// still accepts would be ordered before those of the newer leader (C3).
-    pub(super) fn leader_by(&self, said: Option<Redirect>) -> Option<(NodeId, Term)> {
-        let Redirect { leader, term } = said?;
-        let counts = term >= self.term || self.failures >= Self::PATIENCE;
+    pub(super) fn accept_leader(&self, redirect: Option<Redirect>) -> Option<(NodeId, Term)> {
+        let Redirect { leader, term } = redirect?;
+        let counts = term >= self.term || self.failures >= Self::STALE_LEADER_FAILURES;
         leader.filter(|_| counts).map(|node| (node, term))
     }
 }
 
 /// The outstanding requests of a shard's lanes.
 #[derive(Debug, Default)]
-pub(super) struct Debt {
+pub(super) struct Outstanding {
     /// The number of drafts that were sent and have no response.
     pub(super) sent: usize,
     /// Since when requests have been outstanding without any response.
     pub(super) quiet: Option<Duration>,
     /// Since when there has been no response, even to requests that have expired since. Drafts with
     /// short deadlines are never outstanding for long.
-    pub(super) unheard: Option<Duration>,
+    pub(super) no_response_since: Option<Duration>,
 }
 
-impl Debt {
+impl Outstanding {
     pub(super) fn answered(&mut self) {
         self.sent -= 1;
         if self.sent == 0 {
@@ -75,26 +75,26 @@ impl Debt {
     pub(super) fn on_sent(&mut self, now: Duration) -> Duration {
         self.sent += 1;
         self.quiet.get_or_insert(now);
-        let since = *self.unheard.get_or_insert(now);
+        let since = *self.no_response_since.get_or_insert(now);
         now.max(since + Publishing::SILENCE)
     }
 
     /// Records a response from the leader.
-    pub(super) fn on_heard(&mut self, now: Duration) {
+    pub(super) fn on_response(&mut self, now: Duration) {
         self.quiet = Some(now);
-        self.unheard = (self.sent > 1).then_some(now);
+        self.no_response_since = (self.sent > 1).then_some(now);
     }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum LeaderState {
     /// The leader is unknown and not needed.
     #[default]
-    Unasked,
+    Idle,
     /// The caller is looking up the leader.
-    Asking,
+    LookingUp,
     /// The lookup failed, and is retried at the shard's `look` time.
-    Resting,
+    BackingOff,
     Known(NodeId),
 }
 
@@ -111,37 +111,37 @@ pub(super) struct Lane {
     pub(super) queued: bool,
     /// The highest stored position in each topic, kept while drafts with an unknown outcome are
     /// resent.
-    pub(super) again: BTreeMap<TopicName, Position>,
+    pub(super) resent_high: BTreeMap<TopicName, Position>,
     /// True if the stream is closed. The lane is removed with its last draft.
     pub(super) closed: bool,
-    pub(super) flights: BTreeMap<Ticket, Flight>,
+    pub(super) flights: BTreeMap<Ticket, PendingDraft>,
     /// The topics whose drafts are blocked by an earlier refusal.
     pub(super) holds: Holds<TopicName>,
 }
 
 #[derive(Debug)]
-pub(super) struct Flight {
+pub(super) struct PendingDraft {
     pub(super) draft: Draft,
     pub(super) submitted: Duration,
     pub(super) deadline: Duration,
     /// The sequence number of the outstanding request, if any.
     pub(super) seq: Option<u64>,
     /// True if an earlier attempt, whose response was lost, may have been proposed.
-    pub(super) maybe: bool,
+    pub(super) maybe_stored: bool,
     /// True if it must not overtake the previous draft of its topic.
     pub(super) in_order: bool,
 }
 
-impl Flight {
+impl PendingDraft {
     pub(super) fn maybe_proposed(&self) -> bool {
-        self.seq.is_some() || self.maybe
+        self.seq.is_some() || self.maybe_stored
     }
 
     /// Returns the draft with the current age of its key, so that a late retry cannot silently
     /// store a duplicate (C10).
     pub(super) fn aged(&self, now: Duration) -> Draft {
         let mut draft = self.draft.clone();
-        if draft.key.is_some() && (self.maybe || draft.key_age_ms > 0) {
+        if draft.key.is_some() && (self.maybe_stored || draft.key_age_ms > 0) {
             let held = now.saturating_sub(self.submitted);
             let held = u64::try_from(held.as_millis()).unwrap_or(u64::MAX);
             draft.key_age_ms = draft.key_age_ms.saturating_add(held);
@@ -155,8 +155,8 @@ pub(super) fn lane_mut(
     shards: &mut BTreeMap<ShardId, Shard>,
     shard: ShardId,
     stream: StreamId,
-) -> Option<(&mut Debt, &mut Lane)> {
+) -> Option<(&mut Outstanding, &mut Lane)> {
     let row = shards.get_mut(&shard)?;
     let lane = row.lanes.get_mut(&stream)?;
-    Some((&mut row.debt, lane))
+    Some((&mut row.outstanding, lane))
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::lane::Way;
+use super::lane::LeaderState;
 use super::{Effect, Publishing, StreamId};
 use crate::id::{NodeId, ShardId, Term};
 use crate::link::Redirect;
@@ -14,63 +14,76 @@ impl Publishing {
         let Some(row) = self.shards.get_mut(&shard) else {
             return;
         };
-        match (row.way, row.leader_by(found)) {
-            (Way::Asking, None) => {
+        match (row.leader_state, row.accept_leader(found)) {
+            (LeaderState::LookingUp, None) => {
                 row.failures = row.failures.saturating_add(1);
-                self.rest(now, shard);
+                self.back_off(now, shard);
             }
-            (Way::Asking, Some((node, term))) => self.believe(now, shard, node, term),
-            (Way::Known(old), Some((node, term))) if node == old => row.term = row.term.max(term),
-            (Way::Known(_), Some((node, term))) if term > row.term => {
-                self.believe(now, shard, node, term);
+            (LeaderState::LookingUp, Some((node, term))) => {
+                self.adopt_leader(now, shard, node, term)
             }
-            (Way::Resting | Way::Unasked, Some((node, term))) if term > row.term => {
-                self.believe(now, shard, node, term);
+            (LeaderState::Known(old), Some((node, term))) if node == old => {
+                row.term = row.term.max(term)
             }
-            (Way::Known(_) | Way::Resting | Way::Unasked, _) => {}
+            (LeaderState::Known(_), Some((node, term))) if term > row.term => {
+                self.adopt_leader(now, shard, node, term);
+            }
+            (LeaderState::BackingOff | LeaderState::Idle, Some((node, term)))
+                if term > row.term =>
+            {
+                self.adopt_leader(now, shard, node, term);
+            }
+            (LeaderState::Known(_) | LeaderState::BackingOff | LeaderState::Idle, _) => {}
         }
     }
 
     /// Drops the assumed leader. The first redirect is followed at once, and later ones after a
     /// backoff.
-    pub(super) fn depose(&mut self, now: Duration, shard: ShardId, redirect: Option<Redirect>) {
+    pub(super) fn drop_leader(
+        &mut self,
+        now: Duration,
+        shard: ShardId,
+        redirect: Option<Redirect>,
+    ) {
         self.leave(shard);
         let row = self.shards.entry(shard).or_default();
-        let old = row.way;
+        let old = row.leader_state;
         let first = row.failures == 0;
         row.failures = row.failures.saturating_add(1);
-        match row.leader_by(redirect) {
-            Some((node, term)) if first && old != Way::Known(node) => {
-                self.believe(now, shard, node, term);
+        match row.accept_leader(redirect) {
+            Some((node, term)) if first && old != LeaderState::Known(node) => {
+                self.adopt_leader(now, shard, node, term);
             }
-            _ if row.lanes.values().all(|lane| lane.flights.is_empty()) => row.way = Way::Unasked,
+            _ if row.lanes.values().all(|lane| lane.flights.is_empty()) => {
+                row.leader_state = LeaderState::Idle
+            }
             _ if first => {
-                row.way = Way::Asking;
+                row.leader_state = LeaderState::LookingUp;
                 self.effects.push(Effect::Seek { shard, ask: true });
             }
-            _ => self.rest(now, shard),
+            _ => self.back_off(now, shard),
         }
     }
 
-    fn believe(&mut self, now: Duration, shard: ShardId, node: NodeId, term: Term) {
+    fn adopt_leader(&mut self, now: Duration, shard: ShardId, node: NodeId, term: Term) {
         self.leave(shard);
         let row = self.shards.entry(shard).or_default();
-        let silent = row.debt.silent(now);
-        row.way = Way::Known(node);
+        let silent = row.outstanding.silent(now);
+        row.leader_state = LeaderState::Known(node);
         row.term = row.term.max(term);
         row.lead += 1;
         row.since = now;
-        row.debt.quiet = (row.debt.sent > 0).then_some(now);
-        row.debt.unheard = row.debt.quiet;
+        row.outstanding.quiet = (row.outstanding.sent > 0).then_some(now);
+        row.outstanding.no_response_since = row.outstanding.quiet;
         let streams: Vec<StreamId> = row.lanes.keys().copied().collect();
-        if row.debt.sent > 0 {
-            self.look_at(shard, now + Self::SILENCE);
+        if row.outstanding.sent > 0 {
+            self.set_timer(shard, now + Self::SILENCE);
         }
         if silent {
             self.abandon(shard);
         }
         for stream in streams {
-            self.arm(shard, stream);
+            self.mark_ready(shard, stream);
         }
     }
 
@@ -84,59 +97,64 @@ impl Publishing {
         let old: Vec<StreamId> = old.map(|(stream, _)| *stream).collect();
         for stream in old {
             self.lose(shard, stream);
-            self.arm(shard, stream);
+            self.mark_ready(shard, stream);
         }
     }
 
-    fn rest(&mut self, now: Duration, shard: ShardId) {
+    fn back_off(&mut self, now: Duration, shard: ShardId) {
         let row = self.shards.entry(shard).or_default();
-        row.way = Way::Resting;
+        row.leader_state = LeaderState::BackingOff;
         let doublings = row.failures.saturating_sub(1).min(8);
-        let rest = (Self::FIRST_REST * (1 << doublings)).min(Self::MAX_REST);
-        self.look_at(shard, now + rest);
+        let delay = (Self::INITIAL_BACKOFF * (1 << doublings)).min(Self::MAX_BACKOFF);
+        self.set_timer(shard, now + delay);
     }
 
     pub(super) fn look(&mut self, now: Duration, shard: ShardId) {
         let row = self.shards.entry(shard).or_default();
         row.look = None;
         let needed = row.lanes.values().any(|lane| !lane.flights.is_empty());
-        match row.way {
-            Way::Resting if needed => {
-                row.way = Way::Asking;
+        match row.leader_state {
+            LeaderState::BackingOff if needed => {
+                row.leader_state = LeaderState::LookingUp;
                 self.effects.push(Effect::Seek { shard, ask: true });
             }
-            Way::Resting => row.way = Way::Unasked,
-            Way::Known(_) => {
-                let (owed, replaced) = (row.debt.sent > 0, now >= row.since + Self::SILENCE);
-                let unheard = |since: &Duration| now >= *since + Self::SILENCE;
-                if row.debt.unheard.as_ref().is_some_and(unheard) {
+            LeaderState::BackingOff => row.leader_state = LeaderState::Idle,
+            LeaderState::Known(_) => {
+                let (owed, replaced) = (row.outstanding.sent > 0, now >= row.since + Self::SILENCE);
+                let is_overdue = |since: &Duration| now >= *since + Self::SILENCE;
+                if row
+                    .outstanding
+                    .no_response_since
+                    .as_ref()
+                    .is_some_and(is_overdue)
+                {
                     // Restart the timeout, so that the lookup is repeated at this interval.
-                    row.debt.unheard = Some(now);
+                    row.outstanding.no_response_since = Some(now);
                     self.effects.push(Effect::Seek { shard, ask: true });
                 }
                 if owed {
-                    self.look_at(shard, now + Self::SILENCE);
+                    self.set_timer(shard, now + Self::SILENCE);
                 }
                 if owed && replaced {
                     self.abandon(shard);
                 }
             }
-            Way::Asking | Way::Unasked => {}
+            LeaderState::LookingUp | LeaderState::Idle => {}
         }
     }
 
-    pub(super) fn look_at(&mut self, shard: ShardId, at: Duration) {
+    pub(super) fn set_timer(&mut self, shard: ShardId, at: Duration) {
         let row = self.shards.entry(shard).or_default();
         if let Some(old) = row.look.replace(at) {
-            self.looks.remove(&(old, shard));
+            self.timers.remove(&(old, shard));
         }
-        self.looks.insert((at, shard));
+        self.timers.insert((at, shard));
     }
 
     /// Removes the shard's lanes from the ready queue of its leader.
     fn leave(&mut self, shard: ShardId) {
         let row = self.shards.entry(shard).or_default();
-        if let Way::Known(old) = row.way {
+        if let LeaderState::Known(old) = row.leader_state {
             for lane in row.lanes.values_mut() {
                 lane.queued = false;
             }

@@ -171,7 +171,7 @@ fn a_broken_link_sends_only_keyed_drafts_again() {
 }
 
 #[test]
-fn what_may_have_been_proposed_is_never_refused_for_good() {
+fn a_draft_that_may_have_been_proposed_never_fails_definitely() {
     let (mut publishing, _) = sent_to_a(&[true]);
     publishing.link_lost(ms(1), A);
     publishing.leader(ms(1), SHARD, Some(redirect(Some(B), 2)));
@@ -189,7 +189,7 @@ fn what_may_have_been_proposed_is_never_refused_for_good() {
 }
 
 #[test]
-fn a_draft_that_overtook_an_earlier_one_unheard_is_not_acked() {
+fn a_draft_that_overtook_an_earlier_one_on_a_lost_link_is_not_acked() {
     let (mut publishing, _) = sent_to_a(&[true, true, true]);
     // The first was refused and the others stored, but the link broke before the responses arrived.
     publishing.link_lost(ms(1), A);
@@ -223,7 +223,7 @@ fn the_deadline_tells_whether_something_was_sent() {
 }
 
 #[test]
-fn two_that_send_each_other_the_drafts_are_asked_slower_and_slower() {
+fn a_redirect_loop_backs_off() {
     let (mut publishing, sent) = sent_to_a(&[false]);
     publishing.verdict(ms(1), rerouted(&sent[0], Some(B), 1));
     let again = take_all(&mut publishing, ms(1), B);
@@ -268,7 +268,7 @@ fn a_silent_leader_is_left_for_one_of_a_newer_term() {
 }
 
 #[test]
-fn a_leader_that_answers_no_draft_in_its_short_time_is_asked_about() {
+fn a_leader_that_lets_short_deadlines_expire_is_looked_up_again() {
     let (mut publishing, sent) = sent_to_a(&[true]);
     publishing.verdict(ms(0), placed(&sent[0], 1));
     let mut now = ms(0);
@@ -300,7 +300,7 @@ fn a_leader_that_answers_no_draft_in_its_short_time_is_asked_about() {
 }
 
 #[test]
-fn a_deposed_leader_that_does_not_know_is_not_believed_in_until_it_must_know() {
+fn a_stale_leader_is_ignored_until_it_must_have_stepped_down() {
     let (mut publishing, sent) = sent_to_a(&[false, true]);
     publishing.verdict(ms(1), rerouted(&sent[0], Some(B), 2));
     publishing.verdict(ms(1), rerouted(&sent[1], Some(B), 2));
@@ -324,7 +324,7 @@ fn a_deposed_leader_that_does_not_know_is_not_believed_in_until_it_must_know() {
 }
 
 #[test]
-fn a_leader_learnt_by_the_way_gets_what_was_not_sent() {
+fn a_leader_learned_without_a_lookup_gets_the_unsent_drafts() {
     let (mut publishing, sent) = sent_to_a(&[false]);
     publishing.leader(ms(10), SHARD, Some(redirect(Some(B), 2)));
     publishing.submit(ms(10), 7, SHARD, draft(2, "news", false), ms(5_000));
@@ -347,7 +347,7 @@ fn the_end_of_a_stream_leaves_nothing_behind() {
 }
 
 #[test]
-fn the_end_tells_what_was_sent_from_what_was_not() {
+fn shutdown_distinguishes_sent_from_unsent_drafts() {
     let (mut publishing, _) = sent_to_a(&[false]);
     publishing.submit(ms(0), 7, SHARD, draft(2, "news", false), ms(5_000));
     publishing.end();

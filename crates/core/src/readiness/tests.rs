@@ -61,7 +61,10 @@ impl Node {
 
     /// Runs for `secs` seconds. Returns the final verdict, and when it last changed, if it did.
     fn lives(&mut self, secs: u64, facts: &Facts) -> (Option<Reason>, Option<Duration>) {
-        let (began, mut last) = (self.now, self.readiness.out.map(|out| out.reason));
+        let (began, mut last) = (
+            self.now,
+            self.readiness.unready.map(|unready| unready.reason),
+        );
         let mut changed = None;
         while self.now < began + Duration::from_secs(secs) {
             let verdict = self.look(facts);
@@ -84,7 +87,7 @@ fn a_node_that_starts_is_ready_as_soon_as_it_serves() {
 }
 
 #[test]
-fn a_node_that_starts_names_a_trouble_once_it_has_lasted() {
+fn a_starting_node_reports_a_problem_once_it_has_persisted() {
     let starts = |facts: &Facts, secs| {
         let mut node = Node {
             readiness: Readiness::new(Duration::from_millis(500)),
@@ -106,7 +109,7 @@ fn a_node_that_starts_names_a_trouble_once_it_has_lasted() {
 }
 
 #[test]
-fn an_election_and_a_closed_shard_put_nobody_out() {
+fn an_election_or_one_unavailable_shard_makes_no_node_unready() {
     let mut node = Node::ready();
     for _ in 0..20 {
         assert_eq!(node.lives(4, &shared(0)), (None, None));
@@ -117,7 +120,7 @@ fn an_election_and_a_closed_shard_put_nobody_out() {
 }
 
 #[test]
-fn a_lost_majority_puts_a_node_out_until_it_has_been_back_for_a_while() {
+fn a_lost_majority_makes_a_node_unready_until_it_has_recovered() {
     let mut node = Node::ready();
     let none = (Some(Reason::NoLeader), Some(Readiness::NO_LEADER));
     // A few shards had no second replica yet, and keep serving.
@@ -127,12 +130,12 @@ fn a_lost_majority_puts_a_node_out_until_it_has_been_back_for_a_while() {
         assert_eq!(node.lives(2, &shared(16)), (Some(Reason::NoLeader), None));
         assert_eq!(node.lives(1, &shared(0)), (Some(Reason::NoLeader), None));
     }
-    let back = (None, Some(Readiness::PROOF));
+    let back = (None, Some(Readiness::RECOVERY_TIME));
     assert_eq!(node.lives(8, &shared(16)), back);
 }
 
 #[test]
-fn who_elects_later_is_waited_for_longer() {
+fn a_longer_election_timeout_extends_the_grace_period() {
     let mut node = Node::ready();
     node.readiness.election = Duration::from_secs(10);
     assert_eq!(node.lives(59, &shared(0)), (None, None));
@@ -140,14 +143,14 @@ fn who_elects_later_is_waited_for_longer() {
 }
 
 #[test]
-fn most_shards_without_a_leader_for_long_put_a_node_out() {
+fn most_shards_without_a_leader_for_long_make_a_node_unready() {
     let mut node = Node::ready();
     let few = (Some(Reason::FewLeaders), Some(Readiness::FEW_LEADERS));
     assert_eq!(node.lives(40, &shared(7)), few);
 }
 
 #[test]
-fn who_is_cut_off_from_leaders_that_others_reach_leaves_its_clients_to_them() {
+fn a_node_cut_off_from_leaders_that_others_reach_is_unready() {
     let mut node = Node::ready();
     // One link is broken in a large cluster.
     assert_eq!(node.lives(3_600, &facts(reach(13))), (None, None));
@@ -158,11 +161,14 @@ fn who_is_cut_off_from_leaders_that_others_reach_leaves_its_clients_to_them() {
         others: Vec::new(),
         ..facts(reach(12))
     };
-    assert_eq!(node.lives(20, &alone), (None, Some(Readiness::PROOF)));
+    assert_eq!(
+        node.lives(20, &alone),
+        (None, Some(Readiness::RECOVERY_TIME))
+    );
 }
 
 #[test]
-fn metadata_without_a_leader_put_only_those_out_whom_others_can_replace() {
+fn a_node_without_a_metadata_leader_is_unready_only_if_others_can_replace_it() {
     let uninformed = |led| Reach {
         led,
         informed: false,
@@ -185,7 +191,7 @@ fn metadata_without_a_leader_put_only_those_out_whom_others_can_replace() {
 
 /// Whichever leaders the nodes reach, deferring to each other always leaves one of them ready.
 #[test]
-fn nodes_never_all_leave_for_each_other() {
+fn nodes_never_all_defer_to_each_other() {
     let reaches = (8..=16).flat_map(|led| [true, false].map(|informed| Reach { led, informed }));
     let reaches: Vec<Reach> = reaches.collect();
     for first in &reaches {
@@ -198,7 +204,7 @@ fn nodes_never_all_leave_for_each_other() {
                         others: others.collect(),
                         ..facts(all[me])
                     };
-                    !facts.troubles().is_empty()
+                    !facts.problems().is_empty()
                 };
                 assert!(!(0..3).all(leaves), "{all:?}");
             }
@@ -207,7 +213,7 @@ fn nodes_never_all_leave_for_each_other() {
 }
 
 #[test]
-fn a_full_disk_puts_a_node_out_unless_nobody_takes_more() {
+fn a_full_disk_makes_a_node_unready_unless_no_node_accepts_messages() {
     let full = |others| Facts {
         store: Store::Full,
         others,
@@ -229,14 +235,14 @@ fn a_full_disk_puts_a_node_out_unless_nobody_takes_more() {
     assert_eq!(node.look(&full(vec![other(ALL); 2])), told);
     assert_eq!(
         node.lives(9, &full(vec![too, too])),
-        (None, Some(Readiness::PROOF))
+        (None, Some(Readiness::RECOVERY_TIME))
     );
     // A single node has no alternative, so its full disk is reported.
     assert_eq!(node.look(&full(Vec::new())), told);
 }
 
 #[test]
-fn a_store_that_takes_nothing_is_told_before_what_follows_from_it() {
+fn a_store_failure_is_reported_before_its_consequences() {
     let with = |store, writing| Facts {
         store,
         writing,
@@ -251,7 +257,7 @@ fn a_store_that_takes_nothing_is_told_before_what_follows_from_it() {
 }
 
 #[test]
-fn a_process_that_stood_still_looks_again_before_it_says_so() {
+fn a_paused_process_checks_again_before_it_reports_a_problem() {
     let mut node = Node::ready();
     node.look(&shared(0));
     for _ in 0..3 {

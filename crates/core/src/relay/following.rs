@@ -29,7 +29,7 @@ struct Row<T> {
     at: Option<Position>,
     asked: Duration,
     /// `None` once the attachment is detached.
-    who: Option<T>,
+    follower: Option<T>,
 }
 
 #[derive(Debug)]
@@ -66,23 +66,23 @@ impl<T> Default for Following<T> {
 
 impl<T: Clone> Following<T> {
     /// After this long without a digest, all attachments of a shard are considered dead.
-    const SILENCE: Duration = Duration::from_secs(3);
+    const DIGEST_TIMEOUT: Duration = Duration::from_secs(3);
     /// An attach request without a response is repeated after this long.
-    const ANSWER: Duration = Duration::from_secs(5);
+    const ATTACH_TIMEOUT: Duration = Duration::from_secs(5);
     /// An attachment that has never received a message is renewed after this long.
-    const UNBORN: Duration = Duration::from_secs(3_600);
+    const EMPTY_TOPIC_RENEWAL: Duration = Duration::from_secs(3_600);
     /// Maximum number of detached attachments remembered per shard. Beyond it, the oldest is
     /// dropped.
     const MAX_LEAVING: usize = 4_096;
 
     /// Records an attach request. Its ID must be new on this link.
-    pub fn ask(&mut self, id: AttachId, shard: ShardId, topic: u64, who: T, now: Duration) {
+    pub fn ask(&mut self, id: AttachId, shard: ShardId, topic: u64, follower: T, now: Duration) {
         let row = Row {
             shard,
             topic,
             at: None,
             asked: now,
-            who: Some(who),
+            follower: Some(follower),
         };
         self.rows.insert(id, row);
     }
@@ -92,7 +92,7 @@ impl<T: Clone> Following<T> {
     pub fn moved(&mut self, id: AttachId, at: Position, now: Duration) -> Option<T> {
         let row = self.rows.get_mut(&id)?;
         let before = row.at.replace(at);
-        let who = row.who.clone()?;
+        let follower = row.follower.clone()?;
         let shard = self.shards.entry(row.shard);
         let shard = shard.or_insert_with(|| Shard::new(now));
         if shard.live.count == 0 {
@@ -102,24 +102,24 @@ impl<T: Clone> Following<T> {
             shard.live.remove(row.topic, before);
         }
         shard.live.add(row.topic, at);
-        Some(who)
+        Some(follower)
     }
 
     /// Records that the leader ended an attachment. Returns its follower.
     pub fn ended(&mut self, id: AttachId) -> Option<T> {
         let row = self.rows.remove(&id)?;
-        let who = row.who?;
+        let follower = row.follower?;
         if let (Some(at), Some(shard)) = (row.at, self.shards.get_mut(&row.shard)) {
             shard.live.remove(row.topic, at);
         }
-        Some(who)
+        Some(follower)
     }
 
     /// Detaches locally and returns the follower. The leader must be notified in the order of these
     /// calls.
     pub fn let_go(&mut self, id: AttachId) -> Option<T> {
         let row = self.rows.get_mut(&id)?;
-        let who = row.who.take()?;
+        let follower = row.follower.take()?;
         let shard = self.shards.entry(row.shard);
         let shard = shard.or_insert_with(|| Shard::new(row.asked));
         if let Some(at) = row.at {
@@ -131,7 +131,7 @@ impl<T: Clone> Following<T> {
         {
             self.rows.remove(&first);
         }
-        Some(who)
+        Some(follower)
     }
 
     /// Checks a digest. Returns true after two mismatches in a row, in which case all topics of the
@@ -145,17 +145,17 @@ impl<T: Clone> Following<T> {
         let Some(shard) = self.shards.get_mut(&shard) else {
             return false;
         };
-        let said = Digest { count, sum };
+        let reported = Digest { count, sum };
         let mut known = shard.live;
         let mut heard = shard.leaving.len();
-        while known != said && known.count < count && heard > 0 {
+        while known != reported && known.count < count && heard > 0 {
             heard -= 1;
             let row = self.rows.get(&shard.leaving[heard]);
             if let Some((topic, at)) = row.and_then(|row| Some((row.topic, row.at?))) {
                 known.add(topic, at);
             }
         }
-        let matches = known == said;
+        let matches = known == reported;
         if matches {
             for gone in shard.leaving.drain(..heard) {
                 self.rows.remove(&gone);
@@ -173,7 +173,7 @@ impl<T: Clone> Following<T> {
     pub fn silent(&mut self, now: Duration) -> BTreeSet<ShardId> {
         let mut silent = BTreeSet::new();
         self.shards.retain(|id, shard| {
-            if now.saturating_sub(shard.heard) <= Self::SILENCE {
+            if now.saturating_sub(shard.heard) <= Self::DIGEST_TIMEOUT {
                 return true;
             }
             if shard.live.count > 0 {
@@ -197,12 +197,12 @@ impl<T: Clone> Following<T> {
     ///   counter at which they wait must not become stale (C27).
     pub fn late(&self, now: Duration) -> Vec<AttachId> {
         self.which(|row| {
-            let most = match row.at {
-                None => Self::ANSWER,
-                Some(at) if at.offset == Offset(0) => Self::UNBORN,
+            let timeout = match row.at {
+                None => Self::ATTACH_TIMEOUT,
+                Some(at) if at.offset == Offset(0) => Self::EMPTY_TOPIC_RENEWAL,
                 Some(_) => return false,
             };
-            now.saturating_sub(row.asked) > most
+            now.saturating_sub(row.asked) > timeout
         })
     }
 
@@ -212,14 +212,14 @@ impl<T: Clone> Following<T> {
     }
 
     fn which(&self, which: impl Fn(&Row<T>) -> bool) -> Vec<AttachId> {
-        let here = self.rows.iter().filter(|(_, row)| row.who.is_some());
+        let here = self.rows.iter().filter(|(_, row)| row.follower.is_some());
         let which = here.filter(|(_, row)| which(row));
         which.map(|(id, _)| *id).collect()
     }
 
     /// Returns true if the attachment has a follower.
     pub fn has(&self, id: AttachId) -> bool {
-        self.rows.get(&id).is_some_and(|row| row.who.is_some())
+        self.rows.get(&id).is_some_and(|row| row.follower.is_some())
     }
 
     /// Returns the number of attachments with a follower.
@@ -230,7 +230,7 @@ impl<T: Clone> Following<T> {
     /// Returns all attachments and their followers, when the link has ended.
     pub fn into_all(self) -> impl Iterator<Item = (AttachId, T)> {
         let rows = self.rows.into_iter();
-        rows.filter_map(|(id, row)| Some((id, row.who?)))
+        rows.filter_map(|(id, row)| Some((id, row.follower?)))
     }
 }
 

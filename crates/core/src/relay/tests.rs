@@ -95,7 +95,7 @@ fn a_tail_answers_only_while_it_is_live_and_holds_all() {
 }
 
 #[test]
-fn a_gap_is_told_to_those_who_stand_before_it_alone() {
+fn a_gap_is_delivered_only_to_readers_at_its_start() {
     let mut tail = tail();
     let gap = Gap {
         reason: GapReason::Trimmed(TrimmedBy::Age),
@@ -113,7 +113,7 @@ fn a_gap_is_told_to_those_who_stand_before_it_alone() {
 }
 
 #[test]
-fn a_gap_back_from_a_lost_future_is_told_too() {
+fn a_backward_gap_is_delivered_too() {
     let mut tail = tail();
     let gap = Gap {
         reason: GapReason::PositionAhead,
@@ -161,7 +161,7 @@ fn while_there_is_no_topic_the_counter_moves_on_and_readers_stay_at_head() {
         assert_eq!(tail.answer(at), Some(Answer::Recovered(at)));
     }
     // The run follows an attachment's counter, and no message lies between that and the readers.
-    let after = tail.seam(at(7, 0));
+    let after = tail.join_point(at(7, 0));
     let born = Span {
         after,
         ..span((7, 0), (9, 1), 1)
@@ -171,7 +171,7 @@ fn while_there_is_no_topic_the_counter_moves_on_and_readers_stay_at_head() {
         assert_eq!(found(&tail, at(counter, 0)), "born");
     }
     assert_eq!(
-        (tail.resume(), tail.seam(at(9, 1))),
+        (tail.resume(), tail.join_point(at(9, 1))),
         (Some(at(9, 1)), at(9, 1))
     );
 }

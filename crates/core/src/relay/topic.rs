@@ -13,7 +13,7 @@ use crate::position::Position;
 use crate::receipt::Refusal;
 
 /// A topic that has been idle for this long gives up its tail when other topics need the memory.
-const QUIET: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Converts runs into the form in which the tail stores them.
 pub trait Keep {
@@ -31,7 +31,7 @@ pub trait Keep {
 enum Attachment<A> {
     /// Not attached, because the leader is being looked up or pages are filling a hole.
     #[default]
-    Nowhere,
+    Detached,
     /// The attachment is requested or live.
     On(A),
     /// The topic does not exist and is not created automatically.
@@ -83,7 +83,7 @@ impl<A, R> Default for FollowedTopic<A, R> {
     fn default() -> Self {
         Self {
             tail: Tail::default(),
-            attachment: Attachment::Nowhere,
+            attachment: Attachment::Detached,
             start: Position::NONE,
             policy: Policy::default(),
             exists: false,
@@ -99,7 +99,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
     /// Returns false if no attachment is needed any more. A duplicate request would otherwise
     /// attach twice, and the first attachment would never be ended.
     pub fn attach(&mut self, at: A) -> bool {
-        let wants = matches!(self.attachment, Attachment::Nowhere);
+        let wants = matches!(self.attachment, Attachment::Detached);
         if wants {
             self.attachment = Attachment::On(at);
         }
@@ -137,7 +137,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
                 effects.push(Effect::HaveLook);
             }
             Live::No => {
-                self.attachment = Attachment::Nowhere;
+                self.attachment = Attachment::Detached;
                 match self.tail.last() {
                     Some(_) => self.fill(0, effects),
                     None => self.begin_at(attached.head, effects),
@@ -181,16 +181,16 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
                 if !other {
                     effects.push(Effect::Pause);
                 }
-                self.begin_again(effects);
+                self.reattach(effects);
             }
             Ended::Overloaded => {
                 effects.push(Effect::Pause);
-                self.begin_again(effects);
+                self.reattach(effects);
             }
-            Ended::StreamEnded => self.begin_again(effects),
+            Ended::StreamEnded => self.reattach(effects),
             Ended::Lagging => {
                 self.tail.live = false;
-                self.attachment = Attachment::Nowhere;
+                self.attachment = Attachment::Detached;
                 self.fill(0, effects);
             }
             Ended::TopicNotFound => {
@@ -205,7 +205,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
     pub fn lost(&mut self, at: &A, effects: &mut Vec<Effect<A, R>>) {
         if self.is_on(at) {
             effects.push(Effect::Pause);
-            self.begin_again(effects);
+            self.reattach(effects);
         }
     }
 
@@ -218,7 +218,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         now: Duration,
         effects: &mut Vec<Effect<A, R>>,
     ) {
-        if !matches!(self.attachment, Attachment::Nowhere) {
+        if !matches!(self.attachment, Attachment::Detached) {
             return;
         }
         let Ok(page) = result else {
@@ -226,7 +226,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         };
         let head = page.head;
         if let Some(mut gap) = page.gap {
-            gap.from = self.tail.seam(gap.from);
+            gap.from = self.tail.join_point(gap.from);
             self.tail.push_gap(gap);
             effects.push(Effect::Offer(Block::Gap(gap)));
         }
@@ -257,7 +257,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         if let Attachment::On(at) = std::mem::take(&mut self.attachment) {
             effects.push(Effect::Detach(at));
         }
-        self.begin_again(effects);
+        self.reattach(effects);
     }
 
     /// Records a new subscriber. Returns true if the topic was not found earlier and must be
@@ -265,7 +265,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
     pub fn revive(&mut self) -> bool {
         let refused = self.is_refused();
         if refused {
-            self.attachment = Attachment::Nowhere;
+            self.attachment = Attachment::Detached;
         }
         refused
     }
@@ -275,7 +275,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         self.tail.reset(Position::NONE);
         match std::mem::replace(&mut self.attachment, Attachment::Over) {
             Attachment::On(at) => Some(at),
-            Attachment::Nowhere | Attachment::Refused | Attachment::Over => None,
+            Attachment::Detached | Attachment::Refused | Attachment::Over => None,
         }
     }
 
@@ -283,7 +283,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
     /// free all of it.
     pub fn make_room(&mut self, now: Duration) {
         let before = self.tail.bytes();
-        if before == 0 || now.saturating_sub(self.pushed) < QUIET {
+        if before == 0 || now.saturating_sub(self.pushed) < IDLE_TIMEOUT {
             return;
         }
         self.tail.trim(before / 2);
@@ -361,7 +361,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         now: Duration,
         effects: &mut Vec<Effect<A, R>>,
     ) -> bool {
-        run.after = self.tail.seam(run.after);
+        run.after = self.tail.join_point(run.after);
         let Some(span) = Span::of(&run) else {
             return true;
         };
@@ -380,13 +380,13 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
     /// Ends the attachment and requests a new one.
     fn leave(&mut self, at: &A, effects: &mut Vec<Effect<A, R>>) {
         effects.push(Effect::Detach(at.clone()));
-        self.begin_again(effects);
+        self.reattach(effects);
     }
 
     /// Requests a new attachment at the last position.
-    fn begin_again(&mut self, effects: &mut Vec<Effect<A, R>>) {
+    fn reattach(&mut self, effects: &mut Vec<Effect<A, R>>) {
         self.tail.live = false;
-        self.attachment = Attachment::Nowhere;
+        self.attachment = Attachment::Detached;
         effects.push(Effect::Attach);
     }
 

@@ -45,7 +45,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn what_takes_longer_than_the_quickest_is_late_by_that_much() {
+    fn the_delay_is_relative_to_the_fastest_transit() {
         // The other clock is an hour ahead.
         let ahead = Duration::from_secs(3_600);
         let mut transit = Transit::default();
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn a_way_that_stays_longer_is_the_usual_one_after_two_minutes() {
+    fn a_lasting_delay_becomes_the_baseline_after_two_minutes() {
         let mut transit = Transit::default();
         let mut late = Vec::new();
         for second in 0..300 {

@@ -40,11 +40,11 @@ impl fmt::Display for PatternRules {
             ("html", html.map(str::to_owned)),
             ("forget-after", self.forget_after.map(age)),
         ];
-        let said = rows.into_iter();
-        let said = said.filter_map(|(name, value)| Some(format!("{name} {}", value?)));
-        match said.collect::<Vec<_>>().as_slice() {
+        let configured = rows.into_iter();
+        let configured = configured.filter_map(|(name, value)| Some(format!("{name} {}", value?)));
+        match configured.collect::<Vec<_>>().as_slice() {
             [] => f.write_str("the defaults"),
-            said => f.write_str(&said.join(", ")),
+            configured => f.write_str(&configured.join(", ")),
         }
     }
 }
@@ -157,9 +157,9 @@ mod tests {
             html: Some(Html::Verbatim),
             ..RuleLayer::default()
         };
-        let said = PatternRules::new(rules, Some(Duration::from_secs(604_800)));
+        let configured = PatternRules::new(rules, Some(Duration::from_secs(604_800)));
         assert_eq!(
-            said.to_string(),
+            configured.to_string(),
             "class ephemeral, retain-age 1d, slow conflate, html verbatim, forget-after 7d"
         );
         assert_eq!(PatternRules::default().to_string(), "the defaults");

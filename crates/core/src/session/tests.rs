@@ -124,7 +124,7 @@ fn a_narrower_token_ends_topics_and_another_subject_is_refused() {
 }
 
 #[test]
-fn time_ends_a_session_that_says_or_takes_nothing() {
+fn a_session_that_sends_or_reads_nothing_times_out() {
     let mut silent = session(false);
     let pulse = Pulse::default();
     assert_eq!(silent.on_tick(9 * S, pulse), Due::Nothing);
@@ -159,7 +159,7 @@ fn busy(heard: Duration, now: Duration, stuck: Option<Duration>) -> Pulse {
 }
 
 #[test]
-fn who_only_reads_a_busy_topic_is_asked_and_kept_if_it_answers() {
+fn a_read_only_client_of_a_busy_topic_is_pinged_and_kept_if_it_responds() {
     let mut open = session(true);
     let mut heard = Duration::ZERO;
     let mut asked = 0;
@@ -178,7 +178,7 @@ fn who_only_reads_a_busy_topic_is_asked_and_kept_if_it_answers() {
 }
 
 #[test]
-fn who_does_not_answer_is_gone_however_much_is_sent() {
+fn a_client_that_does_not_respond_times_out_despite_outgoing_traffic() {
     let mut open = session(true);
     let at = |open: &mut Session, now| open.on_tick(now, busy(Duration::ZERO, now, None));
     assert_eq!(at(&mut open, 15 * S), Due::Heartbeat);

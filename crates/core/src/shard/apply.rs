@@ -12,7 +12,7 @@ use super::command::{
 use super::digest::Digest;
 use crate::code::Code;
 use crate::injected::bug;
-use crate::level::{BEGUN_FORGETFUL, FORGETS, INDEXES};
+use crate::level::{FORGETS, FORGETS_BEFORE_BEGIN, INDEXES};
 use crate::name::TopicName;
 use crate::position::Epoch;
 use crate::rule::{Class, RuleLayer, RuleTable};
@@ -38,7 +38,7 @@ impl Shard {
     /// Applies the entry at `at`, which must follow the last applied entry.
     pub fn apply(&mut self, at: At, entry: &Entry) -> (Outcome, Effects) {
         let mut step = Step {
-            index: self.noted(at),
+            index: self.recorded_index(at),
             ..Step::default()
         };
         self.advance(entry.running_ms);
@@ -48,7 +48,7 @@ impl Shard {
         (outcome, step.effects)
     }
 
-    fn noted(&self, at: At) -> u64 {
+    fn recorded_index(&self, at: At) -> u64 {
         match self.row.level >= INDEXES {
             true => at.index,
             false => 0,
@@ -62,14 +62,14 @@ impl Shard {
 
     /// Adds an entry's changes to the hash chain, so that replicas with equal results have equal
     /// chains.
-    fn seal(&mut self, at: At, did: &Digest) {
+    fn seal(&mut self, at: At, changes: &Digest) {
         let mut digest = Digest::default();
-        digest.wide(self.row.chain);
+        digest.number128(self.row.chain);
         digest.at(at);
         digest.number(self.row.running_ms);
         digest.number(self.row.counter.0);
         digest.number(self.row.forgotten.0);
-        digest.wide(did.finish());
+        digest.number128(changes.finish());
         self.row.chain = digest.finish();
         self.row.applied = at;
     }
@@ -101,7 +101,7 @@ impl Shard {
                     self.row.begun = true;
                     self.row.counter = self.row.counter.max(Epoch(*epoch_counter));
                     self.row.hour_counter = self.row.counter;
-                    if *level >= BEGUN_FORGETFUL {
+                    if *level >= FORGETS_BEFORE_BEGIN {
                         self.row.forgotten = self.row.counter;
                     }
                     self.row.secret = *secret;
@@ -166,7 +166,7 @@ impl Shard {
         if !self.row.begun {
             return Err(Code::NotReady.into());
         }
-        self.recall_with(name, own, step);
+        self.restore_for_create(name, own, step);
         match self.topics.get(name) {
             Some(topic) if topic.own() != *own => return Err(Code::TopicExists.into()),
             Some(_) => {}
@@ -176,7 +176,7 @@ impl Shard {
             None => {
                 let class = self.row.rules.resolve(name, own).class;
                 if class == Class::Durable && self.class_of(name) == Class::Ephemeral {
-                    self.bury(name, 0);
+                    self.add_tombstone(name, 0);
                 }
                 // The topic becomes ephemeral, so its forgotten durable stream ends here.
                 self.traces.take(&self.row.secret, name);
@@ -200,7 +200,7 @@ impl Shard {
         if !self.row.begun {
             return Err(Code::NotReady.into());
         }
-        self.recall(name);
+        self.restore_forgotten(name);
         match self.topics.get(name) {
             None if self.class_of(name) == Class::Durable => {
                 return Err(Code::TopicNotFound.into());
@@ -219,7 +219,7 @@ impl Shard {
             self.order.change(name, topic.rank(), None);
             newest_index = topic.history().newest_index();
         }
-        let counter = self.bury(name, newest_index);
+        let counter = self.add_tombstone(name, newest_index);
         step.digest.text(name.as_str());
         step.effects.deleted.push((name.clone(), counter));
         step.effects.block_ended = true;
@@ -228,7 +228,7 @@ impl Shard {
 
     /// Adds a tombstone for a name, with the log index of its last message. Returns the epoch that
     /// marks the end of its streams.
-    fn bury(&mut self, name: &TopicName, newest_index: u64) -> Epoch {
+    fn add_tombstone(&mut self, name: &TopicName, newest_index: u64) -> Epoch {
         let counter = self.next_epoch();
         self.tombstones.push(Tombstone {
             topic: name.clone(),
@@ -280,7 +280,7 @@ impl Shard {
             self.row.counter = Epoch(self.row.counter.0.saturating_add(1));
             let topic = Arc::make_mut(topic);
             topic.set_continues(Some(topic.history.epoch()));
-            topic.history.restamp(self.row.counter);
+            topic.history.change_epoch(self.row.counter);
             note_topic(&mut step.digest, name, topic);
         }
         // The positions of forgotten topics also predate the loss.
@@ -297,5 +297,5 @@ pub(super) fn note_topic(digest: &mut Digest, name: &TopicName, topic: &Topic) {
     digest.text(name.as_str());
     digest.position(history.start());
     digest.position(history.head());
-    digest.wide(history.head_chain());
+    digest.number128(history.head_chain());
 }

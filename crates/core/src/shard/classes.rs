@@ -25,7 +25,7 @@ pub(super) fn may_end_streams(old: &RuleTable, new: &RuleTable) -> bool {
 
 fn classes(table: &RuleTable) -> BTreeMap<&TopicPattern, Class> {
     let rows = table.rows().iter();
-    rows.map(|(pattern, said)| (pattern, said.rules.class.unwrap_or_default()))
+    rows.map(|(pattern, configured)| (pattern, configured.rules.class.unwrap_or_default()))
         .collect()
 }
 

@@ -30,13 +30,13 @@ impl Digest {
 
     /// Hashes a field that a later feature level added. Zero is skipped, so older digests stay
     /// valid.
-    fn later(&mut self, number: u64) {
+    fn number_if_set(&mut self, number: u64) {
         if number != 0 {
             self.number(number);
         }
     }
 
-    pub(super) fn wide(&mut self, number: u128) {
+    pub(super) fn number128(&mut self, number: u128) {
         self.0.update(&number.to_be_bytes());
     }
 
@@ -94,14 +94,14 @@ impl Digest {
         });
         self.number(table.max_topics);
         self.number(table.rows().len() as u64);
-        for (pattern, said) in table.rows() {
+        for (pattern, configured) in table.rows() {
             self.text(pattern.as_str());
-            self.layer(&said.rules);
+            self.layer(&configured.rules);
         }
-        for (pattern, said) in table.rows() {
-            if said.forget_after.is_some() {
+        for (pattern, configured) in table.rows() {
+            if configured.forget_after.is_some() {
                 self.text(pattern.as_str());
-                self.age(said.forget_after);
+                self.age(configured.forget_after);
             }
         }
     }
@@ -126,15 +126,15 @@ impl Digest {
                     self.text(stone.topic.as_str());
                     self.number(stone.counter.0);
                     self.number(stone.time_ms);
-                    self.later(stone.newest_index);
+                    self.number_if_set(stone.newest_index);
                 }
             }
             Block::Traces(rows) => {
                 for (TraceKey(key), trace) in rows {
-                    self.wide(*key);
+                    self.number128(*key);
                     self.number(trace.epoch.0);
                     self.number(trace.next.0);
-                    self.wide(trace.chain);
+                    self.number128(trace.chain);
                     self.number(trace.used_ms);
                 }
             }
@@ -151,12 +151,12 @@ impl Digest {
         self.number(u64::from(header.level));
         self.0.update(&header.secret.0);
         self.table(&header.rules);
-        self.wide(header.chain);
+        self.number128(header.chain);
         self.number(header.forgotten.0);
         self.number(header.repaired.0);
         self.text(header.sweep.as_ref().map_or("", |name| name.as_str()));
-        self.later(header.forgotten_index);
-        self.later(header.repaired_index);
+        self.number_if_set(header.forgotten_index);
+        self.number_if_set(header.repaired_index);
     }
 
     fn topic(&mut self, row: &TopicRow) {
@@ -165,8 +165,8 @@ impl Digest {
         self.layer(&row.own);
         self.number(row.epoch.0);
         self.number(row.next.0);
-        self.wide(row.start_chain);
-        self.wide(row.head_chain);
+        self.number128(row.start_chain);
+        self.number128(row.head_chain);
         self.option(row.trimmed_by.map(|by| match by {
             TrimmedBy::Age => 1,
             TrimmedBy::Count => 2,
@@ -175,8 +175,8 @@ impl Digest {
         }));
         self.option(row.continues.map(|epoch| epoch.0));
         self.number(row.due_ms);
-        self.later(row.used_ms);
-        self.later(row.trimmed_index);
+        self.number_if_set(row.used_ms);
+        self.number_if_set(row.trimmed_index);
         let (narrow_ms, until_ms) = match row.window.narrower {
             Some(Narrower { ms, until_ms }) => (Some(ms), until_ms),
             None => (None, 0),
@@ -193,7 +193,7 @@ impl Digest {
         self.number(record.message.wall_ms);
         self.number(record.message.content.hash64());
         self.number(record.time_ms);
-        self.later(record.index);
+        self.number_if_set(record.index);
     }
 }
 

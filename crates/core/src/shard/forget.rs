@@ -24,7 +24,7 @@ impl Header {
     /// one.
     pub(super) fn forgets(&self, topic: &Topic) -> bool {
         let on_use = self.rules.create == CreatePolicy::OnUse;
-        self.level >= FORGETS && on_use && topic.is_made_by_use()
+        self.level >= FORGETS && on_use && topic.is_auto_created()
     }
 
     /// Returns the running time at which an idle topic is forgotten, which is after all its keys
@@ -76,7 +76,7 @@ impl Shard {
             return Some(Cow::Borrowed(topic));
         }
         let trace = self.traces.get(&self.row.secret, name)?;
-        Some(Cow::Owned(Topic::recalled(trace)))
+        Some(Cow::Owned(Topic::from_trace(trace)))
     }
 
     /// Forgets a topic if it is due. Its next check must just have been scheduled.
@@ -107,11 +107,11 @@ impl Shard {
 
     /// Restores the row of a forgotten topic. The topic limit does not apply, since the topic
     /// existed before.
-    pub(super) fn recall(&mut self, name: &TopicName) {
+    pub(super) fn restore_forgotten(&mut self, name: &TopicName) {
         let Some(trace) = self.traces.take(&self.row.secret, name) else {
             return;
         };
-        let mut topic = Topic::recalled(&trace);
+        let mut topic = Topic::from_trace(&trace);
         let rules = topic.rules(name, &self.row.rules);
         let window = Window::resumed(&rules, trace.used_ms, self.row.running_ms);
         topic.set_window(window);
@@ -122,12 +122,17 @@ impl Shard {
 
     /// Restores a forgotten topic for a `Create`, so that its stream continues under the new rules.
     /// It does nothing if those make the topic ephemeral.
-    pub(super) fn recall_with(&mut self, name: &TopicName, own: &RuleLayer, step: &mut Step) {
+    pub(super) fn restore_for_create(
+        &mut self,
+        name: &TopicName,
+        own: &RuleLayer,
+        step: &mut Step,
+    ) {
         let class = self.row.rules.resolve(name, own).class;
         if class == Class::Ephemeral || self.topics.contains_key(name) {
             return;
         }
-        self.recall(name);
+        self.restore_forgotten(name);
         let Some(topic) = self.topics.get_mut(name) else {
             return;
         };

@@ -28,7 +28,7 @@ pub use command::{
     At, Batch, Command, DraftOutcome, Effects, Entry, EpochBlock, Outcome, Refused, TopicInfo,
 };
 pub use own::{RuleChange, Toll};
-pub(crate) use place::judge_key;
+pub(crate) use place::check_key;
 pub use read::Unreadable;
 pub use restore::Restore;
 pub use retain::Ticks;

@@ -92,7 +92,7 @@ impl Shard {
         if !self.row.begun {
             return Err(Code::NotReady.into());
         }
-        self.recall(name);
+        self.restore_forgotten(name);
         let Some(topic) = self.topics.get_mut(name) else {
             return Err(Code::TopicNotFound.into());
         };
@@ -100,7 +100,7 @@ impl Shard {
         let own = changed(&topic.own(), own, whole);
         step.digest.layer(&own);
         topic.set_own(own);
-        self.look(name, usize::MAX, step);
+        self.enforce_retention(name, usize::MAX, step);
         // The topic's listeners may need a different policy, and an ephemeral stream must adopt the
         // new rules.
         step.effects.rules_changed = true;
@@ -128,11 +128,11 @@ impl Shard {
     pub fn toll(&self, change: &RuleChange, table: &RuleTable, info: &TopicInfo) -> Toll {
         let name = &info.name;
         let (own, holds) = match change {
-            RuleChange::Pattern(pattern, Some(said)) => {
-                let class = said.rules.class.unwrap_or(info.rules.class);
+            RuleChange::Pattern(pattern, Some(configured)) => {
+                let class = configured.rules.class.unwrap_or(info.rules.class);
                 let rules = RuleLayer {
                     class: None,
-                    ..said.rules.clone()
+                    ..configured.rules.clone()
                 };
                 let ruled = table.pattern_of(name) == Some(pattern);
                 let holds = ruled && class == info.rules.class && !rules.meets(&info.own);

@@ -29,7 +29,7 @@ impl Shard {
     pub(super) fn place(&mut self, batch: &Batch, step: &mut Step) -> Vec<DraftOutcome> {
         let mut outcomes = Vec::with_capacity(batch.drafts.len());
         for draft in &batch.drafts {
-            let draft = &*self.known_to_all(draft);
+            let draft = &*self.at_feature_level(draft);
             let outcome = match self.admit(draft, step) {
                 Ok(keyed) => self.place_one(draft, keyed, batch.wall_ms, step),
                 Err(outcome) => outcome,
@@ -42,7 +42,7 @@ impl Shard {
 
     /// Removes the draft's author below the feature level for authors, because older binaries
     /// ignore it.
-    fn known_to_all<'a>(&self, draft: &'a Draft) -> Cow<'a, Draft> {
+    fn at_feature_level<'a>(&self, draft: &'a Draft) -> Cow<'a, Draft> {
         if self.row.level >= AUTHORS || draft.content.meta.by().is_none() {
             return Cow::Borrowed(draft);
         }
@@ -60,7 +60,7 @@ impl Shard {
             return Err(DraftOutcome::Refused(Code::NotReady.into()));
         }
         if !self.topics.contains_key(&draft.topic) {
-            self.recall(&draft.topic);
+            self.restore_forgotten(&draft.topic);
         }
         if !self.topics.contains_key(&draft.topic) {
             self.admit_new(draft)?;
@@ -110,12 +110,12 @@ impl Shard {
         let mut keyed = None;
         if let Some(key) = &draft.key {
             let topic = Arc::make_mut(topic);
-            let rules = topic.rules_kept(&draft.topic, &self.row.rules).clone();
+            let rules = topic.cached_rules(&draft.topic, &self.row.rules).clone();
             let mut window = topic.window();
             window.observe(&rules, now);
             topic.set_window(window);
             let hash = KeyHash::new(&self.row.secret, &draft.topic, head.epoch, key);
-            judge_key(&self.dedup, &window, draft, (head.epoch, hash), now)?;
+            check_key(&self.dedup, &window, draft, (head.epoch, hash), now)?;
             keyed = Some(Keyed {
                 hash,
                 window_ms: window.ms,
@@ -144,7 +144,7 @@ impl Shard {
         let topic = Arc::make_mut(topic);
         let rank = topic.rank();
         self.row.use_topic(topic);
-        let limits = Limits::from(topic.rules_kept(&draft.topic, &self.row.rules));
+        let limits = Limits::from(topic.cached_rules(&draft.topic, &self.row.rules));
         let (message, freed) = topic.place(step.index, &draft.content, wall_ms, limits, now);
         self.bytes = (self.bytes + message.content.cost()).saturating_sub(freed);
         if topic.due_ms == 0 {
@@ -178,7 +178,7 @@ impl Shard {
 
 /// Checks a draft's idempotency key. Fails if the stream already has the key (C10), has it with
 /// different content (C11), or may have had it before it expired.
-pub(crate) fn judge_key(
+pub(crate) fn check_key(
     keys: &Dedup,
     window: &Window,
     draft: &Draft,
@@ -197,7 +197,9 @@ pub(crate) fn judge_key(
             },
             dedup_remaining_ms,
         }),
-        None if window.is_past(draft.key_age_ms, now_ms) => refused(Code::IdempotencyExpired),
+        None if window.may_have_expired(draft.key_age_ms, now_ms) => {
+            refused(Code::IdempotencyExpired)
+        }
         None => Ok(()),
     }
 }

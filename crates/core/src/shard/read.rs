@@ -237,7 +237,7 @@ impl Shard {
         // Older binaries can only trim one topic at a time. Up to half of it is dropped at once.
         let name = self.order.first(share)?;
         let history = self.topics.get(name)?.history();
-        let through = history.freeing(excess.min(history.bytes() / 2).max(1))?;
+        let through = history.cut_point_for(excess.min(history.bytes() / 2).max(1))?;
         Some(Command::Trim {
             topic: name.clone(),
             epoch: history.epoch(),

@@ -8,15 +8,15 @@ use super::apply::{Step, note_topic};
 use crate::budget::stage;
 use crate::gap::TrimmedBy;
 use crate::history::Limits;
-use crate::level::TICKS_IN_PIECES;
+use crate::level::BOUNDED_TICKS;
 use crate::name::TopicName;
 use crate::position::{Epoch, Offset};
 
 /// The number of topics that one tick or one sweep step checks, which bounds the time of an entry.
-const LOOKS: usize = 1_024;
+const MAX_TOPICS_PER_ENTRY: usize = 1_024;
 /// The number of messages that one entry drops for age or for the budget. It is more than the
 /// entries in between can append.
-const DROPS: usize = 4_096;
+const MAX_DROPS_PER_ENTRY: usize = 4_096;
 
 impl Shard {
     /// Applies [`Command::Trim`](super::Command::Trim). Returns the number of messages dropped.
@@ -45,11 +45,11 @@ impl Shard {
     /// Applies [`Command::TrimTo`](super::Command::TrimTo). Returns the number of messages dropped.
     pub(super) fn trim_to(&mut self, most: u64, step: &mut Step) -> u64 {
         let (mut dropped, mut steps) = (0, 0_usize);
-        while steps < DROPS && self.bytes > most {
+        while steps < MAX_DROPS_PER_ENTRY && self.bytes > most {
             let Some(name) = self.order.first(most).cloned() else {
                 break;
             };
-            let gone = self.give_way(&name, most, DROPS - steps, step);
+            let gone = self.evict(&name, most, MAX_DROPS_PER_ENTRY - steps, step);
             dropped += gone;
             steps += gone.max(1);
         }
@@ -59,13 +59,13 @@ impl Shard {
     /// Drops up to `drops` of a topic's oldest messages, while it is among the largest and the
     /// shard retains more than `most` bytes. If the topic's rank was stale, only the rank is
     /// updated.
-    fn give_way(&mut self, name: &TopicName, most: u64, drops: usize, step: &mut Step) -> usize {
+    fn evict(&mut self, name: &TopicName, most: u64, drops: usize, step: &mut Step) -> usize {
         let Some(topic) = self.topics.get_mut(name) else {
             return 0;
         };
         let topic = Arc::make_mut(topic);
         let rank = topic.rank();
-        let limits = Limits::from(topic.rules_kept(name, &self.row.rules));
+        let limits = Limits::from(topic.cached_rules(name, &self.row.rules));
         let mut freed = topic.history.trim(limits, self.row.running_ms);
         let mut dropped = 0;
         if freed == 0 && topic.ages_out_at(limits) == Some(topic.due_ms) {
@@ -89,16 +89,16 @@ impl Shard {
     /// leader proposes another tick at once if work remains.
     pub(super) fn tick(&mut self, step: &mut Step) {
         let now = self.row.running_ms;
-        let due = self.order.by_turn().take(LOOKS);
+        let due = self.order.by_turn().take(MAX_TOPICS_PER_ENTRY);
         let due = due.take_while(|(due, _)| *due <= now);
         let names: Vec<TopicName> = due.map(|(_, name)| name.clone()).collect();
         // Older binaries drop all of a topic's expired messages at once.
-        let mut room = match self.row.level >= TICKS_IN_PIECES {
-            true => DROPS,
+        let mut room = match self.row.level >= BOUNDED_TICKS {
+            true => MAX_DROPS_PER_ENTRY,
             false => usize::MAX,
         };
         for name in &names {
-            room -= self.look(name, room, step);
+            room -= self.enforce_retention(name, room, step);
             if room == 0 {
                 break;
             }
@@ -113,26 +113,31 @@ impl Shard {
         let mut names: Vec<TopicName> = self
             .topics
             .range(from..)
-            .take(LOOKS + 1)
+            .take(MAX_TOPICS_PER_ENTRY + 1)
             .map(|(name, _)| name.clone())
             .collect();
-        if names.len() > LOOKS {
+        if names.len() > MAX_TOPICS_PER_ENTRY {
             self.row.sweep = names.pop();
         }
         for name in &names {
-            self.look(name, usize::MAX, step);
+            self.enforce_retention(name, usize::MAX, step);
         }
     }
 
     /// Trims up to `most` messages from a topic under its current rules, and schedules its next
     /// check, or forgets it if it is unused. Returns the number of messages dropped.
-    pub(super) fn look(&mut self, name: &TopicName, most: usize, step: &mut Step) -> usize {
+    pub(super) fn enforce_retention(
+        &mut self,
+        name: &TopicName,
+        most: usize,
+        step: &mut Step,
+    ) -> usize {
         let Some(topic) = self.topics.get_mut(name) else {
             return 0;
         };
         let topic = Arc::make_mut(topic);
         let (rank, before) = (topic.rank(), topic.history.len());
-        let limits = Limits::from(topic.rules_kept(name, &self.row.rules));
+        let limits = Limits::from(topic.cached_rules(name, &self.row.rules));
         let freed = topic.history.trim_some(limits, self.row.running_ms, most);
         self.bytes = self.bytes.saturating_sub(freed);
         self.row.settle(name, topic, limits);
@@ -156,13 +161,13 @@ pub struct Ticks {
 
 impl Ticks {
     /// The interval between rounds. Everything that expires in between is dropped together.
-    pub const EVERY: Duration = Duration::from_secs(1);
+    pub const INTERVAL: Duration = Duration::from_secs(1);
 
     /// Returns true if a new round begins, so that a `Tick` must be proposed.
     pub fn begin(&mut self, now: Duration, running_ms: u64, shard: &Shard) -> bool {
         let begins = now >= self.next && shard.needs_tick(running_ms);
         if begins {
-            self.next = now + Self::EVERY;
+            self.next = now + Self::INTERVAL;
             self.round_ms = running_ms;
         }
         begins

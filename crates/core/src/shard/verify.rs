@@ -76,7 +76,7 @@ mod tests {
     use super::super::tests::{World, name};
 
     #[test]
-    fn a_message_that_memory_has_changed_is_found_and_gets_into_no_snapshot() {
+    fn a_corrupt_message_is_detected_and_kept_out_of_snapshots() {
         let mut world = World::new();
         for topic in ["a", "b", "c"] {
             world.publish(topic);

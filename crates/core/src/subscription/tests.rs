@@ -118,7 +118,7 @@ fn push(tail: &mut Tail<Numbers>, first: u64, last: u64) -> Option<Block<Numbers
 }
 
 #[test]
-fn a_subscription_at_head_gets_the_run_from_the_relays_hand() {
+fn a_live_subscription_gets_the_run_directly_from_the_relay() {
     let (mut tail, mut reader) = (tail_of(2), Reader::with_room(9));
     reader.at = at(7, 2);
     let mut subscription = Subscription::default();
@@ -146,7 +146,7 @@ fn a_subscription_at_head_gets_the_run_from_the_relays_hand() {
 }
 
 #[test]
-fn what_its_pump_has_brought_before_the_relay_comes_is_no_news() {
+fn a_run_that_the_pump_already_delivered_is_ignored() {
     let (mut tail, mut reader) = (tail_of(0), Reader::with_room(9));
     reader.at = at(7, 0);
     let mut subscription = Subscription::default();

@@ -39,7 +39,7 @@ fn the_hash_of_a_name_is_part_of_the_format() {
 }
 
 #[test]
-fn of_too_many_the_longest_unused_go_and_the_highest_of_their_epochs_is_told() {
+fn eviction_drops_the_least_recently_used_and_returns_their_highest_epoch() {
     let mut traces = Traces::default();
     let most = Traces::MAX as u64;
     for n in 0..most {

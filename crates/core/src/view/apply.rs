@@ -49,7 +49,7 @@ impl View {
             Command::Depart { node, successor } => self.depart(*node, *successor),
             Command::Stay { node } => self.stay(*node),
             Command::RecordDataLoss { node } => self.record_data_loss(*node),
-            Command::MissDisk { node } => self.miss_disk(*node),
+            Command::MissDisk { node } => self.mark_disk_missing(*node),
             Command::ReplicasLost { node, replicas } => self.replicas_lost(*node, replicas),
             Command::Place { base, rows } => self.place(*base, rows),
             Command::RepairShard {
@@ -111,7 +111,7 @@ impl View {
                 cluster: self.cluster,
             });
         }
-        if !is_sound(new) {
+        if !is_valid(new) {
             return Err(Refusal::BadBootstrap);
         }
         let nodes = new.nodes.iter().map(|node| {
@@ -171,7 +171,7 @@ impl View {
         level: u32,
         addresses: &Addresses,
     ) -> Result<Outcome, Refusal> {
-        if !names_are_sound(name, addresses) {
+        if !names_are_valid(name, addresses) {
             return Err(Refusal::BadNode);
         }
         if level < self.level {
@@ -241,7 +241,7 @@ impl View {
         if level < least {
             return Err(Refusal::BinaryTooOld { level: least });
         }
-        if !names_are_sound(&node.name, addresses) {
+        if !names_are_valid(&node.name, addresses) {
             return Err(Refusal::BadNode);
         }
         if generation > node.generation {
@@ -257,7 +257,7 @@ impl View {
             return Ok(version);
         }
         match missed {
-            true => Ok(self.found_disk(id)),
+            true => Ok(self.mark_disk_found(id)),
             false => Ok(self.changed()),
         }
     }
@@ -314,7 +314,7 @@ impl View {
             let leaves = |id: &NodeId| old.leaving.iter().any(|r| r.node == *id);
             let nodes = &row.nodes;
             if !seen.insert(shard)
-                || !row.is_sound()
+                || !row.is_valid()
                 || !nodes.iter().all(known)
                 || (!self.takes_back() && nodes.iter().any(leaves))
             {
@@ -399,7 +399,7 @@ impl View {
 
 impl Placement {
     /// Returns true if the nodes are distinct, are not empty, and include the preferred one.
-    fn is_sound(&self) -> bool {
+    fn is_valid(&self) -> bool {
         let distinct: BTreeSet<&NodeId> = self.nodes.iter().collect();
         !self.nodes.is_empty()
             && distinct.len() == self.nodes.len()
@@ -409,14 +409,14 @@ impl Placement {
     }
 }
 
-fn names_are_sound(name: &str, addresses: &Addresses) -> bool {
+fn names_are_valid(name: &str, addresses: &Addresses) -> bool {
     let others = [&addresses.edge, &addresses.grpc, &addresses.ops];
     (1..=MAX_NAME).contains(&name.len())
         && (1..=MAX_ADDRESS).contains(&addresses.peer.len())
         && others.iter().all(|at| at.len() <= MAX_ADDRESS)
 }
 
-fn is_sound(new: &Bootstrap) -> bool {
+fn is_valid(new: &Bootstrap) -> bool {
     let ids: BTreeSet<NodeId> = new.nodes.iter().map(|node| node.id).collect();
     let names: BTreeSet<&str> = new.nodes.iter().map(|node| node.name.as_str()).collect();
     let meta: BTreeSet<ReplicaId> = new.meta.iter().map(|r| r.id).collect();
@@ -427,10 +427,10 @@ fn is_sound(new: &Bootstrap) -> bool {
         && new
             .nodes
             .iter()
-            .all(|node| node.level >= new.level && names_are_sound(&node.name, &node.addresses));
+            .all(|node| node.level >= new.level && names_are_valid(&node.name, &node.addresses));
     let replicas = meta.len() == new.meta.len() && meta_nodes == ids && new.meta.len() == ids.len();
     let numbered = (0_u32..).zip(&new.shards).all(|(at, row)| {
-        row.shard.0 == at && row.is_sound() && row.nodes.iter().all(|node| ids.contains(node))
+        row.shard.0 == at && row.is_valid() && row.nodes.iter().all(|node| ids.contains(node))
     });
     nodes && replicas && numbered && (1..=View::MAX_SHARDS).contains(&new.shards.len())
 }

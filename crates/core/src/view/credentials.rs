@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_full_table_expired_keys_give_way() {
+    fn a_full_table_drops_expired_keys() {
         let mut view = cluster(1);
         for n in 1..=Credentials::MAX_KEYS as u64 {
             let end = (n == 7).then_some(DAY);

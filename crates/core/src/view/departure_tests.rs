@@ -45,7 +45,7 @@ fn let_go(view: &mut View) {
 }
 
 #[test]
-fn a_replica_that_is_moved_is_reached_until_its_group_has_let_it_go() {
+fn a_moved_replica_is_reachable_until_its_group_has_removed_it() {
     let mut view = cluster(4);
     begin_all(&mut view);
     let row = view
@@ -126,7 +126,7 @@ fn a_departure_is_taken_back() {
 }
 
 #[test]
-fn nobody_departs_if_the_others_cannot_have_as_many_replicas() {
+fn a_departure_is_refused_if_the_others_cannot_hold_all_replicas() {
     let mut view = cluster(3);
     let few = refused(&mut view, &depart(1, None));
     assert_eq!(

@@ -18,7 +18,7 @@ impl View {
         Ok(self.changed())
     }
 
-    pub(super) fn miss_disk(&mut self, id: NodeId) -> Result<u64, Refusal> {
+    pub(super) fn mark_disk_missing(&mut self, id: NodeId) -> Result<u64, Refusal> {
         if self.present(id)?.store == StoreState::DataLoss {
             return Ok(self.version);
         }
@@ -58,7 +58,7 @@ impl View {
     }
 
     /// Records that a missing disk is back with all its data.
-    pub(super) fn found_disk(&mut self, id: NodeId) -> u64 {
+    pub(super) fn mark_disk_found(&mut self, id: NodeId) -> u64 {
         self.missed.remove(&id);
         if let Some(node) = self.nodes.get_mut(&id) {
             node.store = StoreState::ReadWrite;

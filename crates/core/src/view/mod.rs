@@ -180,7 +180,7 @@ impl View {
     /// Returns true if a leaving replica may be placed on its node again. Below that feature level,
     /// such a placement is refused until the group has removed the replica.
     pub fn takes_back(&self) -> bool {
-        self.level >= crate::level::TAKEN_BACK
+        self.level >= crate::level::TAKES_BACK_LEAVING
     }
 
     /// Returns true if a replica has left its shard permanently: its ID was assigned, and no row

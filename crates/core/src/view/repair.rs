@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn repaired_metadata_gives_nothing_twice_and_marks_who_is_lost() {
+    fn repaired_metadata_reuses_no_id_and_marks_the_lost_nodes() {
         let mut view = cluster(4);
         let (before, lost) = (view.clone(), BTreeSet::from([NodeId(2), NodeId(3)]));
         let first = view.repair_meta(NodeId(1), &lost).unwrap();

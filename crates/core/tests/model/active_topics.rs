@@ -51,7 +51,7 @@ impl World {
     /// Handles an edge's request to follow a topic.
     pub(crate) fn on_attach(&mut self, node: NodeId, link: LinkId, attach: Attach) {
         let shard = attach.shard;
-        let serves = self.hears(shard, node);
+        let serves = self.has_lease(shard, node);
         let mut slot = Some(attach);
         self.with_leadership(shard, node, |world, lead| {
             if serves
@@ -238,7 +238,7 @@ impl World {
                 return self.verdict(shard, node, &work, Verdict::Refused(refusal));
             }
         }
-        if !self.hears(shard, node) {
+        if !self.has_lease(shard, node) {
             return self.refuse(shard, node, &work, Code::NoQuorum);
         }
         let running_ms = self.running_ms(lead, shard, node);

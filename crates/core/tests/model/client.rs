@@ -52,28 +52,28 @@ impl Subscriber {
 
 impl World {
     /// Opens a session at the subscriber's position or, as a new reader, at a random start.
-    pub(crate) fn subscribe(&mut self, number: usize, anew: bool) {
+    pub(crate) fn subscribe(&mut self, number: usize, as_new_reader: bool) {
         let nodes: Vec<NodeId> = self
             .nodes
             .keys()
             .copied()
             .filter(|n| self.is_up(*n))
             .collect();
-        let Some(node) = self.chance.pick(&nodes) else {
+        let Some(node) = self.rng.pick(&nodes) else {
             return;
         };
-        let fresh = match self.chance.below(4) {
+        let fresh = match self.rng.below(4) {
             0 | 1 => Since::Latest,
             2 => Since::Earliest,
             _ => Since::Last(2),
         };
         let topics = self.topics.clone();
-        let topic = self.chance.pick(&topics);
+        let topic = self.rng.pick(&topics);
         let subscriber = &mut self.subscribers[number];
         if subscriber.session.is_some() {
             return;
         }
-        if anew {
+        if as_new_reader {
             subscriber.lives += 1;
             subscriber.name = format!("s{number}.{}", subscriber.lives);
             subscriber.at = None;
@@ -205,7 +205,7 @@ impl World {
             }
         }
         if let Answer::Gap(gap) = resumed.answer
-            && let Some((verdict, proof)) = self.oracle.lie(&topic, &gap)
+            && let Some((verdict, proof)) = self.oracle.check_gap(&topic, &gap)
         {
             self.oracle.fail(verdict, proof);
         }
@@ -297,7 +297,7 @@ impl World {
             let verdict = if skips { "SKIP" } else { "FALSE_GAP" };
             self.oracle.fail(verdict, proof);
         }
-        if let Some((verdict, proof)) = self.oracle.lie(&topic, gap) {
+        if let Some((verdict, proof)) = self.oracle.check_gap(&topic, gap) {
             self.oracle.fail(verdict, proof);
         }
         self.told(number, gap.to);

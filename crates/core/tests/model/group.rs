@@ -104,7 +104,7 @@ impl World {
     }
 
     /// Returns true if the replica believes that it had contact with a majority within its lease.
-    pub(crate) fn hears(&self, shard: ShardId, node: NodeId) -> bool {
+    pub(crate) fn has_lease(&self, shard: ShardId, node: NodeId) -> bool {
         let Some(replica) = self.groups[&shard].replicas.get(&node) else {
             return false;
         };

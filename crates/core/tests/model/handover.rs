@@ -41,7 +41,7 @@ impl World {
             lead.handover.ask(world.now, lead.drafts.none_in_flight())?;
             lead.handover.asked(world.now)
         });
-        let lives = !self.chance.one_in(4) && self.truly_leads(shard, node);
+        let lives = !self.rng.one_in(4) && self.truly_leads(shard, node);
         if let Some((successor, _)) = asked.flatten().filter(|_| lives) {
             let successor = NodeId(successor.0);
             self.elect(shard, successor, usize::MAX, true);

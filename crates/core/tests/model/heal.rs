@@ -9,18 +9,18 @@ use fanfare_core::id::NodeId;
 use fanfare_core::name::TopicName;
 use fanfare_core::rule::{Class, CreatePolicy};
 
-use crate::chance::Chance;
 use crate::oracle::Oracle;
+use crate::rng::Rng;
 use crate::world::World;
 
 /// The number of quarter-second steps within which the cluster must converge (C26).
-const LOOKS: u32 = 120;
+const MAX_HEAL_STEPS: u32 = 120;
 
 impl World {
     /// Stops all faults, and then checks the contract clauses about the final state.
     pub(crate) fn heal(&mut self) {
         self.faulty = false;
-        self.chance = Chance::new(1);
+        self.rng = Rng::new(1);
         self.held.clear();
         for node in self.nodes.keys().copied().collect::<Vec<_>>() {
             self.restart(node);
@@ -51,7 +51,7 @@ impl World {
 
     /// Runs until every subscriber is at the head and every publish has a result.
     fn converge(&mut self) {
-        for _ in 0..LOOKS {
+        for _ in 0..MAX_HEAL_STEPS {
             if !self.settle() {
                 self.oracle
                     .fail("NOT_LIVE", "what is due never ends".to_owned());

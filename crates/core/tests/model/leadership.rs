@@ -141,7 +141,7 @@ impl World {
     pub(crate) fn running_ms(&self, lead: &mut Leadership, shard: ShardId, node: NodeId) -> u64 {
         let step = self.now.saturating_sub(lead.looked);
         lead.looked = self.now;
-        if self.hears(shard, node) {
+        if self.has_lease(shard, node) {
             lead.passed += step;
         }
         millis(lead.passed)
@@ -158,7 +158,7 @@ impl World {
     fn standing(&self, shard: ShardId, node: NodeId) -> Standing {
         Standing {
             leads: true,
-            has_majority: self.hears(shard, node),
+            has_majority: self.has_lease(shard, node),
             replicas_differ: false,
             has_room: true,
         }

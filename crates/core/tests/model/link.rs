@@ -105,7 +105,7 @@ impl World {
     }
 
     /// Delivers an edge's next message to the leader.
-    pub(crate) fn hear_edge(&mut self, edge: NodeId, leader: NodeId) {
+    pub(crate) fn deliver_to_leader(&mut self, edge: NodeId, leader: NodeId) {
         let Some(link) = self.links.get_mut(&(edge, leader)) else {
             return;
         };
@@ -138,7 +138,7 @@ impl World {
     }
 
     /// Delivers a leader's next message to the edge.
-    pub(crate) fn hear_leader(&mut self, edge: NodeId, leader: NodeId) {
+    pub(crate) fn deliver_to_edge(&mut self, edge: NodeId, leader: NodeId) {
         let now = self.now;
         let Some(link) = self.links.get_mut(&(edge, leader)) else {
             return;
@@ -173,25 +173,25 @@ impl World {
             }
             LeaderMessage::Digest { shard, count, sum } => {
                 if following.digest(shard, count, sum, now) {
-                    self.distrust(edge, leader, shard);
+                    self.reattach_shard(edge, leader, shard);
                 }
             }
         }
     }
 
     /// Restarts all attachments of a shard on a link.
-    fn distrust(&mut self, edge: NodeId, leader: NodeId, shard: ShardId) {
+    fn reattach_shard(&mut self, edge: NodeId, leader: NodeId, shard: ShardId) {
         let Some(link) = self.links.get_mut(&(edge, leader)) else {
             return;
         };
         let gone = link.following.of(shard);
         self.oracle.reach("link: distrusted");
         self.trace(|| format!("edge {edge} does not trust {leader} with {shard} any more"));
-        self.begin_again(edge, leader, gone);
+        self.reattach(edge, leader, gone);
     }
 
     /// Restarts these attachments of a link.
-    fn begin_again(&mut self, edge: NodeId, leader: NodeId, gone: Vec<AttachId>) {
+    fn reattach(&mut self, edge: NodeId, leader: NodeId, gone: Vec<AttachId>) {
         for attach in gone {
             let Some(link) = self.links.get_mut(&(edge, leader)) else {
                 return;
@@ -220,9 +220,9 @@ impl World {
         }
         let (silent, late) = (link.following.silent(now), link.following.late(now));
         for shard in silent {
-            self.distrust(edge, leader, shard);
+            self.reattach_shard(edge, leader, shard);
         }
-        self.begin_again(edge, leader, late);
+        self.reattach(edge, leader, late);
     }
 
     /// Breaks the link at both ends, losing the messages in flight.
@@ -249,7 +249,7 @@ impl World {
 
     /// Simulates a full outbox for one of a leader's listeners.
     pub(crate) fn squeeze(&mut self, shard: ShardId, leader: NodeId) {
-        let at = self.chance.next();
+        let at = self.rng.next();
         self.with_leadership(shard, leader, |world, lead| {
             let all: Vec<(TopicName, Listener)> = lead
                 .topics

@@ -3,7 +3,6 @@
 //! work.
 
 mod active_topics;
-mod chance;
 mod client;
 mod group;
 mod handover;
@@ -16,6 +15,7 @@ mod plan;
 mod publish;
 mod reads;
 mod relay;
+mod rng;
 mod rules;
 mod sabotage;
 mod session;
@@ -213,7 +213,7 @@ fn a_proposed_draft_that_is_refused_is_found() {
 }
 
 #[test]
-fn a_latest_that_nobody_asked_for_is_found() {
+fn a_latest_without_asking_the_leader_is_found() {
     finds(Sabotage::LatestFromRelay, &["STALE_HEAD"]);
 }
 
@@ -227,7 +227,7 @@ fn a_replica_with_its_own_clock_is_found() {
 
 #[test]
 fn a_relay_that_begins_at_the_head_in_silence_is_found() {
-    finds(Sabotage::JumpUnsaid, &["NOT_LIVE"]);
+    finds(Sabotage::SilentJump, &["NOT_LIVE"]);
 }
 
 #[test]

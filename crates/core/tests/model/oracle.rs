@@ -15,7 +15,7 @@ use crate::truth::Truth;
 
 /// A violation of the contract.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Broken {
+pub(crate) struct Violation {
     pub(crate) verdict: &'static str,
     pub(crate) proof: String,
 }
@@ -23,7 +23,7 @@ pub(crate) struct Broken {
 pub(crate) struct Oracle {
     seen: u64,
     judge: Option<Judge>,
-    pub(crate) broken: Option<Broken>,
+    pub(crate) broken: Option<Violation>,
     /// If true, only what clients and final dumps show is checked, and not intermediate replica
     /// states.
     pub(crate) outside_only: bool,
@@ -92,7 +92,7 @@ impl Oracle {
 
     /// Records the first violation.
     pub(crate) fn fail(&mut self, verdict: &'static str, proof: String) {
-        self.broken.get_or_insert(Broken { verdict, proof });
+        self.broken.get_or_insert(Violation { verdict, proof });
     }
 
     /// Checks an invariant of the replicas that no client can observe.

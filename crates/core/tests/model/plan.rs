@@ -1,7 +1,7 @@
 //! Turns a seed into a plan: the size of the world, its kinds of faults, and its steps. Each step
 //! has its own seed, so removing one does not change the others.
 
-use crate::chance::Chance;
+use crate::rng::Rng;
 
 /// The plan of one run.
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ pub(crate) struct Size {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Step {
     pub(crate) kind: Kind,
-    pub(crate) chance: u64,
+    pub(crate) rng: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,13 +63,13 @@ pub(crate) enum Kind {
     /// The connections between two nodes break.
     Break,
     /// A message from a leader is lost, although the connection stays open.
-    Eat,
+    DropMessage,
     /// A message from a leader is duplicated.
-    Double,
+    DuplicateMessage,
     /// A read request or its response is lost.
     Lose,
     /// A leader's outbox for a link is full.
-    Squeeze,
+    OutboxFull,
     Rules,
     Create,
     Delete,
@@ -97,10 +97,10 @@ const WEIGHTS: &[(Kind, u64, bool)] = &[
     (Kind::Hold, 3, true),
     (Kind::Release, 4, false),
     (Kind::Break, 4, true),
-    (Kind::Eat, 3, true),
-    (Kind::Double, 4, true),
+    (Kind::DropMessage, 3, true),
+    (Kind::DuplicateMessage, 4, true),
     (Kind::Lose, 3, true),
-    (Kind::Squeeze, 3, true),
+    (Kind::OutboxFull, 3, true),
     (Kind::Rules, 3, true),
     (Kind::Create, 2, true),
     (Kind::Delete, 3, true),
@@ -110,35 +110,35 @@ const WEIGHTS: &[(Kind, u64, bool)] = &[
 
 impl Plan {
     pub(crate) fn new(seed: u64) -> Self {
-        let mut chance = Chance::new(seed);
+        let mut rng = Rng::new(seed);
         let size = Size {
-            nodes: [1, 3, 3, 3, 4][chance.below(5)],
-            shards: [1, 1, 2][chance.below(3)],
-            subscribers: 2 + chance.below(4),
-            publishers: 1 + chance.below(3),
-            room: 2 + chance.below(10),
+            nodes: [1, 3, 3, 3, 4][rng.below(5)],
+            shards: [1, 1, 2][rng.below(3)],
+            subscribers: 2 + rng.below(4),
+            publishers: 1 + rng.below(3),
+            room: 2 + rng.below(10),
         };
         let mut kinds: Vec<(Kind, u64)> = Vec::new();
         for (kind, weight, fault) in WEIGHTS {
-            if !fault || !chance.one_in(3) {
+            if !fault || !rng.one_in(3) {
                 kinds.push((*kind, *weight));
             }
         }
         let total: u64 = kinds.iter().map(|(_, weight)| weight).sum();
-        let count = 80 + chance.below(120);
-        let most = [4, 20, 60][chance.below(3)];
-        let waits = [3, 6, 12][chance.below(3)];
+        let count = 80 + rng.below(120);
+        let most = [4, 20, 60][rng.below(3)];
+        let waits = [3, 6, 12][rng.below(3)];
         let steps = (0..count)
             .flat_map(|_| {
-                let work = Kind::Run(1 + u32::try_from(chance.below(most)).unwrap_or(0));
-                let kind = if chance.one_in(waits) {
-                    Kind::Wait(wait(&mut chance))
+                let work = Kind::Run(1 + u32::try_from(rng.below(most)).unwrap_or(0));
+                let kind = if rng.one_in(waits) {
+                    Kind::Wait(wait(&mut rng))
                 } else {
-                    drawn(&kinds, chance.next() % total)
+                    drawn(&kinds, rng.next() % total)
                 };
                 [kind, work].map(|kind| Step {
                     kind,
-                    chance: chance.next(),
+                    rng: rng.next(),
                 })
             })
             .collect();
@@ -158,12 +158,12 @@ fn drawn(kinds: &[(Kind, u64)], mut at: u64) -> Kind {
 
 /// Returns a wait that is usually short, but sometimes long enough for windows to end, history to
 /// expire or a day to pass.
-fn wait(chance: &mut Chance) -> u64 {
-    match chance.below(200) {
-        0 => chance.within(80_000_000, 100_000_000),
-        1..4 => chance.within(3_000_000, 8_000_000),
-        4..14 => chance.within(10_000, 200_000),
-        14..50 => chance.within(1_000, 4_000),
-        _ => chance.within(1, 600),
+fn wait(rng: &mut Rng) -> u64 {
+    match rng.below(200) {
+        0 => rng.within(80_000_000, 100_000_000),
+        1..4 => rng.within(3_000_000, 8_000_000),
+        4..14 => rng.within(10_000, 200_000),
+        14..50 => rng.within(1_000, 4_000),
+        _ => rng.within(1, 600),
     }
 }

@@ -55,7 +55,7 @@ impl Publisher {
 impl World {
     /// Publishes a new draft.
     pub(crate) fn publish(&mut self, publisher: usize, topic: &TopicName, keyed: bool) {
-        let expect = match self.chance.below(12) {
+        let expect = match self.rng.below(12) {
             0 => Some(self.oracle.truth(topic).acked),
             1 => Some(Position::NONE),
             _ => None,
@@ -83,11 +83,11 @@ impl World {
     pub(crate) fn again(&mut self, publisher: usize) {
         let retry = self.publishers[publisher].retries.pop_front();
         let keyed = self.publishers[publisher].keyed.clone();
-        let Some(draft) = retry.or_else(|| self.chance.pick(&keyed)) else {
+        let Some(draft) = retry.or_else(|| self.rng.pick(&keyed)) else {
             return;
         };
-        let young = retry.is_none() && self.chance.one_in(4);
-        let other = retry.is_none() && self.chance.one_in(6);
+        let young = retry.is_none() && self.rng.one_in(4);
+        let other = retry.is_none() && self.rng.one_in(6);
         match other {
             true => self.send_other(publisher, draft),
             false => self.send(publisher, draft, young),
@@ -119,7 +119,7 @@ impl World {
             .collect();
         let Publisher { node, .. } = self.publishers[publisher];
         if !self.is_up(node) {
-            let Some(node) = self.chance.pick(&nodes) else {
+            let Some(node) = self.rng.pick(&nodes) else {
                 return;
             };
             self.publishers[publisher].node = node;
@@ -146,7 +146,7 @@ impl World {
             expect: row.expect,
         };
         let shard = self.shard_of(&wire.topic);
-        let deadline = now + Duration::from_millis(self.chance.within(500, 5_000));
+        let deadline = now + Duration::from_millis(self.rng.within(500, 5_000));
         let op = self.oracle.sent(draft, &name, stream, node.0);
         let edge = self.edge(node);
         let ticket = edge
@@ -167,7 +167,7 @@ impl World {
             self.op_ended(publisher, op, Err(unknown("the connection broke")));
         }
         let nodes: Vec<NodeId> = self.nodes.keys().copied().collect();
-        let node = self.chance.pick(&nodes).unwrap_or(node);
+        let node = self.rng.pick(&nodes).unwrap_or(node);
         self.publishers[publisher].node = node;
         self.publishers[publisher].stream = self.fresh();
     }
@@ -224,7 +224,7 @@ impl World {
         let Some(ask) = self.edge(edge).seeks.remove(&shard) else {
             return;
         };
-        let (leader, term) = self.believed(edge, shard);
+        let (leader, term) = self.assumed_leader(edge, shard);
         // A guess has no term, so it could not tell a deposed leader from a newer one (C3).
         let found = match ask || term.0 == 0 {
             true => self.seek(edge, shard),
@@ -299,7 +299,7 @@ impl World {
     }
 
     /// Delivers the next verdict of a link to the edge.
-    pub(crate) fn hear_verdict(&mut self, edge: NodeId, node: NodeId) {
+    pub(crate) fn deliver_verdict(&mut self, edge: NodeId, node: NodeId) {
         let now = self.now;
         let Some(link) = self.publish_links.get_mut(&(edge, node)) else {
             return;

@@ -105,10 +105,10 @@ impl World {
             let voters = self.groups[&call.shard].voters.clone();
             match voters.contains(&call.edge) && call.attempt == 0 {
                 true => Some(call.edge),
-                false => self.chance.pick(&voters),
+                false => self.rng.pick(&voters),
             }
         } else if call.attempt <= 1 {
-            Some(self.believed(call.edge, call.shard).0)
+            Some(self.assumed_leader(call.edge, call.shard).0)
         } else {
             self.seek(call.edge, call.shard)
                 .and_then(|found| found.leader)
@@ -248,11 +248,11 @@ impl World {
         let (shard, topic) = (call.shard, &call.topic);
         let reroute = Some(Err(ReadError::Reroute(self.redirect(shard, node))));
         let replica = &self.groups[&shard].replicas[&node];
-        let serves = replica.lead.is_some() && self.hears(shard, node);
+        let serves = replica.lead.is_some() && self.has_lease(shard, node);
         if leader && !serves {
             return reroute;
         }
-        let limit = 1 + u32::try_from(self.chance.below(PAGE as usize)).unwrap_or(0);
+        let limit = 1 + u32::try_from(self.rng.below(PAGE as usize)).unwrap_or(0);
         let read = replica.rows.page(topic, after, limit, Run::MAX_BYTES);
         let ahead = |page: &Page| after > page.head;
         let mut page = match read {
@@ -312,7 +312,7 @@ impl World {
     }
 
     /// Delivers the response to the edge.
-    pub(crate) fn hear_read(&mut self, id: u64) {
+    pub(crate) fn deliver_read_reply(&mut self, id: u64) {
         let Some(mut call) = self.calls.remove(&id) else {
             return;
         };

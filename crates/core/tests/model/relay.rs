@@ -85,11 +85,12 @@ impl World {
             return;
         }
         let failures = relay.failures;
-        let believed = match failures > 1 {
+        let assumed_leader = match failures > 1 {
             true => self.seek(edge, shard).and_then(|found| found.leader),
-            false => Some(self.believed(edge, shard).0),
+            false => Some(self.assumed_leader(edge, shard).0),
         };
-        let leader = believed.filter(|leader| self.is_up(*leader) && !self.is_held(edge, *leader));
+        let leader =
+            assumed_leader.filter(|leader| self.is_up(*leader) && !self.is_held(edge, *leader));
         let Some(leader) = leader else {
             return self.perform(edge, topic, vec![Effect::Pause, Effect::Attach]);
         };
@@ -113,7 +114,7 @@ impl World {
         if let Work::Ended(Ended::NotLeader(redirect)) = work {
             self.learn(edge, shard, redirect);
         }
-        let (leader, term) = self.believed(edge, shard);
+        let (leader, term) = self.assumed_leader(edge, shard);
         let belief = Redirect {
             leader: Some(leader),
             term,
@@ -272,7 +273,7 @@ impl World {
     }
 
     /// Returns the leader and term that an edge assumes. A guess has term 0.
-    pub(crate) fn believed(&self, edge: NodeId, shard: ShardId) -> (NodeId, Term) {
+    pub(crate) fn assumed_leader(&self, edge: NodeId, shard: ShardId) -> (NodeId, Term) {
         let learnt = self.nodes[&edge]
             .edge
             .beliefs
@@ -305,7 +306,7 @@ impl World {
         let voters = self.groups[&shard].voters.clone();
         let mut best: Option<Redirect> = None;
         for node in voters {
-            let late = self.faulty && self.chance.one_in(3);
+            let late = self.faulty && self.rng.one_in(3);
             if late || !self.is_up(node) || self.is_held(edge, node) {
                 continue;
             }

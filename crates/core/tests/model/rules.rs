@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use fanfare_core::rule::{Class, CreatePolicy, PatternRules, RuleLayer, RuleTable, Slow};
 
-use crate::chance::Chance;
+use crate::rng::Rng;
 use crate::world::World;
 
 /// Returns the initial rules of a world.
-pub(crate) fn first(chance: &mut Chance) -> RuleTable {
+pub(crate) fn first(rng: &mut Rng) -> RuleTable {
     let mut table = RuleTable::default();
     table.version = 1;
-    put(&mut table, "d.>", layer(chance, Class::Durable));
-    put(&mut table, "d.c", layer(chance, Class::Durable));
-    put(&mut table, "e.>", layer(chance, Class::Ephemeral));
-    if chance.one_in(10) {
+    put(&mut table, "d.>", layer(rng, Class::Durable));
+    put(&mut table, "d.c", layer(rng, Class::Durable));
+    put(&mut table, "e.>", layer(rng, Class::Ephemeral));
+    if rng.one_in(10) {
         table.create = CreatePolicy::Explicit;
     }
     table
@@ -28,22 +28,21 @@ fn put(table: &mut RuleTable, pattern: &str, layer: RuleLayer) {
 }
 
 /// Returns random rules for a topic or pattern. Unset rules keep their defaults.
-pub(crate) fn layer(chance: &mut Chance, class: Class) -> RuleLayer {
-    let some =
-        |chance: &mut Chance, low, high| (!chance.one_in(4)).then(|| chance.within(low, high));
-    let conflates = chance.one_in(4);
+pub(crate) fn layer(rng: &mut Rng, class: Class) -> RuleLayer {
+    let some = |rng: &mut Rng, low, high| (!rng.one_in(4)).then(|| rng.within(low, high));
+    let conflates = rng.one_in(4);
     RuleLayer {
         class: Some(class),
-        retain_count: some(chance, 1, 30),
-        retain_bytes: chance.one_in(3).then(|| chance.within(200, 4_000)),
-        retain_age: chance
+        retain_count: some(rng, 1, 30),
+        retain_bytes: rng.one_in(3).then(|| rng.within(200, 4_000)),
+        retain_age: rng
             .one_in(3)
-            .then(|| Duration::from_secs(chance.within(5, 600))),
+            .then(|| Duration::from_secs(rng.within(5, 600))),
         slow: conflates.then_some(Slow::Conflate),
-        slow_lag: conflates.then(|| chance.within(1, 6)),
-        dedup_age: chance
+        slow_lag: conflates.then(|| rng.within(1, 6)),
+        dedup_age: rng
             .one_in(2)
-            .then(|| Duration::from_secs(chance.within(30, 120))),
+            .then(|| Duration::from_secs(rng.within(30, 120))),
         html: None,
     }
 }
@@ -52,19 +51,19 @@ impl World {
     /// Changes the cluster's rules. Shards adopt them when their leaders propose them.
     pub(crate) fn change_rules(&mut self) {
         let pattern = self
-            .chance
+            .rng
             .pick(&["d.>", "d.a", "d.c", "e.>", "e.b"])
             .unwrap_or("d.>");
         let usual = match pattern.starts_with('d') {
             true => Class::Durable,
             false => Class::Ephemeral,
         };
-        let class = match self.chance.below(6) {
+        let class = match self.rng.below(6) {
             0 => Class::Durable,
             1 => Class::Ephemeral,
             _ => usual,
         };
-        let layer = layer(&mut self.chance, class);
+        let layer = layer(&mut self.rng, class);
         self.trace(|| format!("rules of {pattern}: {layer:?}"));
         let classes = |world: &Self| -> Vec<Class> {
             let class = |topic| world.rules.resolve(topic, &RuleLayer::default()).class;
@@ -82,7 +81,7 @@ impl World {
                 self.oracle.delete_asked(topic);
             }
         }
-        if self.chance.one_in(8) {
+        if self.rng.one_in(8) {
             self.rules.create = match self.rules.create {
                 CreatePolicy::OnUse => CreatePolicy::Explicit,
                 CreatePolicy::Explicit => CreatePolicy::OnUse,

@@ -23,7 +23,7 @@ pub(crate) enum Sabotage {
     /// B14: a replica uses its own clock.
     OwnClock,
     /// Sessions at the end of a tail are not woken when it changes without a new block.
-    JumpUnsaid,
+    SilentJump,
     /// A draft for an ephemeral stream overtakes those that wait for the stream to begin.
     PassWaiting,
     /// A draft for an ephemeral stream overtakes those of its topic that are still in the log from

@@ -34,7 +34,7 @@ pub(crate) struct Session {
     ahead_since: Option<Duration>,
     ask_leader: bool,
     /// After an empty page, the next one is not requested before this time.
-    rests_until: Duration,
+    retry_at: Duration,
     asked: bool,
     pub(crate) news: bool,
 }
@@ -109,7 +109,7 @@ impl World {
             wire,
             ahead_since: None,
             ask_leader: false,
-            rests_until: Duration::ZERO,
+            retry_at: Duration::ZERO,
             asked: false,
             news: false,
         };
@@ -182,7 +182,7 @@ impl World {
         blocks: &[Block<Items>],
         moved: bool,
     ) {
-        let unsaid = self.sabotage == Some(Sabotage::JumpUnsaid);
+        let unsaid = self.sabotage == Some(Sabotage::SilentJump);
         let state = self.edge(edge);
         let Some(relay) = state.relays.get(topic) else {
             return;
@@ -240,7 +240,7 @@ impl World {
                 now.saturating_sub(since) >= AHEAD
             }
         };
-        let page = page && now >= session.rests_until;
+        let page = page && now >= session.retry_at;
         session.asked = page;
         let topic = session.topic.clone();
         let ephemeral = session.core.policy().class == Class::Ephemeral;
@@ -283,7 +283,7 @@ impl World {
             }
             Err(_) => {
                 session.ask_leader = true;
-                session.rests_until = now + PAUSE;
+                session.retry_at = now + PAUSE;
                 return;
             }
         };
@@ -298,7 +298,7 @@ impl World {
             Paged::Nothing => {
                 session.ask_leader = true;
                 if leader {
-                    session.rests_until = now + PAUSE;
+                    session.retry_at = now + PAUSE;
                 }
             }
         }
@@ -313,7 +313,7 @@ impl World {
         let now = self.now;
         for session in self.edge(edge).sessions.values_mut() {
             let late = |since: Duration| now.saturating_sub(since) >= AHEAD;
-            let rested = session.rests_until > Duration::ZERO && now >= session.rests_until;
+            let rested = session.retry_at > Duration::ZERO && now >= session.retry_at;
             session.news |= session.ahead_since.is_some_and(late) || rested;
         }
     }

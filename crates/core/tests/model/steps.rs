@@ -8,8 +8,8 @@ use fanfare_core::name::TopicName;
 use fanfare_core::rule::Class;
 use fanfare_core::shard::{Command, Entry};
 
-use crate::chance::Chance;
 use crate::plan::{Kind, Step};
+use crate::rng::Rng;
 use crate::world::World;
 
 /// An action that is due.
@@ -135,11 +135,11 @@ impl World {
     fn act(&mut self, act: Act) -> bool {
         match act {
             Act::Commit(shard) => {
-                let count = 1 + self.chance.below(3);
+                let count = 1 + self.rng.below(3);
                 self.commit(shard, count);
             }
             Act::Apply(shard, node) => {
-                for _ in 0..=self.chance.below(3) {
+                for _ in 0..=self.rng.below(3) {
                     self.apply(shard, node);
                 }
             }
@@ -147,27 +147,27 @@ impl World {
             Act::Maintenance(shard, node) => self.maintenance(shard, node),
             Act::HandOver(shard, node) => self.hand_over(shard, node),
             Act::News(shard, node) => self.on_news(shard, node),
-            Act::HearEdge(edge, node) => self.hear_edge(edge, node),
+            Act::HearEdge(edge, node) => self.deliver_to_leader(edge, node),
             Act::HearLeader(edge, node) => {
                 let pumped = self.pump(edge, node);
                 let waits = self
                     .links
                     .get(&(edge, node))
                     .is_some_and(|l| !l.down.is_empty());
-                if !self.faulty || !self.chance.one_in(4) {
-                    self.hear_leader(edge, node);
+                if !self.faulty || !self.rng.one_in(4) {
+                    self.deliver_to_edge(edge, node);
                 }
                 return pumped || waits;
             }
             Act::Take(edge, node) => self.take_request(edge, node),
             Act::Serve(edge, node) => self.serve_request(edge, node),
-            Act::Verdict(edge, node) => self.hear_verdict(edge, node),
+            Act::Verdict(edge, node) => self.deliver_verdict(edge, node),
             Act::Find(edge, shard) => self.find_leader(edge, shard),
             Act::Attach(edge, topic) => self.attach(edge, &topic),
             Act::Drain(edge, id) => self.drain(edge, id),
             Act::Route(id) => self.route(id),
             Act::ServeRead(id) => self.serve_read(id),
-            Act::HearRead(id) => self.hear_read(id),
+            Act::HearRead(id) => self.deliver_read_reply(id),
             Act::Read(number) => self.read(number),
         }
         true
@@ -177,7 +177,7 @@ impl World {
     pub(crate) fn run(&mut self, count: u32) {
         for _ in 0..count {
             let due = self.due();
-            let Some(act) = self.chance.pick(&due) else {
+            let Some(act) = self.rng.pick(&due) else {
                 return;
             };
             self.act(act);
@@ -201,24 +201,24 @@ impl World {
 
     fn pair(&mut self) -> (NodeId, NodeId) {
         let nodes: Vec<NodeId> = self.nodes.keys().copied().collect();
-        let one = self.chance.pick(&nodes).expect("some nodes");
-        let other = self.chance.pick(&nodes).expect("some nodes");
+        let one = self.rng.pick(&nodes).expect("some nodes");
+        let other = self.rng.pick(&nodes).expect("some nodes");
         (one, other)
     }
 
     fn replica(&mut self) -> (ShardId, NodeId) {
         let replicas = self.replicas();
-        self.chance.pick(&replicas).expect("some replicas")
+        self.rng.pick(&replicas).expect("some replicas")
     }
 
     pub(crate) fn step(&mut self, step: Step) {
-        self.chance = Chance::new(step.chance);
+        self.rng = Rng::new(step.rng);
         let (one, other) = self.pair();
         let (shard, node) = self.replica();
         let topics = self.topics.clone();
-        let topic = self.chance.pick(&topics).expect("some topics");
-        let publisher = self.chance.below(self.publishers.len());
-        let subscriber = self.chance.below(self.subscribers.len());
+        let topic = self.rng.pick(&topics).expect("some topics");
+        let publisher = self.rng.below(self.publishers.len());
+        let subscriber = self.rng.below(self.subscribers.len());
         match step.kind {
             Kind::Run(count) => self.run(count),
             Kind::Settle => {
@@ -226,21 +226,21 @@ impl World {
             }
             Kind::Wait(ms) => self.wait(Duration::from_millis(ms)),
             Kind::Publish => {
-                let most = if self.chance.one_in(5) { 20 } else { 5 };
-                for _ in 0..=self.chance.below(most) {
-                    let keyed = self.chance.one_in(2);
+                let most = if self.rng.one_in(5) { 20 } else { 5 };
+                for _ in 0..=self.rng.below(most) {
+                    let keyed = self.rng.one_in(2);
                     self.publish(publisher, &topic, keyed);
                 }
             }
             Kind::Again => self.again(publisher),
             Kind::Hangup => self.hang_up(publisher),
             Kind::Subscribe => {
-                let anew = self.chance.one_in(3);
-                self.subscribe(subscriber, anew);
+                let as_new_reader = self.rng.one_in(3);
+                self.subscribe(subscriber, as_new_reader);
             }
             Kind::Drop => {
                 self.drop_session(subscriber);
-                if self.chance.one_in(2) {
+                if self.rng.one_in(2) {
                     self.subscribe(subscriber, false);
                 }
             }
@@ -249,8 +249,8 @@ impl World {
                 *stalled = !*stalled;
             }
             Kind::Elect => {
-                let keep = self.chance.below(4);
-                let told = self.chance.one_in(2);
+                let keep = self.rng.below(4);
+                let told = self.rng.one_in(2);
                 self.elect(shard, node, keep, told);
             }
             Kind::Transfer => self.transfer(shard, node),
@@ -260,7 +260,7 @@ impl World {
             Kind::Snapshot if self.is_up(node) => self.snapshot(shard, node),
             Kind::Install => {
                 let voters = self.groups[&shard].voters.clone();
-                let to = self.chance.pick(&voters).expect("some voters");
+                let to = self.rng.pick(&voters).expect("some voters");
                 if self.is_up(node) && self.is_up(to) {
                     self.install(shard, node, to);
                 }
@@ -271,21 +271,23 @@ impl World {
             }
             Kind::Release => self.held.clear(),
             Kind::Break => {
-                let read = self.chance.below(4);
+                let read = self.rng.below(4);
                 self.break_publish(one, other, read);
-                if self.chance.one_in(2) {
+                if self.rng.one_in(2) {
                     self.break_link(one, other);
                 }
             }
-            Kind::Eat | Kind::Double => self.garble(one, other, step.kind == Kind::Eat),
+            Kind::DropMessage | Kind::DuplicateMessage => {
+                self.garble(one, other, step.kind == Kind::DropMessage)
+            }
             Kind::Lose => {
                 let ids: Vec<u64> = self.calls.keys().copied().collect();
-                let lost = self.chance.pick(&ids);
+                let lost = self.rng.pick(&ids);
                 if let Some(call) = lost.and_then(|id| self.calls.get_mut(&id)) {
                     call.back = None;
                 }
             }
-            Kind::Squeeze => self.squeeze(shard, node),
+            Kind::OutboxFull => self.squeeze(shard, node),
             Kind::Rules => self.change_rules(),
             Kind::Create | Kind::Delete | Kind::Trim => self.command(&topic, step.kind),
             Kind::Forget => self.forget_idle(shard, node),
@@ -298,7 +300,7 @@ impl World {
         let Some(link) = self.links.get_mut(&(edge, leader)) else {
             return;
         };
-        let at = self.chance.below(link.down.len());
+        let at = self.rng.below(link.down.len());
         match link.down.remove(at) {
             None => {}
             // Only the digests reveal, after a while, that the end of an attachment was lost.
@@ -335,7 +337,7 @@ impl World {
             (Kind::Trim, None) => return,
             (_, info) => {
                 let is_forgotten = info.is_some_and(|info| info.forgotten.is_some());
-                let class = match self.chance.one_in(4) {
+                let class = match self.rng.one_in(4) {
                     true => Class::Ephemeral,
                     false => Class::Durable,
                 };
@@ -343,7 +345,7 @@ impl World {
                     // Its previous stream ends, as if the topic were deleted.
                     self.oracle.delete_asked(&topic);
                 }
-                let own = crate::rules::layer(&mut self.chance, class);
+                let own = crate::rules::layer(&mut self.rng, class);
                 self.oracle.truth(&topic).conflated = true;
                 Command::Create { topic, own }
             }

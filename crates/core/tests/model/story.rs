@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::oracle::Broken;
+use crate::oracle::Violation;
 use crate::plan::{Plan, Step};
 use crate::sabotage::Sabotage;
 use crate::world::World;
 
 /// Runs a plan. Returns the situations that it reached, and its violation, if any.
-pub(crate) fn survey(plan: &Plan) -> (BTreeMap<&'static str, u64>, Option<Broken>) {
+pub(crate) fn survey(plan: &Plan) -> (BTreeMap<&'static str, u64>, Option<Violation>) {
     let mut world = World::new(plan, None, false);
     play(&mut world, &plan.steps);
     (world.oracle.reached, world.oracle.broken)
 }
 
 /// Runs a plan and returns its violation, if any.
-pub(crate) fn run(plan: &Plan, sabotage: Option<Sabotage>) -> Option<Broken> {
+pub(crate) fn run(plan: &Plan, sabotage: Option<Sabotage>) -> Option<Violation> {
     let mut world = World::new(plan, sabotage, sabotage.is_some());
     play(&mut world, &plan.steps);
     world.oracle.broken
@@ -48,7 +48,7 @@ pub(crate) fn tell(plan: &Plan, sabotage: Option<Sabotage>) -> Vec<String> {
 }
 
 /// Removes steps for as long as the same violation occurs.
-pub(crate) fn shorten(plan: &Plan, sabotage: Option<Sabotage>, broken: &Broken) -> Plan {
+pub(crate) fn shorten(plan: &Plan, sabotage: Option<Sabotage>, broken: &Violation) -> Plan {
     let mut best = plan.clone();
     let mut piece = best.steps.len().div_ceil(2);
     let mut tries = 600;
@@ -71,7 +71,7 @@ pub(crate) fn shorten(plan: &Plan, sabotage: Option<Sabotage>, broken: &Broken) 
 }
 
 /// Returns the report for a failing seed.
-pub(crate) fn report(plan: &Plan, sabotage: Option<Sabotage>, broken: &Broken) -> String {
+pub(crate) fn report(plan: &Plan, sabotage: Option<Sabotage>, broken: &Violation) -> String {
     let short = shorten(plan, sabotage, broken);
     let proof = run(&short, sabotage).map_or_else(|| broken.proof.clone(), |b| b.proof);
     let mut text = format!(

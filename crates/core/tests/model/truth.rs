@@ -163,7 +163,11 @@ impl Oracle {
     }
 
     /// Returns why a gap that a client received is wrong, if it is (C15, C16, C17).
-    pub(crate) fn lie(&mut self, topic: &TopicName, gap: &Gap) -> Option<(&'static str, String)> {
+    pub(crate) fn check_gap(
+        &mut self,
+        topic: &TopicName,
+        gap: &Gap,
+    ) -> Option<(&'static str, String)> {
         let truth = self.truth(topic);
         let Gap {
             reason,

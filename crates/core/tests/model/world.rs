@@ -10,7 +10,6 @@ use fanfare_core::name::TopicName;
 use fanfare_core::publishing::{Publishing, Ticket};
 use fanfare_core::rule::RuleTable;
 
-use crate::chance::Chance;
 use crate::client::Subscriber;
 use crate::group::Group;
 use crate::link::Link;
@@ -19,12 +18,13 @@ use crate::plan::{Plan, Size};
 use crate::publish::{PublishLink, Publisher};
 use crate::reads::Call;
 use crate::relay::Relay;
+use crate::rng::Rng;
 use crate::sabotage::Sabotage;
 use crate::session::Session;
 
 pub(crate) struct World {
     pub(crate) now: Duration,
-    pub(crate) chance: Chance,
+    pub(crate) rng: Rng,
     pub(crate) sabotage: Option<Sabotage>,
     /// False once all faults have stopped.
     pub(crate) faulty: bool,
@@ -102,15 +102,15 @@ impl World {
         };
         let names = ["d.a", "d.b", "d.c", "e.a", "e.b"];
         let topics: Vec<TopicName> = names.iter().map(|n| n.parse().expect("a name")).collect();
-        let mut chance = Chance::new(plan.seed ^ 0x5eed);
+        let mut rng = Rng::new(plan.seed ^ 0x5eed);
         let mut world = Self {
             now: Duration::from_secs(1),
             sabotage,
             faulty: true,
             shards,
             room,
-            share: chance.within(1_500, 20_000),
-            rules: crate::rules::first(&mut chance),
+            share: rng.within(1_500, 20_000),
+            rules: crate::rules::first(&mut rng),
             nodes: ids.iter().map(node).collect(),
             groups: (0..shards).map(group).collect(),
             links: BTreeMap::new(),
@@ -122,17 +122,17 @@ impl World {
             oracle: Oracle::new(voters, outside_only),
             next_id: 0,
             story: None,
-            chance,
+            rng,
             topics,
         };
         world.note_rules();
         for number in 0..subscribers {
             let topics = world.topics.clone();
-            let topic = world.chance.pick(&topics).expect("some topics");
+            let topic = world.rng.pick(&topics).expect("some topics");
             world.subscribers.push(Subscriber::new(number, topic));
         }
         for number in 0..publishers {
-            let node = world.chance.pick(&ids).expect("some nodes");
+            let node = world.rng.pick(&ids).expect("some nodes");
             let stream = world.fresh();
             world
                 .publishers
@@ -140,7 +140,7 @@ impl World {
         }
         for shard in world.groups.keys().copied().collect::<Vec<_>>() {
             let voters = world.groups[&shard].voters.clone();
-            let first = world.chance.pick(&voters).expect("some voters");
+            let first = world.rng.pick(&voters).expect("some voters");
             world.elect(shard, first, 0, true);
         }
         world

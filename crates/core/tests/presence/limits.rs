@@ -87,7 +87,7 @@ fn a_member_among_many_guests_does_not_wait_for_their_pace() {
 }
 
 #[test]
-fn a_full_node_takes_nobody_new_but_other_connections_of_those_it_has() {
+fn a_full_node_accepts_only_new_connections_of_existing_members() {
     let mut local = Local::new(300, false, 0);
     assert_eq!(local.join(&visit("anna"), None, 0, 0), Ok(()));
     assert_eq!(local.join(&visit("ben"), None, 0, 0), Err(Full));

@@ -1,4 +1,5 @@
-//! A device that reconnects sends its old data again. That must not undo what another device has set since.
+//! A device that reconnects sends its old data again. That must not undo what another device has
+//! set since.
 
 use fanfare_core::presence::{End, GRACE_MS};
 
@@ -6,7 +7,8 @@ use crate::world::{LOST, World, data, visit};
 
 const LAPTOP: usize = 0;
 
-/// Anna's laptop has set 1, and a second later her phone has set 2. Returns when the laptop set its data.
+/// Anna's laptop has set 1, and a second later her phone has set 2. Returns when the laptop set its
+/// data.
 fn two_devices(phone: usize) -> (World, u64) {
     let mut world = World::new();
     let set_ms = world.now;

@@ -63,7 +63,7 @@ fn a_member_stays_until_the_grace_of_its_last_connection_is_over() {
 }
 
 #[test]
-fn who_leaves_after_a_reload_at_another_node_is_gone_at_once() {
+fn a_member_that_leaves_after_a_reload_at_another_node_is_gone_at_once() {
     let mut world = anna_and_ben();
     world.part(0, "anna", LOST);
     world.pass(1_000);
@@ -110,7 +110,7 @@ fn the_members_of_a_dead_node_have_their_grace_and_its_guests_have_none() {
 }
 
 #[test]
-fn a_poll_holds_for_its_time_without_its_node_and_whoever_else_leaves() {
+fn a_poll_keeps_a_member_present_despite_node_failure_and_other_leaves() {
     let mut world = anna_and_ben();
     world.part(0, "anna", End::Lost { stay_ms: 75_000 });
     world.pass(0);
@@ -206,7 +206,7 @@ fn a_list_settles_while_a_node_is_missing_and_ends_without_those_who_stayed_away
 }
 
 #[test]
-fn a_node_that_is_back_before_its_people_does_not_end_the_settling() {
+fn a_node_that_returns_before_its_members_does_not_end_the_settling() {
     let mut world = anna_and_ben();
     world.restart(0);
     world.link(0);

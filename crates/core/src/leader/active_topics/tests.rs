@@ -80,7 +80,7 @@ fn what_cannot_be_served_is_refused_with_its_reason() {
 }
 
 #[test]
-fn an_idle_stream_goes_on_unless_its_topic_was_deleted_meanwhile() {
+fn an_idle_stream_resumes_unless_its_topic_was_deleted() {
     let mut both = world();
     serve(&mut both, "e.a", Use::Publish, Some(101)).unwrap();
     let topic = name("e.a");

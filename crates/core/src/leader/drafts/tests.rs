@@ -120,7 +120,7 @@ fn a_batch_ends_at_its_bytes_or_its_drafts() {
     assert_eq!(close(&mut large, MS).unwrap().0.batch.drafts.len(), 1);
     assert!(close(&mut large, MS).is_none(), "two are out");
     let mut small = drafts((0..100).map(|_| (10 << 10, 9_000)));
-    small.most = Drafts::<Nth>::new(TERM, 256 << 10).most;
+    small.max_batch_bytes = Drafts::<Nth>::new(TERM, 256 << 10).max_batch_bytes;
     let fits = close(&mut small, MS).unwrap().0.batch.drafts.len();
     assert_eq!(fits, 12, "a small log");
 }
@@ -165,7 +165,7 @@ fn only_what_was_applied_in_the_own_term_is_acked() {
 }
 
 #[test]
-fn after_a_batch_that_no_majority_took_the_next_waits_for_those_that_are_out() {
+fn after_a_batch_without_quorum_the_next_waits_for_those_in_flight() {
     let mut drafts = drafts([(700 << 10, 9_000), (700 << 10, 9_000), (700 << 10, 9_000)]);
     let first = close(&mut drafts, MS).unwrap().0.id;
     let second = close(&mut drafts, MS).unwrap().0.id;
@@ -185,7 +185,7 @@ fn a_key_is_older_by_the_time_its_draft_was_held() {
 }
 
 #[test]
-fn who_waits_no_longer_is_late_before_proposal_and_unknown_after() {
+fn a_timeout_is_definite_before_the_proposal_and_unknown_after() {
     let mut drafts = drafts([(1, 10), (1, 100), (1, 1_000)]);
     let (closed, late) = close(&mut drafts, 50 * MS).unwrap();
     assert_eq!((closed.batch.drafts.len(), late), (2, 1));
@@ -197,7 +197,7 @@ fn who_waits_no_longer_is_late_before_proposal_and_unknown_after() {
 }
 
 #[test]
-fn what_waits_for_the_beginning_is_judged_then() {
+fn drafts_queued_before_the_shard_is_ready_are_admitted_again() {
     let world = World::new();
     let mut drafts = Drafts::new(TERM, 64 << 20);
     let early = drafts.admit(work(0, 1, 9_000), Duration::ZERO, &GOOD, &world.shard);
@@ -238,7 +238,7 @@ fn a_topic_that_became_ephemeral_waits_for_its_drafts_in_the_log() {
 }
 
 #[test]
-fn a_draft_that_is_gone_holds_up_nobody() {
+fn a_removed_draft_blocks_no_others() {
     let mut world = World::new();
     let take = |drafts: &mut Drafts<Nth>, shard: &Shard| {
         drafts.admit(work(9, 1, 9_000), Duration::ZERO, &GOOD, shard)
@@ -283,7 +283,7 @@ fn a_leader_that_cannot_serve_says_why() {
 }
 
 #[test]
-fn who_is_for_an_ephemeral_topic_waits_for_those_that_were_placed() {
+fn ephemeral_drafts_of_a_batch_come_after_the_stored_ones() {
     let mut drafts = drafts([(1, 9_000), (1, 9_000)]);
     let id = close(&mut drafts, MS).unwrap().0.id;
     let BatchEnd::Applied(term, Outcome::Placed(mut outcomes)) = placed(2) else {

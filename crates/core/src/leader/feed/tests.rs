@@ -44,7 +44,7 @@ fn told(look: &Look) -> (Vec<u64>, bool) {
 }
 
 #[test]
-fn who_is_there_gets_what_the_topic_does_not_keep() {
+fn a_live_listener_gets_messages_that_are_not_retained() {
     let mut world = World::new();
     world.create("score", retain(1)).unwrap();
     world.publish("score");
@@ -59,7 +59,7 @@ fn who_is_there_gets_what_the_topic_does_not_keep() {
 }
 
 #[test]
-fn who_waits_for_a_topic_gets_all_it_begins_with() {
+fn a_listener_waiting_for_a_topic_gets_all_its_first_messages() {
     let mut world = World::new();
     world.rules("score.*", retain(1));
     let mut feed = follow(&world, "score.9");
@@ -77,7 +77,7 @@ fn who_waits_for_a_topic_gets_all_it_begins_with() {
 }
 
 #[test]
-fn who_waits_for_a_topic_that_ends_at_once_is_not_taken_to_the_next_one() {
+fn a_listener_of_a_short_lived_topic_is_not_moved_to_its_successor() {
     let mut world = World::new();
     let mut feed = follow(&world, "news");
     let mut placed = place_all(&mut world, "news", 2);
@@ -88,7 +88,7 @@ fn who_waits_for_a_topic_that_ends_at_once_is_not_taken_to_the_next_one() {
 }
 
 #[test]
-fn a_topic_that_ends_sends_its_audience_away() {
+fn deleting_a_topic_detaches_its_listeners() {
     let mut world = World::new();
     world.publish("news");
     let mut feed = follow(&world, "news");
@@ -100,7 +100,7 @@ fn a_topic_that_ends_sends_its_audience_away() {
 }
 
 #[test]
-fn other_rules_send_away_only_who_must_know_them() {
+fn new_rules_detach_listeners_only_if_the_policy_changes() {
     let mut world = World::new();
     world.publish("news");
     let mut feed = follow(&world, "news");

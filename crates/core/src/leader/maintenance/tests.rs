@@ -36,7 +36,7 @@ fn next(
 }
 
 #[test]
-fn a_new_shard_gets_one_thing_after_the_other_and_after_a_failure_it_waits_for_a_tick() {
+fn a_new_shard_is_set_up_step_by_step_and_a_failure_waits_for_a_tick() {
     let rules = table(1);
     let mut wanted = wanted(&rules, u64::MAX);
     wanted.epochs = 5;
@@ -82,7 +82,7 @@ fn a_shard_rises_to_the_level_of_its_cluster() {
 }
 
 #[test]
-fn beyond_the_share_whoever_holds_most_gives_way() {
+fn above_the_share_the_largest_topics_are_trimmed() {
     let mut world = World::new();
     let drafts = vec![draft("big", "some bytes"); 200];
     world.apply(place(drafts));
@@ -102,7 +102,7 @@ fn beyond_the_share_whoever_holds_most_gives_way() {
 }
 
 #[test]
-fn that_a_shard_has_begun_is_said_until_the_cluster_knows_it() {
+fn a_begun_shard_is_reported_until_the_cluster_records_it() {
     let world = World::new();
     let mut maintenance = Maintenance::default();
     let mut tells =

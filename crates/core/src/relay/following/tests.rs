@@ -56,7 +56,7 @@ fn a_digest_from_before_a_detach_arrived_is_no_error() {
 }
 
 #[test]
-fn a_topic_let_go_moves_on_until_the_leader_hears_of_it() {
+fn a_detached_topic_advances_until_the_leader_sees_the_detach() {
     let mut edge = following(3);
     edge.let_go(AttachId(1));
     edge.let_go(AttachId(2));
@@ -93,7 +93,7 @@ fn a_topic_wanted_again_at_once_is_counted_once_or_twice() {
 }
 
 #[test]
-fn a_subscription_that_died_in_silence_is_found_while_others_are_let_go() {
+fn a_silently_lost_attachment_is_found_while_others_detach() {
     let mut edge = following(5);
     // A run of topic 5 was sent but never arrived.
     edge.let_go(AttachId(1));
@@ -108,7 +108,7 @@ fn a_subscription_that_died_in_silence_is_found_while_others_are_let_go() {
 }
 
 #[test]
-fn one_wrong_digest_now_and_then_ends_no_trust() {
+fn an_occasional_wrong_digest_is_tolerated() {
     let mut edge = following(1);
     let (right, wrong) = ([(1, 10)], [(1, 11)]);
     assert!(!hears(&mut edge, &wrong, 1));
@@ -120,7 +120,7 @@ fn one_wrong_digest_now_and_then_ends_no_trust() {
 }
 
 #[test]
-fn what_is_let_go_is_remembered_within_bounds() {
+fn the_number_of_remembered_detaches_is_bounded() {
     let most = Following::<u64>::MAX_LEAVING as u64;
     let mut edge = following(most + 10);
     for gone in 1..=most + 10 {
@@ -135,7 +135,7 @@ fn what_is_let_go_is_remembered_within_bounds() {
 }
 
 #[test]
-fn silence_and_late_answers_are_told_from_each_other() {
+fn missing_digests_and_late_responses_are_distinguished() {
     let mut edge = following(1);
     edge.ask(AttachId(2), ShardId(1), 2, 2, second(0));
     assert!(edge.silent(second(3)).is_empty());
@@ -145,7 +145,7 @@ fn silence_and_late_answers_are_told_from_each_other() {
 }
 
 #[test]
-fn where_nothing_ever_came_another_attachment_is_due_after_an_hour() {
+fn an_attachment_without_any_message_is_renewed_after_an_hour() {
     let mut edge = following(1);
     edge.ask(AttachId(2), HOME, 2, 2, second(0));
     edge.moved(AttachId(2), at(0), second(0));

@@ -107,7 +107,7 @@ fn page(all: &Kept, from: usize, to: usize) -> Page {
 }
 
 #[test]
-fn what_comes_is_offered_once_and_a_hole_begins_anew_where_it_was() {
+fn runs_are_offered_once_and_a_hole_reattaches_at_the_last_position() {
     let all = messages(9);
     let mut followed = live(&all, 2);
     let mut came = |run| {
@@ -125,7 +125,7 @@ fn what_comes_is_offered_once_and_a_hole_begins_anew_where_it_was() {
 }
 
 #[test]
-fn who_is_far_behind_reads_pages_and_attaches_at_the_head() {
+fn a_relay_far_behind_reads_pages_and_attaches_at_the_head() {
     let all = messages(9);
     let mut followed = live(&all, 2);
     let reads = |at: usize, pages| Effect::Read {
@@ -169,7 +169,7 @@ fn a_hole_that_many_pages_do_not_fill_is_left_to_the_sessions() {
 }
 
 #[test]
-fn only_who_knows_no_other_leader_pauses_before_the_next_try() {
+fn a_retry_is_delayed_only_if_no_other_leader_is_known() {
     let all = messages(1);
     let ends = |belief: Redirect| {
         let mut followed = live(&all, 1);
@@ -189,7 +189,7 @@ fn only_who_knows_no_other_leader_pauses_before_the_next_try() {
 }
 
 #[test]
-fn a_topic_that_is_refused_is_asked_for_again_by_the_next_who_wants_it() {
+fn a_refused_topic_is_attached_again_for_the_next_subscriber() {
     let all = messages(1);
     let mut followed = live(&all, 1);
     let refused = step(&mut followed, |followed, effects| {
@@ -205,7 +205,7 @@ fn a_topic_that_is_refused_is_asked_for_again_by_the_next_who_wants_it() {
 }
 
 #[test]
-fn a_page_that_cannot_be_had_costs_a_pause_and_one_too_late_is_nothing() {
+fn a_failed_page_causes_a_pause_and_a_late_one_is_ignored() {
     let all = messages(9);
     let mut followed = live(&all, 2);
     let refusal = || Err(Refusal::new(Code::Overloaded, "not now"));

@@ -103,7 +103,7 @@ fn what_one_entry_trims_is_bounded_and_the_next_goes_on() {
 }
 
 #[test]
-fn a_large_topic_gives_way_before_a_thousand_small_ones() {
+fn a_large_topic_is_trimmed_before_a_thousand_small_ones() {
     let mut world = crowd(1_000);
     for _ in 0..1_000 {
         world.later(1).publish("large");
@@ -130,7 +130,7 @@ fn a_topic_that_is_published_to_again_is_not_taken_for_its_old_message() {
 }
 
 #[test]
-fn what_has_grown_too_old_is_told_as_that_and_not_as_the_budget() {
+fn expired_messages_are_reported_as_age_and_not_as_budget() {
     let mut world = World::new();
     world.publish("old");
     world.later(2 * HOUR).publish("new");

@@ -18,7 +18,7 @@ fn idle(world: &mut World, ms: u64) {
 }
 
 #[test]
-fn a_topic_a_user_does_not_fill_the_cluster_for_good() {
+fn one_topic_per_user_does_not_fill_the_cluster_permanently() {
     let mut world = World::new();
     // The limit is two topics per shard, plus an eighth.
     world.apply(Command::SetRules(at_most(2 * u64::from(SHARDS))));
@@ -44,7 +44,7 @@ fn a_topic_a_user_does_not_fill_the_cluster_for_good() {
 }
 
 #[test]
-fn who_comes_back_to_a_forgotten_topic_is_told_what_was_missed_and_nothing_else() {
+fn a_reader_of_a_forgotten_topic_gets_a_gap_only_for_what_it_missed() {
     let mut world = World::new();
     world.rules(">", after(HOUR));
     let waiting = world.resume_from("news", Since::Latest).head;
@@ -120,7 +120,7 @@ fn what_is_kept() {
 }
 
 #[test]
-fn where_use_makes_no_topic_none_is_forgotten() {
+fn no_topic_is_forgotten_if_creation_is_explicit() {
     let mut world = World::new();
     world.apply(Command::SetRules(explicit()));
     world.create("news", RuleLayer::default()).unwrap();
@@ -196,7 +196,7 @@ fn an_expectation_holds_for_a_forgotten_topic() {
 }
 
 #[test]
-fn topics_of_before_the_level_are_forgotten_from_then_on() {
+fn topics_that_predate_the_feature_level_are_forgotten_too() {
     let begin = Command::Begin {
         epoch_counter: FIRST,
         secret: Secret([7; 32]),
@@ -249,7 +249,7 @@ fn many_are_forgotten_little_by_little() {
 }
 
 #[test]
-fn after_an_accepted_loss_nobody_knows_where_forgotten_topics_stood() {
+fn an_accepted_loss_discards_the_positions_of_forgotten_topics() {
     let mut world = World::new();
     let read = world.publish("news");
     idle(&mut world, 8 * DAY);

@@ -36,7 +36,7 @@ fn placed(shard: &Shard, topic: &str) -> (u64, Vec<u64>) {
 }
 
 #[test]
-fn each_message_tells_its_entry_and_each_gap_the_last_one_missing() {
+fn each_message_and_the_last_trimmed_one_record_their_log_index() {
     let mut world = World::new();
     world.create("news", retain(2)).unwrap();
     for topic in ["news", "chat", "news", "news"] {
@@ -70,7 +70,7 @@ fn what_is_deleted_or_forgotten_leaves_the_entry_of_its_last_message() {
 }
 
 #[test]
-fn an_accepted_loss_tells_its_entry() {
+fn an_accepted_loss_records_its_log_index() {
     let mut world = World::new();
     world.publish("news");
     world.apply(Command::Repair);

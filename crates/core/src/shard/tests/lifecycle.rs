@@ -78,7 +78,7 @@ fn a_stream_that_is_over_is_not_deleted_twice() {
 }
 
 #[test]
-fn reserved_epochs_are_nobody_elses() {
+fn reserved_epochs_are_not_used_by_other_streams() {
     let mut world = World::new();
     let Outcome::Reserved(block) = world.apply(Command::ReserveEpochs(1_000)) else {
         panic!("epochs are reserved");
@@ -175,7 +175,7 @@ fn keys_end_with_an_accepted_loss() {
 }
 
 #[test]
-fn who_followed_an_ephemeral_stream_is_told_when_the_name_becomes_durable() {
+fn a_reader_of_an_ephemeral_stream_gets_a_gap_when_the_topic_becomes_durable() {
     let follow = || {
         let mut world = World::new();
         world.rules("live.*", ephemeral());
@@ -203,7 +203,7 @@ fn who_followed_an_ephemeral_stream_is_told_when_the_name_becomes_durable() {
 }
 
 #[test]
-fn replicas_that_did_not_apply_alike_have_other_chains() {
+fn replicas_that_applied_differently_have_different_chains() {
     let chain = |commands: &[Command]| {
         let mut world = World::new();
         for command in commands {

@@ -68,7 +68,7 @@ fn a_repeat_in_one_batch_is_a_duplicate() {
 }
 
 #[test]
-fn a_key_older_than_the_window_takes_no_second_slot_unseen() {
+fn a_key_older_than_the_window_is_not_silently_stored_twice() {
     let mut world = World::new();
     world.place(keyed("news", "a", "k"));
     world.later(3 * MINUTE);
@@ -206,7 +206,7 @@ fn a_draft_of_an_ephemeral_topic_is_handed_back() {
 }
 
 #[test]
-fn where_topics_are_explicit_use_makes_none() {
+fn a_publish_creates_no_topic_if_creation_is_explicit() {
     let mut world = World::new();
     world.apply(Command::SetRules(explicit()));
     assert_eq!(

@@ -223,7 +223,7 @@ proptest! {
     }
 
     #[test]
-    fn every_answer_is_honest(log in any_log()) {
+    fn every_resume_response_is_correct(log in any_log()) {
         let mut shard = Shard::new(SHARDS);
         for (n, entry) in log.iter().enumerate() {
             shard.apply(at(n), entry);

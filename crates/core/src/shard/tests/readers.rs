@@ -78,7 +78,7 @@ fn a_topic_that_came_and_went_is_a_gap() {
 }
 
 #[test]
-fn who_waited_in_an_earlier_cluster_is_told_that_messages_may_be_missing() {
+fn a_reader_that_waited_in_an_earlier_cluster_gets_a_gap() {
     let waiting = pos(50, 0);
     let mut world = World::new();
     let gap = world.gap("news", waiting);
@@ -97,7 +97,7 @@ fn who_waited_in_an_earlier_cluster_is_told_that_messages_may_be_missing() {
 }
 
 #[test]
-fn another_topics_end_is_nobodys_gap() {
+fn deleting_another_topic_causes_no_gap() {
     let mut world = World::new();
     let waiting = world.resume_from("news", Since::Latest).head;
     world.publish("other");
@@ -271,7 +271,7 @@ fn what_is_ephemeral_is_read_elsewhere() {
 }
 
 #[test]
-fn where_topics_are_explicit_nobody_waits_for_one() {
+fn readers_cannot_wait_for_a_topic_if_creation_is_explicit() {
     let mut world = World::new();
     world.apply(Command::SetRules(explicit()));
     let resumed = world

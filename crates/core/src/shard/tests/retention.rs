@@ -130,7 +130,7 @@ fn new_rules_reach_many_topics_little_by_little() {
 }
 
 #[test]
-fn what_grows_old_together_goes_at_once_in_pieces() {
+fn messages_that_expire_together_are_dropped_in_consecutive_ticks() {
     let mut world = World::new();
     for n in 0..3_000 {
         world.publish(&format!("user.{n}"));
@@ -155,7 +155,7 @@ fn what_grows_old_together_goes_at_once_in_pieces() {
 }
 
 #[test]
-fn what_grows_old_one_after_the_other_costs_an_entry_a_second() {
+fn continuous_expiry_costs_one_entry_a_second() {
     let mut world = World::new();
     for n in 0..100 {
         world.later(40).publish(&format!("user.{n}"));

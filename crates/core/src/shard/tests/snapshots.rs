@@ -24,7 +24,7 @@ fn full() -> World {
 }
 
 #[test]
-fn a_restored_shard_is_the_same_and_goes_on_alike() {
+fn a_restored_shard_is_equal_and_applies_entries_identically() {
     let mut world = full();
     let mut restored = Shard::restore(SHARDS, world.blocks()).unwrap();
     let again: Vec<_> = restored.freeze().collect();
@@ -101,7 +101,7 @@ fn large_topics_and_many_rows_are_cut_into_blocks() {
 }
 
 #[test]
-fn a_snapshot_without_one_of_its_blocks_is_none() {
+fn a_snapshot_with_a_missing_block_is_rejected() {
     let blocks = full().blocks();
     assert!(blocks.len() >= 5);
     for missing in 0..blocks.len() {

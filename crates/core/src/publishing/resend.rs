@@ -1,6 +1,6 @@
 //! Resends drafts that a leader rerouted, and drafts whose responses were lost with a link.
 
-use super::lane::{Flight, lane_mut};
+use super::lane::{PendingDraft, lane_mut};
 use super::{Publishing, StreamId, Ticket, unknown};
 use crate::id::ShardId;
 use crate::receipt::{Receipt, Refusal};
@@ -21,18 +21,18 @@ impl Publishing {
         let Some((_, lane)) = lane_mut(&mut self.shards, shard, stream) else {
             return Ok(receipt);
         };
-        let again = |flight: &&mut Flight| flight.maybe;
-        let Some(flight) = lane.flights.get_mut(&ticket).filter(again) else {
+        let is_resent = |flight: &&mut PendingDraft| flight.maybe_stored;
+        let Some(flight) = lane.flights.get_mut(&ticket).filter(is_resent) else {
             return Ok(receipt);
         };
-        flight.maybe = false;
-        let high = lane.again.entry(receipt.topic.clone()).or_default();
+        flight.maybe_stored = false;
+        let high = lane.resent_high.entry(receipt.topic.clone()).or_default();
         let late = receipt.position.is_some_and(|position| position < *high);
         *high = receipt
             .position
             .map_or(*high, |position| position.max(*high));
-        if !lane.flights.values().any(|flight| flight.maybe) {
-            lane.again.clear();
+        if !lane.flights.values().any(|flight| flight.maybe_stored) {
+            lane.resent_high.clear();
         }
         if late {
             return Err(unknown(
@@ -42,18 +42,24 @@ impl Publishing {
         Ok(receipt)
     }
 
-    /// Requeues a draft and all later drafts of its run, which the leader also rejects. If `maybe`
-    /// is set, their outcome is unknown instead.
-    pub(super) fn reroute(&mut self, shard: ShardId, stream: StreamId, from: Ticket, maybe: bool) {
-        let Some((debt, lane)) = lane_mut(&mut self.shards, shard, stream) else {
+    /// Requeues a draft and all later drafts of its run, which the leader also rejects. If
+    /// `maybe_stored` is set, their outcome is unknown instead.
+    pub(super) fn reroute(
+        &mut self,
+        shard: ShardId,
+        stream: StreamId,
+        from: Ticket,
+        maybe_stored: bool,
+    ) {
+        let Some((outstanding, lane)) = lane_mut(&mut self.shards, shard, stream) else {
             return;
         };
         for flight in lane.flights.range_mut(from..).map(|(_, flight)| flight) {
             if let Some(seq) = flight.seq.take() {
                 self.sent.remove(&seq);
-                flight.maybe |= maybe;
+                flight.maybe_stored |= maybe_stored;
                 lane.sent -= 1;
-                debt.answered();
+                outstanding.answered();
             }
         }
         lane.cursor = lane.cursor.min(from);
