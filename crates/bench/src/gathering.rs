@@ -7,12 +7,12 @@ use hdrhistogram::Histogram;
 use super::latency::Latency;
 use super::outcome::{Delivered, Outcome, Published, Rate};
 use super::plan::{Pace, Plan};
-use super::shared::{Shared, TRANSPORTS, VIAS, Way};
+use super::shared::{Shared, TRANSPORTS, TransportStats, VIAS};
 use super::show::grouped;
 
 impl Outcome {
     /// Returns the outcome of the run as of `now`, without the resource usage.
-    pub(super) fn of(shared: &Shared, now: Duration) -> Self {
+    pub(super) fn collect(shared: &Shared, now: Duration) -> Self {
         let (from, to) = shared.window();
         let measured = to.min(now).saturating_sub(from);
         let vias = VIAS.iter().map(|row| row.1.to_owned());
@@ -53,7 +53,7 @@ impl Outcome {
 /// Returns the total rate, and the rate of each transport that was used.
 fn rates(
     names: impl Iterator<Item = String>,
-    ways: &[Way],
+    ways: &[TransportStats],
     measured: Duration,
 ) -> (Rate, Vec<Rate>) {
     let mut latencies: Option<Histogram<u64>> = None;

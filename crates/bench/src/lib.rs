@@ -19,8 +19,8 @@ mod usage;
 
 pub use latency::Latency;
 pub use limits::{Limits, fdatasync};
-pub use outcome::{Delivered, Gaps, Outcome, Published, Rate, Used};
-pub use payload::SMALLEST;
+pub use outcome::{Delivered, Gaps, Outcome, Published, Rate, ResourceUsage};
+pub use payload::MIN_PAYLOAD_BYTES;
 pub use plan::{Pace, Plan};
 pub use run::{BenchError, run};
 pub use shared::{Phase, Progress};

@@ -14,7 +14,7 @@ use super::latency::Latency;
 const SENDS: u32 = 100_000;
 const ROUNDS: u32 = 2_000;
 /// How long fdatasync is measured.
-const SYNCING: Duration = Duration::from_secs(2);
+const SYNC_DURATION: Duration = Duration::from_secs(2);
 const BLOCK: [u8; 4_096] = [b'x'; 4_096];
 
 /// The baseline performance of the machine.
@@ -37,7 +37,7 @@ impl Limits {
         Ok(Self {
             send_cpu: send_cpu(bytes)?,
             round: Latency::of(&rounds(bytes)?),
-            fdatasync: Latency::of(&fdatasync(dir, 1, SYNCING)?),
+            fdatasync: Latency::of(&fdatasync(dir, 1, SYNC_DURATION)?),
             bytes,
         })
     }
@@ -80,36 +80,36 @@ fn sync(path: &Path, time: Duration) -> io::Result<Histogram<u64>> {
     Ok(taken)
 }
 
-#[expect(clippy::disallowed_methods, reason = "a file of this measurement")]
+#[expect(clippy::disallowed_methods, reason = "not node storage")]
 fn remove(path: &Path) -> io::Result<()> {
     std::fs::remove_file(path)
 }
 
 fn send_cpu(bytes: usize) -> io::Result<Duration> {
-    let (mut here, mut there) = pair()?;
+    let (mut client, mut server) = pair()?;
     let reading = std::thread::spawn(move || -> io::Result<()> {
         let mut buffer = vec![0; 64 << 10];
-        while there.read(&mut buffer)? > 0 {}
+        while server.read(&mut buffer)? > 0 {}
         Ok(())
     });
     let frame = vec![b'x'; bytes];
     let before = cpu();
     for _ in 0..SENDS {
-        here.write_all(&frame)?;
+        client.write_all(&frame)?;
     }
     let used = cpu().saturating_sub(before);
-    drop(here);
+    drop(client);
     reading.join().map_err(|_| failed("the reader failed"))??;
     Ok(used / SENDS)
 }
 
 fn rounds(bytes: usize) -> io::Result<Histogram<u64>> {
-    let (mut here, mut there) = pair()?;
+    let (mut client, mut server) = pair()?;
     let echoing = std::thread::spawn(move || -> io::Result<()> {
         let mut frame = vec![0; bytes];
         for _ in 0..ROUNDS {
-            there.read_exact(&mut frame)?;
-            there.write_all(&frame)?;
+            server.read_exact(&mut frame)?;
+            server.write_all(&frame)?;
         }
         Ok(())
     });
@@ -117,8 +117,8 @@ fn rounds(bytes: usize) -> io::Result<Histogram<u64>> {
     let mut taken = empty()?;
     for _ in 0..ROUNDS {
         let before = now();
-        here.write_all(&frame)?;
-        here.read_exact(&mut frame)?;
+        client.write_all(&frame)?;
+        client.read_exact(&mut frame)?;
         taken.saturating_record(micros(now().saturating_sub(before)));
     }
     echoing.join().map_err(|_| failed("the echo failed"))??;
@@ -127,11 +127,11 @@ fn rounds(bytes: usize) -> io::Result<Histogram<u64>> {
 
 fn pair() -> io::Result<(TcpStream, TcpStream)> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
-    let here = TcpStream::connect(listener.local_addr()?)?;
-    let (there, _) = listener.accept()?;
-    here.set_nodelay(true)?;
-    there.set_nodelay(true)?;
-    Ok((here, there))
+    let client = TcpStream::connect(listener.local_addr()?)?;
+    let (server, _) = listener.accept()?;
+    client.set_nodelay(true)?;
+    server.set_nodelay(true)?;
+    Ok((client, server))
 }
 
 fn empty() -> io::Result<Histogram<u64>> {

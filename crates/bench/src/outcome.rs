@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use fanfare_checker::{Report, Watch};
+use fanfare_checker::{OnlineChecker, Report};
 use serde_json::{Value, json};
 
 use super::latency::Latency;
@@ -78,7 +78,7 @@ pub struct Gaps {
 
 /// The resources that a process used during the measurement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Used {
+pub struct ResourceUsage {
     pub cpu: Duration,
     /// The peak resident memory that was observed, in bytes.
     pub resident: u64,
@@ -101,9 +101,9 @@ pub struct Outcome {
     pub failed: BTreeMap<String, u64>,
     pub report: Report,
     /// The resource usage of the nodes in the plan, by process ID.
-    pub servers: Vec<(u32, Used)>,
+    pub servers: Vec<(u32, ResourceUsage)>,
     /// The resource usage of the load generator.
-    pub own: Used,
+    pub own: ResourceUsage,
     /// The machine's baseline, before and after the run.
     pub limits: Vec<Limits>,
 }
@@ -121,7 +121,7 @@ impl Outcome {
 
     /// Returns the servers' CPU time per delivery, or `None` if nothing was delivered or no server
     /// was measured.
-    pub fn cpu_of_a_delivery(&self) -> Option<Duration> {
+    pub fn cpu_per_delivery(&self) -> Option<Duration> {
         let used: Duration = self.servers.iter().map(|(_, used)| used.cpu).sum();
         let deliveries = self.delivered.all.rate * self.measured.as_secs_f64();
         let known = !self.servers.is_empty() && deliveries >= 1.0;
@@ -140,7 +140,7 @@ impl Outcome {
                 (reason, row)
             })
             .collect();
-        let verdicts: BTreeMap<_, _> = Watch::JUDGED
+        let verdicts: BTreeMap<_, _> = OnlineChecker::DETECTED
             .iter()
             .map(|verdict| (verdict.as_str(), self.report.count(*verdict)))
             .collect();
@@ -176,13 +176,13 @@ impl Outcome {
             "first": self.report.first,
             "servers": servers.collect::<Vec<_>>(),
             "own": used_json(None, &self.own, self.measured),
-            "cpu_of_a_delivery_ns": self.cpu_of_a_delivery().map(nanos),
+            "cpu_of_a_delivery_ns": self.cpu_per_delivery().map(nanos),
             "limits": self.limits.iter().map(limits_json).collect::<Vec<_>>(),
         })
     }
 }
 
-fn used_json(pid: Option<u32>, used: &Used, measured: Duration) -> Value {
+fn used_json(pid: Option<u32>, used: &ResourceUsage, measured: Duration) -> Value {
     let mut row = json!({
         "cpu_ms": u64::try_from(used.cpu.as_millis()).unwrap_or(u64::MAX),
         "cores": round(share(used.cpu, measured)),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use fanfare_checker::digest;
 
 /// The size of the smallest payload, in bytes.
-pub const SMALLEST: usize = HEAD + DIGEST;
+pub const MIN_PAYLOAD_BYTES: usize = HEAD + DIGEST;
 const HEAD: usize = 2 + 8 + 4 + 8 + 10 + 14;
 const DIGEST: usize = 16;
 
@@ -16,7 +16,7 @@ const DIGEST: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Label {
     /// A random ID of the run.
-    pub(super) mark: u32,
+    pub(super) run_id: u32,
     pub(super) lane: usize,
     pub(super) topic: usize,
     /// The number of the draft within its publisher, from 0.
@@ -29,26 +29,26 @@ pub(super) struct Label {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Read {
     /// An intact payload, with its label and digest.
-    Whole(Label, u64),
+    Intact(Label, u64),
     /// The payload starts with this run's ID, but is corrupt.
-    Spoilt,
+    Corrupt,
     /// The payload was not published by this run.
     Foreign,
 }
 
 impl Label {
-    /// Returns a payload of `size` bytes (at least [`SMALLEST`]) and its digest.
+    /// Returns a payload of `size` bytes (at least [`MIN_PAYLOAD_BYTES`]) and its digest.
     pub(super) fn payload(&self, size: usize) -> (Bytes, u64) {
-        let Self { mark, lane, .. } = self;
+        let Self { run_id, lane, .. } = self;
         let (topic, n, micros) = (self.topic, self.n, self.due.as_micros());
-        let mut text = String::with_capacity(size.max(SMALLEST));
+        let mut text = String::with_capacity(size.max(MIN_PAYLOAD_BYTES));
         // Writing to a `String` cannot fail.
         write!(
             text,
-            "fb{mark:08x}{lane:04x}{topic:08x}{n:010x}{micros:014x}"
+            "fb{run_id:08x}{lane:04x}{topic:08x}{n:010x}{micros:014x}"
         )
         .ok();
-        let fill = size.saturating_sub(SMALLEST);
+        let fill = size.saturating_sub(MIN_PAYLOAD_BYTES);
         let shift = usize::from(n.to_le_bytes()[0] % 26);
         let letters = ('a'..='z').cycle().skip(shift);
         text.extend(letters.take(fill));
@@ -57,34 +57,34 @@ impl Label {
         (Bytes::from(text), digest)
     }
 
-    /// Parses a payload received in the run with ID `mark`.
-    pub(super) fn read(payload: &[u8], mark: u32) -> Read {
-        let begins = format!("fb{mark:08x}");
+    /// Parses a payload received in the run with ID `run_id`.
+    pub(super) fn read(payload: &[u8], run_id: u32) -> Read {
+        let begins = format!("fb{run_id:08x}");
         if !payload.starts_with(begins.as_bytes()) {
             return Read::Foreign;
         }
-        Self::read_own(payload, mark).unwrap_or(Read::Spoilt)
+        Self::read_own(payload, run_id).unwrap_or(Read::Corrupt)
     }
 
-    fn read_own(payload: &[u8], mark: u32) -> Option<Read> {
+    fn read_own(payload: &[u8], run_id: u32) -> Option<Read> {
         let split = payload.len().checked_sub(DIGEST)?;
-        let (said, told) = payload.split_at_checked(split)?;
+        let (body, expected) = payload.split_at_checked(split)?;
         let number = |from: usize, len: usize| {
-            let text = std::str::from_utf8(said.get(from..from.checked_add(len)?)?).ok()?;
+            let text = std::str::from_utf8(body.get(from..from.checked_add(len)?)?).ok()?;
             u64::from_str_radix(text, 16).ok()
         };
-        let told = u64::from_str_radix(std::str::from_utf8(told).ok()?, 16).ok()?;
-        if digest(said) != told {
+        let expected = u64::from_str_radix(std::str::from_utf8(expected).ok()?, 16).ok()?;
+        if digest(body) != expected {
             return None;
         }
         let label = Self {
-            mark,
+            run_id,
             lane: usize::try_from(number(10, 4)?).ok()?,
             topic: usize::try_from(number(14, 8)?).ok()?,
             n: number(22, 10)?,
             due: Duration::from_micros(number(32, 14)?),
         };
-        Some(Read::Whole(label, told))
+        Some(Read::Intact(label, expected))
     }
 }
 
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     const LABEL: Label = Label {
-        mark: 0xbeef,
+        run_id: 0xbeef,
         lane: 3,
         topic: 70_000,
         n: 12_345,
@@ -101,28 +101,28 @@ mod tests {
     };
 
     #[test]
-    fn a_payload_says_what_it_is_in_any_size() {
-        for size in [SMALLEST, 128, 4_096] {
+    fn a_label_round_trips_at_any_payload_size() {
+        for size in [MIN_PAYLOAD_BYTES, 128, 4_096] {
             let (payload, digest) = LABEL.payload(size);
             assert_eq!(payload.len(), size);
-            assert_eq!(Label::read(&payload, 0xbeef), Read::Whole(LABEL, digest));
+            assert_eq!(Label::read(&payload, 0xbeef), Read::Intact(LABEL, digest));
         }
-        assert_eq!(LABEL.payload(0).0.len(), SMALLEST);
+        assert_eq!(LABEL.payload(0).0.len(), MIN_PAYLOAD_BYTES);
     }
 
     #[test]
-    fn one_changed_byte_spoils_it() {
+    fn one_changed_byte_is_detected() {
         let (payload, _) = LABEL.payload(128);
         for at in 10..payload.len() {
             let mut changed = payload.to_vec();
             changed[at] ^= 1;
-            assert_eq!(Label::read(&changed, 0xbeef), Read::Spoilt, "byte {at}");
+            assert_eq!(Label::read(&changed, 0xbeef), Read::Corrupt, "byte {at}");
         }
-        assert_eq!(Label::read(&payload[..40], 0xbeef), Read::Spoilt);
+        assert_eq!(Label::read(&payload[..40], 0xbeef), Read::Corrupt);
     }
 
     #[test]
-    fn what_is_of_another_run_is_foreign() {
+    fn a_payload_from_another_run_is_foreign() {
         let (payload, _) = LABEL.payload(128);
         assert_eq!(Label::read(&payload, 1), Read::Foreign);
         assert_eq!(Label::read(b"hello", 0xbeef), Read::Foreign);

@@ -80,9 +80,10 @@ impl Plan {
         }
     }
 
-    /// Returns the name of topic `n` in the run with ID `mark`, or `None` if the prefix is invalid.
-    pub fn topic(&self, mark: u32, n: usize) -> Option<TopicName> {
-        format!("{}.{mark:08x}.{n}", self.prefix).parse().ok()
+    /// Returns the name of topic `n` in the run with ID `run_id`, or `None` if the prefix is
+    /// invalid.
+    pub fn topic(&self, run_id: u32, n: usize) -> Option<TopicName> {
+        format!("{}.{run_id:08x}.{n}", self.prefix).parse().ok()
     }
 
     /// Returns the number of publishers to start. In a closed loop, it is at most the number of
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn only_doors_that_are_used_are_needed() {
+    fn only_the_endpoints_in_use_are_required() {
         let mut plan = Plan::new(Endpoints::default());
         assert_eq!(plan.endpoints(), (true, true));
         plan.transports = vec![Transport::Grpc];

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use super::payload::Label;
 use super::plan::Pace;
-use super::shared::{Phase, Shared, judged};
+use super::shared::{Phase, Shared, checker_position};
 
 /// A submitted draft.
 struct Sent {
@@ -24,25 +24,25 @@ struct Sent {
     due: Duration,
     digest: u64,
     /// The publisher's retry count when the draft was submitted.
-    again: u64,
+    retries: u64,
 }
 
 type Taken = (Sent, Result<Pending, PublishError>);
 type Settled = (Sent, Result<Acked, PublishError>);
 
 /// The task that drives one publisher.
-pub(super) struct Lane {
+pub(super) struct PublisherTask {
     shared: Arc<Shared>,
     lane: usize,
     via: Via,
     publisher: Arc<Publisher>,
     meta: Arc<Meta>,
     order: StreamOrder,
-    again: u64,
+    retries: u64,
     next: u64,
 }
 
-impl Lane {
+impl PublisherTask {
     /// Starts publisher `lane`, counting from 0. It does not publish anything yet.
     pub(super) fn start(shared: Arc<Shared>, lane: usize) -> Self {
         let plan = &shared.plan;
@@ -65,7 +65,7 @@ impl Lane {
             publisher: Arc::new(publisher),
             meta: Arc::new(meta),
             order: StreamOrder::default(),
-            again: 0,
+            retries: 0,
             next: 0,
             shared,
         }
@@ -80,16 +80,16 @@ impl Lane {
         let mut due = begin.saturating_add(self.offset(every));
         let mut open = true;
         let mut taking: Option<BoxFuture<'static, Taken>> = None;
-        let mut told: FuturesUnordered<BoxFuture<'static, Settled>> = FuturesUnordered::new();
+        let mut outcomes: FuturesUnordered<BoxFuture<'static, Settled>> = FuturesUnordered::new();
         loop {
-            if !open && taking.is_none() && told.is_empty() {
+            if !open && taking.is_none() && outcomes.is_empty() {
                 break;
             }
-            let room = taking.is_none() && told.len() < window;
+            let room = taking.is_none() && outcomes.len() < window;
             tokio::select! { biased;
                 changed = phase.changed() => match changed.map(|()| *phase.borrow_and_update()) {
                     Ok(Phase::Over) | Err(_) => {
-                        let left = told.len() + usize::from(taking.is_some());
+                        let left = outcomes.len() + usize::from(taking.is_some());
                         (0..left).for_each(|_| shared.unknown.add("the run had ended"));
                         return;
                     }
@@ -99,14 +99,14 @@ impl Lane {
                     }
                     Ok(_) => {}
                 },
-                Some((sent, outcome)) = told.next(), if !told.is_empty() => {
-                    self.on_told(&sent, outcome);
+                Some((sent, outcome)) = outcomes.next(), if !outcomes.is_empty() => {
+                    self.on_outcome(&sent, outcome);
                 }
                 (sent, taken) = taken(&mut taking), if taking.is_some() => {
                     taking = None;
                     match taken {
-                        Ok(pending) => told.push(Box::pin(hear(sent, pending))),
-                        Err(error) => self.on_told(&sent, Err(error)),
+                        Ok(pending) => outcomes.push(Box::pin(await_outcome(sent, pending))),
+                        Err(error) => self.on_outcome(&sent, Err(error)),
                     }
                 }
                 () = clock.sleep_until(due), if open && room => {
@@ -158,7 +158,7 @@ impl Lane {
         let topics = u64::try_from(self.shared.topics.len().max(1)).unwrap_or(1);
         let topic = usize::try_from((n * lanes + lane) % topics).unwrap_or(0);
         let label = Label {
-            mark: self.shared.mark,
+            run_id: self.shared.run_id,
             lane: self.lane,
             topic,
             n,
@@ -174,7 +174,7 @@ impl Lane {
             topic,
             due,
             digest,
-            again: self.publisher.sent_again(),
+            retries: self.publisher.sent_again(),
         };
         if let Some(count) = self.shared.submitted.get(self.lane) {
             count.store(n + 1, Ordering::Release);
@@ -200,11 +200,11 @@ impl Lane {
         })
     }
 
-    fn on_told(&mut self, sent: &Sent, outcome: Result<Acked, PublishError>) {
+    fn on_outcome(&mut self, sent: &Sent, outcome: Result<Acked, PublishError>) {
         let shared = &self.shared;
-        let again = self.publisher.sent_again();
-        if again != self.again {
-            self.again = again;
+        let retries = self.publisher.sent_again();
+        if retries != self.retries {
+            self.retries = retries;
             self.order.on_sent_again(self.next);
         }
         let acked = match outcome {
@@ -219,11 +219,11 @@ impl Lane {
                 return shared.unknown.add(error.to_string());
             }
         };
-        shared.came(shared.publish_way(self.via), sent.due);
+        shared.record(shared.publish_stats(self.via), sent.due);
         let Some(position) = acked.position else {
             return;
         };
-        let at = judged(position);
+        let at = checker_position(position);
         shared.watch.acked(sent.topic, at, sent.digest);
         let durable = Class::Durable.spelling();
         let downgraded = acked
@@ -236,7 +236,7 @@ impl Lane {
                 format!("{at} of a durable topic reached `{}`", acked.reached)
             });
         }
-        if sent.again == again
+        if sent.retries == retries
             && !acked.duplicate
             && let Some(proof) = self.order.on_acked(sent.topic, sent.n, at)
         {
@@ -264,7 +264,7 @@ async fn taken(taking: &mut Option<BoxFuture<'static, Taken>>) -> Taken {
     }
 }
 
-async fn hear(sent: Sent, mut pending: Pending) -> Settled {
+async fn await_outcome(sent: Sent, mut pending: Pending) -> Settled {
     let outcome = pending.outcome().await;
     (sent, outcome)
 }

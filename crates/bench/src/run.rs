@@ -15,27 +15,27 @@ use tokio::task::{JoinError, JoinHandle};
 
 use super::limits::Limits;
 use super::outcome::Outcome;
-use super::payload::SMALLEST;
+use super::payload::MIN_PAYLOAD_BYTES;
 use super::plan::Plan;
-use super::publishing::Lane;
+use super::publishing::PublisherTask;
 use super::shared::{Phase, Progress, Shared};
-use super::subscribing::Reader;
+use super::subscribing::SubscriberTask;
 use super::usage::Usage;
 
 /// Timeout for connecting to an endpoint.
-const REACH: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of subscribers that attach concurrently, and of topics that are created or deleted
 /// concurrently.
-const AT_ONCE: usize = 64;
+const CONCURRENCY: usize = 64;
 /// Interval between progress reports.
-const TICK: Duration = Duration::from_secs(1);
-const LOOK: Duration = Duration::from_millis(50);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long an interrupted run may take to finish.
-const HURRY: Duration = Duration::from_secs(5);
+const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for deleting the topics.
-const TIDY: Duration = Duration::from_secs(20);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The approximate size of a frame without its payload.
-const FRAME: usize = 120;
+const FRAME_OVERHEAD: usize = 120;
 
 /// The reason why a run could not be executed.
 #[derive(Debug, thiserror::Error)]
@@ -54,7 +54,7 @@ pub enum BenchError {
     Machine(String),
 }
 
-/// Executes the plan, and calls `told` with the progress every second.
+/// Executes the plan, and calls `on_progress` with the progress every second.
 ///
 /// `interrupts` counts interrupts. After the first, nothing new is published and the messages in
 /// flight get 5 s. The second ends the run.
@@ -62,11 +62,11 @@ pub async fn run(
     mut plan: Plan,
     machine: Machine,
     interrupts: watch::Receiver<u32>,
-    told: impl FnMut(&Progress),
+    on_progress: impl FnMut(&Progress),
 ) -> Result<Outcome, BenchError> {
     check(&plan)?;
-    let mark = u32::try_from(machine.chance.below(1 << 32)).unwrap_or(0);
-    let topics: Option<Vec<TopicName>> = (0..plan.topics).map(|n| plan.topic(mark, n)).collect();
+    let run_id = u32::try_from(machine.chance.below(1 << 32)).unwrap_or(0);
+    let topics: Option<Vec<TopicName>> = (0..plan.topics).map(|n| plan.topic(run_id, n)).collect();
     let bad = || {
         BenchError::Plan(format!(
             "--prefix: `{}` cannot begin the name of a topic",
@@ -74,20 +74,22 @@ pub async fn run(
         ))
     };
     let topics = topics.ok_or_else(bad)?;
-    let unreached = reach(&mut plan, &machine).await?;
+    let unreached = remove_unreachable(&mut plan, &machine).await?;
     let mut limits = Vec::new();
     limits.extend(measured_limits(&plan).await?);
-    let shared = Shared::new(plan, machine, mark, topics);
+    let shared = Shared::new(plan, machine, run_id, topics);
     let shared = Arc::new(shared.map_err(|e| BenchError::Machine(e.to_string()))?);
     let ran = async {
         if let Some(rules) = &shared.plan.rules {
             make_topics(&shared.plan, &shared.machine, &shared.topics, rules).await?;
         }
-        Stage::new(shared.clone(), interrupts, told).run().await
+        Runner::new(shared.clone(), interrupts, on_progress)
+            .run()
+            .await
     };
     let ran = ran.await;
     // Clean up after errors too, because topics created with rules never expire.
-    tidy(&shared).await;
+    delete_topics(&shared).await;
     let mut outcome = ran?;
     if !outcome.interrupted {
         limits.extend(measured_limits(&shared.plan).await?);
@@ -105,9 +107,9 @@ fn check(plan: &Plan) -> Result<(), BenchError> {
     if plan.subscribers > 0 && (plan.transports.is_empty() || plan.topics_each == 0) {
         return wrong("subscribers need a transport and a topic");
     }
-    if plan.payload.0 < SMALLEST || plan.payload.1 < plan.payload.0 {
+    if plan.payload.0 < MIN_PAYLOAD_BYTES || plan.payload.1 < plan.payload.0 {
         return Err(BenchError::Plan(format!(
-            "a payload must have at least {SMALLEST} bytes, and its largest size must not be below its \
+            "a payload must have at least {MIN_PAYLOAD_BYTES} bytes, and its largest size must not be below its \
              smallest"
         )));
     }
@@ -116,10 +118,10 @@ fn check(plan: &Plan) -> Result<(), BenchError> {
 
 /// Removes the unreachable endpoints from the plan and returns them. Fails if none of a required
 /// kind is left.
-async fn reach(plan: &mut Plan, machine: &Machine) -> Result<Vec<String>, BenchError> {
+async fn remove_unreachable(plan: &mut Plan, machine: &Machine) -> Result<Vec<String>, BenchError> {
     let (edges, grpc) = plan.endpoints();
     // Topics are created and deleted over gRPC, whichever transports the clients use.
-    let tidies = plan.rules.is_some() || !plan.keep_topics;
+    let needs_admin = plan.rules.is_some() || !plan.keep_topics;
     let mut unreached = Vec::new();
     let Endpoints {
         edges: edge_list,
@@ -127,12 +129,12 @@ async fn reach(plan: &mut Plan, machine: &Machine) -> Result<Vec<String>, BenchE
     } = &mut plan.endpoints;
     for (needed, wanted, list, flag) in [
         (edges, false, edge_list, "--url"),
-        (grpc, tidies, grpc_list, "--grpc"),
+        (grpc, needs_admin, grpc_list, "--grpc"),
     ] {
         let mut reached = Vec::new();
         let mut why = "an address is needed".to_owned();
         for address in list.drain(..).filter(|_| needed || wanted) {
-            match answers(machine, &address).await {
+            match try_connect(machine, &address).await {
                 Ok(()) => reached.push(address),
                 Err(error) => {
                     why = format!("{flag} {}: {error}", address.url());
@@ -148,12 +150,12 @@ async fn reach(plan: &mut Plan, machine: &Machine) -> Result<Vec<String>, BenchE
     Ok(unreached)
 }
 
-async fn answers(machine: &Machine, address: &Address) -> Result<(), String> {
+async fn try_connect(machine: &Machine, address: &Address) -> Result<(), String> {
     tokio::select! { biased;
         connected = machine.connector.connect(&address.dial()) => {
             connected.map(drop).map_err(|error| error.to_string())
         }
-        () = machine.clock.sleep(REACH) => Err("no answer in time".to_owned()),
+        () = machine.clock.sleep(CONNECT_TIMEOUT) => Err("no answer in time".to_owned()),
     }
 }
 
@@ -161,7 +163,7 @@ async fn measured_limits(plan: &Plan) -> Result<Option<Limits>, BenchError> {
     let Some(dir) = plan.limits.clone() else {
         return Ok(None);
     };
-    let bytes = plan.payload.1.saturating_add(FRAME);
+    let bytes = plan.payload.1.saturating_add(FRAME_OVERHEAD);
     let measured = tokio::task::spawn_blocking(move || Limits::measure(Path::new(&dir), bytes));
     let failed = |why: String| BenchError::Machine(format!("its limits: {why}"));
     let limits = measured.await.map_err(|e| failed(e.to_string()))?;
@@ -177,7 +179,7 @@ async fn make_topics(
     let admin = Admin::new(machine.clone(), &plan.endpoints);
     let mut made = iter(topics)
         .map(|topic| admin.create(topic, rules))
-        .buffer_unordered(AT_ONCE);
+        .buffer_unordered(CONCURRENCY);
     while let Some(made) = made.next().await {
         made.map_err(|error| match error {
             AdminError::Refused(told) => BenchError::Refused(told),
@@ -190,14 +192,14 @@ async fn make_topics(
 }
 
 /// Deletes the run's topics until the timeout. The messages of any others expire by age anyway.
-async fn tidy(shared: &Shared) {
+async fn delete_topics(shared: &Shared) {
     if shared.plan.keep_topics || shared.plan.endpoints.grpc.is_empty() {
         return;
     }
     let admin = Admin::new(shared.machine.clone(), &shared.plan.endpoints);
     let deleting = iter(&shared.topics)
         .map(|topic| admin.delete(topic, None))
-        .buffer_unordered(AT_ONCE)
+        .buffer_unordered(CONCURRENCY)
         .for_each(|deleted| {
             if let Err(error) = deleted {
                 tracing::debug!(%error, "a topic of the run could not be deleted");
@@ -206,19 +208,19 @@ async fn tidy(shared: &Shared) {
         });
     tokio::select! { biased;
         () = deleting => {}
-        () = shared.machine.clock.sleep(TIDY) => {}
+        () = shared.machine.clock.sleep(CLEANUP_TIMEOUT) => {}
     }
 }
 
 /// The tasks of a run, and the state that monitors them.
-struct Stage<F> {
+struct Runner<F> {
     shared: Arc<Shared>,
     interrupts: watch::Receiver<u32>,
-    told: F,
+    on_progress: F,
     phase: watch::Sender<Phase>,
-    readers: FuturesUnordered<JoinHandle<Reader>>,
+    readers: FuturesUnordered<JoinHandle<SubscriberTask>>,
     lanes: FuturesUnordered<JoinHandle<()>>,
-    done: Vec<Reader>,
+    done: Vec<SubscriberTask>,
     /// When the next progress report is due.
     tick: Duration,
     /// The time of the last report, and the numbers of acks and deliveries at that time.
@@ -228,13 +230,13 @@ struct Stage<F> {
     own: Option<Usage>,
 }
 
-impl<F: FnMut(&Progress)> Stage<F> {
-    fn new(shared: Arc<Shared>, interrupts: watch::Receiver<u32>, told: F) -> Self {
+impl<F: FnMut(&Progress)> Runner<F> {
+    fn new(shared: Arc<Shared>, interrupts: watch::Receiver<u32>, on_progress: F) -> Self {
         let now = shared.now();
         Self {
             shared,
             interrupts,
-            told,
+            on_progress,
             phase: watch::Sender::new(Phase::Connecting),
             readers: FuturesUnordered::new(),
             lanes: FuturesUnordered::new(),
@@ -250,7 +252,7 @@ impl<F: FnMut(&Progress)> Stage<F> {
     async fn run(mut self) -> Result<Outcome, BenchError> {
         self.attach().await?;
         self.load().await?;
-        let patient = self.settle().await;
+        let settled = self.settle().await;
         self.phase.send_replace(Phase::Over);
         while let Some(read) = self.readers.next().await {
             self.on_read(read);
@@ -259,15 +261,18 @@ impl<F: FnMut(&Progress)> Stage<F> {
             on_ended(ended);
         }
         let shared = &self.shared;
-        if patient {
-            self.done.iter().for_each(Reader::judge);
+        if settled {
+            self.done.iter().for_each(SubscriberTask::report_losses);
         }
-        let count = |is: fn(&Reader) -> bool| {
+        let count = |is: fn(&SubscriberTask) -> bool| {
             let readers = self.done.iter().filter(|read| is(read));
             u64::try_from(readers.count()).unwrap_or(u64::MAX)
         };
-        let (behind, unread) = (count(Reader::is_behind), count(Reader::left_unread));
-        let mut outcome = Outcome::of(shared, shared.now());
+        let (behind, unread) = (
+            count(SubscriberTask::is_behind),
+            count(SubscriberTask::left_unread),
+        );
+        let mut outcome = Outcome::collect(shared, shared.now());
         outcome.interrupted = self.interrupted() > 0;
         outcome.delivered.behind = behind;
         outcome.delivered.unread = unread;
@@ -283,19 +288,19 @@ impl<F: FnMut(&Progress)> Stage<F> {
 
     /// Waits until every subscriber is attached or has failed.
     async fn attach(&mut self) -> Result<(), BenchError> {
-        let gate = Arc::new(Semaphore::new(AT_ONCE));
+        let gate = Arc::new(Semaphore::new(CONCURRENCY));
         for n in 0..self.shared.plan.subscribers {
-            let reader = Reader::new(self.shared.clone(), n);
+            let reader = SubscriberTask::new(self.shared.clone(), n);
             let reading = reader.run(gate.clone(), self.phase.subscribe());
             self.readers.push(self.shared.machine.tasks.spawn(reading));
         }
         let all = self.readers.len();
-        let here = |stage: &Self| {
-            let attached = usize::try_from(stage.shared.attached.get()).unwrap_or(usize::MAX);
-            attached.saturating_add(stage.done.len()) >= all
+        let here = |runner: &Self| {
+            let attached = usize::try_from(runner.shared.attached.get()).unwrap_or(usize::MAX);
+            attached.saturating_add(runner.done.len()) >= all
         };
         while self.interrupted() == 0 && !here(self) {
-            self.look(LOOK).await;
+            self.wait(POLL_INTERVAL).await;
         }
         let mut stopped = self.done.iter().filter_map(|read| read.stopped.as_ref());
         match stopped.next() {
@@ -321,7 +326,7 @@ impl<F: FnMut(&Progress)> Stage<F> {
             return Ok(());
         }
         for lane in 0..self.shared.plan.lanes() {
-            let lane = Lane::start(self.shared.clone(), lane);
+            let lane = PublisherTask::start(self.shared.clone(), lane);
             let publishing = lane.run(begin, self.phase.subscribe());
             self.lanes.push(self.shared.machine.tasks.spawn(publishing));
         }
@@ -333,7 +338,7 @@ impl<F: FnMut(&Progress)> Stage<F> {
         self.phase.send_replace(Phase::Measuring);
         self.until(to).await;
         for usage in self.usage.iter_mut().chain(&mut self.own) {
-            usage.look();
+            usage.sample();
         }
         Ok(())
     }
@@ -341,7 +346,7 @@ impl<F: FnMut(&Progress)> Stage<F> {
     async fn until(&mut self, at: Duration) {
         while self.interrupted() == 0 && self.shared.now() < at {
             let left = at.saturating_sub(self.shared.now());
-            self.look(left).await;
+            self.wait(left).await;
         }
     }
 
@@ -349,7 +354,7 @@ impl<F: FnMut(&Progress)> Stage<F> {
     async fn settle(&mut self) -> bool {
         self.phase.send_replace(Phase::Settling);
         let settle = self.shared.plan.settle;
-        let mut heard = (self.shared.deliveries(), self.shared.acks());
+        let mut last_counts = (self.shared.deliveries(), self.shared.acks());
         let begin = self.shared.now();
         let mut since = begin;
         loop {
@@ -363,14 +368,14 @@ impl<F: FnMut(&Progress)> Stage<F> {
                     return true;
                 }
             }
-            self.look(LOOK).await;
+            self.wait(POLL_INTERVAL).await;
             let now = self.shared.now();
             let counts = (self.shared.deliveries(), self.shared.acks());
-            if std::mem::replace(&mut heard, counts) != counts {
+            if std::mem::replace(&mut last_counts, counts) != counts {
                 since = now;
             }
             let interrupted = self.interrupted();
-            let hurried = interrupted == 1 && now >= begin.saturating_add(HURRY);
+            let hurried = interrupted == 1 && now >= begin.saturating_add(INTERRUPT_TIMEOUT);
             if interrupted > 1 || hurried {
                 return false;
             }
@@ -382,7 +387,7 @@ impl<F: FnMut(&Progress)> Stage<F> {
     }
 
     /// Waits up to `most` for an event, and reports progress if that is due.
-    async fn look(&mut self, most: Duration) {
+    async fn wait(&mut self, most: Duration) {
         let now = self.shared.now();
         let at = now.saturating_add(most).min(self.tick.max(now));
         let clock = self.shared.machine.clock.clone();
@@ -393,20 +398,20 @@ impl<F: FnMut(&Progress)> Stage<F> {
             () = clock.sleep_until(at) => {}
         }
         if self.shared.now() >= self.tick {
-            self.tell();
+            self.report_progress();
         }
     }
 
-    fn tell(&mut self) {
+    fn report_progress(&mut self) {
         let shared = &self.shared;
         let now = shared.now();
-        self.tick = now.saturating_add(TICK);
+        self.tick = now.saturating_add(PROGRESS_INTERVAL);
         for usage in self
             .usage
             .iter_mut()
             .filter(|_| *self.phase.borrow() == Phase::Measuring)
         {
-            usage.look();
+            usage.sample();
         }
         let (acks, deliveries) = (shared.acks(), shared.deliveries());
         let (last, acks_then, deliveries_then) =
@@ -431,10 +436,10 @@ impl<F: FnMut(&Progress)> Stage<F> {
             delivery_p99,
             verdicts: shared.watch.verdicts(),
         };
-        (self.told)(&progress);
+        (self.on_progress)(&progress);
     }
 
-    fn on_read(&mut self, read: Result<Reader, JoinError>) {
+    fn on_read(&mut self, read: Result<SubscriberTask, JoinError>) {
         match read {
             Ok(read) => self.done.push(read),
             Err(error) => tracing::error!(%error, "a subscriber of the run failed"),

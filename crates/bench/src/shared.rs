@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use fanfare_checker::Watch;
+use fanfare_checker::OnlineChecker;
 use fanfare_client::{Endpoints, Machine, Transport, Via};
 use fanfare_core::name::TopicName;
 use fanfare_host::{Counter, Gauge};
@@ -16,9 +16,9 @@ use super::outcome::Gaps;
 use super::plan::Plan;
 
 /// The highest latency that the histograms can record, in µs.
-const LONGEST: u64 = 600_000_000;
+const MAX_LATENCY_US: u64 = 600_000_000;
 /// The maximum number of distinct reasons per counter. The rest are counted as "other".
-const REASONS: usize = 16;
+const MAX_REASONS: usize = 16;
 
 pub(super) const VIAS: [(Via, &str); 3] =
     [(Via::Grpc, "grpc"), (Via::Http, "http"), (Via::Ws, "ws")];
@@ -71,7 +71,7 @@ pub struct Progress {
 
 /// The counters and latencies of one transport.
 #[derive(Debug)]
-pub(super) struct Way {
+pub(super) struct TransportStats {
     /// The count over the whole run.
     pub(super) all: Counter,
     /// The count during the measurement.
@@ -79,12 +79,12 @@ pub(super) struct Way {
     latency: Mutex<Histogram<u64>>,
 }
 
-impl Way {
+impl TransportStats {
     fn new() -> Result<Self, CreationError> {
         Ok(Self {
             all: Counter::default(),
             measured: Counter::default(),
-            latency: Mutex::new(Histogram::new_with_bounds(1, LONGEST, 3)?),
+            latency: Mutex::new(Histogram::new_with_bounds(1, MAX_LATENCY_US, 3)?),
         })
     }
 
@@ -107,7 +107,7 @@ pub(super) struct Reasons<T = u64>(Mutex<BTreeMap<String, T>>);
 impl<T: Clone + Default> Reasons<T> {
     pub(super) fn count(&self, reason: String, count: impl FnOnce(&mut T)) {
         let mut all = self.0.lock();
-        let known = all.len() < REASONS || all.contains_key(&reason);
+        let known = all.len() < MAX_REASONS || all.contains_key(&reason);
         let reason = if known { reason } else { "other".to_owned() };
         count(all.entry(reason).or_default());
     }
@@ -127,13 +127,13 @@ impl Reasons {
 pub(super) struct Shared {
     pub(super) plan: Plan,
     pub(super) machine: Machine,
-    pub(super) mark: u32,
+    pub(super) run_id: u32,
     pub(super) topics: Vec<TopicName>,
-    pub(super) watch: Watch,
+    pub(super) watch: OnlineChecker,
     /// The number of drafts that each publisher has submitted.
     pub(super) submitted: Vec<AtomicU64>,
-    pub(super) published: Vec<Way>,
-    pub(super) delivered: Vec<Way>,
+    pub(super) published: Vec<TransportStats>,
+    pub(super) delivered: Vec<TransportStats>,
     pub(super) unsent: Counter,
     pub(super) refused: Reasons,
     pub(super) unknown: Reasons,
@@ -152,7 +152,7 @@ impl Shared {
     pub(super) fn new(
         plan: Plan,
         machine: Machine,
-        mark: u32,
+        run_id: u32,
         topics: Vec<TopicName>,
     ) -> Result<Self, CreationError> {
         let names = topics
@@ -160,12 +160,15 @@ impl Shared {
             .map(|topic| topic.as_str().to_owned())
             .collect();
         Ok(Self {
-            watch: Watch::new(names),
+            watch: OnlineChecker::new(names),
             submitted: (0..plan.lanes()).map(|_| AtomicU64::new(0)).collect(),
-            published: VIAS.iter().map(|_| Way::new()).collect::<Result<_, _>>()?,
+            published: VIAS
+                .iter()
+                .map(|_| TransportStats::new())
+                .collect::<Result<_, _>>()?,
             delivered: TRANSPORTS
                 .iter()
-                .map(|_| Way::new())
+                .map(|_| TransportStats::new())
                 .collect::<Result<_, _>>()?,
             unsent: Counter::default(),
             refused: Reasons::default(),
@@ -180,7 +183,7 @@ impl Shared {
             window: OnceLock::new(),
             plan,
             machine,
-            mark,
+            run_id,
             topics,
         })
     }
@@ -201,7 +204,7 @@ impl Shared {
     }
 
     /// Records an ack or a delivery for a message that was scheduled at `due`.
-    pub(super) fn came(&self, way: Option<&Way>, due: Duration) {
+    pub(super) fn record(&self, way: Option<&TransportStats>, due: Duration) {
         let Some(way) = way else {
             return;
         };
@@ -217,12 +220,12 @@ impl Shared {
         }
     }
 
-    pub(super) fn publish_way(&self, via: Via) -> Option<&Way> {
+    pub(super) fn publish_stats(&self, via: Via) -> Option<&TransportStats> {
         let at = VIAS.iter().position(|row| row.0 == via)?;
         self.published.get(at)
     }
 
-    pub(super) fn delivery_way(&self, transport: Transport) -> Option<&Way> {
+    pub(super) fn delivery_stats(&self, transport: Transport) -> Option<&TransportStats> {
         let at = TRANSPORTS.iter().position(|row| *row == transport)?;
         self.delivered.get(at)
     }
@@ -253,7 +256,7 @@ impl Shared {
 
     /// Returns the highest p99 among the transports, for acks and for deliveries.
     pub(super) fn p99s(&self) -> (Option<u64>, Option<u64>) {
-        let worst = |ways: &[Way]| {
+        let worst = |ways: &[TransportStats]| {
             let mut most = None;
             ways.iter().for_each(|way| way.p99(&mut most));
             most
@@ -263,7 +266,7 @@ impl Shared {
 }
 
 /// Converts a position to the checker's type.
-pub(super) fn judged(at: fanfare_core::position::Position) -> fanfare_checker::Position {
+pub(super) fn checker_position(at: fanfare_core::position::Position) -> fanfare_checker::Position {
     fanfare_checker::Position {
         epoch: at.epoch.0,
         offset: at.offset.0,

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use fanfare_checker::{Verdict, Watch};
+use fanfare_checker::{OnlineChecker, Verdict};
 
 use super::limits::Limits;
-use super::outcome::{Outcome, Rate, Used, share};
+use super::outcome::{Outcome, Rate, ResourceUsage, share};
 
 impl Display for Outcome {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -29,15 +29,15 @@ impl Display for Outcome {
         rows(f, "publish to ack", &published.acked, &published.by_way)?;
         rows(f, "publish to delivery", &delivered.all, &delivered.by_way)?;
         writeln!(f)?;
-        self.troubles(f)?;
-        self.judgement(f)?;
+        self.problems(f)?;
+        self.violations(f)?;
         self.machine(f)
     }
 }
 
 impl Outcome {
     /// Writes one line for each kind of problem that occurred.
-    fn troubles(&self, f: &mut Formatter<'_>) -> fmt::Result {
+    fn problems(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (published, delivered) = (&self.published, &self.delivered);
         let kept_up = " that were due: the cluster or this process did not keep up";
         counted(f, "not sent", published.unsent, kept_up)?;
@@ -62,7 +62,7 @@ impl Outcome {
         counted(f, "unread", delivered.unread, unread)
     }
 
-    fn judgement(&self, f: &mut Formatter<'_>) -> fmt::Result {
+    fn violations(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let counts = [
             ("lost", Verdict::Lost),
             ("repeated", Verdict::Repeated),
@@ -72,7 +72,7 @@ impl Outcome {
         ];
         let words = counts.map(|(word, verdict)| format!("{} {word}", self.report.count(verdict)));
         writeln!(f, "{:<14} {}", "judged", words.join(", "))?;
-        for verdict in Watch::JUDGED {
+        for verdict in OnlineChecker::DETECTED {
             let Some(witness) = self.report.first.get(&verdict) else {
                 continue;
             };
@@ -94,10 +94,10 @@ impl Outcome {
         for limits in &self.limits {
             limits.row(f)?;
         }
-        let Some(each) = self.cpu_of_a_delivery() else {
+        let Some(each) = self.cpu_per_delivery() else {
             return Ok(());
         };
-        let beside = match self.limits.iter().map(|l| l.send_cpu).min() {
+        let relative = match self.limits.iter().map(|l| l.send_cpu).min() {
             Some(send) if !send.is_zero() => {
                 let ratio = each.as_secs_f64() / send.as_secs_f64();
                 format!(", {ratio:.2} of a bare send")
@@ -106,13 +106,13 @@ impl Outcome {
         };
         writeln!(
             f,
-            "{:<14} {} of the servers' CPU, publishing included{beside}",
+            "{:<14} {} of the servers' CPU, publishing included{relative}",
             "a delivery",
             nanos(each)
         )
     }
 
-    fn used(&self, f: &mut Formatter<'_>, name: &str, used: &Used) -> fmt::Result {
+    fn used(&self, f: &mut Formatter<'_>, name: &str, used: &ResourceUsage) -> fmt::Result {
         let cores = share(used.cpu, self.measured);
         let mib = used.resident as f64 / f64::from(1 << 20);
         writeln!(f, "{name:<14} {cores:.2} cores, {mib:.1} MiB")
@@ -208,12 +208,12 @@ pub(super) fn grouped(number: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use fanfare_checker::{Position, Reading};
+    use fanfare_checker::{Position, SubscriberState};
 
     use super::*;
 
     #[test]
-    fn numbers_are_read_by_people() {
+    fn numbers_are_formatted_for_reading() {
         assert_eq!(
             [0, 999, 1_000, 1_234_567].map(grouped),
             ["0", "999", "1,000", "1,234,567"]
@@ -224,9 +224,9 @@ mod tests {
 
     /// Returns the outcome of a run in which alice misses the second of two acked messages.
     fn with_a_loss() -> Outcome {
-        let watch = Watch::new(vec!["news".to_owned()]);
+        let watch = OnlineChecker::new(vec!["news".to_owned()]);
         let at = |offset| Position { epoch: 7, offset };
-        let mut alice = Reading::default();
+        let mut alice = SubscriberState::default();
         watch.attached(0, "alice", &mut alice, "latest", None, Some(at(0)));
         watch.acked(0, at(1), 1);
         watch.acked(0, at(2), 2);
@@ -257,18 +257,18 @@ mod tests {
     }
 
     #[test]
-    fn the_price_of_a_delivery_is_that_of_all_servers() {
+    fn cpu_per_delivery_sums_all_servers() {
         let mut outcome = Outcome {
             measured: Duration::from_secs(10),
             ..Outcome::default()
         };
         outcome.delivered.all.rate = 1_000.0;
-        assert_eq!(outcome.cpu_of_a_delivery(), None);
-        let used = Used {
+        assert_eq!(outcome.cpu_per_delivery(), None);
+        let used = ResourceUsage {
             cpu: Duration::from_millis(5),
             resident: 1,
         };
         outcome.servers = vec![(1, used), (2, used)];
-        assert_eq!(outcome.cpu_of_a_delivery(), Some(Duration::from_micros(1)));
+        assert_eq!(outcome.cpu_per_delivery(), Some(Duration::from_micros(1)));
     }
 }

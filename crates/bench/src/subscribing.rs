@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_checker::{Reading, Verdict};
+use fanfare_checker::{SubscriberState, Verdict};
 use fanfare_client::{
     Attached, Ending, Event, Progress, Reason, ReceivedGap, ReceivedMessage, Spelled as _, Stopped,
     SubscribeOptions, Subscriber, Transport,
@@ -15,27 +15,27 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::payload::{Label, Read};
-use super::shared::{Phase, Shared, judged};
+use super::shared::{Phase, Shared, checker_position};
 
 /// Timeout for the first connection.
-const FIRST: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The task that drives one subscriber.
-pub(super) struct Reader {
+pub(super) struct SubscriberTask {
     shared: Arc<Shared>,
     name: String,
-    readings: BTreeMap<TopicName, (usize, Reading)>,
+    readings: BTreeMap<TopicName, (usize, SubscriberState)>,
     /// Selects the endpoint and transport. It starts at the subscriber's number, and increases with
     /// each session.
     turn: usize,
     /// True once it has attached to all its topics.
-    here: bool,
+    was_attached: bool,
     permit: Option<OwnedSemaphorePermit>,
     /// The error that stopped it, if any.
     pub(super) stopped: Option<Stopped>,
 }
 
-impl Reader {
+impl SubscriberTask {
     /// Creates subscriber `n`, counting from 0.
     pub(super) fn new(shared: Arc<Shared>, n: usize) -> Self {
         let topics = shared.topics.len();
@@ -43,13 +43,13 @@ impl Reader {
         let at = |k: usize| (n * each + k).checked_rem(topics).unwrap_or(0);
         let readings = (0..each).map(at).filter_map(|topic| {
             let name = shared.topics.get(topic)?.clone();
-            Some((name, (topic, Reading::default())))
+            Some((name, (topic, SubscriberState::default())))
         });
         Self {
             name: n.to_string(),
             readings: readings.collect(),
             turn: n,
-            here: false,
+            was_attached: false,
             permit: None,
             stopped: None,
             shared,
@@ -75,7 +75,7 @@ impl Reader {
                 },
                 () = &mut dropping => {
                     dropping = self.next_drop();
-                    if matches!(now, Phase::Warmup | Phase::Measuring) && self.here {
+                    if matches!(now, Phase::Warmup | Phase::Measuring) && self.was_attached {
                         self.shared.drops.inc();
                         subscriber = self.resume(subscriber);
                     }
@@ -90,7 +90,7 @@ impl Reader {
                 },
             }
         }
-        if self.here {
+        if self.was_attached {
             self.shared.attached.dec();
         }
         // If this subscriber never attached, it still holds a permit that others are waiting for.
@@ -117,7 +117,7 @@ impl Reader {
 
     /// Returns the connect timeout. A subscriber that has attached once retries through any outage.
     fn first_contact(&self) -> Option<Duration> {
-        (!self.here).then_some(FIRST)
+        (!self.was_attached).then_some(CONNECT_TIMEOUT)
     }
 
     /// Resumes from the processed position, on the next node and transport.
@@ -191,13 +191,13 @@ impl Reader {
         } = attached;
         let watch = &self.shared.watch;
         if let Some((at, reading)) = self.readings.get_mut(topic) {
-            let (from, head) = (from.map(judged), Some(judged(*head)));
+            let (from, head) = (from.map(checker_position), Some(checker_position(*head)));
             watch.attached(*at, &self.name, reading, answer.as_str(), from, head);
         }
         self.shared.sessions.inc();
         let mut readings = self.readings.values();
-        if !self.here && readings.all(|(_, reading)| reading.was_attached()) {
-            self.here = true;
+        if !self.was_attached && readings.all(|(_, reading)| reading.was_attached()) {
+            self.was_attached = true;
             self.permit = None;
             self.shared.attached.inc();
         }
@@ -210,10 +210,10 @@ impl Reader {
             return;
         };
         let (shared, name) = (&self.shared, &self.name);
-        let at = judged(message.position);
+        let at = checker_position(message.position);
         let payload = &message.content.payload;
-        let digest = match Label::read(payload, shared.mark) {
-            Read::Whole(label, digest) => {
+        let digest = match Label::read(payload, shared.run_id) {
+            Read::Intact(label, digest) => {
                 if label.topic != *topic {
                     let of = label.topic;
                     let proof = || format!("subscriber {name} got a draft for topic {of} at {at}");
@@ -225,12 +225,12 @@ impl Reader {
                 }
                 // A message that is repeated after a resume does not count as a delivery.
                 if Some(at) > reading.at() {
-                    let way = way.and_then(|transport| shared.delivery_way(transport));
-                    shared.came(way, label.due);
+                    let way = way.and_then(|transport| shared.delivery_stats(transport));
+                    shared.record(way, label.due);
                 }
                 Some(digest)
             }
-            Read::Spoilt => {
+            Read::Corrupt => {
                 let proof = || format!("subscriber {name} got a spoilt payload at {at}");
                 shared.watch.give(Verdict::Phantom, *topic, proof);
                 None
@@ -255,7 +255,9 @@ impl Reader {
             gaps.missed += gap.missed.unwrap_or(0);
         });
         if let Some((_, reading)) = self.readings.get_mut(&gap.topic) {
-            self.shared.watch.gap(reading, &word, judged(gap.to));
+            self.shared
+                .watch
+                .gap(reading, &word, checker_position(gap.to));
         }
     }
 
@@ -268,13 +270,13 @@ impl Reader {
     /// disconnected when the run ended. They may still exist, so they do not count as lost.
     pub(super) fn left_unread(&self) -> bool {
         let mut readings = self.readings.values();
-        readings.any(|row| self.lacks(row) && !self.had_its_time(&row.1))
+        readings.any(|row| self.lacks(row) && !self.could_catch_up(&row.1))
     }
 
     /// Reports missing messages as lost, if the subscriber had the chance to read them.
-    pub(super) fn judge(&self) {
+    pub(super) fn report_losses(&self) {
         for (topic, reading) in self.readings.values() {
-            if self.had_its_time(reading) {
+            if self.could_catch_up(reading) {
                 self.shared.watch.finish(*topic, &self.name, reading);
             }
         }
@@ -283,12 +285,12 @@ impl Reader {
         }
     }
 
-    fn had_its_time(&self, reading: &Reading) -> bool {
+    fn could_catch_up(&self, reading: &SubscriberState) -> bool {
         self.stopped.is_none() && reading.is_open()
     }
 
     /// Returns true if the topic was attached and an acked message has not arrived.
-    fn lacks(&self, (topic, reading): &(usize, Reading)) -> bool {
+    fn lacks(&self, (topic, reading): &(usize, SubscriberState)) -> bool {
         reading.was_attached() && reading.at() < self.shared.watch.highest(*topic)
     }
 }
@@ -329,8 +331,8 @@ mod tests {
     }
 
     /// Returns a subscriber that attached before the message, and did not receive it.
-    fn without_it(shared: &Arc<Shared>) -> Reader {
-        let mut reader = Reader::new(shared.clone(), 0);
+    fn without_it(shared: &Arc<Shared>) -> SubscriberTask {
+        let mut reader = SubscriberTask::new(shared.clone(), 0);
         for (topic, reading) in reader.readings.values_mut() {
             let watch = &shared.watch;
             watch.attached(*topic, "0", reading, "latest", None, Some(at(0)));
@@ -339,16 +341,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_ends_before_it_is_attached_lets_the_next_one_in() {
+    async fn a_subscriber_that_never_attaches_releases_its_permit() {
         let gate = Arc::new(Semaphore::new(1));
         let phase = watch::Sender::new(Phase::Over);
-        let reader = Reader::new(run(), 0);
+        let reader = SubscriberTask::new(run(), 0);
         let _ended = reader.run(gate.clone(), phase.subscribe()).await;
         assert_eq!(gate.available_permits(), 1);
     }
 
     #[test]
-    fn what_somebody_did_not_read_who_gave_up_or_was_cut_off_is_not_lost() {
+    fn unread_messages_of_a_disconnected_subscriber_are_not_lost() {
         let shared = run();
         let mut gave_up = without_it(&shared);
         gave_up.stopped = Some(Stopped::Unreachable("refused".to_owned()));
@@ -357,22 +359,22 @@ mod tests {
             reading.closed();
         }
         for reader in [gave_up, cut_off] {
-            reader.judge();
+            reader.report_losses();
             assert!(reader.is_behind() && reader.left_unread());
         }
         assert_eq!(shared.watch.verdicts(), 0);
         assert_eq!(shared.failed.all()["not connected at the end"], 1);
         let there = without_it(&shared);
-        there.judge();
+        there.report_losses();
         assert!(!there.left_unread());
         assert_eq!(shared.watch.report().count(Verdict::Lost), 1);
     }
 
     #[test]
-    fn who_was_there_comes_back_after_any_outage() {
-        let mut reader = Reader::new(run(), 0);
-        assert_eq!(reader.first_contact(), Some(FIRST));
-        reader.here = true;
+    fn an_attached_subscriber_retries_through_any_outage() {
+        let mut reader = SubscriberTask::new(run(), 0);
+        assert_eq!(reader.first_contact(), Some(CONNECT_TIMEOUT));
+        reader.was_attached = true;
         assert_eq!(reader.first_contact(), None);
     }
 }

@@ -3,51 +3,48 @@
 use std::io;
 use std::time::Duration;
 
-use super::outcome::Used;
+use super::outcome::ResourceUsage;
 
 /// Returns the user and kernel CPU time of all threads of a process, with a resolution of 10 ms.
 pub fn cpu(pid: u32) -> io::Result<Duration> {
-    let stat = told("stat", pid)?;
+    let stat = read_proc("stat", pid)?;
     // The name, in parentheses, may contain spaces. utime and stime are the 14th and 15th fields.
     let fields = stat.rsplit_once(')').map_or("", |split| split.1);
     let mut ticks = fields.split_whitespace().skip(11).map(str::parse::<u64>);
     match (ticks.next(), ticks.next()) {
         (Some(Ok(user)), Some(Ok(kernel))) => Ok(Duration::from_millis((user + kernel) * 10)),
-        _ => Err(strange("stat", pid)),
+        _ => Err(format_error("stat", pid)),
     }
 }
 
 /// Returns the resident memory of a process, in bytes.
 pub fn resident(pid: u32) -> io::Result<u64> {
-    let status = told("status", pid)?;
+    let status = read_proc("status", pid)?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kib = line.and_then(|line| line.trim_end_matches("kB").trim().parse::<u64>().ok());
     kib.map(|kib| kib * 1_024)
-        .ok_or_else(|| strange("status", pid))
+        .ok_or_else(|| format_error("status", pid))
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "what the kernel tells of processes is no node's disk"
-)]
-fn told(file: &str, pid: u32) -> io::Result<String> {
+#[expect(clippy::disallowed_methods, reason = "not node storage")]
+fn read_proc(file: &str, pid: u32) -> io::Result<String> {
     std::fs::read_to_string(format!("/proc/{pid}/{file}"))
 }
 
-fn strange(file: &str, pid: u32) -> io::Error {
+fn format_error(file: &str, pid: u32) -> io::Error {
     let why = format!("/proc/{pid}/{file} is not as Linux writes it");
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
 /// Tracks the resource usage of processes over an interval. A process that exits keeps its last
 /// sample.
-pub(super) struct Usage(Vec<(u32, Duration, Used)>);
+pub(super) struct Usage(Vec<(u32, Duration, ResourceUsage)>);
 
 impl Usage {
     /// Starts the interval.
     pub(super) fn begin(pids: &[u32]) -> io::Result<Self> {
         let begin = |pid: &u32| {
-            let used = Used {
+            let used = ResourceUsage {
                 cpu: Duration::ZERO,
                 resident: resident(*pid)?,
             };
@@ -57,7 +54,7 @@ impl Usage {
     }
 
     /// Takes another sample.
-    pub(super) fn look(&mut self) {
+    pub(super) fn sample(&mut self) {
         for (pid, began, used) in &mut self.0 {
             if let (Ok(cpu), Ok(resident)) = (cpu(*pid), resident(*pid)) {
                 used.cpu = cpu.saturating_sub(*began);
@@ -67,7 +64,7 @@ impl Usage {
     }
 
     /// Returns the usage so far, by process ID.
-    pub(super) fn used(&self) -> Vec<(u32, Used)> {
+    pub(super) fn used(&self) -> Vec<(u32, ResourceUsage)> {
         self.0.iter().map(|(pid, _, used)| (*pid, *used)).collect()
     }
 }
@@ -83,7 +80,7 @@ mod tests {
         let mut usage = Usage::begin(&[own]).unwrap();
         while usage.used()[0].1.cpu.is_zero() {
             (0..1_000_000).fold(0_u64, |sum, n| std::hint::black_box(sum ^ n));
-            usage.look();
+            usage.sample();
         }
         assert!(cpu(own).unwrap() >= usage.used()[0].1.cpu);
     }

@@ -23,7 +23,7 @@ struct Subscription {
     /// True if it received a `position_ahead` gap, which allows it to go backwards.
     ahead: bool,
     /// The position of the last message that it received.
-    given: Option<Position>,
+    last_received: Option<Position>,
     /// The range of its last gap.
     gap: Option<(Position, Position)>,
 }
@@ -39,7 +39,7 @@ pub(crate) struct Delivery {
 }
 
 /// A subscribe request, and the highest acked position at that time.
-pub(crate) struct Asked<'a> {
+pub(crate) struct SubscribeRequest<'a> {
     pub(crate) session: &'a str,
     pub(crate) sub: &'a str,
     pub(crate) since: &'a SinceText,
@@ -47,7 +47,7 @@ pub(crate) struct Asked<'a> {
 }
 
 /// What a subscription must have received by the end of the run.
-pub(crate) struct Due<'a> {
+pub(crate) struct Expected<'a> {
     pub(crate) slots: &'a Slots,
     /// Messages acked before this time must have been delivered.
     pub(crate) until: u64,
@@ -57,7 +57,7 @@ pub(crate) struct Due<'a> {
 }
 
 /// A subscribe response, as the client observed it.
-pub(crate) struct Answered<'a> {
+pub(crate) struct SubscribeResponse<'a> {
     pub(crate) answer: &'a str,
     pub(crate) from: Option<Position>,
     pub(crate) head: Option<Position>,
@@ -71,20 +71,20 @@ pub(crate) struct SeenGap<'a> {
 }
 
 impl Delivery {
-    pub(crate) fn subscribed(&mut self, asked: &Asked<'_>) {
+    pub(crate) fn subscribed(&mut self, request: &SubscribeRequest<'_>) {
         // A subscriber that subscribes again has left its previous session.
-        let (sub, session) = (asked.sub.to_owned(), asked.session.to_owned());
+        let (sub, session) = (request.sub.to_owned(), request.session.to_owned());
         if let Some(old) = self.open.insert(sub.clone(), session.clone()) {
             self.sessions.remove(&old);
         }
         let subscription = Subscription {
             sub,
             session: Session::default(),
-            since: asked.since.clone(),
+            since: request.since.clone(),
             attached: None,
-            acked_before: asked.acked_before,
+            acked_before: request.acked_before,
             ahead: false,
-            given: None,
+            last_received: None,
             gap: None,
         };
         self.sessions.insert(session, subscription);
@@ -95,24 +95,25 @@ impl Delivery {
         topic: &str,
         session: &str,
         t: u64,
-        told: &Answered<'_>,
+        observed: &SubscribeResponse<'_>,
         report: &mut Report,
     ) {
         let Some(subscription) = self.sessions.get_mut(session) else {
             return;
         };
-        if told.answer != "refused" {
+        if observed.answer != "refused" {
             subscription.attached.get_or_insert(t);
         }
         let sub = &subscription.sub;
         let done = self.processed.get(sub).copied();
-        let found = subscription
-            .session
-            .attached(done, told.answer, told.from, told.head);
+        let found =
+            subscription
+                .session
+                .attached(done, observed.answer, observed.from, observed.head);
         give(report, topic, session, sub, found);
         if let (true, Some(head), Some(acked)) = (
-            told.answer == "latest",
-            told.head,
+            observed.answer == "latest",
+            observed.head,
             subscription.acked_before,
         ) && head < acked
         {
@@ -143,7 +144,7 @@ impl Delivery {
         if let Some(done) = done {
             self.processed.insert(sub.clone(), done);
         }
-        subscription.given = subscription.given.max(Some(got));
+        subscription.last_received = subscription.last_received.max(Some(got));
         let repeated = matches!(found[0], Some(Finding::Repeated { .. }));
         if covered && repeated {
             report.give(Verdict::FalseGap, topic, || {
@@ -165,14 +166,14 @@ impl Delivery {
         &mut self,
         topic: &str,
         session: &str,
-        told: &SeenGap<'_>,
+        observed: &SeenGap<'_>,
         explained: bool,
         report: &mut Report,
     ) {
         let Some(subscription) = self.sessions.get_mut(session) else {
             return;
         };
-        let SeenGap { reason, from, to } = *told;
+        let SeenGap { reason, from, to } = *observed;
         let sub = subscription.sub.clone();
         let ahead = reason == "position_ahead";
         if ahead && !explained {
@@ -180,12 +181,12 @@ impl Delivery {
                 format!("subscriber {sub}, session {session}: told that {from} is ahead of {to}")
             });
         }
-        if let Some(given) = subscription
-            .given
-            .filter(|given| !ahead && from < *given && from < to)
+        if let Some(last_received) = subscription
+            .last_received
+            .filter(|last_received| !ahead && from < *last_received && from < to)
         {
             report.give(Verdict::FalseGap, topic, || {
-                format!("subscriber {sub}, session {session}: a gap from {from} to {to}, {given} was given before")
+                format!("subscriber {sub}, session {session}: a gap from {from} to {to}, {last_received} was given before")
             });
         }
         subscription.ahead |= ahead;
@@ -206,29 +207,32 @@ impl Delivery {
     }
 
     /// At the end of the run, reports messages missing from sessions that had time to receive them.
-    pub(crate) fn judge(&self, topic: &str, due: &Due<'_>, report: &mut Report) {
+    pub(crate) fn check(&self, topic: &str, expected: &Expected<'_>, report: &mut Report) {
         for (session, subscription) in &self.sessions {
-            let Some(since) = subscription.attached.filter(|since| *since <= due.until) else {
+            let Some(since) = subscription
+                .attached
+                .filter(|since| *since <= expected.until)
+            else {
                 continue;
             };
             let (at, sub) = (subscription.session.at, &subscription.sub);
-            let mut lacks = due.slots.after(at).filter(|(_, slot)| {
+            let mut lacks = expected.slots.after(at).filter(|(_, slot)| {
                 // An ephemeral message is only owed to sessions that were attached when it was
                 // acked.
-                let present = |acked: u64| due.durable || acked >= since;
-                let acked = slot.acked.filter(|_| slot.durable == due.durable);
-                acked.is_some_and(|acked| acked <= due.until && present(acked))
+                let present = |acked: u64| expected.durable || acked >= since;
+                let acked = slot.acked.filter(|_| slot.durable == expected.durable);
+                acked.is_some_and(|acked| acked <= expected.until && present(acked))
             });
             let had = at.map_or("nothing".to_owned(), |at| at.to_string());
             if let Some((slot, _)) = lacks.next() {
-                let verdict = match due.durable {
+                let verdict = match expected.durable {
                     true => Verdict::Unseen,
                     false => Verdict::LostSilent,
                 };
                 report.give(verdict, topic, || {
                     format!("subscriber {sub}, session {session}: has {had} and no gap after it, {slot} was acked")
                 });
-            } else if let Some(head) = due.head.filter(|head| at < Some(*head)) {
+            } else if let Some(head) = expected.head.filter(|head| at < Some(*head)) {
                 report.give(Verdict::NotLive, topic, || {
                     format!("subscriber {sub}, session {session}: has {had}, the head is {head}")
                 });
@@ -246,7 +250,7 @@ impl Subscription {
             return None;
         }
         let presented = self.since.position().filter(|since| got <= *since);
-        let latest = (self.since.0 == "latest" && self.given.is_none()).then_some(done);
+        let latest = (self.since.0 == "latest" && self.last_received.is_none()).then_some(done);
         let latest = latest.flatten().filter(|done| got <= *done);
         let epoch = done.filter(|done| got.epoch < done.epoch);
         presented.or(latest).or(epoch)

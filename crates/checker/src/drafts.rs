@@ -53,7 +53,7 @@ impl Draft {
 
 /// A publish attempt that has no outcome yet.
 #[derive(Clone, Debug)]
-pub(crate) struct Sending {
+pub(crate) struct Attempt {
     pub(crate) draft: DraftId,
     pub(crate) topic: TopicId,
     pub(crate) hash: u128,
@@ -64,7 +64,7 @@ pub(crate) struct Sending {
 
 /// A draft that was seen in two slots.
 #[derive(Clone, Debug)]
-pub(crate) struct Double {
+pub(crate) struct Duplicate {
     pub(crate) draft: DraftId,
     pub(crate) topic: TopicId,
     pub(crate) first: Position,
@@ -76,36 +76,36 @@ pub(crate) struct Double {
 pub(crate) struct Drafts {
     drafts: BTreeMap<DraftId, Draft>,
     /// Open attempts by writer and `op`, which is only unique within its writer.
-    open: BTreeMap<String, BTreeMap<u64, Sending>>,
-    doubles: Vec<Double>,
+    open: BTreeMap<String, BTreeMap<u64, Attempt>>,
+    duplicates: Vec<Duplicate>,
 }
 
 impl Drafts {
-    pub(crate) fn sent(&mut self, by: &str, op: u64, name: &str, sending: Sending) {
-        let draft = self.drafts.entry(sending.draft).or_insert_with(|| Draft {
+    pub(crate) fn sent(&mut self, by: &str, op: u64, name: &str, attempt: Attempt) {
+        let draft = self.drafts.entry(attempt.draft).or_insert_with(|| Draft {
             name: name.into(),
-            topic: sending.topic,
-            keyed: sending.key.is_some(),
-            first: sending.t,
-            last: sending.t,
+            topic: attempt.topic,
+            keyed: attempt.key.is_some(),
+            first: attempt.t,
+            last: attempt.t,
             sendings: 0,
             refused: 0,
             acked: None,
             placed: None,
         });
         draft.sendings += 1;
-        draft.first = draft.first.min(sending.t);
-        draft.last = draft.last.max(sending.t);
+        draft.first = draft.first.min(attempt.t);
+        draft.last = draft.last.max(attempt.t);
         if !self.open.contains_key(by) {
             self.open.insert(by.to_owned(), BTreeMap::new());
         }
         if let Some(open) = self.open.get_mut(by) {
-            open.insert(op, sending);
+            open.insert(op, attempt);
         }
     }
 
     /// Removes and returns an attempt that has ended.
-    pub(crate) fn ended(&mut self, by: &str, op: u64) -> Option<Sending> {
+    pub(crate) fn ended(&mut self, by: &str, op: u64) -> Option<Attempt> {
         self.open.get_mut(by)?.remove(&op)
     }
 
@@ -128,7 +128,7 @@ impl Drafts {
         };
         let (known, first) = *draft.placed.get_or_insert((topic, at));
         if known == topic && first != at {
-            self.doubles.push(Double {
+            self.duplicates.push(Duplicate {
                 draft: id,
                 topic,
                 first,
@@ -147,7 +147,7 @@ impl Drafts {
             .map_or_else(|| format!("{:032x}", id.0), |draft| draft.name.to_string())
     }
 
-    pub(crate) fn doubles(&self) -> &[Double] {
-        &self.doubles
+    pub(crate) fn duplicates(&self) -> &[Duplicate] {
+        &self.duplicates
     }
 }

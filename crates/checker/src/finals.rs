@@ -50,23 +50,23 @@ impl Finals {
         heads
     }
 
-    /// Checks the dumps at the end of the run. `broken` is true if the topic was deleted or a data
-    /// loss was accepted.
-    pub(crate) fn judge(
+    /// Checks the dumps at the end of the run. `loss_allowed` is true if the topic was deleted or a
+    /// data loss was accepted.
+    pub(crate) fn check(
         &self,
         topic: &str,
         majority: usize,
-        broken: bool,
+        loss_allowed: bool,
         slots: &Slots,
         drafts: &Drafts,
         report: &mut Report,
     ) {
-        if self.dumps.is_empty() && broken {
+        if self.dumps.is_empty() && loss_allowed {
             return;
         }
         for (at, slot) in slots.iter().filter(|(_, slot)| slot.durable) {
             let trimmed = |dump: &&Dump| {
-                let over = broken && dump.epoch > at.epoch;
+                let over = loss_allowed && dump.epoch > at.epoch;
                 over || (dump.epoch == at.epoch && at.offset < dump.start)
             };
             let trimmed = self.dumps.iter().filter(trimmed).count();

@@ -10,7 +10,7 @@ use crate::slots::Slots;
 use crate::verdict::{Report, Verdict};
 
 /// The maximum time from a gap to a sample that it is compared with, in ns.
-const NEAR: u64 = 1_000_000_000;
+const SAMPLE_WINDOW: u64 = 1_000_000_000;
 
 /// A gap caused by retention, as the client observed it.
 #[derive(Clone, Debug)]
@@ -60,7 +60,7 @@ impl Gaps {
 
     /// Reports false gaps, and counts declared losses. `heads` holds the highest offset of each
     /// epoch in the final dumps.
-    pub(crate) fn judge(
+    pub(crate) fn check(
         &mut self,
         topic: &str,
         run: &Run,
@@ -101,14 +101,15 @@ impl Gaps {
         let first = self.samples.partition_point(|sample| sample.t < gap.t);
         let soon = self.samples[first..]
             .iter()
-            .take_while(|sample| sample.t <= gap.t.saturating_add(NEAR));
+            .take_while(|sample| sample.t <= gap.t.saturating_add(SAMPLE_WINDOW));
         let (mut nodes, mut start) = (BTreeSet::new(), Position::ZERO);
         for sample in soon {
             nodes.insert(sample.node);
             start = start.max(sample.start);
         }
-        let told = nodes.len() >= replicas && start.epoch == gap.to.epoch;
-        (told && start <= gap.to).then(|| format!("a second later all begin with {start} at most"))
+        let all_sampled = nodes.len() >= replicas && start.epoch == gap.to.epoch;
+        (all_sampled && start <= gap.to)
+            .then(|| format!("a second later all begin with {start} at most"))
     }
 }
 

@@ -6,7 +6,7 @@ mod publishing;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use crate::delivery::{Answered, Asked, Delivery, Due, SeenGap};
+use crate::delivery::{Delivery, Expected, SeenGap, SubscribeRequest, SubscribeResponse};
 use crate::drafts::{DraftId, Drafts, TopicId, number};
 use crate::finals::{self, Dump, Finals};
 use crate::gaps::Gaps;
@@ -35,7 +35,7 @@ struct Topic {
     /// The highest position acked as durable so far.
     acked: Option<Position>,
     /// True if the topic was deleted, or a data loss was accepted for it.
-    broken: bool,
+    loss_allowed: bool,
     /// The send time of the last attempt that was acked.
     served: Option<u64>,
     /// The send time and the error of the last valid attempt that failed.
@@ -137,7 +137,7 @@ impl Judge {
                 if let Ok(slot) = topic.slots.seen(at, number(hash), DraftId::of(draft)) {
                     slot.delivered = true;
                 }
-                topic.slots.sighted(at.epoch, line.t);
+                topic.slots.saw_epoch(at.epoch, line.t);
                 topic.delivery.message(&topic.name, session, at, report);
             }
             Event::Gap { .. } => self.gap(line),
@@ -168,7 +168,7 @@ impl Judge {
                     ("accept_data_loss", "" | "*") => self.accepted = true,
                     ("accept_data_loss" | "delete_topic", topic) => {
                         let id = self.id(topic);
-                        self.split(id).0.broken = true;
+                        self.split(id).0.loss_allowed = true;
                     }
                     _ => {}
                 }
@@ -211,7 +211,7 @@ impl Judge {
         let until = self.end.saturating_sub(self.run.heal());
         let last = self.fault.or(self.begun).unwrap_or(0);
         let healed = last.saturating_add(self.run.heal());
-        self.doubles();
+        self.duplicates();
         let ended = self.end;
         let Self {
             run,
@@ -224,28 +224,28 @@ impl Judge {
         } = &mut self;
         for topic in topics {
             let durable = topic.durable.unwrap_or(true);
-            let broken = topic.broken || *accepted;
+            let loss_allowed = topic.loss_allowed || *accepted;
             let name = topic.name.as_str();
             let id = (topic.id, name);
-            topic.slots.judge(id, durable, broken, drafts, report);
-            topic.order.judge(name, drafts, report);
+            topic.slots.check(id, durable, loss_allowed, drafts, report);
+            topic.order.check(name, drafts, report);
             let held = &topic.finals;
             let majority = run.replicas.max(held.dumps.len()) / 2 + 1;
             // The final state can only be checked with dumps from a majority.
             if dumped.len() >= majority {
-                held.judge(name, majority, broken, &topic.slots, drafts, report);
+                held.check(name, majority, loss_allowed, &topic.slots, drafts, report);
             }
             let heads = held.heads();
             let gaps = &mut topic.gaps;
-            gaps.judge(name, run, &heads, &topic.slots, drafts, report);
-            let due = Due {
+            gaps.check(name, run, &heads, &topic.slots, drafts, report);
+            let expected = Expected {
                 slots: &topic.slots,
                 until,
                 durable,
                 head: head(&topic.slots, drafts, until).filter(|_| durable),
             };
             if ended > healed {
-                topic.delivery.judge(name, &due, report);
+                topic.delivery.check(name, &expected, report);
             }
             if let Some((sent, why)) = &topic.failed
                 && *sent > healed
@@ -258,7 +258,7 @@ impl Judge {
                 });
             }
         }
-        self.presence.judge(&self.run, ended, &mut self.report);
+        self.presence.check(&self.run, ended, &mut self.report);
         self.report
     }
 
@@ -277,7 +277,7 @@ impl Judge {
         let id = self.id(topic);
         self.sessions.entry(session.clone()).or_default().insert(id);
         let topic = self.split(id).0;
-        topic.delivery.subscribed(&Asked {
+        topic.delivery.subscribed(&SubscribeRequest {
             session,
             sub,
             since,
@@ -298,13 +298,13 @@ impl Judge {
         };
         let id = self.id(topic);
         let (topic, report) = self.split(id);
-        let told = Answered {
+        let observed = SubscribeResponse {
             answer,
             from: *from,
             head: *head,
         };
         let delivery = &mut topic.delivery;
-        delivery.attached(&topic.name, session, line.t, &told, report);
+        delivery.attached(&topic.name, session, line.t, &observed, report);
     }
 
     fn gap(&mut self, line: &Line) {
@@ -331,14 +331,14 @@ impl Judge {
             "epoch_changed" => topic.gaps.taken(*from, *to),
             _ => {}
         }
-        let told = SeenGap {
+        let observed = SeenGap {
             reason,
             from: *from,
             to: *to,
         };
-        let explained = accepted || topic.broken;
+        let explained = accepted || topic.loss_allowed;
         let delivery = &mut topic.delivery;
-        delivery.gap(&topic.name, session, &told, explained, report);
+        delivery.gap(&topic.name, session, &observed, explained, report);
     }
 
     fn dump(&mut self, line: &Line) {
@@ -425,7 +425,7 @@ impl Judge {
             gaps: Gaps::default(),
             finals: Finals::default(),
             acked: None,
-            broken: false,
+            loss_allowed: false,
             served: None,
             failed: None,
         });
@@ -448,7 +448,7 @@ fn head(slots: &Slots, drafts: &Drafts, until: u64) -> Option<Position> {
 
 /// Checks all `*.jsonl` files in a directory, merged by time. Uses the settings in its `run.json`,
 /// if there is one.
-pub fn judge_dir(dir: &Path) -> Result<Report, ReadError> {
+pub fn verify_dir(dir: &Path) -> Result<Report, ReadError> {
     let mut judge = Judge::of(Run::read(dir)?.unwrap_or_default());
     let mut lines = Merge::dir(dir)?;
     while let Some(line) = lines.next()? {

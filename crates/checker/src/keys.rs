@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::drafts::Sending;
+use crate::drafts::Attempt;
 use crate::observation::Position;
 
 /// The first acked use of a key.
@@ -37,15 +37,15 @@ impl Keys {
     pub(crate) fn acked(
         &mut self,
         key: u128,
-        sending: &Sending,
+        attempt: &Attempt,
         at: Position,
         t: u64,
         window: u64,
     ) -> Option<Misuse> {
         let new = Use {
             at,
-            hash: sending.hash,
-            sent: sending.t,
+            hash: attempt.hash,
+            sent: attempt.t,
         };
         let known = *self.uses.entry(key).or_insert(new);
         let within = t.saturating_sub(known.sent) < window && known.at.epoch == at.epoch;
@@ -53,7 +53,7 @@ impl Keys {
             self.uses.insert(key, new);
             return None;
         }
-        if known.hash != sending.hash {
+        if known.hash != attempt.hash {
             Some(Misuse::OtherPayload(known.at))
         } else if known.at != at {
             Some(Misuse::Second(known.at))

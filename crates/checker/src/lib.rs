@@ -22,13 +22,13 @@ mod slots;
 mod verdict;
 mod watch;
 
-pub use judge::{Judge, judge_dir};
+pub use judge::{Judge, verify_dir};
 pub use merge::ReadError;
 pub use observation::{
     AckLevel, Event, Line, Position, Reached, Recorder, Row, SinceText, digest, hash,
 };
-pub use reading::{Finding, Reading};
+pub use reading::{Finding, SubscriberState};
 pub use roll::{Named, Parting, Roll, Trouble};
 pub use run::{Rule, Run};
 pub use verdict::{PresenceCounts, Report, Verdict, Witness};
-pub use watch::{StreamOrder, Watch};
+pub use watch::{OnlineChecker, StreamOrder};

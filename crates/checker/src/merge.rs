@@ -94,10 +94,7 @@ impl Merge {
 }
 
 /// Opens a file of a run.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "observations are files of the harness, not a node's"
-)]
+#[expect(clippy::disallowed_methods, reason = "not node storage")]
 pub(crate) fn open(path: &Path) -> std::io::Result<File> {
     File::open(path)
 }
@@ -107,7 +104,7 @@ struct Source {
     path: PathBuf,
     lines: Option<BufReader<File>>,
     number: u64,
-    waiting: BinaryHeap<Waiting>,
+    waiting: BinaryHeap<BufferedLine>,
 }
 
 impl Source {
@@ -157,39 +154,39 @@ impl Source {
                 source,
             })?;
             let number = self.number;
-            self.waiting.push(Waiting { line, number });
+            self.waiting.push(BufferedLine { line, number });
         }
         Ok(())
     }
 }
 
 /// A buffered line. Lines are ordered by time, and then by line number.
-struct Waiting {
+struct BufferedLine {
     line: Line,
     number: u64,
 }
 
-impl Waiting {
+impl BufferedLine {
     fn key(&self) -> Reverse<(u64, u64)> {
         Reverse((self.line.t, self.number))
     }
 }
 
-impl PartialEq for Waiting {
+impl PartialEq for BufferedLine {
     fn eq(&self, other: &Self) -> bool {
         self.key() == other.key()
     }
 }
 
-impl Eq for Waiting {}
+impl Eq for BufferedLine {}
 
-impl PartialOrd for Waiting {
+impl PartialOrd for BufferedLine {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Waiting {
+impl Ord for BufferedLine {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         self.key().cmp(&other.key())
     }

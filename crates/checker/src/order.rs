@@ -18,7 +18,7 @@ impl Order {
         self.sent.entry(stream).or_default().push(draft);
     }
 
-    pub(crate) fn judge(&self, topic: &str, drafts: &Drafts, report: &mut Report) {
+    pub(crate) fn check(&self, topic: &str, drafts: &Drafts, report: &mut Report) {
         for (stream, sent) in &self.sent {
             let mut highest: Option<(Position, &str)> = None;
             for draft in sent.iter().filter_map(|id| drafts.get(*id)) {

@@ -54,7 +54,7 @@ impl Presence {
     /// Processes a line, and ignores it unless it concerns presence.
     #[expect(
         clippy::wildcard_enum_match_arm,
-        reason = "the rest is a follower's, or nothing"
+        reason = "all other events are handled by `follow`"
     )]
     pub(crate) fn see(&mut self, line: &Line, report: &mut Report) {
         let t = line.t.min(NEVER);
@@ -69,8 +69,8 @@ impl Presence {
                 let Topic { room, visiting, .. } = self.topic(topic);
                 let member = member.as_ref().map(|id| room.ids.name(id));
                 if let (Some(member), Some(data)) = (member, data) {
-                    let said = (member, room.data.name(data));
-                    room.data_said.entry(said).or_insert(t);
+                    let statement = (member, room.data.name(data));
+                    room.data_set_at.entry(statement).or_insert(t);
                 }
                 if let Entry::Vacant(place) = visiting.entry(session.clone()) {
                     report.presence.visits += 1;
@@ -115,7 +115,7 @@ impl Presence {
                 room.answers.push(Answer {
                     during: Span::new(t.min(*asked), t),
                     whole: *whole,
-                    said: Statement::of(roll, &mut room.ids, &mut room.data),
+                    statement: Statement::of(roll, &mut room.ids, &mut room.data),
                 });
             }
             Event::Trouble { node, what, over } => self.troubles.see(t, node, *what, *over),
@@ -126,7 +126,7 @@ impl Presence {
     /// Processes an event from a subscriber of a `$members.` topic.
     #[expect(
         clippy::wildcard_enum_match_arm,
-        reason = "the rest is about other topics"
+        reason = "all other events are unrelated to presence"
     )]
     fn follow(&mut self, line: &Line, t: u64, report: &mut Report) {
         match &line.event {
@@ -195,13 +195,13 @@ impl Presence {
     }
 
     /// Checks all topics at the end of the run. `end` is the time of the last client event.
-    pub(crate) fn judge(self, run: &Run, end: u64, report: &mut Report) {
+    pub(crate) fn check(self, run: &Run, end: u64, report: &mut Report) {
         let times = self.troubles.times(run);
         for (name, mut topic) in self.topics {
             let followed = topic.followers.into_values();
             let followed = followed.filter_map(|follower| follower.until(end.min(NEVER)));
             topic.room.followed.extend(followed);
-            topic.room.judge(&name, &times, report);
+            topic.room.check(&name, &times, report);
         }
     }
 
@@ -253,12 +253,12 @@ impl Topic {
             received_live = is_live.then_some(t);
         }
         let room = &mut self.room;
-        let said = Statement::of(receipt.roll, &mut room.ids, &mut room.data);
+        let statement = Statement::of(receipt.roll, &mut room.ids, &mut room.data);
         match room.messages.entry(at) {
             Entry::Vacant(place) => {
                 place.insert(Message {
                     is_list,
-                    said,
+                    statement,
                     stamped: receipt.stamped,
                     received: t,
                     received_live,
@@ -267,7 +267,7 @@ impl Topic {
             Entry::Occupied(mut known) => {
                 let known = known.get_mut();
                 known.received_live = known.received_live.or(received_live);
-                if (known.is_list, &known.said) != (is_list, &said) {
+                if (known.is_list, &known.statement) != (is_list, &statement) {
                     report.give(Verdict::Diverged, topic, || {
                         format!("session {session} has another message at {at} than one before it")
                     });

@@ -122,14 +122,14 @@ impl Session {
 
 /// A subscriber of one topic, across consecutive sessions.
 #[derive(Clone, Debug, Default)]
-pub struct Reading {
+pub struct SubscriberState {
     session: Session,
     done: Option<Position>,
     attached: bool,
     open: bool,
 }
 
-impl Reading {
+impl SubscriberState {
     /// Records a session's subscribe response, which determines where it starts.
     pub fn attached(
         &mut self,

@@ -27,7 +27,7 @@ pub(crate) struct Slot {
 pub(crate) struct Slots {
     slots: BTreeMap<Position, Slot>,
     /// When each epoch was first seen, in an ack or a message.
-    sights: BTreeMap<u64, u64>,
+    epoch_first_seen: BTreeMap<u64, u64>,
 }
 
 impl Slots {
@@ -55,8 +55,8 @@ impl Slots {
     }
 
     /// Records that a client saw the epoch in an ack or a message.
-    pub(crate) fn sighted(&mut self, epoch: u64, t: u64) {
-        let first = self.sights.entry(epoch).or_insert(t);
+    pub(crate) fn saw_epoch(&mut self, epoch: u64, t: u64) {
+        let first = self.epoch_first_seen.entry(epoch).or_insert(t);
         *first = (*first).min(t);
     }
 
@@ -75,13 +75,13 @@ impl Slots {
         slots.map(|(at, slot)| (*at, slot))
     }
 
-    /// Checks the slots at the end of the run. `broken` is true if the topic was deleted or a data
-    /// loss was accepted.
-    pub(crate) fn judge(
+    /// Checks the slots at the end of the run. `loss_allowed` is true if the topic was deleted or a
+    /// data loss was accepted.
+    pub(crate) fn check(
         &self,
         topic: (TopicId, &str),
         durable: bool,
-        broken: bool,
+        loss_allowed: bool,
         drafts: &Drafts,
         report: &mut Report,
     ) {
@@ -112,7 +112,7 @@ impl Slots {
                 continue;
             }
             // C19 also applies to epochs that appear only in acks.
-            if let Some(before) = epoch.filter(|before| *before != at.epoch && !broken) {
+            if let Some(before) = epoch.filter(|before| *before != at.epoch && !loss_allowed) {
                 report.give(Verdict::EpochBroken, name, || {
                     format!("slot {at} comes after epoch {before}, and nobody deleted the topic or accepted a loss")
                 });
@@ -129,7 +129,7 @@ impl Slots {
                 });
             }
             if slot.acked.is_some() {
-                let newer = self.sights.range(at.epoch + 1..);
+                let newer = self.epoch_first_seen.range(at.epoch + 1..);
                 if let Some((seen, when)) = newer.min_by_key(|(_, when)| **when)
                     && *when < draft.first
                 {

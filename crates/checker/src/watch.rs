@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 
 use crate::observation::Position;
-use crate::reading::{Finding, Reading};
+use crate::reading::{Finding, SubscriberState};
 use crate::verdict::{Report, Verdict};
 
 /// The number of slots kept across all topics.
-const SLOTS: usize = 1 << 20;
+const MAX_SLOTS: usize = 1 << 20;
 /// The bounds on the number of slots kept per topic.
-const SHARE: std::ops::RangeInclusive<usize> = 16..=1 << 16;
+const SLOTS_PER_TOPIC: std::ops::RangeInclusive<usize> = 16..=1 << 16;
 
 /// The newest slots of a topic, and its highest acked position.
 #[derive(Debug, Default)]
@@ -27,16 +27,16 @@ struct Topic {
 
 /// The online checker. It is shared by all publishers and subscribers of a run.
 #[derive(Debug)]
-pub struct Watch {
+pub struct OnlineChecker {
     names: Vec<String>,
     topics: Vec<Mutex<Topic>>,
     share: usize,
     report: Mutex<Report>,
 }
 
-impl Watch {
+impl OnlineChecker {
     /// The verdicts that this checker can detect.
-    pub const JUDGED: [Verdict; 10] = [
+    pub const DETECTED: [Verdict; 10] = [
         Verdict::Lost,
         Verdict::Repeated,
         Verdict::Skip,
@@ -51,7 +51,7 @@ impl Watch {
 
     /// Creates a checker for these topics, which other methods identify by their index.
     pub fn new(names: Vec<String>) -> Self {
-        Self::with_slots(names, SLOTS)
+        Self::with_slots(names, MAX_SLOTS)
     }
 
     /// Like [`Self::new`], but keeps `slots` slots across all topics.
@@ -60,7 +60,7 @@ impl Watch {
         Self {
             topics: names.iter().map(|_| Mutex::default()).collect(),
             names,
-            share: share.clamp(*SHARE.start(), *SHARE.end()),
+            share: share.clamp(*SLOTS_PER_TOPIC.start(), *SLOTS_PER_TOPIC.end()),
             report: Mutex::default(),
         }
     }
@@ -85,7 +85,7 @@ impl Watch {
         &self,
         topic: usize,
         sub: &str,
-        reading: &mut Reading,
+        reading: &mut SubscriberState,
         answer: &str,
         from: Option<Position>,
         head: Option<Position>,
@@ -101,7 +101,7 @@ impl Watch {
         &self,
         topic: usize,
         sub: &str,
-        reading: &mut Reading,
+        reading: &mut SubscriberState,
         at: Position,
         digest: Option<u64>,
     ) {
@@ -115,7 +115,7 @@ impl Watch {
     }
 
     /// Records a gap that a subscriber received.
-    pub fn gap(&self, reading: &mut Reading, reason: &str, to: Position) {
+    pub fn gap(&self, reading: &mut SubscriberState, reason: &str, to: Position) {
         reading.gap(reason, to);
         self.note(|report| report.gaps += 1);
     }
@@ -128,7 +128,7 @@ impl Watch {
 
     /// Reports a loss if the subscriber still lacks acked messages. Call this at the end of the
     /// run, after it has had time to catch up. A subscriber that was never attached is exempt.
-    pub fn finish(&self, topic: usize, sub: &str, reading: &Reading) {
+    pub fn finish(&self, topic: usize, sub: &str, reading: &SubscriberState) {
         let Some(acked) = self.highest(topic) else {
             return;
         };

@@ -2,8 +2,8 @@
 
 mod bench;
 mod cluster;
-mod look;
-mod operate;
+mod diagnostics;
+mod monitoring;
 mod presence;
 mod token;
 mod topic;
@@ -16,8 +16,8 @@ use clap::{Args as Group, Parser, Subcommand};
 
 pub use bench::*;
 pub use cluster::*;
-pub use look::*;
-pub use operate::*;
+pub use diagnostics::*;
+pub use monitoring::*;
 pub use presence::*;
 pub use token::*;
 pub use topic::*;
@@ -25,13 +25,13 @@ pub use topic::*;
 /// Publish/subscribe for live updates. A client that reconnects, to any node and over any
 /// transport, receives exactly the messages it missed.
 #[derive(Debug, Parser)]
-#[command(name = "fanfare", version, arg_required_else_help = true, after_help = AFTER)]
+#[command(name = "fanfare", version, arg_required_else_help = true, after_help = AFTER_HELP)]
 pub struct Args {
     #[command(subcommand)]
     pub command: Command,
 }
 
-const AFTER: &str = "\
+const AFTER_HELP: &str = "\
 Examples:
   fanfare dev                           # start a local three-node cluster
   fanfare pub news '{\"home\": 2}'        # publish a message
@@ -197,17 +197,17 @@ pub struct NodeFlags {
 }
 
 /// The default addresses of a node on this machine.
-const EDGE: &str = "http://127.0.0.1:8080";
-const GRPC: &str = "http://127.0.0.1:9090";
+const DEFAULT_HTTP_URL: &str = "http://127.0.0.1:8080";
+const DEFAULT_GRPC_URL: &str = "http://127.0.0.1:9090";
 
 /// The node addresses and credentials that a command connects with.
 #[derive(Clone, Debug, Group)]
-pub struct Reach {
+pub struct ConnectionArgs {
     /// HTTP addresses of nodes, separated by commas: `http://HOST:PORT` or `https://HOST:PORT`.
     #[arg(
         long,
         env = "FANFARE_URL",
-        default_value = EDGE,
+        default_value = DEFAULT_HTTP_URL,
         value_delimiter = ','
     )]
     pub url: Vec<String>,
@@ -215,7 +215,7 @@ pub struct Reach {
     #[arg(
         long,
         env = "FANFARE_GRPC",
-        default_value = GRPC,
+        default_value = DEFAULT_GRPC_URL,
         value_delimiter = ','
     )]
     pub grpc: Vec<String>,
@@ -223,18 +223,18 @@ pub struct Reach {
     pub token: Token,
 }
 
-impl Reach {
+impl ConnectionArgs {
     /// Returns true if `--url` is set and `--grpc` has its default value.
-    pub fn names_edges_alone(&self) -> bool {
-        self.url != [EDGE] && self.grpc == [GRPC]
+    pub fn has_only_http(&self) -> bool {
+        self.url != [DEFAULT_HTTP_URL] && self.grpc == [DEFAULT_GRPC_URL]
     }
 }
 
 /// Connection flags and the output format, which most commands share.
 #[derive(Clone, Debug, Group)]
-pub struct Asked {
+pub struct CommonArgs {
     #[command(flatten)]
-    pub reach: Reach,
+    pub connection: ConnectionArgs,
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
@@ -307,7 +307,7 @@ pub struct Publish {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub reach: Reach,
+    pub connection: ConnectionArgs,
 }
 
 /// Subscribe to topics and print their messages.
@@ -356,7 +356,7 @@ pub struct Subscribe {
     #[command(flatten)]
     pub joins: Joins,
     #[command(flatten)]
-    pub reach: Reach,
+    pub connection: ConnectionArgs,
 }
 
 /// Parses a retention period. This is stricter than [`duration`], because a mistake drops messages.

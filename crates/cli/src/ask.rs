@@ -8,15 +8,12 @@ use crate::failure::Failure;
 
 /// Returns true if stdin is a terminal and `--yes` was not given. Redirected output does not
 /// matter, because the user can still respond.
-pub fn asks(yes: bool) -> bool {
+pub fn is_interactive(yes: bool) -> bool {
     !yes && io::stdin().is_terminal()
 }
 
 /// Writes a prompt to the terminal, even if stderr is redirected.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a terminal is no part of a node's disk"
-)]
+#[expect(clippy::disallowed_methods, reason = "not node storage")]
 fn show(question: &str) -> io::Result<()> {
     let mut err = io::stderr();
     if !err.is_terminal()
@@ -30,8 +27,8 @@ fn show(question: &str) -> io::Result<()> {
 
 /// Asks the user to confirm `act`, and fails if they decline. Succeeds without a prompt if stdin is
 /// not a terminal or `yes` is set.
-pub async fn sure(act: &str, yes: bool) -> Result<(), Failure> {
-    if !asks(yes) {
+pub async fn confirm(act: &str, yes: bool) -> Result<(), Failure> {
+    if !is_interactive(yes) {
         return Ok(());
     }
     show(&format!("{act}. Continue? [y/N] "))?;

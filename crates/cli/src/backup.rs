@@ -15,47 +15,46 @@ use crate::args::Backup;
 use crate::ask::count;
 use crate::failure::{Failure, typed};
 use crate::topic::rules_json;
-use crate::{output, reach};
+use crate::{connection, output};
 
 pub fn run(args: &Backup) -> Result<(), Failure> {
     let pattern = args.pattern.as_deref().map(str::parse::<TopicPattern>);
     let pattern = typed("PATTERN", pattern.transpose())?;
-    reach::administer(&args.reach, async |machine, admin| {
+    connection::run_admin(&args.connection, async |machine, admin| {
         // An export can take hours, so one lost response must not end it.
-        let asked = Asked {
+        let client = RetryingAdmin {
             admin,
             clock: machine.clock,
         };
-        let mut reading = Reading {
-            table: asked.for_it(table).await?,
-            ..Reading::default()
+        let mut export = Export {
+            table: client.call(table).await?,
+            ..Export::default()
         };
         if pattern.is_none() {
-            reading.all_rules()?;
+            export.all_rules()?;
         }
         let mut token = Some(String::new());
         while let Some(page) = token {
-            let listed =
-                asked.for_it(async |admin| admin.topic_rows(pattern.as_ref(), &page).await);
+            let listed = client.call(async |admin| admin.topic_rows(pattern.as_ref(), &page).await);
             let (rows, next) = listed.await?;
             for row in rows.iter().filter(|row| !row.info.name.is_system()) {
-                reading.topic(&asked, row).await?;
+                export.topic(&client, row).await?;
             }
             token = next;
         }
         let (topics, messages) = (
-            count(reading.topics, "topic"),
-            count(reading.messages, "message"),
+            count(export.topics, "topic"),
+            count(export.messages, "message"),
         );
         output::note(&format!("exported {messages} of {topics}"));
         let named = pattern.as_ref().and_then(TopicPattern::topic);
-        if let (0, Some(name)) = (reading.topics, named) {
+        if let (0, Some(name)) = (export.topics, named) {
             return Err(Failure::No(format!(
                 "there is no topic {name}. To export everything to a file of that name: `fanfare backup >{name}`"
             )));
         }
-        if reading.gaps > 0 {
-            let gaps = count(reading.gaps, "gap");
+        if export.gaps > 0 {
+            let gaps = count(export.gaps, "gap");
             output::note(&format!("{gaps}: messages expired during the export"));
         }
         Ok(())
@@ -63,20 +62,20 @@ pub fn run(args: &Backup) -> Result<(), Failure> {
 }
 
 /// How long a request is retried during an outage.
-const PATIENCE: Duration = Duration::from_secs(120);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// An admin client that retries requests during an outage.
-struct Asked {
+struct RetryingAdmin {
     admin: Admin,
     clock: Arc<dyn Clock>,
 }
 
-impl Asked {
-    async fn for_it<T>(
+impl RetryingAdmin {
+    async fn call<T>(
         &self,
         call: impl AsyncFn(&Admin) -> Result<T, AdminError>,
     ) -> Result<T, AdminError> {
-        reach::insist(&*self.clock, &self.admin, PATIENCE, call).await
+        connection::retry_transient(&*self.clock, &self.admin, RETRY_TIMEOUT, call).await
     }
 }
 
@@ -92,16 +91,16 @@ pub async fn table(admin: &Admin) -> Result<RuleTable, AdminError> {
 
 /// The state of a running export.
 #[derive(Default)]
-struct Reading {
+struct Export {
     table: RuleTable,
     /// Patterns whose rules have already been written.
-    told: BTreeSet<TopicPattern>,
+    written: BTreeSet<TopicPattern>,
     topics: u64,
     messages: u64,
     gaps: u64,
 }
 
-impl Reading {
+impl Export {
     fn all_rules(&mut self) -> Result<(), Failure> {
         let patterns = self.table.patterns().map(|(pattern, _)| pattern.clone());
         let patterns: Vec<TopicPattern> = patterns.collect();
@@ -109,11 +108,11 @@ impl Reading {
     }
 
     fn rules(&mut self, pattern: &TopicPattern) -> Result<(), Failure> {
-        if !self.told.insert(pattern.clone()) {
+        if !self.written.insert(pattern.clone()) {
             return Ok(());
         }
-        let mut said = self.table.patterns();
-        let Some((_, rules)) = said.find(|(have, _)| *have == pattern) else {
+        let mut existing = self.table.patterns();
+        let Some((_, rules)) = existing.find(|(have, _)| *have == pattern) else {
             return Ok(());
         };
         let line =
@@ -121,7 +120,7 @@ impl Reading {
         output::line(&line.to_string())
     }
 
-    async fn topic(&mut self, asked: &Asked, row: &TopicRow) -> Result<(), Failure> {
+    async fn topic(&mut self, client: &RetryingAdmin, row: &TopicRow) -> Result<(), Failure> {
         let name = &row.info.name;
         self.topics += 1;
         if let Some(pattern) = self.table.pattern_of(name).cloned() {
@@ -134,7 +133,7 @@ impl Reading {
         }
         let (mut after, head) = (row.info.start.before(), row.info.head);
         while after < head {
-            let page = asked.for_it(async |admin| admin.read(name, after, 1_000).await);
+            let page = client.call(async |admin| admin.read(name, after, 1_000).await);
             let (items, next) = page.await?;
             if items.is_empty() {
                 return Ok(());

@@ -11,19 +11,19 @@ use tokio::sync::watch;
 
 use crate::args::Bench;
 use crate::failure::{Failure, typed};
-use crate::{output, paint, reach, runtime, topic};
+use crate::{connection, output, paint, runtime, topic};
 
 /// File descriptors needed in addition to the clients' sockets.
-const OTHERS: u64 = 64;
+const EXTRA_FILES: u64 = 64;
 
 pub fn run(args: &Bench) -> Result<(), Failure> {
     let plan = plan(args)?;
-    allow_sockets(&plan);
+    ensure_file_limit(&plan);
     let mut builder = Builder::new_multi_thread();
     if let Some(threads) = args.threads {
         builder.worker_threads(usize::from(threads));
     }
-    let outcome = runtime::run(&mut builder, carry_out(args, plan))??;
+    let outcome = runtime::run(&mut builder, execute(args, plan))??;
     match args.json {
         true => output::line(&outcome.json().to_string())?,
         false => output::line(outcome.to_string().trim_end())?,
@@ -31,9 +31,9 @@ pub fn run(args: &Bench) -> Result<(), Failure> {
     verdict(&outcome)
 }
 
-async fn carry_out(args: &Bench, plan: Plan) -> Result<Outcome, Failure> {
+async fn execute(args: &Bench, plan: Plan) -> Result<Outcome, Failure> {
     let (interrupt, interrupts) = watch::channel(0);
-    let machine = reach::machine(&args.reach.token)?;
+    let machine = connection::machine(&args.connection.token)?;
     machine.tasks.spawn(async move {
         while tokio::signal::ctrl_c().await.is_ok() {
             interrupt.send_modify(|count| *count += 1);
@@ -47,10 +47,12 @@ async fn carry_out(args: &Bench, plan: Plan) -> Result<Outcome, Failure> {
     shown.clear();
     outcome.map_err(|error| match error {
         BenchError::Plan(_) | BenchError::Machine(_) => Failure::Usage(error.to_string()),
-        BenchError::Refused(told) => reach::advised(&args.reach.token, reach::refused(&told)),
+        BenchError::Refused(told) => {
+            connection::with_token_hint(&args.connection.token, connection::refused(&told))
+        }
         BenchError::Unreachable(why) => Failure::Unreachable(format!(
             "cannot reach a node: {why}{}",
-            reach::elsewhere("--url and --grpc", &why)
+            connection::unreachable_hint("--url and --grpc", &why)
         )),
     })
 }
@@ -114,16 +116,16 @@ fn plan(args: &Bench) -> Result<Plan, Failure> {
         settle: args.settle,
         servers: args.server_pid.clone(),
         limits: args.limits.then(|| args.limits_dir.clone()),
-        ..Plan::new(reach::endpoints(&args.reach)?)
+        ..Plan::new(connection::endpoints(&args.connection)?)
     })
 }
 
 /// Raises the open file limit, and warns if it is still too low for the plan.
-fn allow_sockets(plan: &Plan) {
+fn ensure_file_limit(plan: &Plan) {
     let clients = plan.subscribers.saturating_add(plan.publishers);
     let wanted = u64::try_from(clients).unwrap_or(u64::MAX);
-    let wanted = wanted.saturating_add(OTHERS);
-    if let Some(allowed) = runtime::open_all_files()
+    let wanted = wanted.saturating_add(EXTRA_FILES);
+    if let Some(allowed) = runtime::raise_open_file_limit()
         && allowed < wanted
     {
         output::note(&format!(

@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 use crate::args::{ClientPart, Clients, ClientsBy};
 use crate::ask::count;
 use crate::failure::Failure;
-use crate::table::{bytes, tame};
-use crate::{output, reach};
+use crate::table::{bytes, sanitize};
+use crate::{connection, output};
 
 /// Number of clients requested from each node. It is high enough to include clients whose load is
 /// spread over several nodes.
-const ASKED: usize = 1_000;
+const CLIENTS_PER_NODE: usize = 1_000;
 
 pub fn list(args: &Clients) -> Result<(), Failure> {
     let order = match args.sort {
@@ -21,7 +21,7 @@ pub fn list(args: &Clients) -> Result<(), Failure> {
         ClientsBy::Bytes => ClientOrder::Bytes,
         ClientsBy::Sessions => ClientOrder::Sessions,
     };
-    reach::administer(&args.reach, async |_, admin| {
+    connection::run_admin(&args.connection, async |_, admin| {
         let overview = admin.overview().await?;
         let nodes = admin.everywhere(&overview, args.node.as_deref()).await;
         if let (Some(node), None) = (&args.node, nodes.names().next()) {
@@ -32,29 +32,29 @@ pub fn list(args: &Clients) -> Result<(), Failure> {
                 known.join(", ")
             )));
         }
-        let found = Found::of(nodes.clients(order, ASKED).await, args.by);
+        let found = ClientTotals::sum(nodes.clients(order, CLIENTS_PER_NODE).await, args.by);
         found.print(order, usize::try_from(args.limit).unwrap_or(1), args.json)
     })
 }
 
 /// The nodes' responses, summed per client.
-struct Found {
+struct ClientTotals {
     rows: Vec<ClientRow>,
     /// An error message for each node that did not return a list.
-    silent: Vec<String>,
+    node_errors: Vec<String>,
     /// True if a node has more clients than were requested.
     more: bool,
 }
 
-impl Found {
-    fn of(said: Vec<Said<ClientsPage>>, by: Option<ClientPart>) -> Self {
-        let (mut silent, mut more) = (Vec::new(), false);
+impl ClientTotals {
+    fn sum(responses: Vec<Said<ClientsPage>>, by: Option<ClientPart>) -> Self {
+        let (mut node_errors, mut more) = (Vec::new(), false);
         let mut sums = BTreeMap::new();
-        for (node, page) in said {
+        for (node, page) in responses {
             let page = match page {
                 Ok(page) => page,
                 Err(why) => {
-                    silent.push(reach::unheard(&node, &why));
+                    node_errors.push(connection::node_error(&node, &why));
                     continue;
                 }
             };
@@ -79,11 +79,19 @@ impl Found {
             }
         }
         let rows = sums.into_values().collect();
-        Self { rows, silent, more }
+        Self {
+            rows,
+            node_errors,
+            more,
+        }
     }
 
     fn print(self, order: ClientOrder, limit: usize, json: bool) -> Result<(), Failure> {
-        let Self { rows, silent, more } = self;
+        let Self {
+            rows,
+            node_errors,
+            more,
+        } = self;
         let page = ClientsPage::first(rows, order, limit);
         if json {
             for row in &page.clients {
@@ -92,8 +100,8 @@ impl Found {
         } else {
             print_table(&page, more)?;
         }
-        silent.iter().for_each(|silent| output::note(silent));
-        reach::lacks("clients", silent.len())
+        node_errors.iter().for_each(|error| output::note(error));
+        connection::require_complete("clients", node_errors.len())
     }
 }
 
@@ -117,16 +125,18 @@ fn cells(row: &ClientRow) -> [String; 9] {
         row.address.map_or_else(none, |address| address.to_string()),
         row.subject
             .as_deref()
-            .map_or_else(none, |text| tame(text, 32)),
+            .map_or_else(none, |text| sanitize(text, 32)),
         row.agent
             .as_deref()
-            .map_or_else(none, |text| tame(text, 40)),
+            .map_or_else(none, |text| sanitize(text, 40)),
         row.sessions.to_string(),
         row.delivered.to_string(),
         bytes(row.waiting_bytes),
         format!("{messages:.1}"),
         bytes(sent as u64),
-        row.name.as_deref().map_or_else(none, |name| tame(name, 40)),
+        row.name
+            .as_deref()
+            .map_or_else(none, |name| sanitize(name, 40)),
     ]
 }
 
@@ -167,10 +177,10 @@ mod tests {
     }
 
     #[test]
-    fn what_several_nodes_say_of_a_client_is_added_up() {
+    fn a_client_is_summed_across_nodes() {
         let page = |rows| Ok(ClientsPage::first(rows, ClientOrder::Published, 10));
         let shop = |messages| client("192.0.2.1", "shop/1\x1b[2J", messages);
-        let said = vec![
+        let responses = vec![
             (
                 "n1".to_owned(),
                 page(vec![shop(100), client("192.0.2.2", "app/2", 120)]),
@@ -181,9 +191,9 @@ mod tests {
                 Err(AdminError::NoAnswer("nothing".to_owned())),
             ),
         ];
-        let found = Found::of(said.clone(), None);
+        let found = ClientTotals::sum(responses.clone(), None);
         assert_eq!(
-            (found.rows.len(), found.silent.len(), found.more),
+            (found.rows.len(), found.node_errors.len(), found.more),
             (2, 1, false)
         );
         let page = ClientsPage::first(found.rows, ClientOrder::Published, 1);
@@ -200,7 +210,7 @@ mod tests {
         ];
         assert_eq!(cells(&page.clients[0]), wanted);
         assert_eq!(as_json(&page.clients[0])["published_per_second"], 15.0);
-        let found = Found::of(said, Some(ClientPart::Subject));
+        let found = ClientTotals::sum(responses, Some(ClientPart::Subject));
         assert_eq!((found.rows.len(), found.rows[0].sessions), (1, 3));
     }
 }

@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::args::{Cluster, ClusterCommand, Init, Status};
 use crate::failure::Failure;
 use crate::port::Port;
-use crate::{calm, health, output, reach};
+use crate::{cluster_health, connection, health, output};
 use show::{status_json, status_text};
 
 pub fn run(args: &Cluster) -> Result<(), Failure> {
@@ -34,37 +34,37 @@ pub fn run(args: &Cluster) -> Result<(), Failure> {
 
 fn init(args: &Init) -> Result<(), Failure> {
     let ops = health::address(&args.ops)?;
-    reach::run(&args.trust, async |machine| {
-        let machine = health::operator(machine);
+    connection::run(&args.trust, async |machine| {
+        let machine = health::with_ops_token(machine);
         let at = std::slice::from_ref(&ops);
-        if let Some(mistaken) = Port::Admin.mistaken(&machine, at).await {
-            return Err(mistaken);
+        if let Some(wrong_port) = Port::Admin.wrong_port(&machine, at).await {
+            return Err(wrong_port);
         }
         let Some(limit) = args.wait else {
             let begun = begin_cluster(&machine, &ops, args.shards).await;
             match begun.map_err(|error| init_failure(error, &args.ops))? {
-                Begun::Made(made) => tell_made(&made, args.json)?,
+                Begun::Made(made) => print_created(&made, args.json)?,
                 Begun::There { cluster, told } => {
-                    tell_there(&cluster, args.json)?;
-                    return Err(reach::refused(&told));
+                    print_existing(&cluster, args.json)?;
+                    return Err(connection::refused(&told));
                 }
             }
             output::note("to see it: fanfare cluster status");
             return Ok(());
         };
         let mut made = false;
-        health::again(&machine, limit, async || {
-            let ready = health::look(&machine, &ops, "/readyz").await;
+        health::retry(&machine, limit, async || {
+            let ready = health::probe(&machine, &ops, "/readyz").await;
             if made || ready.is_ok() {
                 return ready;
             }
             match begin_cluster(&machine, &ops, args.shards).await {
                 // Report this error, not the readiness one: it shows that the node is already a
                 // member.
-                Ok(Begun::There { told, .. }) => Err(reach::refused(&told)),
+                Ok(Begun::There { told, .. }) => Err(connection::refused(&told)),
                 Ok(Begun::Made(cluster)) => {
                     made = true;
-                    tell_made(&cluster, args.json)?;
+                    print_created(&cluster, args.json)?;
                     Err(Failure::No("the node is not ready yet".to_owned()))
                 }
                 Err(error) => Err(init_failure(error, &args.ops)),
@@ -76,7 +76,7 @@ fn init(args: &Init) -> Result<(), Failure> {
             && let Ok(Begun::There { cluster, .. }) =
                 begin_cluster(&machine, &ops, args.shards).await
         {
-            tell_there(&cluster, args.json)?;
+            print_existing(&cluster, args.json)?;
         }
         output::note(match made {
             true => "the node is ready",
@@ -86,7 +86,7 @@ fn init(args: &Init) -> Result<(), Failure> {
     })
 }
 
-fn tell_made(made: &Made, json: bool) -> Result<(), Failure> {
+fn print_created(made: &Made, json: bool) -> Result<(), Failure> {
     if json {
         return output::line(&made.answer);
     }
@@ -97,7 +97,7 @@ fn tell_made(made: &Made, json: bool) -> Result<(), Failure> {
 }
 
 /// With `--json`, reports a cluster that already existed.
-fn tell_there(cluster: &str, json: bool) -> Result<(), Failure> {
+fn print_existing(cluster: &str, json: bool) -> Result<(), Failure> {
     match json {
         true => output::line(&json!({ "cluster": cluster, "made": false }).to_string()),
         false => Ok(()),
@@ -107,9 +107,9 @@ fn tell_there(cluster: &str, json: bool) -> Result<(), Failure> {
 fn init_failure(error: AdminError, ops: &str) -> Failure {
     match error {
         AdminError::Refused(told) => {
-            health::refusal(&told.problem.detail).unwrap_or_else(|| reach::refused(&told))
+            health::refusal(&told.problem.detail).unwrap_or_else(|| connection::refused(&told))
         }
-        AdminError::Unreachable(why) => reach::unreachable("--ops", &[ops.to_owned()], &why),
+        AdminError::Unreachable(why) => connection::unreachable("--ops", &[ops.to_owned()], &why),
         AdminError::NoAnswer(why) => Failure::Unreachable(format!(
             "{ops} did not answer: {why}\nThe cluster may or may not have been created: check with `fanfare cluster status`"
         )),
@@ -117,12 +117,15 @@ fn init_failure(error: AdminError, ops: &str) -> Failure {
 }
 
 fn status(args: &Status) -> Result<(), Failure> {
-    reach::administer(&args.reach, async |machine, admin| {
-        let hasty = Admin::new(machine.clone(), &reach::endpoints(&args.reach)?);
+    connection::run_admin(&args.connection, async |machine, admin| {
+        let no_retry = Admin::new(machine.clone(), &connection::endpoints(&args.connection)?);
         if let Some(limit) = args.wait {
-            return show(&calm::wait(&machine, &hasty, limit).await?, args);
+            return show(
+                &cluster_health::wait(&machine, &no_retry, limit).await?,
+                args,
+            );
         }
-        let survey = match hasty.survey().await {
+        let survey = match no_retry.survey().await {
             // Retry if the node is only starting. A node without a cluster may never become ready.
             Err(AdminError::Refused(told)) if told.problem.field.as_deref() != Some("cluster") => {
                 admin.survey().await
@@ -136,7 +139,7 @@ fn status(args: &Status) -> Result<(), Failure> {
         loop {
             match follow(&admin, args)
                 .await
-                .map_err(reach::asked_at(&args.reach))
+                .map_err(connection::with_addresses(&args.connection))
             {
                 Err(Failure::Unreachable(why)) => output::note(&format!("{why}; trying again")),
                 Err(failure) => return Err(failure),

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::args::{self, ConfigCheck, ConfigCommand, ConfigPrint, NodeFlags};
 use crate::failure::Failure;
-use crate::paint::{Ink, Paint};
+use crate::paint::{Painter, Style};
 use crate::{output, text};
 
 pub fn run(args: &args::Config) -> Result<(), Failure> {
@@ -65,25 +65,25 @@ fn fit_budgets(layers: &mut Layers) {
 /// is filled in and the second value is `true`.
 pub fn auth_or_dev(config: Option<&Path>) -> Result<(Auth, bool), Failure> {
     let mut auth = layers(config, true, &NodeFlags::default())?.auth()?;
-    let is_of_dev = !auth.has_key();
-    if is_of_dev {
+    let is_dev_secret = !auth.has_key();
+    if is_dev_secret {
         auth.secret = Hidden(DEV_SECRET.to_owned());
     }
-    Ok((auth, is_of_dev))
+    Ok((auth, is_dev_secret))
 }
 
 /// Returns the `FANFARE_` environment variables. Others are ignored, and need not be UTF-8.
 fn variables() -> Result<Vec<(String, String)>, Failure> {
-    let mut ours = Vec::new();
+    let mut prefixed = Vec::new();
     for (name, value) in std::env::vars_os() {
         let name = name.into_string().unwrap_or_default();
         if name.starts_with(Layers::PREFIX) {
-            let foreign = |_| Failure::Usage(format!("the variable {name} is not UTF-8"));
-            let value = value.into_string().map_err(foreign)?;
-            ours.push((name, value));
+            let not_utf8 = |_| Failure::Usage(format!("the variable {name} is not UTF-8"));
+            let value = value.into_string().map_err(not_utf8)?;
+            prefixed.push((name, value));
         }
     }
-    Ok(ours)
+    Ok(prefixed)
 }
 
 fn put_flags(layers: &mut Layers, flags: &NodeFlags) {
@@ -182,7 +182,7 @@ fn check(args: &ConfigCheck) -> Result<(), Failure> {
     let file = of(|source| matches!(source, Source::File { .. }));
     let environment = of(|source| matches!(source, Source::Environment(_)));
     let flags = of(|source| *source == Source::Flag);
-    let good = Paint::stdout().ink(Ink::Good, "good");
+    let good = Painter::stdout().style(Style::Good, "good");
     output::line(&format!(
         "{shown}: {good} (keys set: {file} in the file, {environment} in the environment, {flags} by flags)"
     ))
@@ -202,19 +202,19 @@ fn print(args: &ConfigPrint) -> Result<(), Failure> {
         widths.max().unwrap_or(0).min(40)
     };
     let (keys, values) = (width(|row| &row.0), width(|row| &row.1));
-    let paint = Paint::stdout();
+    let paint = Painter::stdout();
     for (setting, (key, value)) in settings.iter().zip(&rows) {
         output::line(&match args.json {
             true => as_json(setting),
             false => {
                 let source = setting.source.to_string();
-                let ink = match setting.source {
-                    Source::Default => Ink::Faint,
-                    Source::File { .. } | Source::Environment(_) | Source::Flag => Ink::Good,
+                let style = match setting.source {
+                    Source::Default => Style::Faint,
+                    Source::File { .. } | Source::Environment(_) | Source::Flag => Style::Good,
                 };
                 format!(
                     "{key:<keys$} = {value:<values$}  {}",
-                    paint.ink(ink, &format!("# {source}"))
+                    paint.style(style, &format!("# {source}"))
                 )
             }
         })?;

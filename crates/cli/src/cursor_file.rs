@@ -49,15 +49,15 @@ impl CursorFile {
             return Ok(Progress::default());
         };
         self.held = Some(file);
-        let anew = |why: &dyn std::fmt::Display| {
+        let invalid = |why: &dyn std::fmt::Display| {
             bad(path, &format!("{why}\nDelete the file to start again"))
         };
-        let text = text::read(&bytes).map_err(|e| anew(&e))?;
-        let progress: Progress = text.parse().map_err(|e: BadProgress| anew(&e))?;
+        let text = text::read(&bytes).map_err(|e| invalid(&e))?;
+        let progress: Progress = text.parse().map_err(|e: BadProgress| invalid(&e))?;
         // The file is never saved empty, and starting from the latest message would silently skip
         // messages.
         match progress == Progress::default() {
-            true => Err(anew(&"the file is empty")),
+            true => Err(invalid(&"the file is empty")),
             false => Ok(progress),
         }
     }
@@ -134,16 +134,16 @@ async fn read(path: &Path) -> io::Result<Option<(File, Vec<u8>)>> {
 /// Replaces the file atomically: writes and syncs a temporary file, renames it, and syncs the
 /// directory. The new file is locked before it becomes visible.
 async fn replace(path: &Path, bytes: &[u8], held: bool) -> io::Result<File> {
-    let mut beside = path.as_os_str().to_owned();
-    beside.push(".new");
-    let beside = PathBuf::from(beside);
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(".new");
+    let temporary = PathBuf::from(temporary);
     let mut options = tokio::fs::File::options();
     // Do not truncate before taking the lock, because another command may be writing this file.
     let file = options
         .create(true)
         .truncate(false)
         .write(true)
-        .open(&beside);
+        .open(&temporary);
     let file = file.await?.into_std().await;
     lock(&file)?;
     file.set_len(0)?;
@@ -153,7 +153,7 @@ async fn replace(path: &Path, bytes: &[u8], held: bool) -> io::Result<File> {
     if !held && tokio::fs::try_exists(path).await? {
         return Err(in_use());
     }
-    tokio::fs::rename(&beside, path).await?;
+    tokio::fs::rename(&temporary, path).await?;
     let dir = match path.parent() {
         Some(dir) if !dir.as_os_str().is_empty() => dir,
         Some(_) | None => Path::new("."),
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn it_is_replaced_as_a_whole_and_never_mistaken() {
+    async fn saves_are_atomic_and_invalid_files_are_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("orders.cursor");
         let mut file = CursorFile::at(Some(path.clone()));
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn two_commands_do_not_keep_their_places_in_one_file() {
+    async fn two_commands_cannot_share_a_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("orders.cursor");
         let [mut first, mut second] = [(); 2].map(|()| CursorFile::at(Some(path.clone())));
@@ -219,8 +219,8 @@ mod tests {
         first.attached();
         first.save(&progress).await.unwrap();
         second.attached();
-        let told = second.save(&progress).await.unwrap_err().text();
-        assert!(told.contains("another command"), "{told}");
+        let message = second.save(&progress).await.unwrap_err().text();
+        assert!(message.contains("another command"), "{message}");
         let mut third = CursorFile::at(Some(path.clone()));
         assert!(third.load().await.is_err(), "the first one still runs");
         first.processed();

@@ -16,11 +16,11 @@ use crate::failure::Failure;
 use crate::{configure, output, runtime};
 
 /// The election timeout. Nodes on a busy development machine respond more slowly than on servers.
-const ELECTION: Duration = Duration::from_secs(1);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The default log filter. It hides what nodes log when they are stopped, killed or paused, which
 /// the user does on purpose.
-const QUIET: &str = "warn,openraft=off,fanfare_server::node::readiness=error,\
+const DEFAULT_LOG_FILTER: &str = "warn,openraft=off,fanfare_server::node::readiness=error,\
                      fanfare_server::node::stop=error,fanfare_server::node::pauses=error";
 
 /// Returns the worker threads per node. The total stays within the number of CPUs where possible,
@@ -36,7 +36,7 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         // Experiments need no audit log.
         filter: format!(
             "fanfare::audit=warn,{}",
-            args.log.as_deref().unwrap_or(QUIET)
+            args.log.as_deref().unwrap_or(DEFAULT_LOG_FILTER)
         ),
         format: LogFormat::Text,
     })
@@ -46,7 +46,7 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         .collect();
     let nodes = nodes
         .ok_or_else(|| Failure::Usage("--port-offset: too large, ports end at 65535".to_owned()))?;
-    runtime::open_all_files();
+    runtime::raise_open_file_limit();
     dev::prepare(&args.dir, args.fresh).map_err(usage)?;
     let plan = Plan {
         nodes,
@@ -55,7 +55,7 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
         workers: workers(usize::from(args.nodes)),
         grace: Duration::from_secs(3),
         history_budget: None,
-        election: Some(ELECTION),
+        election: Some(ELECTION_TIMEOUT),
         logs: None,
         spare: 0,
         times: None,
@@ -85,7 +85,10 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
             args.listen
         ));
     }
-    let ended = runtime::run(&mut Builder::new_current_thread(), until_told(&cluster))??;
+    let ended = runtime::run(
+        &mut Builder::new_current_thread(),
+        wait_for_signal(&cluster),
+    )??;
     output::note("stopping …");
     cluster.stop();
     match ended {
@@ -95,15 +98,15 @@ pub fn run(args: &Dev) -> Result<(), Failure> {
 }
 
 /// Waits for SIGTERM or SIGINT. If a node exits first, returns the reason.
-async fn until_told(cluster: &Cluster) -> Result<Option<String>, Failure> {
+async fn wait_for_signal(cluster: &Cluster) -> Result<Option<String>, Failure> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut look = tokio::time::interval(Duration::from_secs(1));
+    let mut poll = tokio::time::interval(Duration::from_secs(1));
     loop {
         tokio::select! { biased;
             _ = terminate.recv() => return Ok(None),
             _ = interrupt.recv() => return Ok(None),
-            _ = look.tick() => if let Some(why) = cluster.ended() {
+            _ = poll.tick() => if let Some(why) = cluster.ended() {
                 return Ok(Some(why));
             },
         }

@@ -3,7 +3,7 @@
 mod advice;
 mod disk;
 mod edge;
-mod patience;
+mod idle_timeout;
 mod report;
 mod streams;
 

@@ -93,7 +93,9 @@ struct Signer {
 
 impl Signer {
     fn from_environment() -> Option<Self> {
-        let (auth, _) = auth_or_dev(None).ok().filter(|(_, is_of_dev)| !is_of_dev)?;
+        let (auth, _) = auth_or_dev(None)
+            .ok()
+            .filter(|(_, is_dev_secret)| !is_dev_secret)?;
         let secrets = keys::secrets(&auth, &RealDisk);
         Some(Self {
             secrets: secrets

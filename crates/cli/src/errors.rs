@@ -6,17 +6,17 @@ use serde_json::{Value, json};
 use crate::args::Errors;
 use crate::failure::Failure;
 use crate::output;
-use crate::paint::{Ink, Paint, wrap};
+use crate::paint::{Painter, Style, wrap};
 
 /// The column at which text is wrapped.
 const WIDTH: usize = 88;
 
 pub fn run(args: &Errors) -> Result<(), Failure> {
-    let Some(asked) = &args.code else {
+    let Some(query) = &args.code else {
         return all(args.json);
     };
-    let found = find(asked)?;
-    let paint = Paint::stdout();
+    let found = find(query)?;
+    let paint = Painter::stdout();
     for (at, code) in found.into_iter().enumerate() {
         if args.json {
             output::line(&as_json(code).to_string())?;
@@ -36,15 +36,15 @@ fn all(json: bool) -> Result<(), Failure> {
             .iter()
             .try_for_each(|code| output::line(&as_json(*code).to_string()));
     }
-    let paint = Paint::stdout();
+    let paint = Painter::stdout();
     let head = format!(
         "{:<21} {:>4}  {:>4}  {:<15} MEANING",
         "CODE", "HTTP", "WS", "ADVICE"
     );
-    output::line(&paint.ink(Ink::Faint, &head))?;
+    output::line(&paint.style(Style::Faint, &head))?;
     for code in Code::ALL {
         let advice = code.advice(code.publish_outcome()).as_str();
-        let name = paint.ink(Ink::Strong, &format!("{:<21}", code.as_str()));
+        let name = paint.style(Style::Strong, &format!("{:<21}", code.as_str()));
         output::line(&format!(
             "{name} {:>4}  {:>4}  {advice:<15} {}",
             number(code.http()),
@@ -60,8 +60,8 @@ fn number(number: Option<u16>) -> String {
 }
 
 /// Returns the error codes that match a name or a number.
-fn find(asked: &str) -> Result<Vec<Code>, Failure> {
-    let name = asked.trim().to_lowercase().replace('-', "_");
+fn find(query: &str) -> Result<Vec<Code>, Failure> {
+    let name = query.trim().to_lowercase().replace('-', "_");
     // Clients report an error without a code as `http_N` or `close_N`.
     let digits = ["http_", "close_"]
         .iter()
@@ -74,18 +74,18 @@ fn find(asked: &str) -> Result<Vec<Code>, Failure> {
             false => Ok(found),
             true => Err(Failure::Usage(format!(
                 "fanfare has no code with the number {wanted}\n{}",
-                foreign(wanted)
+                explain_foreign_status(wanted)
             ))),
         };
     }
     match Code::by_name(&name) {
         Some(code) => Ok(vec![code]),
-        None => Err(Failure::Usage(unknown(asked, &name))),
+        None => Err(Failure::Usage(unknown(query, &name))),
     }
 }
 
 /// Explains an HTTP status or close code that nodes never send.
-fn foreign(number: u16) -> &'static str {
+fn explain_foreign_status(number: u16) -> &'static str {
     match number {
         502 | 504 => {
             "Proxies answer this when they cannot reach the node: try `fanfare doctor URL`"
@@ -98,11 +98,11 @@ fn foreign(number: u16) -> &'static str {
     }
 }
 
-fn unknown(asked: &str, name: &str) -> String {
+fn unknown(query: &str, name: &str) -> String {
     let mut near: Vec<(f64, &str)> = Code::ALL
         .iter()
         .map(|code| (strsim::jaro_winkler(name, code.as_str()), code.as_str()))
-        .filter(|(likeness, _)| *likeness > 0.7)
+        .filter(|(similarity, _)| *similarity > 0.7)
         .collect();
     near.sort_by(|a, b| b.0.total_cmp(&a.0));
     let near: Vec<String> = near
@@ -111,9 +111,9 @@ fn unknown(asked: &str, name: &str) -> String {
         .map(|(_, name)| format!("`{name}`"))
         .collect();
     match near.is_empty() {
-        true => format!("`{asked}` is not a known code\nAll codes: fanfare errors"),
+        true => format!("`{query}` is not a known code\nAll codes: fanfare errors"),
         false => format!(
-            "`{asked}` is not a known code; did you mean {}?",
+            "`{query}` is not a known code; did you mean {}?",
             near.join(" or ")
         ),
     }
@@ -131,11 +131,11 @@ fn grpc(code: Code) -> String {
     out
 }
 
-fn text(code: Code, paint: Paint) -> String {
+fn text(code: Code, paint: Painter) -> String {
     let Meaning { when, remedy } = code.meaning();
     let publish = code.publish_outcome();
     let row = |label: &str, text: &str| {
-        let label = paint.ink(Ink::Faint, &format!("{label:<12}"));
+        let label = paint.style(Style::Faint, &format!("{label:<12}"));
         format!("{label}{}", wrap(text, 12, WIDTH))
     };
     let numbers = [("HTTP", code.http()), ("WebSocket close", code.ws())]
@@ -150,7 +150,7 @@ fn text(code: Code, paint: Paint) -> String {
             reader.as_str()
         ),
     };
-    let title = paint.ink(Ink::Strong, code.as_str());
+    let title = paint.style(Style::Strong, code.as_str());
     [
         format!("{title}: {}", code.title()),
         String::new(),
@@ -194,17 +194,17 @@ fn as_json(code: Code) -> Value {
 mod tests {
     use super::*;
 
-    fn refused(asked: &str) -> String {
-        match find(asked) {
+    fn refused(query: &str) -> String {
+        match find(query) {
             Err(Failure::Usage(text)) => text,
-            other => panic!("{asked}: {other:?}"),
+            other => panic!("{query}: {other:?}"),
         }
     }
 
     #[test]
     fn a_code_is_found_however_it_is_written() {
-        for asked in ["no_quorum", "NO_QUORUM", "no-quorum", " no_quorum "] {
-            assert_eq!(find(asked).unwrap(), [Code::NoQuorum]);
+        for query in ["no_quorum", "NO_QUORUM", "no-quorum", " no_quorum "] {
+            assert_eq!(find(query).unwrap(), [Code::NoQuorum]);
         }
         assert_eq!(find("4501").unwrap(), [Code::TokenExpired]);
         assert_eq!(
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_code_is_told_the_nearest() {
+    fn an_unknown_code_gets_a_suggestion() {
         let text = refused("no_quorrum");
         assert!(text.contains("did you mean `no_quorum`"), "{text}");
         assert!(refused("zzz").contains("fanfare errors"));
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn each_code_has_a_page_and_an_object() {
-        let paint = Paint::plain();
+        let paint = Painter::plain();
         for code in Code::ALL {
             let page = text(*code, paint);
             assert!(

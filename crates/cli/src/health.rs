@@ -12,41 +12,41 @@ use serde_json::json;
 use crate::args::Health;
 use crate::failure::Failure;
 use crate::port::Port;
-use crate::{output, reach};
+use crate::{connection, output};
 
 /// Timeout of one request. It is shorter than the timeout of a container health check.
-const ANSWER: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between attempts.
-const LOOK: Duration = Duration::from_millis(250);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 pub fn run(args: &Health) -> Result<(), Failure> {
     let ops = address(&args.ops)?;
-    reach::run(&args.trust, async move |machine| {
-        let machine = operator(machine);
+    connection::run(&args.trust, async move |machine| {
+        let machine = with_ops_token(machine);
         let path = if args.live { "/healthz" } else { "/readyz" };
-        let look = async || look(&machine, &ops, path).await;
-        let said = match args.wait {
-            None => look().await,
-            Some(limit) => again(&machine, limit, look).await,
+        let probe = async || probe(&machine, &ops, path).await;
+        let result = match args.wait {
+            None => probe().await,
+            Some(limit) => retry(&machine, limit, probe).await,
         };
         if args.json {
-            let (healthy, text) = match &said {
+            let (healthy, text) = match &result {
                 Ok(text) => (true, text.clone()),
                 Err(failure) => (false, failure.text()),
             };
             output::line(&json!({ "healthy": healthy, "text": text }).to_string())?;
-            return said.map(drop);
+            return result.map(drop);
         }
-        output::line(&said?)
+        output::line(&result?)
     })
 }
 
 /// Replaces the credentials of `machine` with the admin port's token, from `FANFARE_OPS_TOKEN`.
 #[expect(
     clippy::disallowed_methods,
-    reason = "a flag would show the token to everybody on the machine"
+    reason = "a flag would expose the token to other users of the machine"
 )]
-pub fn operator(machine: Machine) -> Machine {
+pub fn with_ops_token(machine: Machine) -> Machine {
     let token = std::env::var("FANFARE_OPS_TOKEN").unwrap_or_default();
     let token = Some(token.trim().to_owned()).filter(|token| !token.is_empty());
     Machine {
@@ -61,18 +61,18 @@ pub fn address(ops: &str) -> Result<Address, Failure> {
 }
 
 /// Requests `path` once, and returns the response body if the check passes.
-pub async fn look(machine: &Machine, ops: &Address, path: &str) -> Result<String, Failure> {
-    match ask_ops(machine, ops, path, ANSWER).await {
+pub async fn probe(machine: &Machine, ops: &Address, path: &str) -> Result<String, Failure> {
+    match ask_ops(machine, ops, path, REQUEST_TIMEOUT).await {
         Ok(answer) => read(answer, ops),
-        Err(AdminError::Refused(told)) => Err(reach::refused(&told)),
+        Err(AdminError::Refused(told)) => Err(connection::refused(&told)),
         Err(AdminError::Unreachable(why) | AdminError::NoAnswer(why)) => {
-            Err(reach::unreachable("--ops", &[ops.url()], &why))
+            Err(connection::unreachable("--ops", &[ops.url()], &why))
         }
     }
 }
 
 fn read(answer: OpsAnswer, ops: &Address) -> Result<String, Failure> {
-    match Port::of(answer.status, &answer.text) {
+    match Port::identify(answer.status, &answer.text) {
         Some(found @ (Port::Http | Port::Grpc)) => Err(Failure::Unreachable(
             Port::Admin.instead_of(found, &ops.url()),
         )),
@@ -107,7 +107,7 @@ fn is_final(failure: &Failure) -> bool {
 
 /// Retries `attempt` for up to `limit`, then returns the last failure. Permanent failures are
 /// returned immediately.
-pub async fn again<T>(
+pub async fn retry<T>(
     machine: &Machine,
     limit: Duration,
     mut attempt: impl AsyncFnMut() -> Result<T, Failure>,
@@ -128,7 +128,7 @@ pub async fn again<T>(
             output::note(&format!("waiting: {why}"));
             last = why;
         }
-        machine.clock.sleep(LOOK).await;
+        machine.clock.sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -140,7 +140,7 @@ mod tests {
     async fn waited(answers: &[(u16, &str)]) -> (usize, Result<String, Failure>) {
         let ops = Address::read("http://n1:9100").unwrap();
         let (machine, mut tried) = (Machine::real(), 0);
-        let done = again(&machine, Duration::from_secs(60), async || {
+        let done = retry(&machine, Duration::from_secs(60), async || {
             let (status, text) = answers[tried];
             tried += 1;
             let text = text.to_owned();
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_that_waiting_cannot_mend_ends_it_at_once() {
+    async fn a_permanent_error_is_not_retried() {
         for refusal in [
             (403, "origin_not_allowed: the name is unknown"),
             (401, "unauthenticated: send `ops.token`"),

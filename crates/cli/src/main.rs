@@ -2,18 +2,19 @@
 
 #![expect(
     unreachable_pub,
-    reason = "a binary exports nothing: pub is what a module offers the others"
+    reason = "a binary exports nothing, so `pub` only means visible to other modules"
 )]
 
 mod args;
 mod ask;
 mod backup;
 mod benchmark;
-mod calm;
 mod clients;
 mod cluster;
+mod cluster_health;
 mod completions;
 mod configure;
+mod connection;
 mod cursor_file;
 mod dev;
 mod doctor;
@@ -28,7 +29,6 @@ mod output;
 mod paint;
 mod port;
 mod publish;
-mod reach;
 mod restore;
 mod runtime;
 mod serve;

@@ -23,7 +23,7 @@ mod tests {
     #[test]
     #[expect(
         clippy::disallowed_methods,
-        reason = "a test looks at what was written"
+        reason = "the test reads the generated files"
     )]
     fn every_command_that_help_shows_has_a_page_with_its_examples() {
         fn check(command: &clap::Command, page: &str, dir: &Path, pages: &mut usize) {

@@ -12,7 +12,7 @@ use fanfare_core::presence::{MemberId, MemberQuery, members_of};
 use crate::args::Members;
 use crate::failure::{Failure, typed};
 use crate::port::Port;
-use crate::{output, reach};
+use crate::{connection, output};
 use show::Heading;
 
 pub fn run(args: &Members) -> Result<(), Failure> {
@@ -25,20 +25,20 @@ pub fn run(args: &Members) -> Result<(), Failure> {
         let why = "--member: at most 100; run the command again for more";
         return Err(Failure::Usage(why.to_owned()));
     }
-    let reach = &args.asked.reach;
-    let Endpoints { edges, grpc } = reach::endpoints(reach)?;
-    let (port, edges, grpc) = match reach.names_edges_alone() {
+    let connection = &args.common.connection;
+    let Endpoints { edges, grpc } = connection::endpoints(connection)?;
+    let (port, edges, grpc) = match connection.has_only_http() {
         true => (Port::Http, edges, Vec::new()),
         false => (Port::Grpc, Vec::new(), grpc),
     };
-    reach::with(&reach.token, async |machine| {
-        let endpoints = reach::awake(&machine, Endpoints { edges, grpc }).await;
+    connection::run_authenticated(&connection.token, async |machine| {
+        let endpoints = connection::prefer_responsive(&machine, Endpoints { edges, grpc }).await;
         let addresses = [&endpoints.edges[..], &endpoints.grpc].concat();
-        let client = Client::with(machine.clone(), endpoints).patience(reach::FIRST_CONTACT);
-        let failed = |error| reach::failed(reach, port, error);
+        let client = Client::with(machine.clone(), endpoints).patience(connection::CONNECT_TIMEOUT);
+        let failed = |error| connection::failed(connection, port, error);
         let done = match args.follow {
-            true => follow(&client, &topic, args.asked.json, failed).await,
-            false => match ask(&client, &topic, args, &*machine.clock).await {
+            true => follow(&client, &topic, args.common.json, failed).await,
+            false => match fetch(&client, &topic, args, &*machine.clock).await {
                 Ok(page) => print(&topic, page, args),
                 Err(error) => Err(failed(error)),
             },
@@ -51,14 +51,14 @@ pub fn run(args: &Members) -> Result<(), Failure> {
 }
 
 /// Fetches the requested members, merging all pages into one.
-async fn ask(
+async fn fetch(
     client: &Client,
     topic: &TopicName,
     args: &Members,
     clock: &dyn Clock,
 ) -> Result<MemberPage, Error> {
     if !args.members.is_empty() {
-        return ask_among(client, topic, &args.members, clock).await;
+        return fetch_among(client, topic, &args.members, clock).await;
     }
     let next = |have: usize| {
         let left = args.limit.map_or(u32::MAX, |limit| {
@@ -84,19 +84,19 @@ async fn ask(
 
 /// Looks up specific members. Scripts act on an empty result, so it is only returned once the list
 /// has settled.
-async fn ask_among(
+async fn fetch_among(
     client: &Client,
     topic: &TopicName,
     ids: &[String],
     clock: &dyn Clock,
 ) -> Result<MemberPage, Error> {
-    let mut is_said = false;
+    let mut is_noted = false;
     loop {
         let page = client.who(topic).among(ids).await?;
         if !page.settling || !page.members.is_empty() {
             return Ok(page);
         }
-        if !std::mem::replace(&mut is_said, true) {
+        if !std::mem::replace(&mut is_noted, true) {
             output::note(
                 "the list is settling: waiting up to 15 s for members who are on their way back",
             );
@@ -106,8 +106,8 @@ async fn ask_among(
 }
 
 fn print(topic: &TopicName, mut page: MemberPage, args: &Members) -> Result<(), Failure> {
-    let heading = Heading::of_page(&page);
-    if args.asked.json {
+    let heading = Heading::from_page(&page);
+    if args.common.json {
         output::line(&show::list_json(topic, heading, &page.members, page.more))?;
     } else {
         page.members.sort_by(|a, b| a.id.cmp(&b.id));
@@ -145,9 +145,9 @@ async fn follow(
 ) -> Result<(), Failure> {
     let mut members = client.members(topic).await.map_err(&failed)?;
     let mut change = None;
-    let mut said = None;
+    let mut last_heading = None;
     loop {
-        let heading = Heading::of_members(&members);
+        let heading = Heading::from_members(&members);
         let lines = match (&change, json) {
             (None, true) => vec![show::list_json(topic, heading, members.here(), false)],
             (Some(change), true) => vec![show::change_json(topic, heading, change)],
@@ -155,7 +155,7 @@ async fn follow(
             (Some(change), false) => show::change_lines(change),
         };
         lines.iter().try_for_each(|line| output::line(line))?;
-        if !json && (said.replace(heading) != Some(heading) || change.is_none()) {
+        if !json && (last_heading.replace(heading) != Some(heading) || change.is_none()) {
             let sample = match heading.partial {
                 true => "; partial: too many to name all who come and go",
                 false => "",

@@ -32,7 +32,7 @@ pub fn state(node: &NodeOverview) -> &'static str {
 
 /// Returns true if the node itself reports that it is draining. After a cancelled removal it still
 /// does, although the view lists it as active.
-pub fn is_leaving_clients(survey: &Survey, node: &NodeOverview) -> bool {
+pub fn reports_draining(survey: &Survey, node: &NodeOverview) -> bool {
     let why = survey.readiness.get(&node.id).and_then(Option::as_ref);
     why.is_some_and(|why| *why == Reason::Draining.to_string())
 }

@@ -7,7 +7,7 @@ use fanfare_server::telemetry;
 
 use crate::args::Version;
 use crate::failure::Failure;
-use crate::paint::{self, Ink, Paint};
+use crate::paint::{self, Painter, Style};
 use crate::table;
 
 /// Writes a line of [`printable`] text to stdout and flushes it.
@@ -16,8 +16,8 @@ pub fn line(text: &str) -> Result<(), Failure> {
 }
 
 /// Escapes control characters with [`inert`](table::inert), except for line feeds, tabs and the
-/// colours of [`Paint`]. Every line passes through this, so that escape sequences from a client or
-/// a proxy never reach the terminal. JSON keeps its meaning.
+/// colours of [`Painter`]. Every line passes through this, so that escape sequences from a client
+/// or a proxy never reach the terminal. JSON keeps its meaning.
 fn printable(mut text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     while let Some(at) = text.find(['\n', '\t', '\x1b']) {
@@ -46,7 +46,7 @@ pub fn text(text: &str) -> Result<(), Failure> {
 /// Writes a table with a dimmed header row.
 pub fn table<const N: usize>(head: &str, rows: &[[String; N]]) -> Result<(), Failure> {
     let mut lines = table::table(head, rows);
-    lines[0] = Paint::stdout().ink(Ink::Faint, &lines[0]);
+    lines[0] = Painter::stdout().style(Style::Faint, &lines[0]);
     lines.iter().try_for_each(|row| line(row))
 }
 
@@ -64,7 +64,7 @@ pub fn error(failure: &Failure) {
     if matches!(failure, Failure::Interrupted) {
         return;
     }
-    let name = Paint::stderr().ink(Ink::Bad, "fanfare:");
+    let name = Painter::stderr().style(Style::Bad, "fanfare:");
     let text = printable(&failure.text());
     if !telemetry::error(&name, &text) {
         drop(writeln!(io::stderr(), "{name} {text}"));
@@ -75,9 +75,9 @@ pub fn error(failure: &Failure) {
 pub fn version(args: &Version) -> Result<(), Failure> {
     let (version, level) = (fanfare_server::VERSION, fanfare_core::level::KNOWN);
     if args.json {
-        let told =
+        let object =
             serde_json::json!({ "version": version, "protocol": "fanfare.v1", "level": level });
-        line(&told.to_string())
+        line(&object.to_string())
     } else {
         line(&format!(
             "fanfare {version} (protocol fanfare.v1, feature level {level})"

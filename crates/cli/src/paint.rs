@@ -5,7 +5,7 @@ use std::io::{IsTerminal as _, Write as _};
 
 /// A text style.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ink {
+pub enum Style {
     Good,
     Bad,
     Warn,
@@ -15,19 +15,19 @@ pub enum Ink {
 
 /// Applies styles to text, if colours are enabled.
 #[derive(Clone, Copy, Debug)]
-pub struct Paint {
+pub struct Painter {
     on: bool,
 }
 
-impl Paint {
+impl Painter {
     /// Returns the painter for stdout.
     pub fn stdout() -> Self {
-        Self::of(std::io::stdout().is_terminal())
+        Self::new(std::io::stdout().is_terminal())
     }
 
     /// Returns the painter for stderr.
     pub fn stderr() -> Self {
-        Self::of(std::io::stderr().is_terminal())
+        Self::new(std::io::stderr().is_terminal())
     }
 
     /// Returns a painter that never uses colours.
@@ -38,9 +38,9 @@ impl Paint {
 
     #[expect(
         clippy::disallowed_methods,
-        reason = "whether there is colour is the terminal's to say"
+        reason = "colour support is configured through the environment"
     )]
-    fn of(terminal: bool) -> Self {
+    fn new(terminal: bool) -> Self {
         let plain = std::env::var("NO_COLOR").is_ok_and(|value| !value.is_empty());
         let dumb = std::env::var("TERM").is_ok_and(|term| term == "dumb");
         Self {
@@ -49,13 +49,13 @@ impl Paint {
     }
 
     /// Returns `text` in the given style, or unchanged if colours are disabled.
-    pub fn ink(self, ink: Ink, text: &str) -> String {
-        let code = match ink {
-            Ink::Good => "32",
-            Ink::Bad => "31",
-            Ink::Warn => "33",
-            Ink::Faint => "2",
-            Ink::Strong => "1",
+    pub fn style(self, style: Style, text: &str) -> String {
+        let code = match style {
+            Style::Good => "32",
+            Style::Bad => "31",
+            Style::Warn => "33",
+            Style::Faint => "2",
+            Style::Strong => "1",
         };
         match self.on {
             true => format!("\x1b[{code}m{text}\x1b[0m"),
@@ -64,8 +64,8 @@ impl Paint {
     }
 }
 
-/// Returns the length of the escape sequence at the start of `text`, if [`Paint::ink`] could have
-/// written it.
+/// Returns the length of the escape sequence at the start of `text`, if [`Painter::style`] could
+/// have written it.
 pub fn code_length(text: &str) -> Option<usize> {
     let (code, _) = text.strip_prefix("\x1b[")?.split_once('m')?;
     let ours = ["0", "1", "2", "31", "32", "33"].contains(&code);
@@ -137,8 +137,11 @@ mod tests {
 
     #[test]
     fn colour_is_for_terminals() {
-        assert_eq!(Paint { on: false }.ink(Ink::Bad, "no"), "no");
-        assert_eq!(Paint { on: true }.ink(Ink::Bad, "no"), "\x1b[31mno\x1b[0m");
+        assert_eq!(Painter { on: false }.style(Style::Bad, "no"), "no");
+        assert_eq!(
+            Painter { on: true }.style(Style::Bad, "no"),
+            "\x1b[31mno\x1b[0m"
+        );
     }
 
     #[test]

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use crate::failure::Failure;
 
 /// Timeout of the request that identifies a port.
-const ANSWER: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A port of a node that commands connect to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ impl Port {
     }
 
     /// Returns the default port number.
-    fn usual(self) -> u16 {
+    fn default_number(self) -> u16 {
         match self {
             Self::Http => 8080,
             Self::Grpc => 9090,
@@ -46,7 +46,7 @@ impl Port {
     }
 
     /// Identifies a port by its response to `GET /healthz`, which only the admin port serves.
-    pub fn of(status: u16, text: &str) -> Option<Self> {
+    pub fn identify(status: u16, text: &str) -> Option<Self> {
         match (status, text) {
             (200, "") => Some(Self::Grpc),
             (200, "ok") => Some(Self::Admin),
@@ -56,20 +56,22 @@ impl Port {
     }
 
     /// Returns an error if one of the addresses is a different port of a node than this one.
-    pub async fn mistaken(self, machine: &Machine, addresses: &[Address]) -> Option<Failure> {
-        let asked = addresses.iter().map(|address| async move {
-            let answer = ask_ops(machine, address, "/healthz", ANSWER).await.ok()?;
-            let found = Self::of(answer.status, &answer.text)?;
+    pub async fn wrong_port(self, machine: &Machine, addresses: &[Address]) -> Option<Failure> {
+        let probes = addresses.iter().map(|address| async move {
+            let answer = ask_ops(machine, address, "/healthz", PROBE_TIMEOUT)
+                .await
+                .ok()?;
+            let found = Self::identify(answer.status, &answer.text)?;
             (found != self).then(|| self.instead_of(found, &address.url()))
         });
-        let mistaken = join_all(asked).await.into_iter().flatten().next();
-        mistaken.map(Failure::Unreachable)
+        let wrong_port = join_all(probes).await.into_iter().flatten().next();
+        wrong_port.map(Failure::Unreachable)
     }
 
     pub fn instead_of(self, found: Self, url: &str) -> String {
-        let (flag, wanted, usual) = (self.flag(), self.name(), self.usual());
+        let (flag, wanted, default_number) = (self.flag(), self.name(), self.default_number());
         format!(
-            "{url} is the {} address of a node, but {flag} needs its {wanted} address (port {usual} by default)",
+            "{url} is the {} address of a node, but {flag} needs its {wanted} address (port {default_number} by default)",
             found.name()
         )
     }
@@ -89,7 +91,7 @@ impl Port {
             Failure::No(_) | Failure::Usage(_) | Failure::Interrupted => false,
         };
         match may_be {
-            true => self.mistaken(machine, addresses).await.unwrap_or(failure),
+            true => self.wrong_port(machine, addresses).await.unwrap_or(failure),
             false => failure,
         }
     }
@@ -100,12 +102,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_is_known_by_its_answer() {
-        assert_eq!(Port::of(200, ""), Some(Port::Grpc));
-        assert_eq!(Port::of(200, "ok"), Some(Port::Admin));
+    fn a_port_is_identified_by_its_response() {
+        assert_eq!(Port::identify(200, ""), Some(Port::Grpc));
+        assert_eq!(Port::identify(200, "ok"), Some(Port::Admin));
         let problem = r#"{"status":404,"code":"no_route"}"#;
-        assert_eq!(Port::of(404, problem), Some(Port::Http));
-        assert_eq!(Port::of(404, "<html>"), None, "somebody else's server");
+        assert_eq!(Port::identify(404, problem), Some(Port::Http));
+        assert_eq!(
+            Port::identify(404, "<html>"),
+            None,
+            "somebody else's server"
+        );
         let text = Port::Grpc.instead_of(Port::Http, "http://n1:8080");
         assert!(
             text.contains("--grpc needs its gRPC address (port 9090"),

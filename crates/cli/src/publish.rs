@@ -3,7 +3,7 @@
 //! Positions go to stdout, and progress and delays to stderr. When it reads stdin, the command
 //! retries through any outage, as `fanfare sub` does.
 
-mod form;
+mod template;
 
 use std::collections::VecDeque;
 use std::io::IsTerminal as _;
@@ -22,28 +22,28 @@ use serde_json::json;
 use crate::args::Publish;
 use crate::failure::Failure;
 use crate::port::Port;
-use crate::{output, reach, text};
-use form::{Form, Source};
+use crate::{connection, output, text};
+use template::{Source, Template};
 
 /// Maximum number of unacknowledged messages. It equals the publisher's in-flight limit, so that
 /// submitting a draft never waits.
-const PENDING: usize = 256;
+const MAX_PENDING: usize = 256;
 /// With `--rate`, the longest delay that is made up for by sending faster.
-const LATE: Duration = Duration::from_millis(100);
+const MAX_CATCH_UP: Duration = Duration::from_millis(100);
 /// How long to wait for an outcome before printing the reason for the delay.
-const QUIET: Duration = Duration::from_secs(3);
+const STALL_THRESHOLD: Duration = Duration::from_secs(3);
 /// How often the same reason is printed again.
-const AGAIN: Duration = Duration::from_secs(15);
+const STALL_NOTE_INTERVAL: Duration = Duration::from_secs(15);
 
 pub fn run(args: Publish) -> Result<(), Failure> {
-    let endpoints = reach::endpoints(&args.reach)?;
-    let form = Form::read(&args)?;
-    let token = args.reach.token.clone();
-    let (port, via, addresses) = match args.reach.names_edges_alone() {
+    let endpoints = connection::endpoints(&args.connection)?;
+    let template = Template::read(&args)?;
+    let token = args.connection.token.clone();
+    let (port, via, addresses) = match args.connection.has_only_http() {
         true => (Port::Http, Via::Ws, endpoints.edges.clone()),
         false => (Port::Grpc, Via::Grpc, endpoints.grpc.clone()),
     };
-    reach::with(&token, async move |machine| {
+    connection::run_authenticated(&token, async move |machine| {
         let options = PublishOptions {
             via,
             patience: Patience {
@@ -52,19 +52,19 @@ pub fn run(args: Publish) -> Result<(), Failure> {
             },
             ..PublishOptions::default()
         };
-        let source = Source::open(&args, form.is_text()).await?;
-        let endpoints = reach::awake(&machine, endpoints).await;
+        let source = Source::open(&args, template.is_text()).await?;
+        let endpoints = connection::prefer_responsive(&machine, endpoints).await;
         let publisher = Publisher::start(machine.clone(), endpoints, options);
         if let Source::Lines(_) = source {
             // Exiting would also end the process that feeds stdin, such as `tail -f`.
             publisher.insist(true);
         }
-        let to = To {
+        let to = Destination {
             machine: machine.clone(),
             port,
             addresses: addresses.clone(),
         };
-        let run = Run::new(&args, form, to);
+        let run = Run::new(&args, template, to);
         match run.publish(source, &publisher).await {
             Ok(()) => Ok(()),
             Err(failure) => Err(port.explain(&machine, &addresses, failure).await),
@@ -73,7 +73,7 @@ pub fn run(args: Publish) -> Result<(), Failure> {
 }
 
 /// The nodes that messages are sent to.
-struct To {
+struct Destination {
     machine: Machine,
     port: Port,
     addresses: Vec<Address>,
@@ -81,8 +81,8 @@ struct To {
 
 /// The state of one run of the command.
 struct Run {
-    to: To,
-    form: Form,
+    to: Destination,
+    template: Template,
     /// True if each line of stdin is a message.
     lines: bool,
     json: bool,
@@ -106,24 +106,24 @@ struct Run {
     /// True after an error that also applies to later messages. No more input is read.
     over: bool,
     /// An input or output error. It is returned once the messages in flight have completed.
-    broken: Option<Failure>,
+    io_failure: Option<Failure>,
     /// When the last outcome arrived, or when the wait for one began.
-    heard_at: Duration,
+    progress_at: Duration,
     /// When to check next for a stall, regardless of how much input arrives in the meantime.
-    look: Duration,
+    next_stall_check: Duration,
     /// The time and the text of the last note about a stall.
-    waits: Option<(Duration, String)>,
+    last_stall_note: Option<(Duration, String)>,
     /// The number of messages that look like text but are not UTF-8, and are published as bytes.
-    strange: u64,
+    non_utf8: u64,
 }
 
 impl Run {
-    fn new(args: &Publish, form: Form, to: To) -> Self {
+    fn new(args: &Publish, template: Template, to: Destination) -> Self {
         let clock = to.machine.clock.clone();
         let now = clock.now();
         Self {
             to,
-            form,
+            template,
             lines: args.data == "-",
             json: args.json,
             clock,
@@ -141,11 +141,11 @@ impl Run {
             refusal: None,
             skipped: 0,
             over: false,
-            broken: None,
-            heard_at: now,
-            look: now,
-            waits: None,
-            strange: 0,
+            io_failure: None,
+            progress_at: now,
+            next_stall_check: now,
+            last_stall_note: None,
+            non_utf8: 0,
         }
     }
 
@@ -153,34 +153,34 @@ impl Run {
         let mut pending: VecDeque<Pending> = VecDeque::new();
         let mut open = true;
         while open || !pending.is_empty() {
-            let room = open && pending.len() < PENDING;
+            let room = open && pending.len() < MAX_PENDING;
             let due = self.next;
-            let look = self.look;
+            let next_stall_check = self.next_stall_check;
             tokio::select! { biased;
-                () = self.clock.sleep_until(look), if !pending.is_empty() => {
-                    self.on_silence(publisher).await?;
+                () = self.clock.sleep_until(next_stall_check), if !pending.is_empty() => {
+                    self.check_stall(publisher).await?;
                 }
                 outcome = first(&mut pending) => {
                     pending.pop_front();
-                    self.on_heard(outcome.is_ok());
+                    self.on_progress(outcome.is_ok());
                     if let Err(failure) = self.on_outcome(outcome) {
-                        self.broken.get_or_insert(failure);
+                        self.io_failure.get_or_insert(failure);
                     }
-                    open &= !self.over && self.broken.is_none();
+                    open &= !self.over && self.io_failure.is_none();
                 }
                 payload = paced(&*self.clock, due, &mut source), if room => match payload {
                     Ok(None) => open = false,
                     Err(failure) => {
-                        self.broken = Some(self.ends_after(failure));
+                        self.io_failure = Some(self.ends_after(failure));
                         open = false;
                     }
                     Ok(Some(payload)) => {
                         self.sent += 1;
                         self.pace();
-                        self.look_at(&payload);
-                        let draft = self.form.draft(self.sent, payload)?;
+                        self.check_encoding(&payload);
+                        let draft = self.template.draft(self.sent, payload)?;
                         if pending.is_empty() {
-                            self.heard_at = self.clock.now();
+                            self.progress_at = self.clock.now();
                         }
                         match publisher.submit(draft).await {
                             Ok(taken) => pending.push_back(taken),
@@ -210,15 +210,15 @@ impl Run {
     }
 
     /// Warns about the first payload that looks like text but is not UTF-8.
-    fn look_at(&mut self, payload: &[u8]) {
-        if self.form.named_type.is_some() {
+    fn check_encoding(&mut self, payload: &[u8]) {
+        if self.template.named_type.is_some() {
             return;
         }
-        let Some(why) = text::strange(payload) else {
+        let Some(why) = text::encoding_error(payload) else {
             return;
         };
-        self.strange += 1;
-        if self.strange == 1 {
+        self.non_utf8 += 1;
+        if self.non_utf8 == 1 {
             // Each line of stdin is a message, so the message number is the line number.
             let before = usize::try_from(self.sent).unwrap_or(usize::MAX) - 1;
             let why = why.after(before);
@@ -228,38 +228,38 @@ impl Run {
         }
     }
 
-    fn on_heard(&mut self, acked: bool) {
-        self.heard_at = self.clock.now();
-        if acked && self.waits.take().is_some() {
+    fn on_progress(&mut self, acked: bool) {
+        self.progress_at = self.clock.now();
+        if acked && self.last_stall_note.take().is_some() {
             output::note("continuing");
         }
     }
 
     /// Prints the reason for a stall: when it begins, when the reason changes, and periodically.
-    async fn on_silence(&mut self, publisher: &Publisher) -> Result<(), Failure> {
+    async fn check_stall(&mut self, publisher: &Publisher) -> Result<(), Failure> {
         let now = self.clock.now();
-        self.look = now.saturating_add(Duration::from_secs(1));
-        if now.saturating_sub(self.heard_at) < QUIET {
+        self.next_stall_check = now.saturating_add(Duration::from_secs(1));
+        if now.saturating_sub(self.progress_at) < STALL_THRESHOLD {
             return Ok(());
         }
         let to = &self.to;
         if self.acked == 0
-            && self.waits.is_none()
-            && let Some(mistaken) = to.port.mistaken(&to.machine, &to.addresses).await
+            && self.last_stall_note.is_none()
+            && let Some(wrong_port) = to.port.wrong_port(&to.machine, &to.addresses).await
         {
-            return Err(mistaken);
+            return Err(wrong_port);
         }
         let why = publisher
             .trouble()
             .unwrap_or_else(|| "no node has answered yet".to_owned());
-        let said = self.waits.as_ref().is_some_and(|(at, before)| {
+        let noted = self.last_stall_note.as_ref().is_some_and(|(at, before)| {
             let since = now.saturating_sub(*at);
-            since < QUIET || (*before == why && since < AGAIN)
+            since < STALL_THRESHOLD || (*before == why && since < STALL_NOTE_INTERVAL)
         });
-        if !said {
-            let since = now.saturating_sub(self.heard_at).as_secs();
+        if !noted {
+            let since = now.saturating_sub(self.progress_at).as_secs();
             output::note(&format!("still waiting after {since} s: {why}"));
-            self.waits = Some((now, why));
+            self.last_stall_note = Some((now, why));
         }
         Ok(())
     }
@@ -269,7 +269,7 @@ impl Run {
         if let Some(every) = self.every {
             let now = self.clock.now();
             // Catch up after a short delay, but not after a pause.
-            let at = self.next.max(now.saturating_sub(every.max(LATE)));
+            let at = self.next.max(now.saturating_sub(every.max(MAX_CATCH_UP)));
             self.next = at.saturating_add(every);
         }
     }
@@ -296,23 +296,23 @@ impl Run {
                 Ok(())
             }
             Err(PublishError::Refused(told)) if self.sent == 1 && !self.lines => {
-                Err(reach::refused(&told))
+                Err(connection::refused(&told))
             }
             Err(PublishError::Refused(told)) => {
                 self.refused += 1;
-                let refusal = reach::refused(&told);
+                let refusal = connection::refused(&told);
                 let number = self.acked + self.unknown + self.refused;
-                let of_line = self.is_of_line(&told);
-                if of_line || !self.over {
+                let line_error = self.is_line_error(&told);
+                if line_error || !self.over {
                     output::note(&format!("message {number}: {}", refusal.text()));
                 }
-                self.over |= !of_line;
+                self.over |= !line_error;
                 self.refusal.get_or_insert(refusal);
                 Ok(())
             }
             Err(PublishError::Unreachable(why)) => {
                 let urls: Vec<String> = self.to.addresses.iter().map(Address::url).collect();
-                Err(reach::unreachable(self.to.port.flag(), &urls, &why))
+                Err(connection::unreachable(self.to.port.flag(), &urls, &why))
             }
             Err(error @ PublishError::Unknown(_)) => {
                 self.unknown += 1;
@@ -329,7 +329,7 @@ impl Run {
 
     /// Returns true if the error only concerns this line's payload, so that later lines may
     /// succeed.
-    fn is_of_line(&self, told: &Told) -> bool {
+    fn is_line_error(&self, told: &Told) -> bool {
         let of_payload = [Code::PayloadTooLarge, Code::InvalidPayload];
         let code = told.problem.code.known();
         self.lines && code.is_some_and(|code| of_payload.contains(&code))
@@ -356,7 +356,7 @@ impl Run {
                 self.skipped
             ));
         }
-        if let Some(failure) = self.broken {
+        if let Some(failure) = self.io_failure {
             if self.lines || self.sent > 1 {
                 output::note(&format!(
                     "{} of {} messages were acknowledged",
@@ -365,10 +365,10 @@ impl Run {
             }
             return Err(failure);
         }
-        if self.strange > 1 {
+        if self.non_utf8 > 1 {
             output::note(&format!(
                 "{} messages like this were published",
-                self.strange
+                self.non_utf8
             ));
         }
         if let Some(refusal) = self.refusal {

@@ -1,7 +1,7 @@
 //! `fanfare restore`: publishes the output of `fanfare backup` or `fanfare sub --json`, skipping
 //! messages that already exist.
 
-mod place;
+mod topic_state;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -21,21 +21,21 @@ use crate::args::Restore;
 use crate::ask::count;
 use crate::failure::{Failure, typed};
 use crate::text::Lines;
-use crate::{backup, output, reach, token, topic};
-use place::{Place, Verdict};
+use crate::{backup, connection, output, token, topic};
+use topic_state::{Decision, TopicState};
 
 /// Maximum number of unacknowledged messages.
-const PENDING: usize = 256;
+const MAX_PENDING: usize = 256;
 /// Interval between notes about a stall.
-const LOOK: Duration = Duration::from_secs(5);
+const STALL_NOTE_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of messages at each end of a topic that are compared with the backup.
-const COMPARED: u32 = 100;
+const COMPARED_MESSAGES: u32 = 100;
 
 pub fn run(args: &Restore) -> Result<(), Failure> {
-    let endpoints = reach::endpoints(&args.reach)?;
+    let endpoints = connection::endpoints(&args.connection)?;
     let only = args.topic.iter().map(|raw| topic::pattern(raw));
     let only = only.collect::<Result<_, _>>()?;
-    reach::administer(&args.reach, async |machine, admin| {
+    connection::run_admin(&args.connection, async |machine, admin| {
         let by = machine.tokens.token(false).await;
         let clock = machine.clock.clone();
         let publisher = Publisher::start(machine, endpoints.clone(), PublishOptions::default());
@@ -79,7 +79,7 @@ pub fn run(args: &Restore) -> Result<(), Failure> {
 /// The state and the results of restoring one topic.
 #[derive(Default)]
 struct Row {
-    place: Place,
+    state: TopicState,
     /// Messages that were already published.
     there: u64,
     /// How many of those have since expired under the topic's retention rules.
@@ -87,7 +87,7 @@ struct Row {
     restored: u64,
     /// Messages that were skipped, for example because the topic has other messages or no room.
     left: u64,
-    why: Option<Verdict>,
+    why: Option<Decision>,
     /// The error, if a publish failed or the topic could not be created.
     failed: Option<String>,
     /// The first and the last new position.
@@ -150,11 +150,11 @@ impl Run<'_> {
     }
 
     /// Retries an admin call through any outage, as the publisher does.
-    async fn ask<T>(
+    async fn call_admin<T>(
         &self,
         call: impl AsyncFn(&Admin) -> Result<T, AdminError>,
     ) -> Result<T, AdminError> {
-        reach::insist(&*self.clock, &self.admin, Duration::MAX, call).await
+        connection::retry_transient(&*self.clock, &self.admin, Duration::MAX, call).await
     }
 
     /// Restores the rules on a `rules` or `topic` line, unless that would drop existing messages.
@@ -166,8 +166,8 @@ impl Run<'_> {
             "rules" => {
                 let pattern = typed("`pattern`", text("pattern").parse())?;
                 let rules = topic::rules_of(&line["rules"]);
-                let mut said = self.table.patterns();
-                match said.find(|(have, _)| **have == pattern) {
+                let mut existing = self.table.patterns();
+                match existing.find(|(have, _)| **have == pattern) {
                     Some((_, have)) if have == rules => return Ok(()),
                     Some((_, have)) => {
                         let text = format!("{pattern}: keeps its present rules: {have}");
@@ -176,25 +176,27 @@ impl Run<'_> {
                     }
                     None => {}
                 }
-                drop(said);
+                drop(existing);
                 let change = RuleChange::Pattern(pattern.clone(), Some(rules.clone()));
-                let toll = self.ask(async |admin| admin.weigh_rules(&change).await);
-                let toll = match toll.await {
-                    Ok(toll) => Some(toll),
+                let impact = self.call_admin(async |admin| admin.weigh_rules(&change).await);
+                let impact = match impact.await {
+                    Ok(impact) => Some(impact),
                     // Older nodes do not support this call.
                     Err(AdminError::Refused(_)) => None,
                     Err(error) => return Err(error.into()),
                 };
-                if toll.is_none_or(|toll| toll.messages > 0) {
-                    let drops = toll
-                        .map_or_else(|| "an unknown number of messages".to_owned(), topic::lost);
+                if impact.is_none_or(|impact| impact.messages > 0) {
+                    let drops = impact.map_or_else(
+                        || "an unknown number of messages".to_owned(),
+                        topic::describe_dropped,
+                    );
                     output::note(&format!(
                         "{pattern}: its rules ({rules}) are not restored, because they would drop {drops}. To set them \
                          anyway, use `fanfare topic set`"
                     ));
                     return Ok(());
                 }
-                let put = self.ask(async |admin| admin.put_pattern(&pattern, &rules).await);
+                let put = self.call_admin(async |admin| admin.put_pattern(&pattern, &rules).await);
                 put.await?;
                 let _fits = self.table.put(pattern, rules);
             }
@@ -204,7 +206,7 @@ impl Run<'_> {
                     return Ok(());
                 }
                 let own = topic::rules_of(&line["own"]).rules;
-                let made = self.ask(async |admin| admin.create(&name, &own).await);
+                let made = self.call_admin(async |admin| admin.create(&name, &own).await);
                 match made.await {
                     Ok(_) => {}
                     Err(AdminError::Refused(told))
@@ -240,7 +242,7 @@ impl Run<'_> {
         }
         if !self.topics.contains_key(&name) {
             let row = Row {
-                place: self.look(&name).await?,
+                state: self.read_state(&name).await?,
                 ..Row::default()
             };
             self.topics.insert(name.clone(), row);
@@ -248,24 +250,24 @@ impl Run<'_> {
         // Set the author first, because it counts towards the size of the message.
         message.message.content.sign(self.by.clone());
         let row = self.topics.entry(name.clone()).or_default();
-        let verdict = row.place.judge(&message, self.args.append);
-        match verdict {
-            Verdict::There => row.there += 1,
-            Verdict::Gone => (row.there, row.gone) = (row.there + 1, row.gone + 1),
-            Verdict::Missing if row.failed.is_some() => row.left += 1,
-            Verdict::Missing => {
+        let decision = row.state.decide(&message, self.args.append);
+        match decision {
+            Decision::Present => row.there += 1,
+            Decision::Expired => (row.there, row.gone) = (row.there + 1, row.gone + 1),
+            Decision::Missing if row.failed.is_some() => row.left += 1,
+            Decision::Missing => {
                 let mut draft = Draft::new(name.clone(), ContentType::default(), Bytes::new());
                 draft.content = message.message.content;
                 let taken = self.publisher.submit(draft).await;
                 let taken = taken.map_err(|e| Failure::No(e.to_string()))?;
                 self.pending.push_back((name, taken));
-                while self.pending.len() >= PENDING {
+                while self.pending.len() >= MAX_PENDING {
                     self.outcome().await;
                 }
             }
-            Verdict::Other | Verdict::NoRoom => {
+            Decision::Conflict | Decision::NoRoom => {
                 row.left += 1;
-                row.why = Some(verdict);
+                row.why = Some(decision);
             }
         }
         Ok(())
@@ -279,8 +281,8 @@ impl Run<'_> {
         let outcome = loop {
             tokio::select! { biased;
                 outcome = pending.outcome() => break outcome,
-                () = self.clock.sleep(LOOK) => {
-                    quiet += LOOK.as_secs();
+                () = self.clock.sleep(STALL_NOTE_INTERVAL) => {
+                    quiet += STALL_NOTE_INTERVAL.as_secs();
                     let why = self.publisher.trouble();
                     let why = why.unwrap_or_else(|| "no node has answered yet".to_owned());
                     output::note(&format!("still waiting after {quiet} s: {why}"));
@@ -305,34 +307,35 @@ impl Run<'_> {
     }
 
     /// Reads the state of a topic before anything is restored to it.
-    async fn look(&self, name: &TopicName) -> Result<Place, AdminError> {
-        let row = self.ask(async |admin| topic::found(admin.topic_row(name).await));
+    async fn read_state(&self, name: &TopicName) -> Result<TopicState, AdminError> {
+        let row = self.call_admin(async |admin| topic::optional(admin.topic_row(name).await));
         let Some(row) = row.await? else {
             let rules = self.table.resolve(name, &RuleLayer::default());
-            return Ok(Place::empty(&rules));
+            return Ok(TopicState::empty(&rules));
         };
         let (rules, head, retained) = (&row.info.rules, row.info.head, row.retained());
         if retained == 0 {
-            return Ok(Place::empty(rules));
+            return Ok(TopicState::empty(rules));
         }
-        let mut place = Place::held(rules, head, retained, row.info.bytes);
+        let mut state = TopicState::held(rules, head, retained, row.info.bytes);
         let first = row.info.start.before();
         let mut last = first;
         last.offset.0 = head
             .offset
             .0
-            .saturating_sub(COMPARED.into())
+            .saturating_sub(COMPARED_MESSAGES.into())
             .max(first.offset.0);
         for after in [first, last] {
-            let read = self.ask(async |admin| admin.read(name, after, COMPARED).await);
+            let read =
+                self.call_admin(async |admin| admin.read(name, after, COMPARED_MESSAGES).await);
             let (items, _) = read.await?;
             for item in items {
                 if let Received::Message(message) = item {
-                    place.knows(&message);
+                    state.record(&message);
                 }
             }
         }
-        Ok(place)
+        Ok(state)
     }
 
     /// Reports the result for each topic.
@@ -340,7 +343,7 @@ impl Run<'_> {
         let (mut restored, mut there, mut gone, mut left, mut mixed) = (0, 0, 0, 0, 0);
         for (name, row) in &self.topics {
             // If no message could be compared with the topic's contents, report them as skipped.
-            let unsure = row.there > 0 && row.restored == 0 && !row.place.is_sure();
+            let unsure = row.there > 0 && row.restored == 0 && !row.state.is_verified();
             let (here, missing) = match unsure {
                 true => (0, row.left + row.there),
                 false => (row.there, row.left),
@@ -418,11 +421,12 @@ fn left_out(name: &TopicName, row: &Row, missing: u64) -> String {
         return format!("{messages} skipped: {why}");
     }
     match row.why {
-        Some(Verdict::NoRoom) => format!(
+        Some(Decision::NoRoom) => format!(
             "{messages} skipped: its rules leave no room. Raise them with `fanfare topic set {name} \
              --retain-count … --retain-bytes …`, and run this again"
         ),
-        Some(Verdict::Other | Verdict::There | Verdict::Gone | Verdict::Missing) | None => format!(
+        Some(Decision::Conflict | Decision::Present | Decision::Expired | Decision::Missing)
+        | None => format!(
             "{messages} skipped: the topic has other messages. `--append --topic {name}` adds the backup after them"
         ),
     }

@@ -9,7 +9,7 @@ use tokio::runtime::Builder;
 
 /// Raises the soft limit on open files to the hard limit, which is higher on many systems. Returns
 /// the resulting limit, or `None` if it is unlimited.
-pub fn open_all_files() -> Option<u64> {
+pub fn raise_open_file_limit() -> Option<u64> {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     // If this fails, continue with the current limit.

@@ -26,7 +26,7 @@ pub fn run(args: &Serve) -> Result<(), Failure> {
     };
     telemetry::init(&readable)?;
     let config = layers?.resolve()?;
-    runtime::open_all_files();
+    runtime::raise_open_file_limit();
     runtime::run(
         &mut Builder::new_multi_thread(),
         serve(config, args.single_node),
@@ -51,22 +51,22 @@ async fn serve(config: Config, single: bool) -> Result<(), Failure> {
         true => "https",
         false => "http",
     });
-    let listening = |told: &Addresses| output::note(&line(&bound, told, schemes));
-    until(stop, hangup, config, deps, mode, listening).await
+    let listening = |advertised: &Addresses| output::note(&line(&bound, advertised, schemes));
+    run_node(stop, hangup, config, deps, mode, listening).await
 }
 
 /// Formats the node's listen addresses, and its advertised addresses where they differ.
-fn line(bound: &Addresses, told: &Addresses, [edge, ops]: [&str; 2]) -> String {
-    let at = |bound: &str, told: &str| match bound == told {
+fn line(bound: &Addresses, advertised: &Addresses, [edge, ops]: [&str; 2]) -> String {
+    let at = |bound: &str, advertised: &str| match bound == advertised {
         true => bound.to_owned(),
-        false => format!("{bound} (advertised as {told})"),
+        false => format!("{bound} (advertised as {advertised})"),
     };
     format!(
         "listening: edge {edge}://{}  grpc {}  peer {}  ops {ops}://{}  (pid {})",
-        at(&bound.edge, &told.edge),
-        at(&bound.grpc, &told.grpc),
-        at(&bound.peer, &told.peer),
-        at(&bound.ops, &told.ops),
+        at(&bound.edge, &advertised.edge),
+        at(&bound.grpc, &advertised.grpc),
+        at(&bound.peer, &advertised.peer),
+        at(&bound.ops, &advertised.ops),
         process::id()
     )
 }
@@ -77,7 +77,7 @@ fn usage(error: &anyhow::Error) -> Failure {
 
 /// Runs a node until `stop` completes or the node has to exit. Each `hangup` signal reloads its
 /// certificates and keys.
-async fn until(
+async fn run_node(
     stop: impl Future<Output = ()>,
     mut hangup: Signal,
     config: Config,

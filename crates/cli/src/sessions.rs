@@ -13,26 +13,29 @@ use serde_json::{Value, json};
 use crate::args::{self, Disconnect, Sessions};
 use crate::failure::Failure;
 use crate::node::name_of;
-use crate::table::{age, bytes, tame};
-use crate::{ask, output, reach};
+use crate::table::{age, bytes, sanitize};
+use crate::{ask, connection, output};
 
 /// Refresh interval of `--watch`.
-const AGAIN: Duration = Duration::from_secs(2);
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of rows that `--watch` shows on a terminal.
-const SCREEN: usize = 40;
+const MAX_SCREEN_ROWS: usize = 40;
 
 pub fn list(args: &Sessions) -> Result<(), Failure> {
-    let whom = whom(&args.whom)?;
-    reach::administer(&args.reach, async |machine, admin| {
-        let look = || Box::pin(look(args, &admin, &whom));
+    let whom = whom(&args.filter)?;
+    connection::run_admin(&args.connection, async |machine, admin| {
+        let fetch = || Box::pin(fetch(args, &admin, &whom));
         if !args.watch {
-            let found = look().await?;
+            let found = fetch().await?;
             found.print(args, found.rows.len())?;
-            return reach::lacks("sessions", found.silent.len());
+            return connection::require_complete("sessions", found.silent.len());
         }
         let screen = std::io::stdout().is_terminal() && !args.json;
         loop {
-            match look().await.map_err(reach::asked_at(&args.reach)) {
+            match fetch()
+                .await
+                .map_err(connection::with_addresses(&args.connection))
+            {
                 Ok(mut found) => {
                     found
                         .rows
@@ -40,19 +43,23 @@ pub fn list(args: &Sessions) -> Result<(), Failure> {
                     if screen {
                         output::text("\x1b[H\x1b[J")?;
                     }
-                    let most = if screen { SCREEN } else { found.rows.len() };
+                    let most = if screen {
+                        MAX_SCREEN_ROWS
+                    } else {
+                        found.rows.len()
+                    };
                     found.print(args, most)?;
                 }
                 Err(Failure::Unreachable(why)) => output::note(&format!("{why}; trying again")),
                 Err(failure) => return Err(failure),
             }
-            machine.clock.sleep(AGAIN).await;
+            machine.clock.sleep(WATCH_INTERVAL).await;
         }
     })
 }
 
 /// Rejects empty filters. One that a script left empty by mistake would match every session.
-fn no_empty(typed: &args::Whom) -> Result<(), Failure> {
+fn reject_empty(typed: &args::SessionFilter) -> Result<(), Failure> {
     let flags = [
         ("topic", &typed.topic),
         ("subject", &typed.subject),
@@ -72,7 +79,7 @@ fn no_empty(typed: &args::Whom) -> Result<(), Failure> {
 }
 
 /// Parses the session filters. An empty subject or agent matches everything.
-fn whom(typed: &args::Whom) -> Result<Whom, Failure> {
+fn whom(typed: &args::SessionFilter) -> Result<Whom, Failure> {
     let bad = |flag: &str, raw: &str, why: &dyn std::fmt::Display| {
         Failure::Usage(format!("--{flag} `{raw}`: {why}"))
     };
@@ -88,7 +95,7 @@ fn whom(typed: &args::Whom) -> Result<Whom, Failure> {
 }
 
 /// The sessions that the nodes returned.
-struct Found {
+struct SessionList {
     rows: Vec<SessionInfo>,
     /// True if there are more sessions than `--limit`.
     more: bool,
@@ -97,7 +104,7 @@ struct Found {
     overview: Overview,
 }
 
-async fn look(args: &Sessions, admin: &Admin, whom: &Whom) -> Result<Found, Failure> {
+async fn fetch(args: &Sessions, admin: &Admin, whom: &Whom) -> Result<SessionList, Failure> {
     let overview = admin.overview().await?;
     let nodes = admin.everywhere(&overview, args.node.as_deref()).await;
     if let (Some(node), None) = (&args.node, nodes.names().next()) {
@@ -105,7 +112,7 @@ async fn look(args: &Sessions, admin: &Admin, whom: &Whom) -> Result<Found, Fail
             "--node {node}: the cluster has no node with this name or ID"
         )));
     }
-    let mut found = Found {
+    let mut found = SessionList {
         rows: Vec::new(),
         more: false,
         silent: Vec::new(),
@@ -114,7 +121,7 @@ async fn look(args: &Sessions, admin: &Admin, whom: &Whom) -> Result<Found, Fail
     let limit = usize::try_from(args.limit).unwrap_or(usize::MAX);
     for name in nodes.names() {
         if let Err(why) = collect(args, &nodes, name, whom, limit, &mut found).await {
-            found.silent.push(reach::unheard(name, &why));
+            found.silent.push(connection::node_error(name, &why));
         }
     }
     Ok(found)
@@ -127,15 +134,15 @@ async fn collect(
     node: &str,
     whom: &Whom,
     limit: usize,
-    found: &mut Found,
+    found: &mut SessionList,
 ) -> Result<(), fanfare_client::AdminError> {
-    let mut asked = SessionsAsked {
+    let mut request = SessionsAsked {
         after: None,
         limit: usize::try_from(SESSIONS_PAGE).unwrap_or(1),
         whom: whom.clone(),
     };
     loop {
-        let page = nodes.session_infos(node, &asked).await?;
+        let page = nodes.session_infos(node, &request).await?;
         let wanted = page.sessions.into_iter();
         // Filter again, because older nodes ignore the address filter and list all sessions.
         let wanted = wanted.filter(|row| {
@@ -152,13 +159,13 @@ async fn collect(
         }
         // Stop if the page token does not advance, which would loop forever.
         match page.next {
-            Some(next) if Some(next) > asked.after => asked.after = Some(next),
+            Some(next) if Some(next) > request.after => request.after = Some(next),
             Some(_) | None => return Ok(()),
         }
     }
 }
 
-impl Found {
+impl SessionList {
     fn print(&self, args: &Sessions, most: usize) -> Result<(), Failure> {
         if args.json {
             for row in &self.rows {
@@ -194,13 +201,13 @@ impl Found {
         let topics = row.topics.iter().map(|topic| &topic.topic);
         let none = || "-".to_owned();
         [
-            tame(&row.session, 40),
+            sanitize(&row.session, 40),
             name_of(&self.overview, row.node),
-            tame(&row.transport, 10),
+            sanitize(&row.transport, 10),
             row.address.map_or_else(none, |address| address.to_string()),
             row.subject
                 .as_deref()
-                .map_or_else(none, |text| tame(text, 32)),
+                .map_or_else(none, |text| sanitize(text, 32)),
             row.lag.to_string(),
             bytes(row.waiting_bytes),
             row.delivered.to_string(),
@@ -208,7 +215,9 @@ impl Found {
             age(row.age),
             first_of(topics, row.topic_count as usize),
             first_of(row.joins.iter(), row.joins.len()),
-            row.name.as_deref().map_or_else(none, |name| tame(name, 40)),
+            row.name
+                .as_deref()
+                .map_or_else(none, |name| sanitize(name, 40)),
         ]
     }
 
@@ -244,7 +253,10 @@ impl Found {
 
 /// Formats the first few of `count` topics, followed by the number of remaining ones.
 fn first_of<'a>(topics: impl Iterator<Item = &'a TopicName>, count: usize) -> String {
-    let mut shown: Vec<String> = topics.take(3).map(|name| tame(name.as_str(), 40)).collect();
+    let mut shown: Vec<String> = topics
+        .take(3)
+        .map(|name| sanitize(name.as_str(), 40))
+        .collect();
     if count > shown.len() {
         shown.push(format!("+{}", count - shown.len()));
     }
@@ -255,10 +267,10 @@ fn first_of<'a>(topics: impl Iterator<Item = &'a TopicName>, count: usize) -> St
 }
 
 pub fn disconnect(args: &Disconnect) -> Result<(), Failure> {
-    no_empty(&args.whom)?;
+    reject_empty(&args.filter)?;
     let target = match &args.session {
         Some(session) if !session.is_empty() => Target::Session(session.clone()),
-        Some(_) | None => match whom(&args.whom)? {
+        Some(_) | None => match whom(&args.filter)? {
             all if all == Whom::default() => {
                 let why = "name a session, or use --subject, --address, --agent or --topic";
                 return Err(Failure::Usage(why.to_owned()));
@@ -266,34 +278,34 @@ pub fn disconnect(args: &Disconnect) -> Result<(), Failure> {
             all => Target::All(all),
         },
     };
-    reach::administer(&args.reach, async |_, admin| {
+    connection::run_admin(&args.connection, async |_, admin| {
         let overview = admin.overview().await?;
         let nodes = admin.everywhere(&overview, None).await;
         if let Target::All(whom) = &target
-            && ask::asks(args.yes)
-            && let Some(count) = many(&nodes, whom).await
+            && ask::is_interactive(args.yes)
+            && let Some(count) = describe_matches(&nodes, whom).await
         {
             let act = format!(
                 "this closes {count} of {whom}; the clients will not reconnect by themselves"
             );
-            ask::sure(&act, args.yes).await?;
+            ask::confirm(&act, args.yes).await?;
         }
-        let (mut told, mut silent) = (0_u64, 0_u64);
-        for (node, said) in nodes.end(&target).await {
-            match said {
-                Ok(count) => told += count,
+        let (mut closed, mut silent) = (0_u64, 0_u64);
+        for (node, response) in nodes.end(&target).await {
+            match response {
+                Ok(count) => closed += count,
                 Err(why) => {
                     silent += 1;
-                    output::note(&reach::unheard(&node, &why));
+                    output::note(&connection::node_error(&node, &why));
                 }
             }
         }
-        output::line(&match (args.json, told) {
-            (true, told) => json!({ "disconnected": told, "silent_nodes": silent }).to_string(),
+        output::line(&match (args.json, closed) {
+            (true, closed) => json!({ "disconnected": closed, "silent_nodes": silent }).to_string(),
             (false, 0) => "no session was closed".to_owned(),
-            (false, told) => format!("closed {}", ask::count(told, "session")),
+            (false, closed) => format!("closed {}", ask::count(closed, "session")),
         })?;
-        match (told, silent) {
+        match (closed, silent) {
             (_, 1..) => Err(Failure::No(format!(
                 "sessions on {} may still be open",
                 ask::count(silent, "node")
@@ -306,27 +318,27 @@ pub fn disconnect(args: &Disconnect) -> Result<(), Failure> {
 
 /// Describes how many sessions match, counting a limited number of pages. Returns `None` if there
 /// are none.
-async fn many(nodes: &Everywhere, whom: &Whom) -> Option<String> {
-    const PAGES: usize = 20;
+async fn describe_matches(nodes: &Everywhere, whom: &Whom) -> Option<String> {
+    const MAX_PAGES: usize = 20;
     let (mut count, mut silent) = (0, Vec::new());
     for name in nodes.names() {
-        let mut asked = SessionsAsked {
+        let mut request = SessionsAsked {
             after: None,
             limit: usize::try_from(SESSIONS_PAGE).unwrap_or(1),
             whom: whom.clone(),
         };
-        for _ in 0..PAGES {
-            let Ok(page) = nodes.session_infos(name, &asked).await else {
+        for _ in 0..MAX_PAGES {
+            let Ok(page) = nodes.session_infos(name, &request).await else {
                 silent.push(name);
                 break;
             };
             count += page.sessions.len() as u64;
-            asked.after = page.next;
+            request.after = page.next;
             if page.next.is_none() {
                 break;
             }
         }
-        if asked.after.is_some() {
+        if request.after.is_some() {
             return Some(format!("more than {}", ask::count(count, "session")));
         }
     }
@@ -349,7 +361,7 @@ mod tests {
 
     use super::*;
 
-    fn found() -> (Found, SessionInfo) {
+    fn found() -> (SessionList, SessionInfo) {
         let topic = |name: &str| SessionTopic {
             topic: name.parse().unwrap(),
             position: Position::new(7, 42),
@@ -381,7 +393,7 @@ mod tests {
             nodes: vec![node],
             ..Overview::default()
         };
-        let found = Found {
+        let found = SessionList {
             rows: vec![row.clone()],
             more: false,
             silent: Vec::new(),
@@ -413,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_gets_every_member() {
+    fn json_has_every_field() {
         let (found, row) = found();
         let json = found.as_json(&row);
         assert_eq!((&json["node"], &json["lag"]), (&json!("n2"), &json!(36)));

@@ -19,43 +19,43 @@ use crate::args::Subscribe;
 use crate::cursor_file::CursorFile;
 use crate::failure::{Failure, typed};
 use crate::port::Port;
-use crate::{output, reach, table};
+use crate::{connection, output, table};
 
 /// The maximum value of `edge.max_topics`.
-const MOST_TOPICS: usize = 1_000;
+const MAX_TOPICS: usize = 1_000;
 /// The default value of `edge.max_topics`.
-const USUAL_TOPICS: usize = 100;
+const DEFAULT_MAX_TOPICS: usize = 100;
 
 pub fn run(args: Subscribe) -> Result<(), Failure> {
-    let endpoints = reach::endpoints(&args.reach)?;
+    let endpoints = connection::endpoints(&args.connection)?;
     let (mut options, starts) = options(&args)?;
-    let wanted = joins::Wanted::read(&args.joins)?;
-    let token = args.reach.token.clone();
-    reach::with(&token, async move |machine| {
-        let mut kept = CursorFile::at(args.cursor_file.clone());
-        options.progress = kept.load().await?;
+    let wanted = joins::JoinRequest::read(&args.joins)?;
+    let token = args.connection.token.clone();
+    connection::run_authenticated(&token, async move |machine| {
+        let mut cursor_file = CursorFile::at(args.cursor_file.clone());
+        options.progress = cursor_file.load().await?;
         for (topic, since) in options.topics.iter().zip(starts) {
             begin(&mut options.progress, topic, since);
         }
-        let endpoints = reach::awake(&machine, endpoints).await;
+        let endpoints = connection::prefer_responsive(&machine, endpoints).await;
         let (port, addresses) = match is_all_grpc(&args) {
             true => (Port::Grpc, endpoints.grpc.clone()),
             false => (Port::Http, endpoints.edges.clone()),
         };
         let client = Client::with(machine.clone(), endpoints.clone())
             .transports(options.transports.clone())
-            .patience(reach::FIRST_CONTACT);
+            .patience(connection::CONNECT_TIMEOUT);
         let mut subscriber = Subscriber::new(machine.clone(), endpoints, options);
-        let failed = |error| reach::failed(&args.reach, port, error);
+        let failed = |error| connection::failed(&args.connection, port, error);
         let printed = match wanted.join(&client).await {
             Ok(visits) => tokio::select! { biased;
                 why = joins::ended(&visits) => Err(failed(why)),
-                printed = print(&args, &mut subscriber, &mut kept), if !args.topics.is_empty() => printed,
+                printed = print(&args, &mut subscriber, &mut cursor_file), if !args.topics.is_empty() => printed,
             },
             Err(error) => Err(failed(error)),
         };
         // Save the position of what was printed, however the command ended.
-        let saved = kept.save(subscriber.progress()).await;
+        let saved = cursor_file.save(subscriber.progress()).await;
         match printed {
             Ok(()) => saved,
             Err(failure) => Err(port.explain(&machine, &addresses, failure).await),
@@ -95,7 +95,7 @@ fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<Since>), Failure> 
         }
         topics.push(topic);
     }
-    if topics.len() > MOST_TOPICS {
+    if topics.len() > MAX_TOPICS {
         return wrong("TOPIC: at most 1000 topics; run the command again for more");
     }
     let transports = args.transport.iter().map(|name| name.parse());
@@ -119,7 +119,7 @@ fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<Since>), Failure> 
     let options = SubscribeOptions {
         from,
         transports,
-        first_contact: Some(reach::FIRST_CONTACT),
+        first_contact: Some(connection::CONNECT_TIMEOUT),
         ..SubscribeOptions::new(topics)
     };
     Ok((options, starts))
@@ -128,14 +128,14 @@ fn options(args: &Subscribe) -> Result<(SubscribeOptions, Vec<Since>), Failure> 
 async fn print(
     args: &Subscribe,
     subscriber: &mut Subscriber,
-    kept: &mut CursorFile,
+    cursor_file: &mut CursorFile,
 ) -> Result<(), Failure> {
     let mut left = args.count;
     let mut heads = Heads::new(args);
     let mut begun = BTreeSet::new();
     let terminal = std::io::stderr().is_terminal();
     while left != Some(0) && !heads.reached() {
-        let event = next(subscriber, kept).await?;
+        let event = next(subscriber, cursor_file).await?;
         let item = match event.map_err(|why| stopped(args, why))? {
             Event::Message(message) => {
                 left = left.map(|n| n - 1);
@@ -149,7 +149,7 @@ async fn print(
                 heads.attached(&attached);
                 begun.insert(attached.topic);
                 subscriber.processed();
-                kept.attached();
+                cursor_file.attached();
                 continue;
             }
             // A topic that fails before it is attached is an error in the command. One that ends
@@ -163,7 +163,7 @@ async fn print(
                     .map_or_else(String::new, |code| format!(" {code}:"));
                 output::note(&format!("`{}` ended:{code} {}", end.topic, end.detail));
                 heads.ended(&end.topic);
-                kept.processed();
+                cursor_file.processed();
                 continue;
             }
             Event::Resuming { why, after } => {
@@ -177,13 +177,13 @@ async fn print(
                 continue;
             }
         };
-        if kept.lacks_a_topic() {
-            kept.save(subscriber.progress()).await?;
+        if cursor_file.lacks_a_topic() {
+            cursor_file.save(subscriber.progress()).await?;
         }
         output::line(&line(&item, args.json))?;
         heads.passed(&item);
         subscriber.processed();
-        kept.processed();
+        cursor_file.processed();
     }
     Ok(())
 }
@@ -245,16 +245,16 @@ impl Heads {
 /// Returns the next event. Saves the progress before waiting, and after each full batch.
 async fn next(
     subscriber: &mut Subscriber,
-    kept: &mut CursorFile,
+    cursor_file: &mut CursorFile,
 ) -> Result<Result<Event, Stopped>, Failure> {
-    if kept.is_full() {
-        kept.save(subscriber.progress()).await?;
+    if cursor_file.is_full() {
+        cursor_file.save(subscriber.progress()).await?;
     }
-    if kept.is_behind() {
+    if cursor_file.is_behind() {
         if let Some(event) = subscriber.next().now_or_never() {
             return Ok(event);
         }
-        kept.save(subscriber.progress()).await?;
+        cursor_file.save(subscriber.progress()).await?;
     }
     Ok(subscriber.next().await)
 }
@@ -268,7 +268,7 @@ fn refused(args: &Subscribe, end: TopicEnd) -> Failure {
     let Some(code) = code else {
         return Failure::No(format!("`{topic}` ended: {detail}"));
     };
-    if code.known() == Some(Code::LimitExceeded) && args.topics.len() > USUAL_TOPICS {
+    if code.known() == Some(Code::LimitExceeded) && args.topics.len() > DEFAULT_MAX_TOPICS {
         return Failure::Usage(format!(
             "TOPIC: {detail}; run the command again for more, or raise `edge.max_topics`"
         ));
@@ -281,15 +281,15 @@ fn refused(args: &Subscribe, end: TopicEnd) -> Failure {
 
 fn stopped(args: &Subscribe, why: Stopped) -> Failure {
     match why {
-        Stopped::Told(told) => reach::refused(&told),
+        Stopped::Told(told) => connection::refused(&told),
         Stopped::NoTopics => Failure::No("all topics have ended".to_owned()),
         Stopped::NoAddress(Transport::Grpc) => {
             Failure::Usage("--grpc: the transport grpc needs an address".to_owned())
         }
         Stopped::NoAddress(_) => Failure::Usage("--url: an address is needed".to_owned()),
         Stopped::Unreachable(why) => match is_all_grpc(args) {
-            true => reach::unreachable("--grpc", &args.reach.grpc, &why),
-            false => reach::unreachable("--url", &args.reach.url, &why),
+            true => connection::unreachable("--grpc", &args.connection.grpc, &why),
+            false => connection::unreachable("--url", &args.connection.url, &why),
         },
     }
 }

@@ -60,12 +60,12 @@ pub fn bytes(count: u64) -> String {
 }
 
 /// Escapes untrusted text, such as a subject or a user agent, with [`inert`] and truncates it to
-/// `most` characters.
-pub fn tame(text: &str, most: usize) -> String {
+/// `max_chars` characters.
+pub fn sanitize(text: &str, max_chars: usize) -> String {
     let shown = inert(text);
-    match shown.chars().count() > most {
+    match shown.chars().count() > max_chars {
         true => {
-            let kept: String = shown.chars().take(most.saturating_sub(1)).collect();
+            let kept: String = shown.chars().take(max_chars.saturating_sub(1)).collect();
             format!("{kept}…")
         }
         false => shown,
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_stand_under_each_other() {
+    fn numbers_are_right_aligned() {
         let rows = [
             ["a".to_owned(), "7".to_owned()],
             ["long".to_owned(), "1200".to_owned()],
@@ -94,12 +94,12 @@ mod tests {
             [9_000, 65_536, 3 << 30].map(bytes),
             ["9000 B", "64 KiB", "3072 MiB"]
         );
-        assert_eq!(tame("a\x1b[2J\u{202e}b", 20), r"a\u001b[2J\u202eb");
-        assert_eq!(tame("abcdef", 4), "abc…");
+        assert_eq!(sanitize("a\x1b[2J\u{202e}b", 20), r"a\u001b[2J\u202eb");
+        assert_eq!(sanitize("abcdef", 4), "abc…");
     }
 
     #[test]
-    fn json_that_no_terminal_obeys_means_the_same() {
+    fn escaping_keeps_the_meaning_of_json() {
         let text = "é\u{9b}2J\u{7f}\u{202e}";
         let json = inert(&serde_json::json!(text).to_string());
         assert_eq!(json, r#""é\u009b2J\u007f\u202e""#);

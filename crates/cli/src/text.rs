@@ -10,17 +10,14 @@ pub use fanfare_server::text::{Foreign, read};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// The number of bytes read at a time.
-const PIECE: usize = 64 << 10;
+const READ_SIZE: usize = 64 << 10;
 /// The minimum free space in the buffer before a read.
-const LEAST: usize = 4 << 10;
+const MIN_SPARE_CAPACITY: usize = 4 << 10;
 /// The maximum line length, which is far above the largest payload that a node accepts.
-const LONGEST: usize = 16 << 20;
+const MAX_LINE_BYTES: usize = 16 << 20;
 
 /// Reads and decodes the text file at `path`.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "what people write is no part of a node's disk"
-)]
+#[expect(clippy::disallowed_methods, reason = "not node storage")]
 pub fn file(path: &Path) -> Result<String, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
     read(&bytes).map_err(|why| why.to_string())
@@ -36,7 +33,7 @@ pub fn payload(bytes: Vec<u8>) -> Bytes {
 }
 
 /// Returns the decoding error of a payload that looks like text but is not valid UTF-8.
-pub fn strange(payload: &[u8]) -> Option<Foreign> {
+pub fn encoding_error(payload: &[u8]) -> Option<Foreign> {
     // Images and archives contain control characters, and text in a legacy encoding does not.
     let control = |byte: &u8| *byte < b' ' && !b"\t\n\x0c\r\x1b".contains(byte);
     match read(payload) {
@@ -49,14 +46,14 @@ pub fn strange(payload: &[u8]) -> Option<Foreign> {
 /// Reads lines as they arrive, without their line endings.
 pub struct Lines<R> {
     input: R,
-    form: Form,
+    encoding: InputEncoding,
     /// Input that was read but not yet returned. Lines are slices of this buffer.
     ready: BytesMut,
-    over: bool,
+    at_eof: bool,
 }
 
 /// The encoding of an input, as detected from its first bytes.
-enum Form {
+enum InputEncoding {
     /// Not detected yet.
     Unread,
     /// Lines are returned unchanged.
@@ -67,20 +64,20 @@ enum Form {
 impl<R: AsyncRead + Unpin> Lines<R> {
     /// Reads lines of text. A byte order mark selects the encoding, and is removed.
     pub fn text(input: R) -> Self {
-        Self::new(input, Form::Unread)
+        Self::new(input, InputEncoding::Unread)
     }
 
     /// Reads lines of arbitrary bytes.
     pub fn bytes(input: R) -> Self {
-        Self::new(input, Form::Plain)
+        Self::new(input, InputEncoding::Plain)
     }
 
-    fn new(input: R, form: Form) -> Self {
+    fn new(input: R, encoding: InputEncoding) -> Self {
         Self {
             input,
-            form,
-            ready: BytesMut::with_capacity(PIECE),
-            over: false,
+            encoding,
+            ready: BytesMut::with_capacity(READ_SIZE),
+            at_eof: false,
         }
     }
 
@@ -88,17 +85,17 @@ impl<R: AsyncRead + Unpin> Lines<R> {
     pub async fn next(&mut self) -> io::Result<Option<Bytes>> {
         let mut searched = 0;
         loop {
-            if !matches!(self.form, Form::Unread) {
+            if !matches!(self.encoding, InputEncoding::Unread) {
                 let end = self.ready[searched..].iter().position(|b| *b == b'\n');
                 if let Some(end) = end {
                     return Ok(Some(line_of(self.ready.split_to(searched + end + 1))));
                 }
                 searched = self.ready.len();
-                if self.over {
+                if self.at_eof {
                     let last = self.ready.split();
                     return Ok((!last.is_empty()).then(|| line_of(last)));
                 }
-                if searched > LONGEST {
+                if searched > MAX_LINE_BYTES {
                     return Err(io::Error::other("a line is longer than 16 MiB"));
                 }
             }
@@ -107,22 +104,22 @@ impl<R: AsyncRead + Unpin> Lines<R> {
     }
 
     async fn read(&mut self) -> io::Result<()> {
-        if let Form::Utf16(decoder) = &mut self.form {
-            let mut piece = vec![0; PIECE];
+        if let InputEncoding::Utf16(decoder) = &mut self.encoding {
+            let mut piece = vec![0; READ_SIZE];
             let read = self.input.read(&mut piece).await?;
-            self.over = read == 0;
-            return decode(decoder, &piece[..read], self.over, &mut self.ready);
+            self.at_eof = read == 0;
+            return decode(decoder, &piece[..read], self.at_eof, &mut self.ready);
         }
-        self.ready.reserve(LEAST);
-        self.over = self.input.read_buf(&mut self.ready).await? == 0;
-        if matches!(self.form, Form::Unread)
-            && let Some((form, mark)) = form(&self.ready, self.over)
+        self.ready.reserve(MIN_SPARE_CAPACITY);
+        self.at_eof = self.input.read_buf(&mut self.ready).await? == 0;
+        if matches!(self.encoding, InputEncoding::Unread)
+            && let Some((encoding, mark)) = encoding(&self.ready, self.at_eof)
         {
-            self.form = form;
+            self.encoding = encoding;
             self.ready.advance(mark);
-            if let Form::Utf16(decoder) = &mut self.form {
+            if let InputEncoding::Utf16(decoder) = &mut self.encoding {
                 let begun = self.ready.split();
-                decode(decoder, &begun, self.over, &mut self.ready)?;
+                decode(decoder, &begun, self.at_eof, &mut self.ready)?;
             }
         }
         Ok(())
@@ -143,16 +140,16 @@ fn decode(decoder: &mut Decoder, piece: &[u8], last: bool, to: &mut BytesMut) ->
 
 /// Detects the encoding and the length of its byte order mark. Returns `None` if more input is
 /// needed.
-fn form(start: &[u8], over: bool) -> Option<(Form, usize)> {
+fn encoding(start: &[u8], at_eof: bool) -> Option<(InputEncoding, usize)> {
     const MARKS: [&[u8]; 3] = [b"\xEF\xBB\xBF", b"\xFF\xFE", b"\xFE\xFF"];
     match Encoding::for_bom(start) {
-        Some((form, mark)) if form == UTF_8 => Some((Form::Plain, mark)),
-        Some((form, mark)) => {
-            let decoder = form.new_decoder_without_bom_handling();
-            Some((Form::Utf16(Box::new(decoder)), mark))
+        Some((encoding, mark)) if encoding == UTF_8 => Some((InputEncoding::Plain, mark)),
+        Some((encoding, mark)) => {
+            let decoder = encoding.new_decoder_without_bom_handling();
+            Some((InputEncoding::Utf16(Box::new(decoder)), mark))
         }
-        None if !over && MARKS.iter().any(|mark| mark.starts_with(start)) => None,
-        None => Some((Form::Plain, 0)),
+        None if !at_eof && MARKS.iter().any(|mark| mark.starts_with(start)) => None,
+        None => Some((InputEncoding::Plain, 0)),
     }
 }
 
@@ -186,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_in_the_form_that_its_mark_says() {
+    fn the_byte_order_mark_selects_the_encoding() {
         for bytes in saved() {
             assert_eq!(read(&bytes).as_deref(), Ok(WORDS));
             assert_eq!(payload(bytes), WORDS);
@@ -194,26 +191,29 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_named_with_its_line() {
-        let told = |bytes: &[u8]| read(bytes).unwrap_err().to_string();
-        let latin = told(b"a = 1\nb = \"gr\xFC\xDFe\"\n");
+    fn invalid_text_is_reported_with_its_line() {
+        let error_of = |bytes: &[u8]| read(bytes).unwrap_err().to_string();
+        let latin = error_of(b"a = 1\nb = \"gr\xFC\xDFe\"\n");
         assert_eq!(
             latin,
             "line 2 has the byte 0xFC, which is not UTF-8: save the file as UTF-8"
         );
-        assert!(told(b"a\0=\0").contains("UTF-16 without a byte order mark"));
-        assert!(told(b"\xFF\xFEa").contains("it is not UTF-16"));
+        assert!(error_of(b"a\0=\0").contains("UTF-16 without a byte order mark"));
+        assert!(error_of(b"\xFF\xFEa").contains("it is not UTF-16"));
     }
 
     #[test]
-    fn a_picture_is_nothing_strange_and_old_text_is() {
-        assert_eq!(strange("grüße".as_bytes()), None);
-        assert_eq!(strange(b"\x89PNG\r\n\x1A\n\x01\x02"), None);
+    fn legacy_text_is_an_encoding_error_but_an_image_is_not() {
+        assert_eq!(encoding_error("grüße".as_bytes()), None);
+        assert_eq!(encoding_error(b"\x89PNG\r\n\x1A\n\x01\x02"), None);
         assert!(matches!(
-            strange(b"gr\xFC\xDFe"),
+            encoding_error(b"gr\xFC\xDFe"),
             Some(Foreign::Byte { .. })
         ));
-        assert!(matches!(strange(b"h\0i\0"), Some(Foreign::Nul { .. })));
+        assert!(matches!(
+            encoding_error(b"h\0i\0"),
+            Some(Foreign::Nul { .. })
+        ));
         assert_eq!(payload(b"\x89PNG".to_vec()), b"\x89PNG"[..]);
     }
 
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn lines_are_the_same_in_every_form_however_they_arrive() {
+    async fn lines_are_the_same_for_any_encoding_and_chunking() {
         let wanted = ["grüße", "{\"a\": 1}", "", "last Ċ"];
         for bytes in saved() {
             assert_eq!(lines(Lines::text(&bytes[..])).await, wanted);
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_short_first_line_is_given_before_more_comes() {
+    async fn a_short_first_line_is_returned_immediately() {
         let (mut there, here) = tokio::io::duplex(64);
         let mut lines = Lines::text(here);
         there.write_all(b"a\n").await.unwrap();

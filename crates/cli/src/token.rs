@@ -21,9 +21,9 @@ use tokio::runtime::Builder;
 use crate::args::{self, TokenCommand};
 use crate::configure::auth_or_dev;
 use crate::failure::Failure;
-use crate::paint::{Ink, Paint};
+use crate::paint::{Painter, Style};
 use crate::table::inert;
-use crate::{environment, output, reach, runtime, text, token_file};
+use crate::{connection, environment, output, runtime, text, token_file};
 
 pub fn run(command: TokenCommand) -> Result<(), Failure> {
     match command {
@@ -39,7 +39,8 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
             let member_data = member_data.as_deref().map(fanfare_client::member_data);
             let member_data = member_data.transpose();
             let grants = Grants {
-                member_data: member_data.map_err(|why| reach::invalid("--member-data", &why))?,
+                member_data: member_data
+                    .map_err(|why| connection::invalid("--member-data", &why))?,
                 ..read_grants(&grants)?
             };
             if expires < Duration::from_secs(1) {
@@ -54,7 +55,7 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
                 false => auth(config.as_deref(), environment::not_for_dev())?,
             };
             if expires > auth.max_lifetime {
-                let most = text_of_days(auth.max_lifetime.as_secs());
+                let most = format_duration(auth.max_lifetime.as_secs());
                 let why = format!(
                     "--expires: nodes accept tokens for at most {most} (`auth.max_lifetime`)"
                 );
@@ -102,10 +103,10 @@ pub fn run(command: TokenCommand) -> Result<(), Failure> {
         TokenCommand::Revoke {
             subject,
             topic,
-            asked,
+            common,
         } => {
             patterns("--topic", &topic)?;
-            api_keys::revoke_subject(&subject, &asked)
+            api_keys::revoke_subject(&subject, &common)
         }
         TokenCommand::Key(command) => api_keys::run(command),
     }
@@ -147,18 +148,18 @@ fn patterns(flag: &str, raw: &[String]) -> Result<Vec<TopicPattern>, Failure> {
 /// Loads the `auth` settings from the file and the environment, as a node would. Without a key,
 /// falls back on the secret of `fanfare dev`, unless `not_for_dev` gives a reason not to.
 fn auth(config: Option<&Path>, not_for_dev: Option<String>) -> Result<Auth, Failure> {
-    let (auth, is_of_dev) = auth_or_dev(config)?;
-    if let (true, Some(config)) = (is_of_dev, config) {
+    let (auth, is_dev_secret) = auth_or_dev(config)?;
+    if let (true, Some(config)) = (is_dev_secret, config) {
         let why = format!("{}: `auth` has no secret and no key", config.display());
         return Err(Failure::Usage(why));
     }
-    if let (true, Some(reason)) = (is_of_dev, not_for_dev) {
+    if let (true, Some(reason)) = (is_dev_secret, not_for_dev) {
         return Err(Failure::Usage(format!(
             "there is no secret to sign with, and {reason}: set FANFARE_AUTH__SECRET or --config, or add --dev \
              for a token of `fanfare dev`"
         )));
     }
-    if is_of_dev {
+    if is_dev_secret {
         output::note(
             "using the public secret of `fanfare dev`, which everybody knows; for your own nodes, set \
              FANFARE_AUTH__SECRET or --config",
@@ -169,7 +170,7 @@ fn auth(config: Option<&Path>, not_for_dev: Option<String>) -> Result<Auth, Fail
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "where the commands find their token"
+    reason = "commands read their token from the environment"
 )]
 fn given() -> Option<String> {
     std::env::var("FANFARE_TOKEN")
@@ -199,14 +200,14 @@ fn inspect(token: &str, config: Option<&Path>, as_json: bool) -> Result<(), Fail
     }
     let now = RealClock::new().wall_ms();
     let found = read(token, &keys, &keys::rules(&auth), now);
-    let says = claims(token);
+    let decoded = claims(token);
     if as_json {
-        output::line(&inert(&as_object(&found, &says).to_string()))?;
+        output::line(&inert(&as_object(&found, &decoded).to_string()))?;
     } else {
         match &found {
             Ok(rights) => output::line(&shown(rights, now))?,
             Err(why) => {
-                let refused = Paint::stdout().ink(Ink::Bad, "rejected");
+                let refused = Painter::stdout().style(Style::Bad, "rejected");
                 let of = if matches!(why, BadToken::Claims(_)) {
                     "of its claims "
                 } else {
@@ -215,8 +216,8 @@ fn inspect(token: &str, config: Option<&Path>, as_json: bool) -> Result<(), Fail
                 output::line(&format!("{refused}: {of}{why}"))?;
             }
         }
-        if let Some(says) = says {
-            output::line(&inert(&format!("claims  {says}")))?;
+        if let Some(decoded) = decoded {
+            output::line(&inert(&format!("claims  {decoded}")))?;
         }
     }
     match found {
@@ -240,10 +241,10 @@ pub fn subject(token: &str) -> Option<Arc<str>> {
 
 fn shown(rights: &Rights, now: u64) -> String {
     let grants = &rights.grants;
-    let good = Paint::stdout().ink(Ink::Good, "good");
+    let good = Painter::stdout().style(Style::Good, "good");
     let left = rights.expires_ms.unwrap_or(now).saturating_sub(now) / 1_000;
     let subject = rights.subject.as_deref().unwrap_or("-").escape_debug();
-    let mut text = format!("{good} for {}, user {subject}", text_of_days(left));
+    let mut text = format!("{good} for {}, user {subject}", format_duration(left));
     for (name, patterns) in granted(grants) {
         if !patterns.is_empty() {
             text.push_str(&format!("\n{name:<9}  {}", patterns.join("  ")));
@@ -281,8 +282,8 @@ fn lists(all: [&[TopicPattern]; 4]) -> [(&'static str, Vec<&str>); 4] {
     })
 }
 
-fn as_object(found: &Result<Rights, BadToken>, says: &Option<Value>) -> Value {
-    let mut object = json!({ "good": found.is_ok(), "claims": says });
+fn as_object(found: &Result<Rights, BadToken>, decoded: &Option<Value>) -> Value {
+    let mut object = json!({ "good": found.is_ok(), "claims": decoded });
     match found {
         Ok(rights) => {
             let grants = &rights.grants;
@@ -302,7 +303,7 @@ fn as_object(found: &Result<Rights, BadToken>, says: &Option<Value>) -> Value {
 }
 
 /// Formats a duration in its two largest units.
-fn text_of_days(seconds: u64) -> String {
+fn format_duration(seconds: u64) -> String {
     let units = [(86_400, "d"), (3_600, "h"), (60, "m"), (1, "s")];
     let mut left = seconds;
     let mut parts = Vec::new();
@@ -323,7 +324,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_may_end_with_a_comma_and_name_whom_they_are_for() {
+    fn patterns_allow_a_trailing_comma_but_no_placeholder() {
         let read = |flag: &str| {
             let raw: Vec<String> = flag.split(',').map(str::to_owned).collect();
             patterns("--subscribe", &raw)
@@ -337,8 +338,8 @@ mod tests {
     }
 
     #[test]
-    fn times_are_told_in_two_units() {
-        let shown = [30 * 86_400, 3_600, 90_061, 59, 0].map(text_of_days);
+    fn durations_are_shown_in_two_units() {
+        let shown = [30 * 86_400, 3_600, 90_061, 59, 0].map(format_duration);
         assert_eq!(shown, ["30d", "1h", "1d 1h", "59s", "0s"]);
     }
 }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use crate::{output, text};
 
 /// How long to wait for a new token.
-const RENEWAL: Duration = Duration::from_secs(30);
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A token source that rereads a file.
 pub struct TokenFile {
@@ -23,7 +23,7 @@ pub struct TokenFile {
 struct Last {
     token: Secret,
     /// A node has accepted a token of this file, so the client will wait for the next one.
-    good: bool,
+    accepted: bool,
     /// True once the user has been told that this token was rejected.
     reported: bool,
 }
@@ -33,7 +33,7 @@ impl TokenFile {
     pub fn new(path: PathBuf, token: Secret) -> Self {
         let last = Last {
             token,
-            good: false,
+            accepted: false,
             reported: false,
         };
         Self {
@@ -53,10 +53,10 @@ impl Tokens for TokenFile {
             // has signed out.
             if let Some(token) = read.filter(|token| *token != last.token) {
                 (last.token, last.reported) = (token, false);
-            } else if renew && last.good && !std::mem::replace(&mut last.reported, true) {
+            } else if renew && last.accepted && !std::mem::replace(&mut last.reported, true) {
                 let shown = path.display();
                 output::note(&format!(
-                    "the token in {shown} was refused: waiting up to {RENEWAL:?} for a new one if it is no longer valid"
+                    "the token in {shown} was refused: waiting up to {RENEWAL_TIMEOUT:?} for a new one if it is no longer valid"
                 ));
             }
             Some(last.token.clone())
@@ -65,11 +65,11 @@ impl Tokens for TokenFile {
     }
 
     fn taken(&self) {
-        self.last.lock().good = true;
+        self.last.lock().accepted = true;
     }
 
     fn retry_limit(&self) -> Option<Duration> {
-        Some(RENEWAL)
+        Some(RENEWAL_TIMEOUT)
     }
 }
 

@@ -14,27 +14,27 @@ use serde_json::{Value, json};
 use crate::args::Top;
 use crate::failure::Failure;
 use crate::node::{name_of, state};
-use crate::paint::{Ink, Paint};
-use crate::table::{bytes, table, tame};
-use crate::{output, reach};
+use crate::paint::{Painter, Style};
+use crate::table::{bytes, sanitize, table};
+use crate::{connection, output};
 
 pub fn run(args: &Top) -> Result<(), Failure> {
     if args.interval < Duration::from_millis(100) {
         return Err(Failure::Usage("--interval: at least 100ms".to_owned()));
     }
-    reach::administer(&args.reach, async |machine, _| {
-        let admin = Admin::new(machine.clone(), &reach::endpoints(&args.reach)?);
+    connection::run_admin(&args.connection, async |machine, _| {
+        let admin = Admin::new(machine.clone(), &connection::endpoints(&args.connection)?);
         let screen = std::io::stdout().is_terminal() && !args.json;
         let mut left = args.count.or((!screen).then_some(1));
         let began = machine.clock.now();
-        let mut before = look(&admin).await?;
+        let mut before = sample(&admin).await?;
         // The time spent waiting for a hung node in the first sample counts towards the interval.
         let mut next = began.saturating_add(args.interval);
         while left != Some(0) {
             machine.clock.sleep_until(next).await;
             next = machine.clock.now().saturating_add(args.interval);
-            let now = match look(&admin).await {
-                Ok(look) => look,
+            let now = match sample(&admin).await {
+                Ok(sample) => sample,
                 Err(error) if screen => {
                     output::note(&format!("{error}; trying again"));
                     continue;
@@ -51,40 +51,41 @@ pub fn run(args: &Top) -> Result<(), Failure> {
             if screen {
                 output::text("\x1b[H\x1b[J")?;
             }
-            output::line(&frame.text(Paint::stdout()))?;
+            output::line(&frame.text(Painter::stdout()))?;
         }
         Ok(())
     })
 }
 
 /// The upper bound of the last finite bucket in the nodes' latency histograms.
-const LONGEST: Duration = Duration::from_secs(60);
+const LAST_BUCKET: Duration = Duration::from_secs(60);
 
 /// A sample of the cluster state and of each node's counters.
-struct Look {
+struct Sample {
     overview: Overview,
     counts: BTreeMap<NodeId, NodeCounts>,
 }
 
-async fn look(admin: &Admin) -> Result<Look, fanfare_client::AdminError> {
+async fn sample(admin: &Admin) -> Result<Sample, fanfare_client::AdminError> {
     let overview = admin.joined().await?;
     let nodes = admin.everywhere(&overview, None).await;
-    let said = nodes.counts().await.into_iter();
-    let counts = said.filter_map(|(_, said)| said.ok().map(|counts| (counts.node, counts)));
-    Ok(Look {
+    let responses = nodes.counts().await.into_iter();
+    let counts =
+        responses.filter_map(|(_, responses)| responses.ok().map(|counts| (counts.node, counts)));
+    Ok(Sample {
         counts: counts.collect(),
         overview,
     })
 }
 
-/// One node's statistics between two samples. `told` is `None` if the node did not respond.
+/// One node's statistics between two samples. `totals` is `None` if the node did not respond.
 #[derive(Debug, PartialEq)]
 struct Line {
     name: String,
     state: &'static str,
     leads: usize,
     lag: u64,
-    told: Option<Totals>,
+    totals: Option<Totals>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -116,7 +117,7 @@ struct Frame {
 }
 
 impl Frame {
-    fn between(before: &Look, now: &Look) -> Self {
+    fn between(before: &Sample, now: &Sample) -> Self {
         let overview = &now.overview;
         let line = |node: &fanfare_client::NodeOverview| {
             let led = overview.shards.iter().filter(|s| s.leader == Some(node.id));
@@ -125,10 +126,10 @@ impl Frame {
                 state: state(node),
                 lag: lag(led.clone()),
                 leads: led.count(),
-                told: now
+                totals: now
                     .counts
                     .get(&node.id)
-                    .map(|counts| told(before.counts.get(&node.id), counts)),
+                    .map(|counts| totals(before.counts.get(&node.id), counts)),
             }
         };
         let led = overview.shards.iter().filter(|s| s.leader.is_some());
@@ -136,13 +137,13 @@ impl Frame {
             version: overview.version,
             shards: overview.shards.len(),
             led: led.count(),
-            lines: overview.nodes.iter().filter(is_here).map(line).collect(),
+            lines: overview.nodes.iter().filter(is_current).map(line).collect(),
         }
     }
 
     fn total(&self) -> Totals {
-        let told = self.lines.iter().filter_map(|line| line.told);
-        told.fold(Totals::default(), |sum, one| Totals {
+        let totals = self.lines.iter().filter_map(|line| line.totals);
+        totals.fold(Totals::default(), |sum, one| Totals {
             sessions: sum.sessions + one.sessions,
             published: sum.published + one.published,
             delivered: sum.delivered + one.delivered,
@@ -158,7 +159,7 @@ impl Frame {
         })
     }
 
-    fn text(&self, paint: Paint) -> String {
+    fn text(&self, paint: Painter) -> String {
         let head = "NODE|STATE|>LEADS|>LAG|>SESSIONS|>PUBLISH/s|>DELIVER/s|>REQUESTS/s|>GAPS/s|>BEHIND|>ACK\
                     |>DELIVERY|>SYNC|>HISTORY|>LOG";
         let mut rows: Vec<[String; 15]> = self.lines.iter().map(cells).collect();
@@ -171,13 +172,13 @@ impl Frame {
             state: "",
             leads,
             lag,
-            told: Some(self.total()),
+            totals: Some(self.total()),
         }));
         let mut lines = table(head, &rows);
-        lines[0] = paint.ink(Ink::Faint, &lines[0]);
+        lines[0] = paint.style(Style::Faint, &lines[0]);
         for (at, line) in self.lines.iter().enumerate() {
-            if line.told.is_none() || line.state != "active" {
-                lines[at + 1] = paint.ink(Ink::Warn, &lines[at + 1]);
+            if line.totals.is_none() || line.state != "active" {
+                lines[at + 1] = paint.style(Style::Warn, &lines[at + 1]);
             }
         }
         let (version, nodes) = (self.version, self.lines.len());
@@ -185,29 +186,29 @@ impl Frame {
         let head = format!("view {version}, {nodes} nodes, {led} of {shards} shards have a leader");
         let head = match led == shards {
             true => head,
-            false => paint.ink(Ink::Bad, &head),
+            false => paint.style(Style::Bad, &head),
         };
         format!("{head}\n{}", lines.join("\n"))
     }
 
     fn as_json(&self) -> Value {
         let node = |line: &Line| {
-            let told = line.told.map(|told| {
+            let totals = line.totals.map(|totals| {
                 json!({
-                    "sessions": told.sessions,
-                    "published_per_s": told.published,
-                    "delivered_per_s": told.delivered,
-                    "requests_per_s": told.requests,
-                    "gaps_per_s": told.gaps,
-                    "log_bytes": told.log,
-                    "ack_ms": told.ack.map(millis),
-                    "delivery_ms": told.delivery.map(millis),
-                    "sync_ms": told.sync.map(millis),
-                    "sessions_behind": told.behind,
-                    "history_percent": told.history,
+                    "sessions": totals.sessions,
+                    "published_per_s": totals.published,
+                    "delivered_per_s": totals.delivered,
+                    "requests_per_s": totals.requests,
+                    "gaps_per_s": totals.gaps,
+                    "log_bytes": totals.log,
+                    "ack_ms": totals.ack.map(millis),
+                    "delivery_ms": totals.delivery.map(millis),
+                    "sync_ms": totals.sync.map(millis),
+                    "sessions_behind": totals.behind,
+                    "history_percent": totals.history,
                 })
             });
-            json!({ "name": line.name, "state": line.state, "leads": line.leads, "lag": line.lag, "counts": told })
+            json!({ "name": line.name, "state": line.state, "leads": line.leads, "lag": line.lag, "counts": totals })
         };
         json!({
             "version": self.version,
@@ -226,7 +227,7 @@ fn lag<'a>(shards: impl Iterator<Item = &'a ShardOverview>) -> u64 {
     behind.filter(|entries| *entries != UNLIKE).sum()
 }
 
-fn told(before: Option<&NodeCounts>, now: &NodeCounts) -> Totals {
+fn totals(before: Option<&NodeCounts>, now: &NodeCounts) -> Totals {
     let value = |counts: &NodeCounts, name: &str| counts.values.get(name).copied().unwrap_or(0);
     // A clock or counter that goes backwards means that the node restarted, so there is no rate
     // yet.
@@ -241,7 +242,7 @@ fn told(before: Option<&NodeCounts>, now: &NodeCounts) -> Totals {
         0 => 0,
         most => value(now, bytes).saturating_mul(100) / most,
     };
-    let most = |name| most_took(before.filter(|before| before.at < now.at), now, name);
+    let most = |name| p99(before.filter(|before| before.at < now.at), now, name);
     Totals {
         sessions: value(now, "sessions"),
         published: rate("published"),
@@ -260,7 +261,7 @@ fn told(before: Option<&NodeCounts>, now: &NodeCounts) -> Totals {
 
 /// Returns the p99 since the previous sample, as the upper bound of its histogram bucket. Returns
 /// `None` if there were no events.
-fn most_took(before: Option<&NodeCounts>, now: &NodeCounts, name: &str) -> Option<Duration> {
+fn p99(before: Option<&NodeCounts>, now: &NodeCounts, name: &str) -> Option<Duration> {
     let counted = |counts: &NodeCounts, step: &str| counts.values.get(step).copied().unwrap_or(0);
     let steps = now.values.iter().filter_map(|(step, count)| {
         let end = step.strip_prefix(name)?;
@@ -281,41 +282,41 @@ fn most_took(before: Option<&NodeCounts>, now: &NodeCounts, name: &str) -> Optio
 
 /// Converts a latency to milliseconds, capped at the last finite bucket.
 fn millis(time: Duration) -> f64 {
-    time.min(LONGEST).as_secs_f64() * 1_000.0
+    time.min(LAST_BUCKET).as_secs_f64() * 1_000.0
 }
 
 fn took(time: Option<Duration>) -> String {
     match time {
         None => "-".to_owned(),
-        Some(time) if time > LONGEST => format!(">{}s", LONGEST.as_secs()),
+        Some(time) if time > LAST_BUCKET => format!(">{}s", LAST_BUCKET.as_secs()),
         Some(time) if time < Duration::from_secs(1) => format!("{}ms", millis(time)),
         Some(time) => format!("{}s", time.as_secs_f64()),
     }
 }
 
 fn cells(line: &Line) -> [String; 15] {
-    let number = |shown: fn(Totals) -> String| line.told.map_or_else(|| "-".to_owned(), shown);
+    let number = |shown: fn(Totals) -> String| line.totals.map_or_else(|| "-".to_owned(), shown);
     [
-        tame(&line.name, 24),
+        sanitize(&line.name, 24),
         line.state.to_owned(),
         line.leads.to_string(),
         line.lag.to_string(),
-        number(|told| told.sessions.to_string()),
-        number(|told| format!("{:.0}", told.published)),
-        number(|told| format!("{:.0}", told.delivered)),
-        number(|told| format!("{:.0}", told.requests)),
-        number(|told| format!("{:.0}", told.gaps)),
-        number(|told| told.behind.to_string()),
-        number(|told| took(told.ack)),
-        number(|told| took(told.delivery)),
-        number(|told| took(told.sync)),
-        number(|told| format!("{}%", told.history)),
-        number(|told| bytes(told.log)),
+        number(|totals| totals.sessions.to_string()),
+        number(|totals| format!("{:.0}", totals.published)),
+        number(|totals| format!("{:.0}", totals.delivered)),
+        number(|totals| format!("{:.0}", totals.requests)),
+        number(|totals| format!("{:.0}", totals.gaps)),
+        number(|totals| totals.behind.to_string()),
+        number(|totals| took(totals.ack)),
+        number(|totals| took(totals.delivery)),
+        number(|totals| took(totals.sync)),
+        number(|totals| format!("{}%", totals.history)),
+        number(|totals| bytes(totals.log)),
     ]
 }
 
 /// Returns false for a removed node.
-fn is_here(node: &&NodeOverview) -> bool {
+fn is_current(node: &&NodeOverview) -> bool {
     node.state != Some(NodeState::Gone)
 }
 
@@ -338,19 +339,19 @@ mod tests {
     }
 
     #[test]
-    fn rates_are_what_has_grown_by_the_nodes_own_clock() {
-        let rates = told(Some(&counts(10, 100)), &counts(12, 500));
+    fn rates_use_the_nodes_own_clock() {
+        let rates = totals(Some(&counts(10, 100)), &counts(12, 500));
         assert_eq!((rates.delivered, rates.sessions), (200.0, 7));
-        let again = told(Some(&counts(100, 9_000)), &counts(1, 5));
+        let again = totals(Some(&counts(100, 9_000)), &counts(1, 5));
         assert!(
             again.delivered.abs() < f64::EPSILON,
             "started again: no rate"
         );
-        assert!(told(None, &counts(1, 5)).delivered.abs() < f64::EPSILON);
+        assert!(totals(None, &counts(1, 5)).delivered.abs() < f64::EPSILON);
     }
 
     #[test]
-    fn a_slow_node_shows_what_99_of_100_took_since_the_last_look() {
+    fn latency_is_the_p99_since_the_last_sample() {
         let counts = |at, steps: [u64; 4]| {
             let ends = ["1000", "5000", "250000", "more"].map(|end| format!("ack_us_{end}"));
             NodeCounts {
@@ -359,7 +360,7 @@ mod tests {
             }
         };
         let ms = |ms| Some(Duration::from_millis(ms));
-        let ack = |before, now| told(Some(&counts(1, before)), &counts(3, now)).ack;
+        let ack = |before, now| totals(Some(&counts(1, before)), &counts(3, now)).ack;
         assert_eq!(ack([900, 0, 50, 0], [900, 0, 50, 0]), None, "nothing new");
         assert_eq!(ack([900, 0, 50, 0], [999, 0, 51, 0]), ms(1));
         assert_eq!(ack([900, 0, 50, 0], [990, 8, 52, 0]), ms(250));
@@ -384,13 +385,13 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_says_nothing_has_no_numbers() {
-        let line = |name: &str, told| Line {
+    fn an_unresponsive_node_has_no_numbers() {
+        let line = |name: &str, totals| Line {
             name: name.to_owned(),
             state: "active",
             leads: 2,
             lag: 3,
-            told,
+            totals,
         };
         let some = Totals {
             sessions: 7,
@@ -405,7 +406,7 @@ mod tests {
             led: 4,
             lines: vec![line("n1", Some(some)), line("n2", None)],
         };
-        let text = frame.text(Paint::plain());
+        let text = frame.text(Painter::plain());
         let rows: Vec<Vec<&str>> = text
             .lines()
             .map(|l| l.split_whitespace().collect())

@@ -14,28 +14,28 @@ use serde_json::{Value, json};
 use crate::args::{Rules, TopicCommand};
 use crate::ask::count;
 use crate::failure::{Failure, typed};
-use crate::{output, reach};
-pub use change::{found, lost};
+use crate::{connection, output};
+pub use change::{describe_dropped, optional};
 
 pub fn run(command: TopicCommand) -> Result<(), Failure> {
     match command {
         TopicCommand::List {
             pattern,
             rates,
-            asked,
+            common,
         } => {
             let pattern = pattern.map(|raw| self::pattern(&raw)).transpose()?;
             let pattern = pattern.as_ref();
-            reach::administer(&asked.reach, async |machine, admin| match rates {
-                Some(apart) => rates::list(&machine, &admin, pattern, apart, asked.json).await,
-                None => list(&admin, pattern, asked.json).await,
+            connection::run_admin(&common.connection, async |machine, admin| match rates {
+                Some(apart) => rates::list(&machine, &admin, pattern, apart, common.json).await,
+                None => list(&admin, pattern, common.json).await,
             })
         }
-        TopicCommand::Show { topic, asked } => {
+        TopicCommand::Show { topic, common } => {
             let name = name(&topic)?;
-            reach::administer(&asked.reach, async |_, admin| {
+            connection::run_admin(&common.connection, async |_, admin| {
                 let row = admin.topic_row(&name).await?;
-                output::line(&match asked.json {
+                output::line(&match common.json {
                     true => info_json(&row).to_string(),
                     false => info_text(&row),
                 })
@@ -44,10 +44,10 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
         TopicCommand::Create {
             topic,
             rules,
-            asked,
+            common,
         } => {
             let name = name(&topic)?;
-            reach::administer(&asked.reach, async |_, admin| {
+            connection::run_admin(&common.connection, async |_, admin| {
                 // Creating a topic that exists with the same rules succeeds with the same response,
                 // so check first.
                 let there = admin.topic(&name).await.is_ok();
@@ -59,7 +59,7 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
                 }
                 let made = made?;
                 retention::warn(&layer(&rules), &made.rules);
-                output::line(&self::made(made, !there, asked.json))
+                output::line(&self::made(made, !there, common.json))
             })
         }
         TopicCommand::Set {
@@ -67,7 +67,7 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
             rules,
             forget_after,
             yes,
-            asked,
+            common,
         } => {
             let pattern = self::pattern(&pattern)?;
             let rules = PatternRules::new(layer(&rules), forget_after);
@@ -76,21 +76,25 @@ pub fn run(command: TopicCommand) -> Result<(), Failure> {
                            rules";
                 return Err(Failure::Usage(why.to_owned()));
             }
-            reach::administer(&asked.reach, async |_, admin| {
-                change::set(&admin, &pattern, &rules, yes, asked.json).await
+            connection::run_admin(&common.connection, async |_, admin| {
+                change::set(&admin, &pattern, &rules, yes, common.json).await
             })
         }
-        TopicCommand::Rules { forget, yes, asked } => {
+        TopicCommand::Rules {
+            forget,
+            yes,
+            common,
+        } => {
             let forget = forget.map(|raw| self::pattern(&raw)).transpose()?;
-            reach::administer(&asked.reach, async |_, admin| match &forget {
-                Some(pattern) => change::forget(&admin, pattern, yes, asked.json).await,
-                None => print_rules(&admin.patterns().await?, asked.json),
+            connection::run_admin(&common.connection, async |_, admin| match &forget {
+                Some(pattern) => change::forget(&admin, pattern, yes, common.json).await,
+                None => print_rules(&admin.patterns().await?, common.json),
             })
         }
-        TopicCommand::Delete { topic, yes, asked } => {
+        TopicCommand::Delete { topic, yes, common } => {
             let name = name(&topic)?;
-            reach::administer(&asked.reach, async |_, admin| {
-                change::delete(&admin, &name, yes, asked.json).await
+            connection::run_admin(&common.connection, async |_, admin| {
+                change::delete(&admin, &name, yes, common.json).await
             })
         }
     }
@@ -108,14 +112,14 @@ pub fn pattern(raw: &str) -> Result<TopicPattern, Failure> {
 const SLOW: [(&str, Slow); 2] = [("catch_up", Slow::CatchUp), ("conflate", Slow::Conflate)];
 const HTML: [(&str, Html); 2] = [("escape", Html::Escape), ("verbatim", Html::Verbatim)];
 
-fn meant<T>(word: &str, words: [(&str, T); 2]) -> Option<T> {
+fn from_keyword<T>(word: &str, words: [(&str, T); 2]) -> Option<T> {
     let mut words = words.into_iter();
     words.find(|row| row.0 == word).map(|row| row.1)
 }
 
-fn word_of<T: PartialEq>(meant: &T, words: [(&'static str, T); 2]) -> Option<&'static str> {
+fn to_keyword<T: PartialEq>(value: &T, words: [(&'static str, T); 2]) -> Option<&'static str> {
     let mut words = words.into_iter();
-    words.find(|row| row.1 == *meant).map(|row| row.0)
+    words.find(|row| row.1 == *value).map(|row| row.0)
 }
 
 /// Converts the rule flags into a rule layer. Clap has already validated the keywords.
@@ -125,10 +129,16 @@ pub fn layer(rules: &Rules) -> RuleLayer {
         retain_count: rules.retain_count,
         retain_bytes: rules.retain_bytes,
         retain_age: rules.retain_age,
-        slow: rules.slow.as_deref().and_then(|word| meant(word, SLOW)),
+        slow: rules
+            .slow
+            .as_deref()
+            .and_then(|word| from_keyword(word, SLOW)),
         slow_lag: rules.slow_lag,
         dedup_age: rules.dedup_age,
-        html: rules.html.as_deref().and_then(|word| meant(word, HTML)),
+        html: rules
+            .html
+            .as_deref()
+            .and_then(|word| from_keyword(word, HTML)),
     }
 }
 
@@ -196,7 +206,7 @@ fn made(info: TopicInfo, new: bool, json: bool) -> String {
 }
 
 /// Returns all effective rules of a topic.
-fn whole(row: &TopicRow) -> PatternRules {
+fn effective_rules(row: &TopicRow) -> PatternRules {
     let rules = &row.info.rules;
     let rules = RuleLayer {
         class: Some(rules.class),
@@ -221,7 +231,7 @@ fn info_text(row: &TopicRow) -> String {
         info.start,
         info.head,
         info.bytes,
-        whole(row)
+        effective_rules(row)
     );
     if row.own != RuleLayer::default() {
         let own = PatternRules::from(row.own.clone());
@@ -231,7 +241,7 @@ fn info_text(row: &TopicRow) -> String {
         text.push_str(&format!(
             "\nstate  forgotten: no message for {}. It is no longer listed; the next message brings it back, \
              after {}",
-            about(unused),
+            format_rounded(unused),
             info.head
         ));
     }
@@ -239,7 +249,7 @@ fn info_text(row: &TopicRow) -> String {
 }
 
 /// Formats a duration in a single unit, rounded down.
-fn about(time: Duration) -> String {
+fn format_rounded(time: Duration) -> String {
     match time.as_secs() {
         seconds if seconds < 120 => count(seconds, "second"),
         seconds if seconds < 7_200 => count(seconds / 60, "minute"),
@@ -257,7 +267,7 @@ fn info_json(row: &TopicRow) -> Value {
         "start": info.start.to_string(),
         "head": info.head.to_string(),
         "bytes": info.bytes,
-        "rules": rules_json(&whole(row)),
+        "rules": rules_json(&effective_rules(row)),
         "own": rules_json(&PatternRules::from(row.own.clone())),
         "forgotten_ms": row.forgotten.as_ref().map(millis),
     })
@@ -275,10 +285,10 @@ pub fn rules_json(said: &PatternRules) -> Value {
         "retain_count": rules.retain_count,
         "retain_bytes": rules.retain_bytes,
         "retain_age_ms": rules.retain_age.as_ref().map(millis),
-        "slow": rules.slow.as_ref().and_then(|slow| word_of(slow, SLOW)),
+        "slow": rules.slow.as_ref().and_then(|slow| to_keyword(slow, SLOW)),
         "slow_lag": rules.slow_lag,
         "dedup_age_ms": rules.dedup_age.as_ref().map(millis),
-        "html": rules.html.as_ref().and_then(|html| word_of(html, HTML)),
+        "html": rules.html.as_ref().and_then(|html| to_keyword(html, HTML)),
         "forget_after_ms": said.forget_after.as_ref().map(millis),
     });
     let said = all.as_object_mut();
@@ -297,10 +307,10 @@ pub fn rules_of(json: &Value) -> PatternRules {
         retain_count: number("retain_count"),
         retain_bytes: number("retain_bytes"),
         retain_age: time("retain_age_ms"),
-        slow: word("slow").map(|word| meant(word, SLOW).unwrap_or(Slow::CatchUp)),
+        slow: word("slow").map(|word| from_keyword(word, SLOW).unwrap_or(Slow::CatchUp)),
         slow_lag: number("slow_lag"),
         dedup_age: time("dedup_age_ms"),
-        html: word("html").map(|word| meant(word, HTML).unwrap_or(Html::Escape)),
+        html: word("html").map(|word| from_keyword(word, HTML).unwrap_or(Html::Escape)),
     };
     PatternRules::new(rules, time("forget_after_ms"))
 }
@@ -346,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn words_that_nobody_knows_are_the_careful_ones() {
+    fn unknown_keywords_are_read_as_the_safer_option() {
         let rules = rules_of(&json!({ "slow": "new", "html": "new" })).rules;
         assert_eq!(rules.slow, Some(Slow::CatchUp));
         assert_eq!(rules.html, Some(Html::Escape));

@@ -1,13 +1,13 @@
 //! `fanfare verify`: checks the recorded observations of a run against the contract.
 
-use fanfare_checker::judge_dir;
+use fanfare_checker::verify_dir;
 
 use crate::args::Verify;
 use crate::failure::Failure;
 use crate::output;
 
 pub fn run(args: &Verify) -> Result<(), Failure> {
-    let report = judge_dir(&args.dir).map_err(anyhow::Error::from);
+    let report = verify_dir(&args.dir).map_err(anyhow::Error::from);
     let report = report.map_err(|error| Failure::Usage(format!("{error:#}")))?;
     if args.json {
         let text = serde_json::to_string(&report);

@@ -11,13 +11,13 @@ use super::ledger::Ledger;
 use super::report::{Report, Verdict};
 
 /// How long a library retries a message whose outcome is unknown.
-const UNKNOWN: Duration = Duration::from_secs(60);
+const UNKNOWN_OUTCOME_RETRY: Duration = Duration::from_secs(60);
 /// How much earlier than the timeout a library's timer may fire, because it uses another clock.
-const EARLY: Duration = Duration::from_millis(500);
+const TIMER_SLACK: Duration = Duration::from_millis(500);
 /// The maximum number of messages without an outcome that a library holds.
-const ROOM: usize = 1_000;
+const MAX_PENDING: usize = 1_000;
 /// These errors mean that the request is invalid, so a timeout never explains them.
-const WRONG: [&str; 6] = [
+const INVALID_REQUEST_CODES: [&str; 6] = [
     "payload_too_large",
     "invalid_topic",
     "invalid_argument",
@@ -51,8 +51,8 @@ impl Record {
         // Without any token nothing was sent, so no outcome is unknown.
         let unsent = access.first_token.is_none_or(|at| at > self.began + plain);
         // The timeout of a message that waits for buffer space starts when it gets the space.
-        let chunks = self.call.drafts.chunks(ROOM / 2);
-        let sending: Duration = chunks.map(|_| plain + UNKNOWN).sum();
+        let chunks = self.call.drafts.chunks(MAX_PENDING / 2);
+        let sending: Duration = chunks.map(|_| plain + UNKNOWN_OUTCOME_RETRY).sum();
         match self.call.kind {
             CallKind::Page(_) | CallKind::Refresh => plain,
             CallKind::Publish | CallKind::Bulk if unsent => plain,
@@ -66,7 +66,8 @@ impl Record {
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     all: Vec<Record>,
-    /// Failures that are justified only by that of an earlier message, which may be reported after them.
+    /// Failures that are justified only by that of an earlier message, which may be reported after
+    /// them.
     followers: Vec<(String, Draft, Duration)>,
 }
 
@@ -169,11 +170,12 @@ impl Calls {
         let elapsed = now - began;
         let full = self.all[..=index]
             .iter()
-            .any(|other| other.is_stream() && other.call.drafts.len() > ROOM);
+            .any(|other| other.is_stream() && other.call.drafts.len() > MAX_PENDING);
         let justified = |code: &str, topic: &Topic, oversized: bool| {
             let denied = access.denied_since(&topic.name, began);
             let logged_out = access.logged_out_since(began);
-            let timed_out = elapsed + EARLY >= patience && !WRONG.contains(&code);
+            let timed_out =
+                elapsed + TIMER_SLACK >= patience && !INVALID_REQUEST_CODES.contains(&code);
             access.end.is_some()
                 || timed_out
                 || match code {

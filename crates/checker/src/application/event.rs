@@ -9,7 +9,8 @@ pub enum Event {
     Rights(Vec<String>),
     /// A user has logged in. An empty name means that the user has logged out.
     User(String),
-    /// The token function has returned. `user` is empty for an anonymous client, and `None` for no token at all.
+    /// The token function has returned. `user` is empty for an anonymous client, and `None` for no
+    /// token at all.
     Token {
         call: u64,
         user: Option<String>,
@@ -40,7 +41,8 @@ pub enum Event {
         code: Option<String>,
     },
     Call(Call),
-    /// A call has returned. A call that publishes has one result for each message, except for a stream.
+    /// A call has returned. A call that publishes has one result for each message, except for a
+    /// stream.
     Returned {
         name: String,
         results: Vec<Outcome>,

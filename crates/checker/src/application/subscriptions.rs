@@ -15,7 +15,7 @@ const REVOCATION: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
 struct Subscription {
-    asked: Subscribe,
+    request: Subscribe,
     began: Duration,
     /// The head that it starts from must be at least the topic's head at this time.
     head_as_of: Duration,
@@ -24,7 +24,7 @@ struct Subscription {
     received: Option<(u64, u64)>,
     /// True if the client exceeded the topic limit of a session while this one was waiting for its
     /// response.
-    crowded: bool,
+    over_topic_limit: bool,
     unsubscribed: bool,
     done: bool,
 }
@@ -32,12 +32,12 @@ struct Subscription {
 impl Subscription {
     /// Returns the lowest and the highest offset after which it may start.
     fn start(&self, ledger: &Ledger) -> (u64, u64) {
-        let topic = &self.asked.topic;
+        let topic = &self.request.topic;
         let low = ledger.head_at_least(&topic.name, self.head_as_of);
         let high = self
             .ready
             .map_or(u64::MAX, |ready| ledger.head_at_most(&topic.name, ready));
-        match (self.asked.from, topic.kind == TopicKind::Trimmed) {
+        match (self.request.from, topic.kind == TopicKind::Trimmed) {
             (Start::After(offset), _) => (offset, offset),
             (Start::First, _) | (Start::Earliest, false) => (0, 0),
             (Start::Earliest, true) => (0, high),
@@ -56,35 +56,35 @@ pub(super) struct Subscriptions {
 }
 
 impl Subscriptions {
-    pub(super) fn subscribe(&mut self, asked: Subscribe, slack: Duration, now: Duration) {
+    pub(super) fn subscribe(&mut self, request: Subscribe, slack: Duration, now: Duration) {
         // A subscription that shares a topic with an earlier one may receive messages that were
         // already in flight.
         let sharing = self
             .all
             .values()
-            .filter(|other| !other.done && other.asked.topic == asked.topic);
+            .filter(|other| !other.done && other.request.topic == request.topic);
         let shared = sharing.map(|other| other.began).min();
         let head_as_of = shared.map_or(now, |began| began.max(now.saturating_sub(slack)));
         let subscription = Subscription {
-            asked,
+            request,
             began: now,
             head_as_of,
             ready: None,
             received: None,
-            crowded: false,
+            over_topic_limit: false,
             unsubscribed: false,
             done: false,
         };
         self.all
-            .insert(subscription.asked.name.clone(), subscription);
+            .insert(subscription.request.name.clone(), subscription);
         let open = self
             .all
             .values()
             .filter(|one| !one.done && !one.unsubscribed);
-        let topics: BTreeSet<_> = open.map(|one| &one.asked.topic.name).collect();
+        let topics: BTreeSet<_> = open.map(|one| &one.request.topic.name).collect();
         if topics.len() > MAX_TOPICS {
             for one in self.all.values_mut() {
-                one.crowded |= one.ready.is_none();
+                one.over_topic_limit |= one.ready.is_none();
             }
         }
     }
@@ -115,7 +115,7 @@ impl Subscriptions {
         if self
             .all
             .get(name)
-            .is_none_or(|one| one.asked.topic.name != *topic)
+            .is_none_or(|one| one.request.topic.name != *topic)
         {
             return report.give(
                 Verdict::Phantom,
@@ -149,7 +149,7 @@ impl Subscriptions {
         if self
             .all
             .get(name)
-            .is_none_or(|one| one.asked.topic.kind != TopicKind::Trimmed)
+            .is_none_or(|one| one.request.topic.kind != TopicKind::Trimmed)
         {
             report.give(
                 Verdict::FalseGap,
@@ -165,7 +165,7 @@ impl Subscriptions {
         let Some(one) = self.all.get_mut(name) else {
             return;
         };
-        let wanted = one.asked.from;
+        let wanted = one.request.from;
         match one.received {
             _ if one.done => report.give(
                 Verdict::Repeated,
@@ -208,7 +208,7 @@ impl Subscriptions {
             return;
         };
         one.done = true;
-        let topic = &one.asked.topic;
+        let topic = &one.request.topic;
         let justified = match code {
             _ if access.end.is_some() => true,
             None => one.unsubscribed,
@@ -216,7 +216,7 @@ impl Subscriptions {
             Some("forbidden" | "unauthenticated" | "signed_out") => {
                 access.denied_since(&topic.name, one.began)
             }
-            Some("limit_exceeded") => one.crowded && one.ready.is_none(),
+            Some("limit_exceeded") => one.over_topic_limit && one.ready.is_none(),
             Some(_) => false,
         };
         if !justified {
@@ -232,12 +232,12 @@ impl Subscriptions {
     /// Returns the subscriptions that are still waiting, each with what it is waiting for.
     pub(super) fn waiting(&self, access: &Access, ledger: &Ledger) -> Vec<(String, String)> {
         let waits = |one: &Subscription| {
-            let topic = &one.asked.topic.name;
-            if one.done || (one.asked.hangs && one.received.is_some() && !self.released) {
+            let topic = &one.request.topic.name;
+            if one.done || (one.request.hangs && one.received.is_some() && !self.released) {
                 return None;
             }
             let refused =
-                one.asked.topic.kind == TopicKind::Invalid || access.locked(topic).is_some();
+                one.request.topic.kind == TopicKind::Invalid || access.locked(topic).is_some();
             if one.unsubscribed || refused || access.end.is_some() {
                 return Some(format!("its subscription to {topic} has not ended"));
             }
@@ -264,7 +264,7 @@ impl Subscriptions {
         for (name, one) in &self.all {
             let (_, high) = one.start(ledger);
             if let Some((first, _)) = one.received.filter(|(first, _)| *first > high) {
-                let wanted = one.asked.from;
+                let wanted = one.request.from;
                 report.give(
                     Verdict::Skip,
                     name,

@@ -2,7 +2,7 @@
 
 use super::*;
 
-const PATIENCE: u64 = 4;
+const TIMEOUT: u64 = 4;
 
 /// A run of Anna's client, which may use the topics that begin with `room`.
 struct Run {
@@ -51,7 +51,7 @@ fn failed(code: &str) -> Outcome {
 impl Run {
     fn new() -> Self {
         let timeouts = Timeouts {
-            patience: Duration::from_secs(PATIENCE),
+            patience: Duration::from_secs(TIMEOUT),
             slack: Duration::from_secs(2),
         };
         let mut run = Self {
@@ -295,7 +295,7 @@ fn the_client_closes_only_for_another_user() {
 fn results_agree_with_what_is_stored() {
     let two = |first: Outcome, second: Outcome, ids: &[&str]| {
         verdicts(|run| {
-            run.publish("a").publish("b").wait(PATIENCE);
+            run.publish("a").publish("b").wait(TIMEOUT);
             run.returned("a", first)
                 .returned("b", second)
                 .store(ids, "anna")
@@ -341,7 +341,7 @@ fn a_stream_is_stored_whole_or_as_a_beginning() {
     let stream = |ids: &[&str]| {
         verdicts(|run| {
             run.call("w", CallKind::Stream(Duration::ZERO), &["a", "b", "done"])
-                .wait(PATIENCE);
+                .wait(TIMEOUT);
             run.returned("w", failed("outcome_unknown"))
                 .store(ids, "anna")
         })
@@ -356,7 +356,7 @@ fn a_stream_is_stored_whole_or_as_a_beginning() {
 fn a_valid_message_fails_only_after_its_timeout_or_behind_one_that_did() {
     let behind = |id: &str, code: &str, own: &str| {
         verdicts(|run| {
-            run.publish(id).wait(PATIENCE).publish("b");
+            run.publish(id).wait(TIMEOUT).publish("b");
             run.returned("b", failed(own)).returned(id, failed(code))
         })
     };
@@ -384,8 +384,8 @@ fn a_call_returns_within_its_timeout() {
                 .returned("q", Ok(None))
         })
     };
-    assert_eq!(page(PATIENCE + 1), []);
-    assert_eq!(page(PATIENCE + 3), [Verdict::Late]);
+    assert_eq!(page(TIMEOUT + 1), []);
+    assert_eq!(page(TIMEOUT + 3), [Verdict::Late]);
     assert_eq!(verdicts(|run| run.publish("a")), [Verdict::Stuck]);
 }
 

@@ -2,13 +2,13 @@
 //! (C3, C5, C9, C10, C11).
 
 use super::Judge;
-use crate::drafts::{DraftId, Sending, number};
+use crate::drafts::{Attempt, DraftId, number};
 use crate::keys::Misuse;
 use crate::observation::{AckLevel, Event, Line, Position, Reached};
 use crate::verdict::Verdict;
 
 /// Error codes that mean that a node is currently unable to accept a valid message.
-const UNABLE: [&str; 6] = [
+const UNAVAILABLE_CODES: [&str; 6] = [
     "overloaded",
     "storage_full",
     "no_quorum",
@@ -34,7 +34,7 @@ impl Judge {
         };
         self.report.sendings += 1;
         let id = self.id(topic);
-        let sending = Sending {
+        let attempt = Attempt {
             draft: DraftId::of(draft),
             topic: id,
             hash: number(hash),
@@ -43,8 +43,8 @@ impl Judge {
             t: line.t,
         };
         let stream = format!("{}/{stream}", line.by);
-        self.split(id).0.order.sent(stream, sending.draft);
-        self.drafts.sent(&line.by, *op, draft, sending);
+        self.split(id).0.order.sent(stream, attempt.draft);
+        self.drafts.sent(&line.by, *op, draft, attempt);
     }
 
     pub(super) fn acked(&mut self, line: &Line) {
@@ -60,7 +60,7 @@ impl Judge {
         else {
             return;
         };
-        let Some(sending) = self.drafts.ended(&line.by, *op) else {
+        let Some(attempt) = self.drafts.ended(&line.by, *op) else {
             return;
         };
         let at = Position {
@@ -68,17 +68,17 @@ impl Judge {
             offset: *offset,
         };
         let durable = class.eq_ignore_ascii_case("durable");
-        let asked = match (sending.ack, durable) {
+        let asked = match (attempt.ack, durable) {
             (AckLevel::None, _) => Reached::None,
             (AckLevel::Committed, true) => Reached::Durable,
             (AckLevel::Committed, false) => Reached::Ephemeral,
         };
         let id = self.id(name);
-        let draft = self.drafts.name(sending.draft);
+        let draft = self.drafts.name(attempt.draft);
         let window = self.run.dedup();
         let (topic, report) = self.split(id);
         topic.durable.get_or_insert(durable);
-        topic.served = topic.served.max(Some(sending.t));
+        topic.served = topic.served.max(Some(attempt.t));
         if *reached < asked {
             report.give(Verdict::Downgraded, name, || {
                 format!("draft {draft}, of a {class} topic, is acked at {at} as {reached:?}")
@@ -87,8 +87,8 @@ impl Judge {
         if *reached == Reached::None {
             return;
         }
-        if let (Some(key), Some(window)) = (sending.key, window) {
-            match topic.keys.acked(key, &sending, at, line.t, window) {
+        if let (Some(key), Some(window)) = (attempt.key, window) {
+            match topic.keys.acked(key, &attempt, at, line.t, window) {
                 Some(Misuse::OtherPayload(first)) => {
                     return report.give(Verdict::KeyMismatch, name, || {
                         format!(
@@ -106,63 +106,63 @@ impl Judge {
             report.acked_durable += 1;
             topic.acked = topic.acked.max(Some(at));
         }
-        topic.slots.sighted(at.epoch, line.t);
-        match topic.slots.seen(at, sending.hash, sending.draft) {
+        topic.slots.saw_epoch(at.epoch, line.t);
+        match topic.slots.seen(at, attempt.hash, attempt.draft) {
             Ok(slot) => {
                 slot.acked.get_or_insert(line.t);
                 slot.durable |= *reached == Reached::Durable;
             }
             Err(other) => self.diverged(id, at, other, &draft),
         }
-        self.drafts.acked(sending.draft, at);
-        self.drafts.placed(sending.draft, id, at);
+        self.drafts.acked(attempt.draft, at);
+        self.drafts.placed(attempt.draft, id, at);
     }
 
     pub(super) fn refused(&mut self, line: &Line, op: u64, code: &str, outcome: &str) {
         self.report.refused += 1;
-        let Some(sending) = self.drafts.ended(&line.by, op) else {
+        let Some(attempt) = self.drafts.ended(&line.by, op) else {
             return;
         };
         if outcome != "unknown" {
-            self.drafts.refused(sending.draft);
+            self.drafts.refused(attempt.draft);
         }
-        if UNABLE.contains(&code) {
-            self.failed(&sending, code);
+        if UNAVAILABLE_CODES.contains(&code) {
+            self.failed(&attempt, code);
         }
     }
 
     pub(super) fn unknown(&mut self, line: &Line, op: u64) {
         self.report.unknown += 1;
-        if let Some(sending) = self.drafts.ended(&line.by, op) {
-            self.failed(&sending, "an unknown outcome");
+        if let Some(attempt) = self.drafts.ended(&line.by, op) {
+            self.failed(&attempt, "an unknown outcome");
         }
     }
 
-    fn failed(&mut self, sending: &Sending, why: &str) {
-        let topic = self.split(sending.topic).0;
-        if topic.failed.as_ref().is_none_or(|(t, _)| *t < sending.t) {
-            topic.failed = Some((sending.t, why.to_owned()));
+    fn failed(&mut self, attempt: &Attempt, why: &str) {
+        let topic = self.split(attempt.topic).0;
+        if topic.failed.as_ref().is_none_or(|(t, _)| *t < attempt.t) {
+            topic.failed = Some((attempt.t, why.to_owned()));
         }
     }
 
     /// Reports drafts that are in two slots although they were sent once, or retried within their
     /// key's deduplication window (C10).
-    pub(super) fn doubles(&mut self) {
-        for double in self.drafts.doubles().to_vec() {
-            let Some(draft) = self.drafts.get(double.draft).cloned() else {
+    pub(super) fn duplicates(&mut self) {
+        for duplicate in self.drafts.duplicates().to_vec() {
+            let Some(draft) = self.drafts.get(duplicate.draft).cloned() else {
                 continue;
             };
             let within = |window| draft.last - draft.first < window;
             let keyed = draft.keyed && self.run.dedup().is_some_and(within);
-            let same = double.first.epoch == double.second.epoch;
+            let same = duplicate.first.epoch == duplicate.second.epoch;
             // Deduplication does not extend across epochs.
             let once = draft.sendings == 1 && (same || !draft.keyed);
             if once || (keyed && same) {
-                let (topic, report) = self.split(double.topic);
+                let (topic, report) = self.split(duplicate.topic);
                 report.give(Verdict::Duplicated, &topic.name, || {
                     format!(
                         "draft {}, sent {} times, is in {} and {}",
-                        draft.name, draft.sendings, double.first, double.second
+                        draft.name, draft.sendings, duplicate.first, duplicate.second
                     )
                 });
             }

@@ -14,7 +14,7 @@ use history::{
 
 #[test]
 fn a_good_history_has_no_verdict() {
-    let report = History::good().judged();
+    let report = History::good().check();
     assert!(report.is_clean(), "{report}");
     let counts = (report.acked_durable, report.messages, report.gaps);
     assert_eq!(counts, (11, 23, 2), "{report}");
@@ -22,9 +22,9 @@ fn a_good_history_has_no_verdict() {
 }
 
 /// A description of an anomaly, its expected verdict, and the function that injects it.
-type Damage = (&'static str, Verdict, fn(&mut History));
+type Anomaly = (&'static str, Verdict, fn(&mut History));
 
-const DAMAGES: &[Damage] = &[
+const ANOMALIES: &[Anomaly] = &[
     ("a message is dropped", Verdict::Skip, |h| {
         h.remove(&message("a2", 7));
     }),
@@ -279,27 +279,27 @@ fn fault(fault: &str, target: &str) -> Event {
 }
 
 #[test]
-fn each_damage_is_named_and_nothing_else_is() {
+fn each_anomaly_gets_exactly_its_verdict() {
     let mut wrong = Vec::new();
-    for (what, verdict, damage) in DAMAGES {
+    for (what, verdict, anomaly) in ANOMALIES {
         let mut history = History::good();
-        damage(&mut history);
-        let report = history.judged();
+        anomaly(&mut history);
+        let report = history.check();
         let named: Vec<Verdict> = report.verdicts.keys().copied().collect();
         if named != [*verdict] {
             wrong.push(format!("{what}: {named:?}, not {verdict}\n{report}"));
         }
     }
-    let all = DAMAGES.len();
+    let all = ANOMALIES.len();
     let named = all - wrong.len();
     assert!(wrong.is_empty(), "{named} of {all}\n{}", wrong.join("\n"));
     assert!(all >= 20, "{all}");
 }
 
 #[test]
-fn every_verdict_is_given_for_some_damage() {
+fn every_verdict_has_an_anomaly() {
     let mut given = crate::presence::tests::verdicts_given();
-    given.extend(DAMAGES.iter().map(|(_, verdict, _)| *verdict));
+    given.extend(ANOMALIES.iter().map(|(_, verdict, _)| *verdict));
     let all: BTreeSet<Verdict> = Verdict::ALL.iter().copied().collect();
     assert_eq!(given, all);
 }
@@ -308,7 +308,7 @@ fn every_verdict_is_given_for_some_damage() {
 type Explained = (&'static str, fn(&mut History));
 
 #[test]
-fn what_is_explained_is_no_damage() {
+fn explained_anomalies_have_no_verdict() {
     let explained: &[Explained] = &[
         ("a told gap is no skip", |h| {
             h.remove(&message("a2", 7));
@@ -429,7 +429,7 @@ fn what_is_explained_is_no_damage() {
     for (what, change) in explained {
         let mut history = History::good();
         change(&mut history);
-        let report = history.judged();
+        let report = history.check();
         assert!(report.is_clean(), "{what}:\n{report}");
     }
 }
@@ -446,7 +446,7 @@ fn a_witness_says_where_replicas_lack_a_slot() {
             });
         }
     });
-    let report = history.judged();
+    let report = history.check();
     let witness = &report.first[&Verdict::Lost];
     assert_eq!(witness.topic, "news");
     assert!(

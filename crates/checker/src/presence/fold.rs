@@ -16,13 +16,13 @@ pub(super) struct Fold {
 }
 
 /// An inconsistency in a message, and the member that it concerns.
-pub(super) struct Misfit {
+pub(super) struct Mismatch {
     pub(super) verdict: Verdict,
     what: &'static str,
     who: Option<Name>,
 }
 
-impl Misfit {
+impl Mismatch {
     fn new(verdict: Verdict, what: &'static str, who: Option<Name>) -> Option<Self> {
         Some(Self { verdict, what, who })
     }
@@ -46,34 +46,35 @@ impl Fold {
     }
 
     pub(super) fn take(&mut self, message: &Message) {
-        let said = &message.said;
-        if message.is_list && !said.is_settling() {
+        let statement = &message.statement;
+        if message.is_list && !statement.is_settling() {
             self.members.clear();
         }
-        self.members.extend(said.named());
-        for id in &said.left {
+        self.members.extend(statement.named());
+        for id in &statement.left {
             self.members.remove(id);
         }
-        (self.count, self.guests, self.partial) = (said.count, said.guests, said.partial);
+        (self.count, self.guests, self.partial) =
+            (statement.count, statement.guests, statement.partial);
     }
 
     /// Checks the next message of the same epoch against this state.
-    pub(super) fn misfit(&self, next: &Message) -> Option<Misfit> {
-        let said = &next.said;
-        match (self.count.is_none(), said.is_settling(), next.is_list) {
-            (false, true, _) => Misfit::new(Verdict::Unsettled, "is settling again", None),
+    pub(super) fn mismatch(&self, next: &Message) -> Option<Mismatch> {
+        let statement = &next.statement;
+        match (self.count.is_none(), statement.is_settling(), next.is_list) {
+            (false, true, _) => Mismatch::new(Verdict::Unsettled, "is settling again", None),
             (true, false, false) => {
-                Misfit::new(Verdict::Unsettled, "has a count before a whole list", None)
+                Mismatch::new(Verdict::Unsettled, "has a count before a whole list", None)
             }
             (true, false, true) => None,
-            (.., true) if self.partial != said.partial => None,
-            (.., true) => self.unlike(said),
-            (.., false) => self.impossible(said),
+            (.., true) if self.partial != statement.partial => None,
+            (.., true) => self.check_list(statement),
+            (.., false) => self.check_change(statement),
         }
     }
 
-    fn unlike(&self, list: &Statement) -> Option<Misfit> {
-        let wrong = |what, who| Misfit::new(Verdict::Misfolded, what, who);
+    fn check_list(&self, list: &Statement) -> Option<Mismatch> {
+        let wrong = |what, who| Mismatch::new(Verdict::Misfolded, what, who);
         for (id, data) in &list.members {
             match self.members.get(id) {
                 None => return wrong("has what no change has added:", Some(*id)),
@@ -97,8 +98,8 @@ impl Fold {
         }
     }
 
-    fn impossible(&self, change: &Statement) -> Option<Misfit> {
-        let wrong = |what, who| Misfit::new(Verdict::Misfolded, what, who);
+    fn check_change(&self, change: &Statement) -> Option<Mismatch> {
+        let wrong = |what, who| Mismatch::new(Verdict::Misfolded, what, who);
         let is_known = |id: &Name| self.members.contains_key(id);
         if change.partial != self.partial {
             return wrong("begins or ends `partial` without a list", None);

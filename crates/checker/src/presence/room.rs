@@ -9,16 +9,16 @@ use super::fold::Fold;
 use super::spans::{MS, SECOND, Span};
 use super::statement::{Answer, Message, Name, Names, Statement};
 use super::troubles::Times;
-use super::visits::{Duties, GRACE, Visit};
+use super::visits::{GRACE, Obligations, Visit};
 use crate::observation::Position;
 use crate::verdict::{Report, Verdict};
 
 /// The maximum time from a join until the member is listed (C29).
-const ARRIVAL: u64 = SECOND;
+const MAX_JOIN_DELAY: u64 = SECOND;
 /// The interval between checks of all members, in a stream that has only changes.
-const LOOK: u64 = SECOND;
+const FULL_CHECK_INTERVAL: u64 = SECOND;
 /// The number of members in a list that is partial because of its size, not for lack of memory.
-const SAMPLE: usize = 100;
+const SAMPLE_SIZE: usize = 100;
 
 /// All observations of one topic.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ pub(super) struct Room {
     pub(super) data: Names,
     pub(super) visits: Vec<Visit>,
     /// When each member first set each value of its data.
-    pub(super) data_said: BTreeMap<(Name, Name), u64>,
+    pub(super) data_set_at: BTreeMap<(Name, Name), u64>,
     pub(super) messages: BTreeMap<Position, Message>,
     pub(super) answers: Vec<Answer>,
     /// The positions at which gaps end.
@@ -38,16 +38,16 @@ pub(super) struct Room {
 
 /// The statement that is being checked, and the interval in which it was made.
 #[derive(Clone, Copy)]
-struct Saying {
-    what: What,
+struct Claim {
+    what: ClaimKind,
     during: Span,
     /// The extra delay that is allowed if the previous message was a repeated list of a large
     /// topic, which used up one send interval.
     lost_turn: u64,
 }
 
-impl Saying {
-    fn new(what: What, during: Span) -> Self {
+impl Claim {
+    fn new(what: ClaimKind, during: Span) -> Self {
         Self {
             what,
             during,
@@ -57,12 +57,12 @@ impl Saying {
 
     /// Returns how long the reported changes may have been delayed.
     fn wait(self, count: Option<u64>) -> u64 {
-        pause(count) + self.lost_turn
+        send_interval(count) + self.lost_turn
     }
 }
 
 #[derive(Clone, Copy)]
-enum What {
+enum ClaimKind {
     List(Position),
     Change(Position),
     Answer,
@@ -70,20 +70,20 @@ enum What {
     Last(Position),
 }
 
-impl fmt::Display for Saying {
+impl fmt::Display for Claim {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.what {
-            What::List(at) => write!(f, "list {at}"),
-            What::Change(at) => write!(f, "change {at}"),
-            What::Answer => write!(f, "an answer"),
-            What::Last(at) => write!(f, "what followers know after {at}, the last message,"),
+            ClaimKind::List(at) => write!(f, "list {at}"),
+            ClaimKind::Change(at) => write!(f, "change {at}"),
+            ClaimKind::Answer => write!(f, "an answer"),
+            ClaimKind::Last(at) => write!(f, "what followers know after {at}, the last message,"),
         }?;
         write!(f, " of {} to {}", self.during.from, self.during.to)
     }
 }
 
 /// Returns the interval between messages for a topic with `count` members (C32).
-fn pause(count: Option<u64>) -> u64 {
+fn send_interval(count: Option<u64>) -> u64 {
     match count.unwrap_or(0) {
         0..=1_000 => 200 * MS,
         1_001..=10_000 => SECOND,
@@ -91,33 +91,33 @@ fn pause(count: Option<u64>) -> u64 {
     }
 }
 
-struct Hearing<'a> {
+struct RoomChecker<'a> {
     topic: &'a str,
     room: &'a Room,
     times: &'a Times,
-    duties: Duties,
+    obligations: Obligations,
     report: &'a mut Report,
 }
 
 impl Room {
-    pub(super) fn judge(&self, topic: &str, times: &Times, report: &mut Report) {
-        let duties = Duties::of(&self.visits, self.ids.len(), times);
-        report.presence.returns += duties.returns;
-        let mut hearing = Hearing {
+    pub(super) fn check(&self, topic: &str, times: &Times, report: &mut Report) {
+        let obligations = Obligations::of(&self.visits, self.ids.len(), times);
+        report.presence.returns += obligations.returns;
+        let mut checker = RoomChecker {
             topic,
             room: self,
             times,
-            duties,
+            obligations,
             report,
         };
-        hearing.messages();
-        self.answers.iter().for_each(|it| hearing.answer(it));
+        checker.messages();
+        self.answers.iter().for_each(|it| checker.answer(it));
     }
 }
 
-impl Hearing<'_> {
-    fn give(&mut self, verdict: Verdict, saying: Saying, what: impl FnOnce(&Room) -> String) {
-        let proof = || format!("{saying} {}", what(self.room));
+impl RoomChecker<'_> {
+    fn give(&mut self, verdict: Verdict, claim: Claim, what: impl FnOnce(&Room) -> String) {
+        let proof = || format!("{claim} {}", what(self.room));
         self.report.give(verdict, self.topic, proof);
     }
 
@@ -126,18 +126,18 @@ impl Hearing<'_> {
         let mut fold: Option<Fold> = None;
         let mut last: Option<(Position, Span)> = None;
         // When the epoch began, and when all members were last checked.
-        let (mut begun, mut looked) = (0, 0);
+        let (mut begun, mut checked_at) = (0, 0);
         let mut lost_turn = 0;
         for (at, message) in &room.messages {
             let before = last.filter(|(last, _)| last.epoch == at.epoch);
             let during = self.written(message, before.map_or(0, |(_, span)| span.from));
             let what = match message.is_list {
-                true => What::List(*at),
-                false => What::Change(*at),
+                true => ClaimKind::List(*at),
+                false => ClaimKind::Change(*at),
             };
-            let saying = Saying {
+            let claim = Claim {
                 lost_turn: std::mem::take(&mut lost_turn),
-                ..Saying::new(what, during)
+                ..Claim::new(what, during)
             };
             if before.is_none() {
                 begun = during.to;
@@ -145,29 +145,32 @@ impl Hearing<'_> {
             if before.is_none_or(|(before, _)| before.offset + 1 != at.offset) {
                 fold = None;
             }
-            let said = &message.said;
-            let repeats = |fold: &Fold| (fold.count, fold.partial) == (said.count, said.partial);
+            let statement = &message.statement;
+            let repeats =
+                |fold: &Fold| (fold.count, fold.partial) == (statement.count, statement.partial);
             if message.is_list
                 && fold.as_ref().is_some_and(repeats)
-                && pause(said.count) > pause(None)
+                && send_interval(statement.count) > send_interval(None)
             {
-                lost_turn = pause(said.count);
+                lost_turn = send_interval(statement.count);
             }
-            self.alone(*at, message, saying);
-            if message.said.is_settling() || fold.as_ref().is_some_and(|it| it.count.is_none()) {
-                self.settles_in_time(begun, saying);
+            self.check_standalone(*at, message, claim);
+            if message.statement.is_settling() || fold.as_ref().is_some_and(|it| it.count.is_none())
+            {
+                self.settles_in_time(begun, claim);
             }
-            if let Some(misfit) = fold.as_ref().and_then(|fold| fold.misfit(message)) {
-                self.give(misfit.verdict, saying, |room| misfit.proof(&room.ids));
+            if let Some(mismatch) = fold.as_ref().and_then(|fold| fold.mismatch(message)) {
+                self.give(mismatch.verdict, claim, |room| mismatch.proof(&room.ids));
             }
             match &mut fold {
                 Some(fold) => fold.take(message),
-                None => fold = message.is_list.then(|| Fold::of(&message.said)),
+                None => fold = message.is_list.then(|| Fold::of(&message.statement)),
             }
             if let Some(fold) = &fold {
-                let looks = message.is_list || during.to >= looked + LOOK;
-                self.folded(fold, looks, saying);
-                looked = if looks { during.to } else { looked };
+                let check_members =
+                    message.is_list || during.to >= checked_at + FULL_CHECK_INTERVAL;
+                self.folded(fold, check_members, claim);
+                checked_at = if check_members { during.to } else { checked_at };
             }
             last = Some((*at, during));
         }
@@ -192,118 +195,125 @@ impl Hearing<'_> {
     }
 
     /// Runs the checks that do not depend on earlier messages.
-    fn alone(&mut self, at: Position, message: &Message, saying: Saying) {
-        let said = &message.said;
+    fn check_standalone(&mut self, at: Position, message: &Message, claim: Claim) {
+        let statement = &message.statement;
         let counts = &mut self.report.presence;
         counts.lists += u64::from(message.is_list);
         counts.changes += u64::from(!message.is_list);
-        counts.departures += said.left.len() as u64;
+        counts.departures += statement.left.len() as u64;
         let offset = at.offset.saturating_sub(1);
         let begins = offset == 0 || self.room.gaps.contains(&Position { offset, ..at });
         if begins && !message.is_list {
             let what = "begins the stream, or follows a gap";
-            self.give(Verdict::NoList, saying, |_| what.to_owned());
+            self.give(Verdict::NoList, claim, |_| what.to_owned());
         }
-        self.named(said, saying);
-        if said.is_settling() && !(said.joined.is_empty() && said.left.is_empty()) {
+        self.named(statement, claim);
+        if statement.is_settling() && !(statement.joined.is_empty() && statement.left.is_empty()) {
             let what = "is settling, and has `joined` or `left`";
-            self.give(Verdict::Unsettled, saying, |_| what.to_owned());
-        } else if !said.partial {
-            self.comings_and_goings(said, saying);
+            self.give(Verdict::Unsettled, claim, |_| what.to_owned());
+        } else if !statement.partial {
+            self.joins_and_leaves(statement, claim);
         }
     }
 
     /// Checks that every listed member has joined with this data, and may still be present.
-    fn named(&mut self, said: &Statement, saying: Saying) {
-        for (id, data) in said.named() {
-            let is_said = |data| {
-                let first = self.room.data_said.get(&(id, data));
-                first.is_some_and(|first| *first <= saying.during.to)
+    fn named(&mut self, statement: &Statement, claim: Claim) {
+        for (id, data) in statement.named() {
+            let was_set = |data| {
+                let first = self.room.data_set_at.get(&(id, data));
+                first.is_some_and(|first| *first <= claim.during.to)
             };
-            if let Some(data) = data.filter(|data| !is_said(*data)) {
-                self.give(Verdict::Stranger, saying, |room| {
+            if let Some(data) = data.filter(|data| !was_set(*data)) {
+                self.give(Verdict::Stranger, claim, |room| {
                     let (id, data) = (room.ids.text(id), room.data.text(data));
                     format!("has {id} with {data}, which it has not said")
                 });
             } else {
-                self.may_be_here(id, said.count, saying);
+                self.may_be_here(id, statement.count, claim);
             }
         }
     }
 
-    fn may_be_here(&mut self, id: Name, count: Option<u64>, saying: Saying) {
-        let may = &self.duties.members[id.0 as usize].may;
-        if may.touches(saying.during.earlier(saying.wait(count))) {
+    fn may_be_here(&mut self, id: Name, count: Option<u64>, claim: Claim) {
+        let may = &self.obligations.members[id.0 as usize].may;
+        if may.touches(claim.during.earlier(claim.wait(count))) {
             return;
         }
-        let last = may.until(saying.during.to).next();
+        let last = may.until(claim.during.to).next();
         match last {
-            Some(Span { to, .. }) => self.give(Verdict::Ghost, saying, |room| {
+            Some(Span { to, .. }) => self.give(Verdict::Ghost, claim, |room| {
                 format!("has {}, who had to be gone at {to}", room.ids.text(id))
             }),
-            None => self.give(Verdict::Stranger, saying, |room| {
+            None => self.give(Verdict::Stranger, claim, |room| {
                 format!("has {}, who has not joined", room.ids.text(id))
             }),
         }
     }
 
     /// Returns the time since which a member must have been listed, if it must be listed now.
-    fn due_since(&self, id: Name, count: Option<u64>, saying: Saying) -> Option<u64> {
-        let during = saying.during.earlier(ARRIVAL.max(saying.wait(count)));
-        Some(self.duties.members[id.0 as usize].must.around(during)?.from)
+    fn due_since(&self, id: Name, count: Option<u64>, claim: Claim) -> Option<u64> {
+        let during = claim.during.earlier(MAX_JOIN_DELAY.max(claim.wait(count)));
+        Some(
+            self.obligations.members[id.0 as usize]
+                .must
+                .around(during)?
+                .from,
+        )
     }
 
-    fn comings_and_goings(&mut self, said: &Statement, saying: Saying) {
-        let joined = said.joined.iter().map(|(id, _)| (*id, "joined"));
-        for (id, word) in joined.chain(said.left.iter().map(|id| (*id, "left"))) {
-            if let Some(since) = self.due_since(id, said.count, saying) {
-                self.give(Verdict::Flapped, saying, |room| {
+    fn joins_and_leaves(&mut self, statement: &Statement, claim: Claim) {
+        let joined = statement.joined.iter().map(|(id, _)| (*id, "joined"));
+        for (id, word) in joined.chain(statement.left.iter().map(|id| (*id, "left"))) {
+            if let Some(since) = self.due_since(id, statement.count, claim) {
+                self.give(Verdict::Flapped, claim, |room| {
                     let id = room.ids.text(id);
                     format!("says that {id} has {word}, who has had to be here since {since}")
                 });
             }
         }
         // Followers still had these members until this message.
-        for id in &said.left {
-            self.may_be_here(*id, said.count, saying);
+        for id in &statement.left {
+            self.may_be_here(*id, statement.count, claim);
         }
     }
 
-    fn settles_in_time(&mut self, begun: u64, saying: Saying) {
-        let Times { unsure, lag, .. } = self.times;
-        let due = unsure.after(begun, GRACE + lag + pause(None));
-        if saying.during.from > due {
-            self.give(Verdict::Unsettled, saying, |_| {
+    fn settles_in_time(&mut self, begun: u64, claim: Claim) {
+        let Times {
+            unreliable, lag, ..
+        } = self.times;
+        let due = unreliable.after(begun, GRACE + lag + send_interval(None));
+        if claim.during.from > due {
+            self.give(Verdict::Unsettled, claim, |_| {
                 format!("comes while the list is settling, which had to end at {due}")
             });
         }
     }
 
-    /// Checks a follower's state. With `looks`, each member is checked, which is slow. Otherwise
-    /// only the counts are.
-    fn folded(&mut self, fold: &Fold, looks: bool, saying: Saying) {
+    /// Checks a follower's state. With `check_members`, each member is checked, which is slow.
+    /// Otherwise only the counts are.
+    fn folded(&mut self, fold: &Fold, check_members: bool, claim: Claim) {
         let Some(count) = fold.count else {
             return;
         };
         let named = (!fold.partial).then_some(fold.members.len());
-        let lacks = fold.partial && fold.members.len() != SAMPLE;
-        self.counts((count, fold.guests), named, lacks, saying);
-        if looks && !fold.partial {
-            self.nobody_is_missing(|id| fold.members.contains_key(&id), count, saying);
+        let lacks = fold.partial && fold.members.len() != SAMPLE_SIZE;
+        self.counts((count, fold.guests), named, lacks, claim);
+        if check_members && !fold.partial {
+            self.nobody_is_missing(|id| fold.members.contains_key(&id), count, claim);
         }
         // The members of a list were already checked with the list itself.
-        if looks && !matches!(saying.what, What::List(_)) {
+        if check_members && !matches!(claim.what, ClaimKind::List(_)) {
             for id in fold.members.keys() {
-                self.may_be_here(*id, fold.count, saying);
+                self.may_be_here(*id, fold.count, claim);
             }
         }
     }
 
-    fn nobody_is_missing(&mut self, has: impl Fn(Name) -> bool, count: u64, saying: Saying) {
-        for id in (0..).map(Name).take(self.duties.members.len()) {
-            let due = self.due_since(id, Some(count), saying);
+    fn nobody_is_missing(&mut self, has: impl Fn(Name) -> bool, count: u64, claim: Claim) {
+        for id in (0..).map(Name).take(self.obligations.members.len()) {
+            let due = self.due_since(id, Some(count), claim);
             if let Some(since) = due.filter(|_| !has(id)) {
-                self.give(Verdict::Absent, saying, |room| {
+                self.give(Verdict::Absent, claim, |room| {
                     let id = room.ids.text(id);
                     format!("lacks {id}, who has had to be here since {since}")
                 });
@@ -313,12 +323,12 @@ impl Hearing<'_> {
 
     /// Checks the member and guest counts. `named` is the number of listed members if the list is
     /// complete, and `lacks` is true if the leader omitted some.
-    fn counts(&mut self, counts: (u64, u64), named: Option<usize>, lacks: bool, saying: Saying) {
+    fn counts(&mut self, counts: (u64, u64), named: Option<usize>, lacks: bool, claim: Claim) {
         let (count, guests) = counts;
-        let wait = saying.wait(Some(count));
-        let due = saying.during.earlier(ARRIVAL.max(wait));
-        let allowed = saying.during.earlier(wait);
-        let [mut of_members, of_guests] = [&self.duties.all_members, &self.duties.guests]
+        let wait = claim.wait(Some(count));
+        let due = claim.during.earlier(MAX_JOIN_DELAY.max(wait));
+        let allowed = claim.during.earlier(wait);
+        let [mut of_members, of_guests] = [&self.obligations.all_members, &self.obligations.guests]
             .map(|bounds| bounds.must.around(due)..=bounds.may.touching(allowed));
         let is_exact = [&of_members, &of_guests].map(|range| range.start() == range.end());
         self.report.presence.exact += u64::from(is_exact == [true; 2] && count > 0);
@@ -328,11 +338,11 @@ impl Hearing<'_> {
             // Test runs never run out of memory, and an unexplained `partial` would excuse every
             // absence.
             let what = "is partial, and no sample";
-            return self.give(Verdict::Miscounted, saying, |_| what.to_owned());
+            return self.give(Verdict::Miscounted, claim, |_| what.to_owned());
         }
         let members = count.checked_sub(guests);
         if !members.is_some_and(|it| of_members.contains(&it)) || !of_guests.contains(&guests) {
-            self.give(Verdict::Miscounted, saying, |_| {
+            self.give(Verdict::Miscounted, claim, |_| {
                 format!("counts {count} with {guests} guests, and there are {of_members:?} members and {of_guests:?} guests")
             });
         }
@@ -354,27 +364,29 @@ impl Hearing<'_> {
         if during.from <= self.room.messages[&at].received {
             return;
         }
-        let what = What::Last(at);
+        let what = ClaimKind::Last(at);
         match fold.count {
-            Some(_) => self.folded(fold, true, Saying::new(what, during)),
-            None => self.settles_in_time(begun, Saying::new(what, during)),
+            Some(_) => self.folded(fold, true, Claim::new(what, during)),
+            None => self.settles_in_time(begun, Claim::new(what, during)),
         }
     }
 
     fn answer(&mut self, answer: &Answer) {
-        let Answer { during, said, .. } = answer;
-        let saying = Saying::new(What::Answer, *during);
+        let Answer {
+            during, statement, ..
+        } = answer;
+        let claim = Claim::new(ClaimKind::Answer, *during);
         self.report.presence.answers += 1;
-        self.named(said, saying);
-        let Some(count) = said.count else {
+        self.named(statement, claim);
+        let Some(count) = statement.count else {
             return;
         };
-        let whole = answer.whole && !said.partial;
-        let named = whole.then_some(said.members.len());
-        self.counts((count, said.guests), named, said.partial, saying);
+        let whole = answer.whole && !statement.partial;
+        let named = whole.then_some(statement.members.len());
+        self.counts((count, statement.guests), named, statement.partial, claim);
         if whole {
-            let ids: BTreeSet<Name> = said.members.iter().map(|(id, _)| *id).collect();
-            self.nobody_is_missing(|id| ids.contains(&id), count, saying);
+            let ids: BTreeSet<Name> = statement.members.iter().map(|(id, _)| *id).collect();
+            self.nobody_is_missing(|id| ids.contains(&id), count, claim);
         }
     }
 }

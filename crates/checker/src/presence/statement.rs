@@ -83,7 +83,7 @@ impl Statement {
 #[derive(Debug)]
 pub(super) struct Message {
     pub(super) is_list: bool,
-    pub(super) said: Statement,
+    pub(super) statement: Statement,
     /// When it was written, assuming that the leader's wall clock was correct.
     pub(super) stamped: u64,
     /// When any follower first received it.
@@ -97,5 +97,5 @@ pub(super) struct Message {
 pub(super) struct Answer {
     pub(super) during: Span,
     pub(super) whole: bool,
-    pub(super) said: Statement,
+    pub(super) statement: Statement,
 }

@@ -1,22 +1,22 @@
 //! Tests that inject anomalies into a correct presence history, and expect the matching verdicts.
 
-mod afternoon;
+mod history;
 
 use std::collections::BTreeSet;
 
-use self::afternoon::{Afternoon, change, list, named, settling};
+use self::history::{History, change, list, named, settling};
 use crate::roll::{Parting, Roll, Trouble};
 use crate::verdict::{PresenceCounts, Verdict};
 
 /// A change to the history.
-type Deed = fn(&mut Afternoon);
+type Mutation = fn(&mut History);
 
 fn left(count: u64, id: &str) -> Roll {
     change(count, &[], &[id])
 }
 
 /// Anna, Ben and a guest are present. Each case continues from second 10.
-const DAMAGES: &[(&str, Verdict, Deed)] = &[
+const ANOMALIES: &[(&str, Verdict, Mutation)] = &[
     ("a list has who closed 17 s ago", Verdict::Ghost, |a| {
         a.part(10, "ben", Parting::Closed);
         a.list(27, list(&["anna", "ben"]));
@@ -204,7 +204,7 @@ const DAMAGES: &[(&str, Verdict, Deed)] = &[
 ];
 
 /// Cases that resemble an anomaly but are allowed.
-const EXPLAINED: &[(&str, Deed)] = &[
+const EXPLAINED: &[(&str, Mutation)] = &[
     ("a grace of 15 s", |a| {
         a.part(10, "ben", Parting::Closed);
         a.answer(24, list(&["anna", "ben"]));
@@ -297,21 +297,21 @@ const EXPLAINED: &[(&str, Deed)] = &[
     }),
 ];
 
-fn after(deed: Deed) -> crate::Report {
-    let mut afternoon = Afternoon::new();
-    deed(&mut afternoon);
-    afternoon.judged()
+fn after(mutation: Mutation) -> crate::Report {
+    let mut history = History::new();
+    mutation(&mut history);
+    history.check()
 }
 
 /// Returns the presence verdicts, for the test that every verdict has a case.
 pub(crate) fn verdicts_given() -> BTreeSet<Verdict> {
-    DAMAGES.iter().map(|(_, verdict, _)| *verdict).collect()
+    ANOMALIES.iter().map(|(_, verdict, _)| *verdict).collect()
 }
 
 #[test]
-fn each_damage_is_named_and_nothing_else_is() {
-    for (what, verdict, damage) in DAMAGES {
-        let report = after(*damage);
+fn each_anomaly_gets_exactly_its_verdict() {
+    for (what, verdict, anomaly) in ANOMALIES {
+        let report = after(*anomaly);
         let mut named: Vec<Verdict> = report.verdicts.keys().copied().collect();
         // A member that is wrongly reported as gone is also absent from then on.
         named.retain(|named| (*verdict, *named) != (Verdict::Flapped, Verdict::Absent));
@@ -320,17 +320,17 @@ fn each_damage_is_named_and_nothing_else_is() {
 }
 
 #[test]
-fn what_the_promises_allow_is_no_damage() {
-    for (what, deed) in EXPLAINED {
-        let report = after(*deed);
+fn behavior_that_the_contract_allows_has_no_verdict() {
+    for (what, mutation) in EXPLAINED {
+        let report = after(*mutation);
         assert!(report.is_clean(), "{what}\n{report}");
     }
 }
 
 #[test]
-fn among_many_a_change_may_be_a_turn_late_only_behind_a_list() {
+fn in_a_large_topic_a_change_may_be_late_only_after_a_list() {
     let ghosts = |repeats: bool| {
-        let mut a = Afternoon::new();
+        let mut a = History::new();
         let crowded = |roll: Roll| Roll {
             count: roll.count.map(|count| count + 1_000),
             guests: 1_001,
@@ -343,14 +343,14 @@ fn among_many_a_change_may_be_a_turn_late_only_behind_a_list() {
             a.list(22, crowded(list(&["anna", "ben"])));
         }
         a.change(23, crowded(left(2, "ben")));
-        Vec::from_iter(a.judged().verdicts.into_keys())
+        Vec::from_iter(a.check().verdicts.into_keys())
     };
     assert_eq!(ghosts(true), []);
     assert_eq!(ghosts(false), [Verdict::Ghost]);
 }
 
 #[test]
-fn the_report_says_how_much_was_judged() {
+fn the_report_counts_what_was_checked() {
     assert_eq!(after(|_| {}).presence.lacks(), Some("answers"));
     let report = after(|a| {
         a.part(10, "ben", Parting::Closed);

@@ -29,14 +29,14 @@ pub(super) struct Times {
     pub(super) lag: u64,
     pub(super) relink: u64,
     nodes: BTreeMap<String, NodeTimes>,
-    well: NodeTimes,
+    healthy: NodeTimes,
     /// When a shard may have no majority.
-    pub(super) resting: Spans,
-    /// As `resting`, and also when a leader may be out of contact with a healthy node, because it
-    /// has just been cut off or reconnected.
-    pub(super) shaky: Spans,
-    /// As `shaky`, and also when a leader may reach its majority only intermittently.
-    pub(super) unsure: Spans,
+    pub(super) no_majority: Spans,
+    /// As `no_majority`, and also when a leader may be out of contact with a healthy node, because
+    /// it has just been cut off or reconnected.
+    pub(super) reconnecting: Spans,
+    /// As `reconnecting`, and also when a leader may reach its majority only intermittently.
+    pub(super) unreliable: Spans,
     /// When some node may be unable to reach a leader, or may delay one.
     pub(super) troubled: Spans,
     /// When some wall clock is wrong.
@@ -82,17 +82,17 @@ impl Troubles {
         };
         let no_votes: Vec<Spans> = nodes.iter().map(no_vote).collect();
         let no_votes = || no_votes.iter().flat_map(Spans::iter);
-        let resting = at_once(no_votes(), run.replicas.div_ceil(2).max(1));
+        let no_majority = overlapping(no_votes(), run.replicas.div_ceil(2).max(1));
         let edges = self.of(None, APART).flat_map(|span| [span.from, span.to]);
         let edges = edges.map(|t| relinked(Span::new(t, t)));
-        let shaky: Spans = edges.chain(resting.iter()).collect();
+        let reconnecting: Spans = edges.chain(no_majority.iter()).collect();
         Times {
             lag: ns(run.lag_ms),
             relink,
-            well: NodeTimes::default(),
-            resting,
-            unsure: self.of(None, &[Cut]).chain(shaky.iter()).collect(),
-            shaky,
+            healthy: NodeTimes::default(),
+            no_majority,
+            unreliable: self.of(None, &[Cut]).chain(reconnecting.iter()).collect(),
+            reconnecting,
             troubled: no_votes().collect(),
             skewed: self.of(None, &[Clock]).collect(),
             nodes,
@@ -102,23 +102,23 @@ impl Troubles {
 
 impl Times {
     pub(super) fn node(&self, name: &str) -> &NodeTimes {
-        self.nodes.get(name).unwrap_or(&self.well)
+        self.nodes.get(name).unwrap_or(&self.healthy)
     }
 }
 
-/// Returns the intervals in which at least `so_many` of the spans overlap.
-fn at_once(spans: impl Iterator<Item = Span>, so_many: usize) -> Spans {
+/// Returns the intervals in which at least `min_count` of the spans overlap.
+fn overlapping(spans: impl Iterator<Item = Span>, min_count: usize) -> Spans {
     let steps = spans.flat_map(|span| [(span.from, false), (span.to, true)]);
     let mut steps: Vec<(u64, bool)> = steps.collect();
     steps.sort_unstable();
     let (mut found, mut lasting, mut since) = (Vec::new(), 0_usize, 0);
     for (t, ends) in steps {
         if ends {
-            found.extend((lasting == so_many).then_some(Span::new(since, t)));
+            found.extend((lasting == min_count).then_some(Span::new(since, t)));
             lasting = lasting.saturating_sub(1);
         } else {
             lasting += 1;
-            if lasting == so_many {
+            if lasting == min_count {
                 since = t;
             }
         }

@@ -9,7 +9,7 @@ use crate::roll::Parting;
 /// How long a member stays listed after its last connection has ended (C30).
 pub(super) const GRACE: u64 = 15 * SECOND;
 /// How much longer it may stay if a node dies in the meantime (C31).
-const DEATH: u64 = 20 * SECOND;
+const NODE_FAILURE_GRACE: u64 = 20 * SECOND;
 
 /// The membership of one connection or poll in one topic.
 #[derive(Debug)]
@@ -25,9 +25,9 @@ pub(super) struct Visit {
 
 /// When each member of a topic must be listed, and when it may be.
 #[derive(Debug)]
-pub(super) struct Duties {
+pub(super) struct Obligations {
     /// Indexed by the member's interned ID.
-    pub(super) members: Vec<Duty>,
+    pub(super) members: Vec<Obligation>,
     pub(super) all_members: Bounds,
     pub(super) guests: Bounds,
     /// How often a disconnected member returned within its grace period.
@@ -36,7 +36,7 @@ pub(super) struct Duties {
 
 /// When a leader must list one member, and when it may.
 #[derive(Debug)]
-pub(super) struct Duty {
+pub(super) struct Obligation {
     pub(super) must: Spans,
     pub(super) may: Spans,
 }
@@ -57,7 +57,7 @@ struct Hold {
     span: Span,
     /// When the leader learns of the visit, if the connection may have ended by then. In that case
     /// the grace period keeps a member that is already listed, but does not add one.
-    heard_late: Option<Span>,
+    learned_late: Option<Span>,
 }
 
 impl Visit {
@@ -82,10 +82,10 @@ impl Visit {
             Parting::Closed => GRACE,
             Parting::Polled { stay_ms } => ns(stay_ms).max(GRACE),
         };
-        let mut gone = times.resting.after(seen, stays + times.lag);
+        let mut gone = times.no_majority.after(seen, stays + times.lag);
         let meanwhile = Span::new(seen, gone).earlier(times.lag);
-        if node.away.touches(meanwhile) || times.unsure.touches(meanwhile) {
-            gone = times.resting.after(gone, DEATH);
+        if node.away.touches(meanwhile) || times.unreliable.touches(meanwhile) {
+            gone = times.no_majority.after(gone, NODE_FAILURE_GRACE);
         }
         Span::new(self.asked, gone)
     }
@@ -106,14 +106,17 @@ impl Visit {
         };
         let known = Span::new(joined, broken.min(end + GRACE));
         let held = |reached: Span| {
-            let arrived = times.shaky.after(reached.from, times.lag);
+            let arrived = times.reconnecting.after(reached.from, times.lag);
             let just_before = reached.to.saturating_sub(1);
-            let heard = match times.shaky.touches(Span::new(just_before, just_before)) {
+            let last_contact = match times
+                .reconnecting
+                .touches(Span::new(just_before, just_before))
+            {
                 true => reached.to.saturating_sub(times.relink),
                 false => reached.to,
             };
             let last = match reached.to < end + GRACE {
-                true => heard.min(end),
+                true => last_contact.min(end),
                 false => end,
             };
             let ended = leaves.since(last.saturating_sub(times.lag)).next();
@@ -121,7 +124,8 @@ impl Visit {
             let until = ended.min(last + GRACE).saturating_sub(times.lag);
             (arrived <= reached.to).then_some(Hold {
                 span: Span::new(arrived, until),
-                heard_late: (!is_poll && end < arrived).then_some(Span::new(reached.from, arrived)),
+                learned_late: (!is_poll && end < arrived)
+                    .then_some(Span::new(reached.from, arrived)),
             })
         };
         node.away.gaps(known).into_iter().filter_map(held).collect()
@@ -135,13 +139,13 @@ impl Visit {
         let end = self.end().min(broken.map_or(NEVER, |broken| broken.from));
         let lived = Span::new(self.joined.unwrap_or(NEVER), end);
         let reached = node.away.gaps(lived).into_iter();
-        let sure = reached.flat_map(|reached| times.unsure.gaps(reached));
+        let sure = reached.flat_map(|reached| times.unreliable.gaps(reached));
         sure.map(|sure| Span::new(sure.from + times.lag, sure.to.saturating_sub(times.lag)))
             .collect()
     }
 }
 
-impl Duties {
+impl Obligations {
     /// Computes the intervals. `names` is the number of member IDs in the topic.
     pub(super) fn of(visits: &[Visit], names: usize, times: &Times) -> Self {
         let mut by_name: Vec<Vec<&Visit>> = vec![Vec::new(); names];
@@ -152,13 +156,24 @@ impl Duties {
                 None => guests.push(visit),
             }
         }
-        let members: Vec<Duty> = by_name.iter().map(|all| Duty::of(all, times)).collect();
+        let members: Vec<Obligation> = by_name
+            .iter()
+            .map(|all| Obligation::of(all, times))
+            .collect();
         let returns = by_name.iter().zip(&members);
         Self {
-            returns: returns.map(|(all, duty)| duty.returns(all)).sum(),
+            returns: returns
+                .map(|(all, obligation)| obligation.returns(all))
+                .sum(),
             all_members: Bounds {
-                must: members.iter().flat_map(|duty| duty.must.iter()).collect(),
-                may: members.iter().flat_map(|duty| duty.may.iter()).collect(),
+                must: members
+                    .iter()
+                    .flat_map(|obligation| obligation.must.iter())
+                    .collect(),
+                may: members
+                    .iter()
+                    .flat_map(|obligation| obligation.may.iter())
+                    .collect(),
             },
             guests: Bounds {
                 must: guests.iter().flat_map(|it| it.must_count(times)).collect(),
@@ -169,17 +184,17 @@ impl Duties {
     }
 }
 
-impl Duty {
+impl Obligation {
     fn of(visits: &[&Visit], times: &Times) -> Self {
         let leave = |visit: &&Visit| Some(Span::new(visit.leaves?, visit.may(times).to));
         let leaves: Spans = visits.iter().filter_map(leave).collect();
         let holds = visits.iter().flat_map(|visit| visit.must(times, &leaves));
         let (sure, mut late): (Vec<Hold>, Vec<Hold>) =
-            holds.partition(|hold| hold.heard_late.is_none());
+            holds.partition(|hold| hold.learned_late.is_none());
         let mut must: Spans = sure.iter().map(|hold| hold.span).collect();
-        late.sort_by_key(|hold| hold.heard_late);
+        late.sort_by_key(|hold| hold.learned_late);
         for hold in late {
-            if hold.heard_late.and_then(|it| must.around(it)).is_some() {
+            if hold.learned_late.and_then(|it| must.around(it)).is_some() {
                 must = must.iter().chain([hold.span]).collect();
             }
         }

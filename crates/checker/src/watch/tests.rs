@@ -10,8 +10,8 @@ fn at(offset: u64) -> Position {
 
 /// One topic and its subscriber alice, who was attached from the start.
 struct Run {
-    watch: Watch,
-    alice: Reading,
+    watch: OnlineChecker,
+    alice: SubscriberState,
 }
 
 impl Run {
@@ -21,8 +21,8 @@ impl Run {
 
     fn with_slots(slots: usize) -> Self {
         let mut run = Self {
-            watch: Watch::with_slots(vec!["news".to_owned()], slots),
-            alice: Reading::default(),
+            watch: OnlineChecker::with_slots(vec!["news".to_owned()], slots),
+            alice: SubscriberState::default(),
         };
         run.attach("latest", None, 0);
         run
@@ -63,7 +63,7 @@ impl Run {
 }
 
 #[test]
-fn a_subscriber_that_gets_everything_over_two_sessions_is_well_served() {
+fn receiving_everything_across_two_sessions_is_correct() {
     let mut run = Run::begin();
     run.ack(1..=6);
     (1..=4).for_each(|n| run.get(n));
@@ -74,7 +74,7 @@ fn a_subscriber_that_gets_everything_over_two_sessions_is_well_served() {
 }
 
 #[test]
-fn what_was_acked_and_never_came_is_lost() {
+fn an_acked_message_that_never_arrives_is_lost() {
     let mut run = Run::begin();
     run.ack(1..=6);
     (1..=5).for_each(|n| run.get(n));
@@ -82,18 +82,18 @@ fn what_was_acked_and_never_came_is_lost() {
 }
 
 #[test]
-fn nothing_at_all_is_lost_too_but_not_to_one_who_was_never_there() {
+fn receiving_nothing_is_a_loss_only_after_attaching() {
     let run = Run::begin();
     run.ack(1..=1);
     assert_eq!(run.end(), [(Verdict::Lost, 1)]);
     let mut run = Run::begin();
-    run.alice = Reading::default();
+    run.alice = SubscriberState::default();
     run.ack(1..=1);
     assert_eq!(run.end(), []);
 }
 
 #[test]
-fn a_told_gap_is_no_loss() {
+fn a_reported_gap_is_not_a_loss() {
     let mut run = Run::begin();
     run.ack(1..=6);
     run.get(1);
@@ -183,7 +183,7 @@ fn a_stream_is_placed_in_its_order() {
 }
 
 #[test]
-fn what_was_sent_again_says_nothing_of_order() {
+fn retried_drafts_are_exempt_from_the_order_check() {
     let mut order = StreamOrder::default();
     order.on_acked(NEWS, 1, at(10));
     order.on_sent_again(4);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args as Group;
 
-use super::{Reach, Rules, duration};
+use super::{ConnectionArgs, Rules, duration};
 
 /// Run a load test and verify every delivery.
 #[derive(Debug, Group)]
@@ -109,7 +109,7 @@ pub struct Bench {
     #[command(flatten)]
     pub rules: Rules,
     #[command(flatten)]
-    pub reach: Reach,
+    pub connection: ConnectionArgs,
 }
 
 /// Parses a size such as `128` or a range such as `100-4k`, in bytes. `k` means 1,024.
@@ -123,18 +123,18 @@ fn sizes(raw: &str) -> Result<(usize, usize), String> {
         let bytes = number.and_then(|number| number.checked_mul(unit));
         bytes.ok_or_else(|| format!("`{text}` is not a number of bytes, such as 128 or 4k"))
     };
-    let (least, most) = match raw.split_once('-') {
-        Some((least, most)) => (one(least)?, one(most)?),
+    let (min, max) = match raw.split_once('-') {
+        Some((min, max)) => (one(min)?, one(max)?),
         None => (one(raw)?, one(raw)?),
     };
-    let smallest = fanfare_bench::SMALLEST;
-    if least < smallest {
+    let smallest = fanfare_bench::MIN_PAYLOAD_BYTES;
+    if min < smallest {
         return Err(format!(
             "must be at least {smallest} bytes, so that each message can be checked"
         ));
     }
-    match least <= most {
-        true => Ok((least, most)),
+    match min <= max {
+        true => Ok((min, max)),
         false => Err(format!(
             "`{raw}`: the first number must not be above the second"
         )),
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_one_or_two() {
+    fn a_size_is_a_number_or_a_range() {
         assert_eq!(sizes("128"), Ok((128, 128)));
         assert_eq!(sizes("100-4k"), Ok((100, 4_096)));
         for bad in ["", "x", "4k-100", "-", "100-", "8", "99999999999999999999k"] {

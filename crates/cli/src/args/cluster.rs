@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args as Group, Subcommand};
 
-use super::{Asked, Reach, Trust, duration};
+use super::{CommonArgs, ConnectionArgs, Trust, duration};
 
 /// Create, inspect and change a cluster.
 #[derive(Debug, Group)]
@@ -68,7 +68,7 @@ pub struct Upgrade {
     #[arg(long)]
     pub yes: bool,
     #[command(flatten)]
-    pub asked: Asked,
+    pub common: CommonArgs,
 }
 
 /// Recover a shard, or the metadata, that has lost the majority of its replicas.
@@ -101,7 +101,7 @@ pub struct Repair {
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub wait: Option<Duration>,
     #[command(flatten)]
-    pub reach: Reach,
+    pub connection: ConnectionArgs,
     /// Print JSON, one line per shard.
     #[arg(long)]
     pub json: bool,
@@ -155,7 +155,8 @@ pub struct Cert {
     /// How long the certificates are valid.
     #[arg(long, value_name = "TIME", default_value = "1825d", value_parser = duration)]
     pub expires: Duration,
-    /// Renew existing certificates. The keys stay the same, and so do the host names unless --host is given.
+    /// Renew existing certificates. The keys stay the same, and so do the host names unless --host
+    /// is given.
     #[arg(long)]
     pub renew: bool,
     /// Print JSON, one line per node.
@@ -172,7 +173,7 @@ Examples:
   fanfare cluster status --grpc http://n2:9090 --json")]
 pub struct Status {
     #[command(flatten)]
-    pub reach: Reach,
+    pub connection: ConnectionArgs,
     /// Print the status again after each change, until interrupted.
     #[arg(long)]
     pub watch: bool,
@@ -199,7 +200,7 @@ pub struct Shards {
     #[arg(long)]
     pub node: Option<String>,
     #[command(flatten)]
-    pub asked: Asked,
+    pub common: CommonArgs,
 }
 
 /// Move shard leadership and clients off a node before you stop it.
@@ -305,5 +306,5 @@ pub struct Wait {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub reach: Reach,
+    pub connection: ConnectionArgs,
 }

@@ -2,7 +2,7 @@
 
 use clap::Args as Group;
 
-use super::Asked;
+use super::CommonArgs;
 
 /// List the members of a topic (presence).
 #[derive(Debug, Group)]
@@ -38,7 +38,7 @@ pub struct Members {
     #[arg(long)]
     pub follow: bool,
     #[command(flatten)]
-    pub asked: Asked,
+    pub common: CommonArgs,
 }
 
 /// The topics that a command joins while it runs.

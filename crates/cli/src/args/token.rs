@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args as Group, Subcommand};
 
-use super::{Asked, Reach, duration};
+use super::{CommonArgs, ConnectionArgs, duration};
 
 /// Create, inspect and revoke tokens and API keys.
 #[derive(Debug, Group)]
@@ -100,7 +100,7 @@ For API keys, use `fanfare token key revoke`.")]
         #[arg(long, value_delimiter = ',', value_name = "PATTERN")]
         topic: Vec<String>,
         #[command(flatten)]
-        asked: Asked,
+        common: CommonArgs,
     },
     #[command(subcommand)]
     Key(KeyCommand),
@@ -151,7 +151,7 @@ To rotate a key, create a new one, deploy it to your backends, then revoke the o
         #[arg(long, value_parser = duration, value_name = "TIME")]
         expires: Option<Duration>,
         #[command(flatten)]
-        reach: Reach,
+        connection: ConnectionArgs,
         /// Print JSON: the key, its name and its expiry time.
         #[arg(long)]
         json: bool,
@@ -160,7 +160,7 @@ To rotate a key, create a new one, deploy it to your backends, then revoke the o
     #[command(after_help = "Example:\n  fanfare token key list")]
     List {
         #[command(flatten)]
-        reach: Reach,
+        connection: ConnectionArgs,
         /// Print JSON, one line per key.
         #[arg(long)]
         json: bool,
@@ -179,6 +179,6 @@ Takes effect on every node within seconds, and cannot be undone.")]
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        asked: Asked,
+        common: CommonArgs,
     },
 }

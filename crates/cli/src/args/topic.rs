@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args as Group, Subcommand};
 
-use super::{Asked, Reach, age};
+use super::{CommonArgs, ConnectionArgs, age};
 
 /// Create, list and delete topics, and set their rules.
 #[derive(Debug, Group)]
@@ -34,7 +34,7 @@ pub enum TopicCommand {
         )]
         rates: Option<Duration>,
         #[command(flatten)]
-        asked: Asked,
+        common: CommonArgs,
     },
     /// Show the positions, size and rules of a topic.
     #[command(after_help = "Example:\n  fanfare topic show news")]
@@ -42,7 +42,7 @@ pub enum TopicCommand {
         /// Name of the topic.
         topic: String,
         #[command(flatten)]
-        asked: Asked,
+        common: CommonArgs,
     },
     /// Create a topic with its own rules.
     #[command(after_help = "\
@@ -56,7 +56,7 @@ Publishing creates a topic automatically, so you need this only for topic-specif
         #[command(flatten)]
         rules: Rules,
         #[command(flatten)]
-        asked: Asked,
+        common: CommonArgs,
     },
     /// Change the rules of a topic, or of all topics that match a pattern.
     #[command(after_help = "\
@@ -82,7 +82,7 @@ applied to its topics before.")]
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        asked: Asked,
+        common: CommonArgs,
     },
     /// List the rules of all patterns, or delete the rules of one pattern.
     #[command(
@@ -96,7 +96,7 @@ applied to its topics before.")]
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        asked: Asked,
+        common: CommonArgs,
     },
     /// Delete a topic and its messages.
     #[command(after_help = "\
@@ -112,7 +112,7 @@ Subscribers are notified that the topic has ended.")]
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        asked: Asked,
+        common: CommonArgs,
     },
 }
 
@@ -165,7 +165,7 @@ pub struct Backup {
     /// Export only topics that match this pattern.
     pub pattern: Option<String>,
     #[command(flatten)]
-    pub reach: Reach,
+    pub connection: ConnectionArgs,
     /// Has no effect: the output is always JSON.
     #[arg(long, hide = true)]
     pub json: bool,
@@ -201,5 +201,5 @@ pub struct Restore {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub reach: Reach,
+    pub connection: ConnectionArgs,
 }

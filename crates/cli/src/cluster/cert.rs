@@ -21,17 +21,17 @@ use crate::failure::Failure;
 use crate::{output, text};
 
 /// Lifetime of the CA certificate.
-const AUTHORITY: Duration = Duration::from_secs(20 * 365 * 86_400);
+const CA_LIFETIME: Duration = Duration::from_secs(20 * 365 * 86_400);
 /// Minimum lifetime of a node certificate. Distributing the files takes time, and nodes take up to
 /// a minute to reload them.
-const LEAST: Duration = Duration::from_secs(3_600);
+const MIN_LIFETIME: Duration = Duration::from_secs(3_600);
 /// Prefix of the line that records a certificate's additional host names, so that a renewal keeps
 /// them.
-const HOSTS: &str = "Hosts: ";
+const HOSTS_PREFIX: &str = "Hosts: ";
 /// Certificates are backdated by this much, because node clocks may be behind.
-const BEFORE: Duration = Duration::from_secs(86_400);
+const BACKDATE: Duration = Duration::from_secs(86_400);
 /// The common name of the CA. Nodes may trust two CAs at the same time.
-const SUBJECT: &str = "authority of fanfare nodes";
+const CA_NAME: &str = "authority of fanfare nodes";
 
 pub fn run(args: &Cert) -> Result<(), Failure> {
     for name in std::iter::once(&args.cluster).chain(&args.nodes) {
@@ -57,7 +57,7 @@ pub fn run(args: &Cert) -> Result<(), Failure> {
             return Err(Failure::Usage(format!("--host {host:?} {why}")));
         }
     }
-    if !(LEAST..=AUTHORITY).contains(&args.expires) {
+    if !(MIN_LIFETIME..=CA_LIFETIME).contains(&args.expires) {
         let why = "--expires: must be between 1 hour and 20 years, the lifetime of the authority";
         return Err(Failure::Usage(why.to_owned()));
     }
@@ -98,7 +98,7 @@ pub fn run(args: &Cert) -> Result<(), Failure> {
             Failure::Usage(why)
         })?;
         if !hosts.is_empty() {
-            cert.insert_str(0, &format!("{HOSTS}{}\n", hosts.join(",")));
+            cert.insert_str(0, &format!("{HOSTS_PREFIX}{}\n", hosts.join(",")));
         }
         replace(&at, &cert)?;
         let key = file(args, &format!("{node}.key"));
@@ -126,14 +126,14 @@ fn hosts(args: &Cert, old: &Path) -> Vec<String> {
         return args.host.clone();
     }
     let old = read(old).unwrap_or_default();
-    let known = old.lines().find_map(|line| line.strip_prefix(HOSTS));
+    let known = old.lines().find_map(|line| line.strip_prefix(HOSTS_PREFIX));
     known.map_or_else(Vec::new, |all| all.split(',').map(str::to_owned).collect())
 }
 
 /// Returns the CA certificate and its issuer, creating the CA if it does not exist.
 fn authority(args: &Cert) -> Result<(String, Issuer<'static, KeyPair>), Failure> {
     let (cert, key) = (file(args, "ca.pem"), file(args, "ca.key"));
-    let mut params = subject(SUBJECT, AUTHORITY);
+    let mut params = subject(CA_NAME, CA_LIFETIME);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     if cert.exists() {
@@ -143,14 +143,14 @@ fn authority(args: &Cert) -> Result<(String, Issuer<'static, KeyPair>), Failure>
                 "{why}: run this where both files of the authority are"
             ))
         })?;
-        let pair = KeyPair::from_pem(&secret).map_err(|why| wrong(&key, &why))?;
+        let pair = KeyPair::from_pem(&secret).map_err(|why| file_error(&key, &why))?;
         return Ok((cert, Issuer::new(params, pair)));
     }
     // An interrupted run may have left the key, which is then reused.
     let pair = pair(&key)?;
     let made = params
         .self_signed(&pair)
-        .map_err(|why| wrong(&cert, &why))?;
+        .map_err(|why| file_error(&cert, &why))?;
     replace(&cert, &made.pem())?;
     Ok((made.pem(), Issuer::new(params, pair)))
 }
@@ -187,18 +187,19 @@ fn certificate(
     ];
     params.use_authority_key_identifier_extension = true;
     let signed = params.signed_by(&pair, issuer);
-    Ok((signed.map_err(|why| wrong(&at, &why))?.pem(), pair))
+    Ok((signed.map_err(|why| file_error(&at, &why))?.pem(), pair))
 }
 
 /// Loads the key at `at`, or generates it if the file does not exist.
 fn pair(at: &Path) -> Result<KeyPair, Failure> {
     if at.exists() {
         let secret = read(at).map_err(Failure::Usage)?;
-        return KeyPair::from_pem(&secret).map_err(|why| wrong(at, &why));
+        return KeyPair::from_pem(&secret).map_err(|why| file_error(at, &why));
     }
     // P-256 signs and verifies several times faster than rcgen's default, P-384. That matters when
     // a node stops and all of its clients handshake with the other nodes at once.
-    let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|why| wrong(at, &why))?;
+    let pair =
+        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|why| file_error(at, &why))?;
     create(at, &pair.serialize_pem())?;
     Ok(pair)
 }
@@ -212,7 +213,7 @@ fn subject(name: &str, life: Duration) -> CertificateParams {
     params.serial_number = Some(SerialNumber::from_slice(&serial));
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    params.not_before = now - BEFORE;
+    params.not_before = now - BACKDATE;
     params.not_after = now + life;
     params
 }
@@ -221,13 +222,13 @@ fn read(path: &Path) -> Result<String, String> {
     text::file(path).map_err(|why| format!("{}: {why}", path.display()))
 }
 
-fn wrong(path: &Path, why: &dyn std::fmt::Display) -> Failure {
+fn file_error(path: &Path, why: &dyn std::fmt::Display) -> Failure {
     Failure::Usage(format!("{}: {why}", path.display()))
 }
 
-#[expect(clippy::disallowed_methods, reason = "no part of a node's disk")]
+#[expect(clippy::disallowed_methods, reason = "not node storage")]
 fn make_dir(path: &Path) -> Result<(), Failure> {
-    fs::create_dir_all(path).map_err(|why| wrong(path, &why))
+    fs::create_dir_all(path).map_err(|why| file_error(path, &why))
 }
 
 /// Writes a new key file that only its owner can read.
@@ -238,20 +239,20 @@ fn create(path: &Path, text: &str) -> Result<(), Failure> {
         file.write_all(text.as_bytes())?;
         file.sync_all()
     });
-    written.map_err(|why| wrong(path, &why))
+    written.map_err(|why| file_error(path, &why))
 }
 
 /// Replaces a file atomically, so that a concurrent reader sees either the old or the new contents.
-#[expect(clippy::disallowed_methods, reason = "no part of a node's disk")]
+#[expect(clippy::disallowed_methods, reason = "not node storage")]
 fn replace(path: &Path, text: &str) -> Result<(), Failure> {
-    let beside = path.with_extension("pem.new");
+    let temporary = path.with_extension("pem.new");
     let replaced = || -> io::Result<()> {
-        let mut file = fs::File::create(&beside)?;
+        let mut file = fs::File::create(&temporary)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
-        fs::rename(&beside, path)
+        fs::rename(&temporary, path)
     };
-    replaced().map_err(|why| wrong(path, &why))
+    replaced().map_err(|why| file_error(path, &why))
 }
 
 #[cfg(test)]

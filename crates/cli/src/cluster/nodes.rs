@@ -14,22 +14,22 @@ use super::show::{shards_json, shards_text};
 use crate::args::{Drain, Remove, Replace, Shards, Transfer, Wait};
 use crate::failure::Failure;
 use crate::node::name_of;
-use crate::{ask, output, reach};
+use crate::{ask, connection, output};
 
 /// Interval between polls of the cluster state.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long `replace` waits for a shard to regain its majority before it fails.
-const BEGINS: Duration = Duration::from_secs(60);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for a leadership transfer before requesting it again.
-const ASK_AGAIN: Duration = Duration::from_secs(3);
+const TRANSFER_RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 pub fn shards(args: &Shards) -> Result<(), Failure> {
-    reach::administer(&args.asked.reach, async |_, admin| {
+    connection::run_admin(&args.common.connection, async |_, admin| {
         let overview = admin.joined().await?;
         let node = args.node.as_ref().map(|name| find(&overview, name));
         let node = node.transpose()?;
         let wanted = |row: &ShardOverview| node.is_none_or(|node| holds(row, node));
-        output::line(&match args.asked.json {
+        output::line(&match args.common.json {
             true => shards_json(&overview, wanted).to_string(),
             false => shards_text(&overview, wanted),
         })
@@ -45,7 +45,7 @@ pub fn drain(args: &Drain) -> Result<(), Failure> {
             left: led,
             text: format!("{name} leads {led} shards"),
             done: led == 0,
-            told: format!(
+            result: format!(
                 "{name} leads no shards and takes no new clients, the last ones are moving: it can be stopped"
             ),
         }
@@ -70,7 +70,7 @@ pub fn remove(args: &Remove) -> Result<(), Failure> {
                 left: 0,
                 text: String::new(),
                 done: true,
-                told: format!("{name} stays; restart it to serve clients again"),
+                result: format!("{name} stays; restart it to serve clients again"),
             },
             false => leaving(view, node, name),
         }
@@ -92,31 +92,31 @@ pub fn replace(args: &Replace) -> Result<(), Failure> {
     let question = (!yes).then_some((old.as_str(), act));
     change(wait, &change_to, question, |view, node| {
         let mut progress = leaving(view, node, old);
-        let waits = voteless(view, new);
+        let waits = non_voting_replicas(view, new);
         if progress.done && waits > 0 {
             progress.done = false;
             progress.text = format!("{new} cannot vote yet in {waits} shards");
         }
-        progress.told = format!("{old} is removed for good, {new} has taken over");
+        progress.result = format!("{old} is removed for good, {new} has taken over");
         progress
     })
 }
 
 pub fn transfer(args: &Transfer) -> Result<(), Failure> {
     let Transfer { shard, node, wait } = args;
-    reach::administer(&wait.reach, async |machine, admin| {
+    connection::run_admin(&wait.connection, async |machine, admin| {
         let began = machine.clock.now();
-        let mut asked: Option<Duration> = None;
+        let mut requested_at: Option<Duration> = None;
         loop {
             let now = machine.clock.now();
-            if asked.is_none_or(|at| now.saturating_sub(at) >= ASK_AGAIN) {
+            if requested_at.is_none_or(|at| now.saturating_sub(at) >= TRANSFER_RETRY_INTERVAL) {
                 match admin.transfer(ShardId(*shard), node).await {
                     // The leader has changed, so the next attempt goes to the new one.
                     Err(AdminError::Refused(told))
-                        if asked.is_some() && told.advice() == Advice::Reroute => {}
+                        if requested_at.is_some() && told.advice() == Advice::Reroute => {}
                     other => other?,
                 }
-                asked = Some(now);
+                requested_at = Some(now);
             }
             let view = admin.overview().await?;
             let row = usize::try_from(*shard).ok();
@@ -135,13 +135,13 @@ pub fn transfer(args: &Transfer) -> Result<(), Failure> {
                     "{now} leads shard {shard}, not {node}: {why}"
                 )));
             }
-            machine.clock.sleep(LOOK / 5).await;
+            machine.clock.sleep(POLL_INTERVAL / 5).await;
         }
     })
 }
 
 /// Describes how many shards a node leads and replicates, for a confirmation prompt.
-fn standing(view: &Overview, name: &str) -> Result<String, Failure> {
+fn describe_node(view: &Overview, name: &str) -> Result<String, Failure> {
     let node = find(view, name)?;
     let rows = view.shards.iter();
     let leads = rows.filter(|row| row.leader == Some(node)).count();
@@ -158,7 +158,7 @@ struct Progress {
     text: String,
     done: bool,
     /// The message to show when the change is done.
-    told: String,
+    result: String,
 }
 
 /// Requests a change and shows its progress. For an irreversible change, `question` holds the
@@ -169,10 +169,10 @@ fn change(
     question: Option<(&str, &str)>,
     progress: impl Fn(&Overview, NodeId) -> Progress,
 ) -> Result<(), Failure> {
-    reach::administer(&wait.reach, async |machine, admin| {
-        if let Some((node, act)) = question.filter(|_| ask::asks(false)) {
-            let text = format!("{}: {act}", standing(&admin.overview().await?, node)?);
-            ask::sure(&text, false).await?;
+    connection::run_admin(&wait.connection, async |machine, admin| {
+        if let Some((node, act)) = question.filter(|_| ask::is_interactive(false)) {
+            let text = format!("{}: {act}", describe_node(&admin.overview().await?, node)?);
+            ask::confirm(&text, false).await?;
         }
         let began = machine.clock.now();
         let mut waits = false;
@@ -182,12 +182,12 @@ fn change(
             if let (ClusterChange::Replace { .. }, Err(AdminError::Refused(told))) =
                 (change, &changed)
                 && told.problem.code.known() == Some(Code::NoQuorum)
-                && machine.clock.now().saturating_sub(began) < BEGINS.min(wait.timeout)
+                && machine.clock.now().saturating_sub(began) < QUORUM_TIMEOUT.min(wait.timeout)
             {
                 if !std::mem::replace(&mut waits, true) {
-                    output::note(&format!("waiting up to {BEGINS:?}: {told}"));
+                    output::note(&format!("waiting up to {QUORUM_TIMEOUT:?}: {told}"));
                 }
-                machine.clock.sleep(LOOK).await;
+                machine.clock.sleep(POLL_INTERVAL).await;
                 continue;
             }
             break changed?;
@@ -202,10 +202,10 @@ fn change(
                 Ok(view) if view.version >= changed.version => {
                     let now = progress(&view, changed.node);
                     if now.done || wait.no_wait {
-                        return tell_end(wait, changed.node, &now);
+                        return print_result(wait, changed.node, &now);
                     }
                     if now.text != last {
-                        tell(wait, changed.node, &now)?;
+                        print_progress(wait, changed.node, &now)?;
                         last.clone_from(&now.text);
                     }
                 }
@@ -230,12 +230,12 @@ fn change(
                 );
                 return Err(Failure::No(text));
             }
-            machine.clock.sleep(LOOK).await;
+            machine.clock.sleep(POLL_INTERVAL).await;
         }
     })
 }
 
-fn tell(wait: &Wait, node: NodeId, now: &Progress) -> Result<(), Failure> {
+fn print_progress(wait: &Wait, node: NodeId, now: &Progress) -> Result<(), Failure> {
     if wait.json {
         let line = json!({ "node": node.0, "done": false, "left": now.left, "text": now.text });
         return output::line(&line.to_string());
@@ -246,13 +246,13 @@ fn tell(wait: &Wait, node: NodeId, now: &Progress) -> Result<(), Failure> {
     Ok(())
 }
 
-fn tell_end(wait: &Wait, node: NodeId, now: &Progress) -> Result<(), Failure> {
+fn print_result(wait: &Wait, node: NodeId, now: &Progress) -> Result<(), Failure> {
     output::line(&match (wait.json, now.done) {
         (true, done) => {
-            let text = if done { &now.told } else { &now.text };
+            let text = if done { &now.result } else { &now.text };
             json!({ "node": node.0, "done": done, "left": now.left, "text": text }).to_string()
         }
-        (false, true) => now.told.clone(),
+        (false, true) => now.result.clone(),
         (false, false) => format!("started: {}", now.text),
     })
 }
@@ -269,12 +269,12 @@ fn leaving(view: &Overview, node: NodeId, name: &str) -> Progress {
             moving.count()
         ),
         done: gone && left == 0,
-        told: format!("{name} is removed for good"),
+        result: format!("{name} is removed for good"),
     }
 }
 
 /// Counts the shards in which the node (given by name or ID) has a replica that cannot vote yet.
-fn voteless(view: &Overview, name: &str) -> usize {
+fn non_voting_replicas(view: &Overview, name: &str) -> usize {
     let Ok(node) = find(view, name) else {
         return 0;
     };
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_has_taken_over_who_does_not_vote() {
+    fn replicas_that_cannot_vote_are_counted() {
         let mut view = Overview {
             nodes: vec![fanfare_client::NodeOverview {
                 id: NodeId(5),
@@ -362,9 +362,13 @@ mod tests {
             shards: vec![row(Some(2), &[2, 5], &[]), row(Some(2), &[2, 3], &[])],
             ..Overview::default()
         };
-        assert_eq!(voteless(&view, "n5"), 0, "an older node does not tell");
+        assert_eq!(
+            non_voting_replicas(&view, "n5"),
+            0,
+            "an older node does not tell"
+        );
         view.shards[0].replicas[1].votes = Some(false);
-        assert_eq!(voteless(&view, "n5"), 1);
+        assert_eq!(non_voting_replicas(&view, "n5"), 1);
     }
 
     #[test]

@@ -14,47 +14,47 @@ use serde_json::{Value, json};
 use crate::args::{Repair, RepairTarget};
 use crate::failure::Failure;
 use crate::node::name_of;
-use crate::{health, output, reach};
+use crate::{connection, health, output};
 
 /// State kept between attempts: the last text printed for each group, so that only changes are
 /// printed, and the shards that this command has already repaired.
 #[derive(Default)]
-struct Seen {
-    said: RefCell<BTreeMap<Option<ShardId>, String>>,
-    begun: RefCell<BTreeSet<ShardId>>,
+struct RepairState {
+    printed: RefCell<BTreeMap<Option<ShardId>, String>>,
+    repaired: RefCell<BTreeSet<ShardId>>,
 }
 
 pub fn run(args: &Repair) -> Result<(), Failure> {
-    let endpoints = reach::endpoints(&args.reach)?;
-    reach::with(&args.reach.token, async |machine| {
+    let endpoints = connection::endpoints(&args.connection)?;
+    connection::run_authenticated(&args.connection.token, async |machine| {
         let machine = crate::environment::or_node_secret(machine, &endpoints);
-        let admin = reach::administrator(machine.clone(), &endpoints);
-        let seen = Seen::default();
-        let at = reach::asked_at(&args.reach);
-        let look = async || look(&admin, args, &seen).await.map_err(&at);
+        let admin = connection::admin_client(machine.clone(), &endpoints);
+        let state = RepairState::default();
+        let at = connection::with_addresses(&args.connection);
+        let attempt = async || attempt(&admin, args, &state).await.map_err(&at);
         match args.wait {
-            None => look().await,
-            Some(limit) => health::again(&machine, limit, look).await,
+            None => attempt().await,
+            Some(limit) => health::retry(&machine, limit, attempt).await,
         }
     })
 }
 
 /// Inspects the groups once, and repairs those that can be repaired.
-async fn look(admin: &Admin, args: &Repair, seen: &Seen) -> Result<(), Failure> {
+async fn attempt(admin: &Admin, args: &Repair, state: &RepairState) -> Result<(), Failure> {
     let overview = admin.overview().await?;
     let mut groups: Vec<Option<ShardId>> = match args.target {
         RepairTarget::Metadata => vec![None],
         RepairTarget::Shard(shard) => vec![Some(ShardId(shard))],
-        RepairTarget::All => closed(&overview, &args.lost),
+        RepairTarget::All => unavailable(&overview, &args.lost),
     };
     if groups.is_empty() {
         return output::line("every shard has a leader: there is nothing to repair");
     }
     // Skip shards that were just repaired: until the new replica has loaded its data, no node
     // appears to have a copy.
-    let closed = groups.len();
-    groups.retain(|shard| shard.is_none_or(|shard| !seen.begun.borrow().contains(&shard)));
-    let (mut left, mut begun) = (0, closed - groups.len());
+    let unavailable = groups.len();
+    groups.retain(|shard| shard.is_none_or(|shard| !state.repaired.borrow().contains(&shard)));
+    let (mut left, mut repaired) = (0, unavailable - groups.len());
     for shard in groups {
         let request = RepairRequest {
             shard,
@@ -75,23 +75,24 @@ async fn look(admin: &Admin, args: &Repair, seen: &Seen) -> Result<(), Failure> 
         }
         let healthy = matches!(report.findings.verdict, Verdict::Serves { .. });
         left += usize::from(!report.done && !healthy);
-        begun += usize::from(report.done);
-        seen.begun
+        repaired += usize::from(report.done);
+        state
+            .repaired
             .borrow_mut()
             .extend(shard.filter(|_| report.done));
         let text = match args.json {
             true => report_json(&report, shard).to_string(),
             false => report_text(&overview, &report, shard),
         };
-        let before = seen.said.borrow_mut().insert(shard, text.clone());
+        let before = state.printed.borrow_mut().insert(shard, text.clone());
         if before.as_ref() != Some(&text) {
             output::line(&text)?;
         }
     }
     match left {
         // With `--wait`, keep going until the repaired shards have leaders.
-        0 if begun > 0 && args.wait.is_some() && args.target == RepairTarget::All => Err(
-            Failure::No(format!("shards that have no leader yet: {begun}")),
+        0 if repaired > 0 && args.wait.is_some() && args.target == RepairTarget::All => Err(
+            Failure::No(format!("shards that have no leader yet: {repaired}")),
         ),
         0 => Ok(()),
         1 => Err(Failure::No("it is still unavailable".to_owned())),
@@ -101,7 +102,7 @@ async fn look(admin: &Admin, args: &Repair, seen: &Seen) -> Result<(), Failure> 
 
 /// Returns the shards that have no leader or no live majority. The second check is needed because,
 /// just after a loss, the queried node still lists the lost nodes as leaders.
-fn closed(overview: &Overview, lost: &[String]) -> Vec<Option<ShardId>> {
+fn unavailable(overview: &Overview, lost: &[String]) -> Vec<Option<ShardId>> {
     let lives = |replica: &&ReplicaOverview| {
         let row = overview.nodes.iter().find(|row| row.id == replica.node);
         row.is_some_and(|row| {
@@ -112,11 +113,11 @@ fn closed(overview: &Overview, lost: &[String]) -> Vec<Option<ShardId>> {
         })
     };
     let shards = (0..).zip(&overview.shards);
-    let closed = shards.filter(|(_, row)| {
+    let unavailable = shards.filter(|(_, row)| {
         let living = row.replicas.iter().filter(lives).count();
         row.leader.is_none() || living * 2 <= row.replicas.len()
     });
-    closed.map(|(id, _)| Some(ShardId(id))).collect()
+    unavailable.map(|(id, _)| Some(ShardId(id))).collect()
 }
 
 fn group_name(shard: Option<ShardId>) -> String {
@@ -243,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_whose_leader_is_lost_is_not_taken_for_led() {
+    fn a_shard_whose_leader_is_lost_is_unavailable() {
         let node = |id: u64| NodeOverview {
             id: NodeId(id),
             name: format!("n{id}"),
@@ -265,17 +266,17 @@ mod tests {
             ..Overview::default()
         };
         let lost = ["n2".to_owned(), "3".to_owned()];
-        assert_eq!(closed(&overview, &[]), []);
-        assert_eq!(closed(&overview, &lost[..1]), []);
-        assert_eq!(closed(&overview, &lost), [Some(ShardId(0))]);
+        assert_eq!(unavailable(&overview, &[]), []);
+        assert_eq!(unavailable(&overview, &lost[..1]), []);
+        assert_eq!(unavailable(&overview, &lost), [Some(ShardId(0))]);
         // The other nodes are down, but have not been declared lost.
         overview.nodes[1].alive = false;
         overview.nodes[2].store = Some(StoreState::DataLoss);
-        assert_eq!(closed(&overview, &[]), [Some(ShardId(0))]);
+        assert_eq!(unavailable(&overview, &[]), [Some(ShardId(0))]);
     }
 
     #[test]
-    fn nothing_is_accepted_before_it_was_shown_what() {
+    fn the_report_explains_the_loss_before_it_is_accepted() {
         let overview = Overview::default();
         let shard = Some(ShardId(3));
         let text = report_text(
@@ -299,7 +300,7 @@ what is wrong. If they will never return with their data: --lost 2,3 --accept-da
     }
 
     #[test]
-    fn a_program_gets_the_same_as_json() {
+    fn json_has_the_same_information() {
         let json = report_json(&report(ready(), &[2], false), Some(ShardId(3)));
         assert_eq!(
             (&json["shard"], &json["verdict"]),

@@ -9,13 +9,13 @@ use fanfare_core::likeness::UNLIKE;
 use fanfare_core::view::NodeState;
 use serde_json::{Value, json};
 
-use crate::node::{is_leaving_clients, name_of, state};
+use crate::node::{name_of, reports_draining, state};
 use crate::table::{age, table};
 
 /// Returns the node's state, taking its own readiness report into account.
 fn state_in(survey: &Survey, node: &NodeOverview) -> &'static str {
     match state(node) {
-        "active" if is_leaving_clients(survey, node) => "draining",
+        "active" if reports_draining(survey, node) => "draining",
         word => word,
     }
 }
@@ -48,7 +48,7 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
             text.push_str(&format!("{name} is not ready: {why}\n"));
         }
     }
-    for (remark, whose) in by_text(survey) {
+    for (remark, whose) in nodes_by_remark(survey) {
         text.push_str(&format!("{whose}: {remark}\n"));
     }
     for node in nodes.iter().filter(shown) {
@@ -77,20 +77,20 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
 }
 
 /// Maximum number of nodes named for one remark. The rest are only counted.
-const NAMED: usize = 3;
+const MAX_NAMED_NODES: usize = 3;
 
 /// Maps each distinct remark to the nodes that report it.
-fn by_text(survey: &Survey) -> BTreeMap<&str, String> {
-    let mut by_text: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+fn nodes_by_remark(survey: &Survey) -> BTreeMap<&str, String> {
+    let mut nodes_by_remark: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (node, remarks) in &survey.remarks {
         for remark in remarks {
-            let whose = by_text.entry(remark).or_default();
+            let whose = nodes_by_remark.entry(remark).or_default();
             whose.push(name_of(&survey.overview, *node));
         }
     }
     let named = |(remark, mut names): (_, Vec<String>)| {
-        let more = names.len().saturating_sub(NAMED);
-        names.truncate(NAMED);
+        let more = names.len().saturating_sub(MAX_NAMED_NODES);
+        names.truncate(MAX_NAMED_NODES);
         let names = names.join(", ");
         let whose = match more {
             0 => names,
@@ -98,7 +98,7 @@ fn by_text(survey: &Survey) -> BTreeMap<&str, String> {
         };
         (remark, whose)
     };
-    by_text.into_iter().map(named).collect()
+    nodes_by_remark.into_iter().map(named).collect()
 }
 
 /// Formats a table of the shards for which `wanted` returns true.
@@ -137,7 +137,7 @@ pub(super) fn status_json(survey: &Survey) -> Value {
     let node = |node: &NodeOverview| {
         let at = &node.addresses;
         // The readiness of a node that does not respond is unknown.
-        let told = survey.readiness.get(&node.id);
+        let reported = survey.readiness.get(&node.id);
         json!({
             "id": node.id.0,
             "name": node.name,
@@ -150,8 +150,8 @@ pub(super) fn status_json(survey: &Survey) -> Value {
             "version": Some(&node.version).filter(|version| !version.is_empty()),
             "level": Some(node.level).filter(|level| *level > 0),
             "clock_ahead_ms": node.clock_ahead_ms,
-            "ready": told.map(Option::is_none),
-            "not_ready": told.cloned().flatten(),
+            "ready": reported.map(Option::is_none),
+            "not_ready": reported.cloned().flatten(),
             "remarks": survey.remarks.get(&node.id).cloned().unwrap_or_default(),
             "meta_voter": node.meta_voter,
             "heir": node.heir.map(|id| id.0),
@@ -262,13 +262,13 @@ SHARD  LEADER  TERM  REPLICAS (entries behind)
 1      -       0";
         assert_eq!(status_text(&survey([]), false), text);
         let lost = Some("no majority".to_owned());
-        let told = status_text(&survey([(NodeId(1), lost), (NodeId(2), None)]), false);
+        let reported = status_text(&survey([(NodeId(1), lost), (NodeId(2), None)]), false);
         let line = "\nalpha is not ready: no majority\nview 12,";
-        assert_eq!(told, text.replace("\nview 12,", line));
+        assert_eq!(reported, text.replace("\nview 12,", line));
     }
 
     #[test]
-    fn what_an_operator_should_look_at_stands_below_the_nodes() {
+    fn warnings_are_listed_below_the_nodes() {
         let mut survey = survey([(NodeId(1), Some(Reason::Draining.to_string()))]);
         let nodes = &mut survey.overview.nodes;
         nodes[0].clock_ahead_ms = Some(-259_200_000);
@@ -300,17 +300,21 @@ SHARD  LEADER  TERM  REPLICAS (entries behind)
     }
 
     #[test]
-    fn a_program_gets_the_same_as_json() {
+    fn json_has_the_same_information() {
         let full = Some("the disk is full".to_owned());
         let json = status_json(&survey([(NodeId(1), full)]));
-        let told = |node: usize| {
+        let reported = |node: usize| {
             (
                 &json["nodes"][node]["ready"],
                 &json["nodes"][node]["not_ready"],
             )
         };
-        assert_eq!(told(0), (&json!(false), &json!("the disk is full")));
-        assert_eq!(told(1), (&Value::Null, &Value::Null), "it did not answer");
+        assert_eq!(reported(0), (&json!(false), &json!("the disk is full")));
+        assert_eq!(
+            reported(1),
+            (&Value::Null, &Value::Null),
+            "it did not answer"
+        );
         assert_eq!(json["nodes"][0]["name"], "alpha");
         assert_eq!(json["shards"][0]["replicas"][1]["behind"], 7);
         assert_eq!(json["shards"][0]["leaving"][0]["id"], 9);
@@ -318,7 +322,7 @@ SHARD  LEADER  TERM  REPLICAS (entries behind)
     }
 
     #[test]
-    fn a_node_is_told_in_the_word_that_matters_most() {
+    fn a_node_is_shown_with_its_most_important_state() {
         let node = overview().nodes.remove(0);
         let word = |change: &dyn Fn(&mut NodeOverview)| {
             let mut node = node.clone();

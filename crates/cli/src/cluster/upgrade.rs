@@ -7,15 +7,15 @@ use serde_json::json;
 
 use crate::args::Upgrade;
 use crate::failure::Failure;
-use crate::{ask, output, reach};
+use crate::{ask, connection, output};
 
 pub fn run(args: &Upgrade) -> Result<(), Failure> {
-    reach::administer(&args.asked.reach, async |_, admin| {
+    connection::run_admin(&args.common.connection, async |_, admin| {
         let act =
             "this raises the feature level: older releases will no longer start in this cluster";
-        ask::sure(act, args.yes).await?;
+        ask::confirm(act, args.yes).await?;
         let upgraded = admin.upgrade().await?;
-        output::line(&match args.asked.json {
+        output::line(&match args.common.json {
             true => {
                 let (level, known, raised) = (upgraded.level, upgraded.known, upgraded.raised);
                 json!({ "level": level, "known": known, "raised": raised }).to_string()
@@ -52,8 +52,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_says_what_holds_now_and_whether_there_is_more() {
-        let told = |level, known, raised| {
+    fn the_result_shows_the_level_and_whether_a_higher_one_exists() {
+        let text_for = |level, known, raised| {
             text(Upgraded {
                 level,
                 known,
@@ -62,11 +62,11 @@ mod tests {
         };
         let highest =
             format!("the cluster is at feature level {KNOWN}, the highest this release supports");
-        assert_eq!(told(KNOWN, KNOWN, false), highest);
-        let raised = told(2, KNOWN, true);
+        assert_eq!(text_for(KNOWN, KNOWN, false), highest);
+        let raised = text_for(2, KNOWN, true);
         assert!(raised.starts_with("raised to feature level 2"), "{raised}");
         assert!(raised.ends_with("run this again"), "{raised}");
         // An older node responded.
-        assert_eq!(told(3, 3, false), "the cluster is at feature level 3");
+        assert_eq!(text_for(3, 3, false), "the cluster is at feature level 3");
     }
 }

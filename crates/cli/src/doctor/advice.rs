@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_advised_for_nginx_is_what_the_shipped_file_does() {
+    fn nginx_advice_matches_the_shipped_configuration() {
         let shipped = include_str!("../../../../deploy/nginx/fanfare.conf");
         let shipped = shipped.replace("$fanfare_connection", "$connection_upgrade");
         let rows = Fault::ALL.into_iter().flat_map(Fault::remedies);

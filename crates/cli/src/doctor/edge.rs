@@ -11,15 +11,15 @@ use fanfare_server::tls::ends_soon;
 use futures_util::future::join_all;
 
 use super::advice::Fault;
-use super::patience;
+use super::idle_timeout;
 use super::report::{EDGE, Report, Section, shown};
-use super::streams::{self, Ward};
+use super::streams::{self, CheckContext};
 use crate::args::Doctor;
 use crate::ask::count;
 use crate::failure::{Failure, typed};
-use crate::paint::{Paint, Progress};
+use crate::paint::{Painter, Progress};
 use crate::port::Port;
-use crate::{output, reach};
+use crate::{connection, output};
 
 /// The advice for a plaintext request to a TLS port.
 const WRITE_HTTPS: &str = "this port expects TLS: write https://";
@@ -29,21 +29,21 @@ pub(super) fn run(args: &Doctor) -> Result<(), Failure> {
     let topic = typed(&format!("--topic `{}`", args.topic), args.topic.parse())?;
     let grpc = args.grpc.as_deref().map(Address::read);
     let grpc = typed("--grpc", grpc.transpose())?;
-    reach::with(&args.token, async |machine: Machine| {
-        let ward = Ward {
+    connection::run_authenticated(&args.token, async |machine: Machine| {
+        let context = CheckContext {
             probe: Probe::new(machine.clone(), target),
             clock: machine.clock.clone(),
             rng: machine.chance.clone(),
             topic,
             within: args.within,
-            mute: None,
+            publish_error: None,
         };
-        let probe = ward.probe.clone();
-        let mut report = examine(args, machine, ward, grpc).await;
+        let probe = context.probe.clone();
+        let mut report = run_checks(args, machine, context, grpc).await;
         report.set_direct(probe.is_direct(args.within + Duration::from_secs(10)).await);
         output::line(&match args.json {
             true => report.as_json().to_string(),
-            false => report.text(Paint::stdout()),
+            false => report.text(Painter::stdout()),
         })?;
         verdict(&report)
     })
@@ -67,15 +67,20 @@ fn verdict(report: &Report) -> Result<(), Failure> {
     }
 }
 
-async fn examine(args: &Doctor, machine: Machine, mut ward: Ward, grpc: Option<Address>) -> Report {
+async fn run_checks(
+    args: &Doctor,
+    machine: Machine,
+    mut context: CheckContext,
+    grpc: Option<Address>,
+) -> Report {
     let progress = Progress::start();
     let mut report = Report {
         url: args.target.clone(),
-        topic: ward.topic.to_string(),
+        topic: context.topic.to_string(),
         ..Report::default()
     };
     progress.show("connecting to the node");
-    let (section, proxy) = edge(&ward).await;
+    let (section, proxy) = edge(&context).await;
     let reached = section
         .findings
         .iter()
@@ -84,28 +89,29 @@ async fn examine(args: &Doctor, machine: Machine, mut ward: Ward, grpc: Option<A
     report.sections.push((EDGE, section));
     if !reached {
         let secure = args.target.starts_with("https://");
-        let not_secured = secure && report.proxy.is_none() && ward.probe.listens(ward.within).await;
+        let not_secured =
+            secure && report.proxy.is_none() && context.probe.listens(context.within).await;
         let is_secured = report.findings().any(|one| one.what == WRITE_HTTPS);
         report.no_tls = not_secured || is_secured;
         return report;
     }
     progress.show("publishing");
-    let (section, mark) = publish(&mut ward).await;
+    let (section, mark) = publish(&mut context).await;
     report.sections.push(("publish", section));
     progress.show("short polls");
     for (name, path, kind) in [
         ("poll", "", "\"items\""),
         ("poll html", "&format=html", "fanfare-"),
     ] {
-        let section = short_poll(&ward, name, path, kind, mark.as_deref()).await;
+        let section = short_poll(&context, name, path, kind, mark.as_deref()).await;
         report.sections.push((name, section));
     }
     progress.show("a long poll");
-    let long = long_poll(&ward).await;
+    let long = long_poll(&context).await;
     progress.show("streams: first bytes, a message, a heartbeat");
     let flows = [Flow::Ws, Flow::Sse, Flow::Tail];
-    let tried = join_all(flows.map(|flow| streams::check(ward.clone(), flow)));
-    let (tried, remote) = tokio::join!(tried, remote(&ward, machine, grpc));
+    let tried = join_all(flows.map(|flow| streams::check(context.clone(), flow)));
+    let (tried, grpc_section) = tokio::join!(tried, check_grpc(&context, machine, grpc));
     for (flow, (section, proxy)) in flows.iter().zip(tried) {
         report.proxy = report.proxy.take().or(proxy);
         report.sections.push((flow.name(), section));
@@ -113,16 +119,16 @@ async fn examine(args: &Doctor, machine: Machine, mut ward: Ward, grpc: Option<A
     report.sections.push(("longpoll", long));
     report
         .sections
-        .extend(remote.map(|section| ("grpc", section)));
+        .extend(grpc_section.map(|section| ("grpc", section)));
     if let Some(limit) = args.patience {
         progress.show(&format!("watching streams for {}", shown(limit)));
-        wait(&ward, limit, &mut report).await;
+        check_idle_timeouts(&context, limit, &mut report).await;
     }
     report
 }
 
 /// Runs the idle timeout checks on the streams that passed the first check.
-async fn wait(ward: &Ward, limit: Duration, report: &mut Report) {
+async fn check_idle_timeouts(context: &CheckContext, limit: Duration, report: &mut Report) {
     let sound = |report: &Report, name: &str| {
         let found = report.sections.iter().find(|section| section.0 == name);
         found.is_some_and(|(_, section)| section.findings.is_empty())
@@ -133,56 +139,58 @@ async fn wait(ward: &Ward, limit: Duration, report: &mut Report) {
         .filter(|f| sound(report, f.name()))
         .collect();
     // Nothing is published to this topic.
-    let idle = format!("{}-idle", with_topic("", &ward.topic));
+    let idle = format!("{}-idle", with_topic("", &context.topic));
     let watched = flows
         .iter()
-        .map(|flow| patience::watch(ward.clone(), *flow, limit));
-    let (watched, poll) =
-        tokio::join!(join_all(watched), patience::poll(ward.clone(), idle, limit));
+        .map(|flow| idle_timeout::watch(context.clone(), *flow, limit));
+    let (watched, poll) = tokio::join!(
+        join_all(watched),
+        idle_timeout::poll(context.clone(), idle, limit)
+    );
     let watched = flows.iter().map(|flow| flow.name()).zip(watched);
     for (name, more) in watched.chain([("longpoll", poll)]) {
         if let Some((_, section)) = report.sections.iter_mut().find(|row| row.0 == name) {
             section.times.extend(more.times);
             section.findings.extend(more.findings);
             section.notes.extend(more.notes);
-            section.not_made.extend(more.not_made);
+            section.skipped_checks.extend(more.skipped_checks);
         }
     }
 }
 
 /// Checks that a node responds at the URL. Also returns the proxy's name, if it sent one.
-async fn edge(ward: &Ward) -> (Section, Option<String>) {
+async fn edge(context: &CheckContext) -> (Section, Option<String>) {
     let mut section = Section::default();
-    let limit = ward.limit();
-    match ward.probe.get("/v1/errors/internal", limit).await {
+    let limit = context.limit();
+    match context.probe.get("/v1/errors/internal", limit).await {
         Err(silence) => {
             section.find(Fault::Unreachable, EDGE, silence.to_string());
             (section, None)
         }
-        Ok(answered) => {
-            judge_edge(&answered, ward.within, &mut section);
-            let certificate = ward.probe.certificate(limit).await;
-            note_end(certificate, ward, &mut section);
-            (section, answered.proxy)
+        Ok(response) => {
+            check_edge_response(&response, context.within, &mut section);
+            let certificate = context.probe.certificate(limit).await;
+            note_expiry(certificate, context, &mut section);
+            (section, response.proxy)
         }
     }
 }
 
 /// Adds a note if the certificate expires soon. An expired one already fails the connection.
-fn note_end(certificate: Option<Shown>, ward: &Ward, section: &mut Section) {
-    let now = Duration::from_millis(ward.clock.wall_ms());
+fn note_expiry(certificate: Option<Shown>, context: &CheckContext, section: &mut Section) {
+    let now = Duration::from_millis(context.clock.wall_ms());
     let soon = certificate.and_then(|shown| ends_soon(&shown, now));
     let note = soon.map(|soon| format!("certificate: {soon}"));
     section.notes.extend(note);
 }
 
-fn judge_edge(answered: &Answered, within: Duration, section: &mut Section) {
-    let status = answered.status;
-    match (answered.ours, answered.refusal()) {
+fn check_edge_response(response: &Answered, within: Duration, section: &mut Section) {
+    let status = response.status;
+    match (response.ours, response.refusal()) {
         (true, _) if status == 200 => {
-            section.time("answer", answered.whole);
-            if answered.head > within {
-                let what = format!("the first byte of an answer took {}", shown(answered.head));
+            section.time("answer", response.whole);
+            if response.head > within {
+                let what = format!("the first byte of an answer took {}", shown(response.head));
                 section.find(Fault::SlowFirstByte, EDGE, what);
             }
         }
@@ -193,11 +201,11 @@ fn judge_edge(answered: &Answered, within: Duration, section: &mut Section) {
             let what = format!("a proxy answers {status}: it cannot reach the node");
             section.find(Fault::Unreachable, EDGE, what);
         }
-        (_, _) if asks_for_tls(answered) => {
+        (_, _) if asks_for_tls(response) => {
             section.find(Fault::Unreachable, EDGE, WRITE_HTTPS.to_owned());
         }
         (_, _) => {
-            let what = match Port::of(status, &String::from_utf8_lossy(&answered.body)) {
+            let what = match Port::identify(status, &String::from_utf8_lossy(&response.body)) {
                 Some(Port::Grpc) => {
                     "this is the gRPC address of a node: use its HTTP address".to_owned()
                 }
@@ -211,17 +219,17 @@ fn judge_edge(answered: &Answered, within: Duration, section: &mut Section) {
 }
 
 /// Returns true if the response is the plaintext error of a TLS port, either a node's or a proxy's.
-fn asks_for_tls(answered: &Answered) -> bool {
-    let body = String::from_utf8_lossy(&answered.body).to_lowercase();
+fn asks_for_tls(response: &Answered) -> bool {
+    let body = String::from_utf8_lossy(&response.body).to_lowercase();
     let says = ["write https://", "https port", "https server"];
-    answered.status == 400 && says.iter().any(|words| body.contains(words))
+    response.status == 400 && says.iter().any(|words| body.contains(words))
 }
 
 /// Publishes the first test message and returns its payload. If that fails, records why.
-async fn publish(ward: &mut Ward) -> (Section, Option<String>) {
+async fn publish(context: &mut CheckContext) -> (Section, Option<String>) {
     let mut section = Section::default();
-    let mark = ward.mark();
-    match ward.publish(&mark).await {
+    let mark = context.mark();
+    match context.publish(&mark).await {
         Ok(took) => {
             section.time("ack", took);
             (section, Some(mark))
@@ -230,17 +238,17 @@ async fn publish(ward: &mut Ward) -> (Section, Option<String>) {
             let text = format!(
                 "how fast messages arrive: publishing to `{}` is refused ({why}); try another topic \
                  with --topic, or a token with --token-file",
-                ward.topic
+                context.topic
             );
-            section.not_made.push(text);
-            ward.mute = Some(why);
+            section.skipped_checks.push(text);
+            context.publish_error = Some(why);
             (section, None)
         }
     }
 }
 
 async fn short_poll(
-    ward: &Ward,
+    context: &CheckContext,
     name: &'static str,
     format: &str,
     kind: &str,
@@ -249,20 +257,20 @@ async fn short_poll(
     let mut section = Section::default();
     let path = format!(
         "/v1/poll?topic={}&from=last:20{format}",
-        with_topic("", &ward.topic)
+        with_topic("", &context.topic)
     );
-    let limit = ward.limit();
-    let answered = match ward.probe.get(&path, limit).await {
-        Ok(answered) => answered,
+    let limit = context.limit();
+    let response = match context.probe.get(&path, limit).await {
+        Ok(response) => response,
         Err(silence) => {
             section.find(Fault::Unreachable, name, silence.to_string());
             return section;
         }
     };
-    let text = String::from_utf8_lossy(&answered.body);
-    match (answered.status, answered.refusal()) {
+    let text = String::from_utf8_lossy(&response.body);
+    match (response.status, response.refusal()) {
         (200, _) => {
-            section.time("answer", answered.whole);
+            section.time("answer", response.whole);
             let wanted = mark.unwrap_or(kind);
             if !text.contains(wanted) && (mark.is_some() || !text.is_empty()) {
                 let what = "the answer lacks the message that was just acknowledged: does a cache hold an old \
@@ -289,17 +297,17 @@ async fn short_poll(
 }
 
 /// Checks that a waiting long poll receives a message promptly.
-async fn long_poll(ward: &Ward) -> Section {
+async fn long_poll(context: &CheckContext) -> Section {
     let mut section = Section::default();
     let name = "longpoll";
-    if let Some(why) = &ward.mute {
+    if let Some(why) = &context.publish_error {
         let text = format!("whether it answers at once, because publishing is refused ({why})");
-        section.not_made.push(text);
+        section.skipped_checks.push(text);
         return section;
     }
-    let topic = with_topic("", &ward.topic);
-    let limit = ward.limit();
-    let at = ward
+    let topic = with_topic("", &context.topic);
+    let limit = context.limit();
+    let at = context
         .probe
         .get(&format!("/v1/poll?topic={topic}&from=latest"), limit)
         .await;
@@ -315,25 +323,25 @@ async fn long_poll(ward: &Ward) -> Section {
         );
         return section;
     };
-    let mark = ward.mark();
+    let mark = context.mark();
     let path = format!("/v1/poll?topic={topic}&cursor={cursor}&wait=20");
-    let asked = ward.probe.get(&path, Duration::from_secs(20) + limit);
+    let asked = context.probe.get(&path, Duration::from_secs(20) + limit);
     let said = async {
         // Give the poll time to reach the node. If it arrives later, it still gets the message.
-        ward.clock.sleep(Duration::from_millis(200)).await;
-        ward.publish(&mark).await.map(|_| ward.clock.now())
+        context.clock.sleep(Duration::from_millis(200)).await;
+        context.publish(&mark).await.map(|_| context.clock.now())
     };
-    let began = ward.clock.now();
-    let (answered, acked) = tokio::join!(asked, said);
-    match (answered, acked) {
+    let began = context.clock.now();
+    let (response, acked) = tokio::join!(asked, said);
+    match (response, acked) {
         (_, Err(why)) => section
-            .not_made
+            .skipped_checks
             .push(format!("whether it answers at once ({why})")),
-        (Ok(answered), Ok(acked)) if answered.status == 200 => {
-            let came = began.saturating_add(answered.whole);
+        (Ok(response), Ok(acked)) if response.status == 200 => {
+            let came = began.saturating_add(response.whole);
             let late = came.saturating_sub(acked);
             section.time("message", late);
-            if late > ward.within {
+            if late > context.within {
                 let what = format!(
                     "the answer came {} after the message was acknowledged",
                     shown(late)
@@ -341,13 +349,13 @@ async fn long_poll(ward: &Ward) -> Section {
                 section.find(Fault::Buffering, name, what);
             }
         }
-        (Ok(answered), Ok(_)) => match answered.refusal() {
+        (Ok(response), Ok(_)) => match response.refusal() {
             Some((code, detail)) => section.find(Fault::Refused, name, format!("{code}: {detail}")),
             None => {
                 let what = format!(
                     "answered with HTTP {} after {}",
-                    answered.status,
-                    shown(answered.whole)
+                    response.status,
+                    shown(response.whole)
                 );
                 section.find(Fault::IdleCut, name, what);
             }
@@ -365,34 +373,38 @@ async fn long_poll(ward: &Ward) -> Section {
 }
 
 /// Checks a gRPC subscription, if an address was given.
-async fn remote(ward: &Ward, machine: Machine, grpc: Option<Address>) -> Option<Section> {
+async fn check_grpc(
+    context: &CheckContext,
+    machine: Machine,
+    grpc: Option<Address>,
+) -> Option<Section> {
     let address = grpc?;
     let name = "grpc";
     let mut section = Section::default();
-    let certificate = certificate_of(&machine, &address, ward.within).await;
-    note_end(certificate, ward, &mut section);
+    let certificate = certificate_of(&machine, &address, context.within).await;
+    note_expiry(certificate, context, &mut section);
     let options = SubscribeOptions {
         transports: vec![Transport::Grpc],
         heartbeat: Duration::from_secs(5),
-        first_contact: Some(ward.within),
-        ..SubscribeOptions::new(vec![ward.topic.clone()])
+        first_contact: Some(context.within),
+        ..SubscribeOptions::new(vec![context.topic.clone()])
     };
     let endpoints = Endpoints {
         edges: Vec::new(),
         grpc: vec![address],
     };
     let mut subscriber = Subscriber::new(machine, endpoints, options);
-    let began = ward.clock.now();
+    let began = context.clock.now();
     let attached = tokio::select! { biased;
         event = subscriber.next() => event,
-        () = ward.clock.sleep(ward.within * 3) => {
+        () = context.clock.sleep(context.within * 3) => {
             section.find(Fault::Buffering, name, "the connection stays silent");
             return Some(section);
         }
     };
     match attached {
         Ok(Event::Attached(_)) => {
-            section.time("first bytes", ward.clock.now().saturating_sub(began));
+            section.time("first bytes", context.clock.now().saturating_sub(began));
         }
         Ok(Event::Resuming { why, .. }) => {
             section.find(Fault::Unreachable, name, why.to_string());
@@ -410,15 +422,15 @@ async fn remote(ward: &Ward, machine: Machine, grpc: Option<Address>) -> Option<
         }
         Ok(Event::Message(_) | Event::Gap(_) | Event::TopicEnded(_)) => {}
     }
-    let mark = ward.mark();
-    if let Err(why) = ward.publish(&mark).await {
+    let mark = context.mark();
+    if let Err(why) = context.publish(&mark).await {
         section
-            .not_made
+            .skipped_checks
             .push(format!("whether a message arrives at once ({why})"));
         return Some(section);
     }
-    let acked = ward.clock.now();
-    let heard = async {
+    let acked = context.clock.now();
+    let received = async {
         loop {
             match subscriber.next().await {
                 Ok(Event::Message(message)) if message.message.content.payload == mark => {
@@ -431,12 +443,12 @@ async fn remote(ward: &Ward, machine: Machine, grpc: Option<Address>) -> Option<
         }
     };
     tokio::select! { biased;
-        heard = heard => match heard {
-            Ok(()) => section.time("message", ward.clock.now().saturating_sub(acked)),
+        received = received => match received {
+            Ok(()) => section.time("message", context.clock.now().saturating_sub(acked)),
             Err(why) => section.find(Fault::IdleCut, name, why),
         },
-        () = ward.clock.sleep(ward.within) => {
-            let what = format!("no message arrived within {} of its acknowledgement", shown(ward.within));
+        () = context.clock.sleep(context.within) => {
+            let what = format!("no message arrived within {} of its acknowledgement", shown(context.within));
             section.find(Fault::Buffering, name, what);
         }
     }

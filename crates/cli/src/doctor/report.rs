@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::advice::Fault;
-use crate::paint::{Ink, Paint, wrap};
+use crate::paint::{Painter, Style, wrap};
 
 const WIDTH: usize = 96;
 /// The name of the section about the node itself. If it is unreachable, no other check runs.
@@ -29,7 +29,7 @@ pub(super) struct Section {
     /// Information that does not indicate a fault.
     pub(super) notes: Vec<String>,
     /// Checks that were skipped, with the reasons.
-    pub(super) not_made: Vec<String>,
+    pub(super) skipped_checks: Vec<String>,
 }
 
 impl Section {
@@ -105,9 +105,9 @@ impl Report {
             .collect()
     }
 
-    pub(super) fn text(&self, paint: Paint) -> String {
+    pub(super) fn text(&self, paint: Painter) -> String {
         if let Some(cause) = self.findings().next().filter(|_| self.no_tls) {
-            let mut lines = vec![paint.ink(Ink::Bad, &cause.what)];
+            let mut lines = vec![paint.style(Style::Bad, &cause.what)];
             let remedies = self.remedies(cause.fault, &cause.what).into_iter();
             lines.extend(remedies.map(|(_, what)| format!("  -> {what}")));
             return lines.join("\n");
@@ -126,20 +126,20 @@ impl Report {
                 .iter()
                 .map(|note| format!("  {:10} note: {note}", ""));
             lines.extend(notes);
-            let missing = section.not_made.iter();
+            let missing = section.skipped_checks.iter();
             lines.extend(missing.map(|why| {
                 let text = format!("not checked: {why}");
-                format!("  {:10} {}", "", paint.ink(Ink::Warn, &text))
+                format!("  {:10} {}", "", paint.style(Style::Warn, &text))
             }));
         }
         let faults = self.faults();
         if faults.is_empty() {
-            lines.push(paint.ink(Ink::Good, "no problems found"));
+            lines.push(paint.style(Style::Good, "no problems found"));
             return lines.join("\n");
         }
-        lines.push(paint.ink(Ink::Bad, &format!("PROBLEMS: {}", faults.len())));
+        lines.push(paint.style(Style::Bad, &format!("PROBLEMS: {}", faults.len())));
         for (fault, findings) in &faults {
-            let name = paint.ink(Ink::Strong, fault.name());
+            let name = paint.style(Style::Strong, fault.name());
             lines.push(format!("  {name}: {}", fault.means()));
             for finding in findings {
                 let text = format!("{}: {}", label(finding.at), finding.what);
@@ -171,7 +171,7 @@ impl Report {
                 "ok": section.findings.is_empty(),
                 "times": times,
                 "notes": section.notes,
-                "not_checked": section.not_made,
+                "not_checked": section.skipped_checks,
             })
         };
         let finding = |finding: &Finding| {
@@ -201,7 +201,7 @@ fn label(name: &str) -> &str {
 }
 
 /// Formats the summary line of a section.
-fn line(name: &str, section: &Section, paint: Paint) -> String {
+fn line(name: &str, section: &Section, paint: Painter) -> String {
     let mut words: Vec<String> = section
         .findings
         .iter()
@@ -211,9 +211,9 @@ fn line(name: &str, section: &Section, paint: Paint) -> String {
     let times = section.times.iter();
     words.extend(times.map(|(what, took)| format!("{what} {}", shown(*took))));
     let verdict = match (section.findings.is_empty(), section.times.is_empty()) {
-        (false, _) => paint.ink(Ink::Bad, "BAD  "),
-        (true, true) => paint.ink(Ink::Warn, "-    "),
-        (true, false) => paint.ink(Ink::Good, "ok   "),
+        (false, _) => paint.style(Style::Bad, "BAD  "),
+        (true, true) => paint.style(Style::Warn, "-    "),
+        (true, false) => paint.style(Style::Good, "ok   "),
     };
     format!("  {:10} {verdict} {}", label(name), words.join(", "))
         .trim_end()
@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_that_nobody_here_believes_is_the_first_thing_said() {
+    fn an_untrusted_certificate_is_reported_first() {
         let mut section = Section::default();
         let why = "https://push.example:443: its TLS certificate was signed by an authority that is \
                    not trusted here: give the authority's certificate with --ca";
@@ -244,7 +244,7 @@ mod tests {
             sections: vec![("edge", section)],
             ..Report::default()
         };
-        let text = report.text(Paint::plain());
+        let text = report.text(Painter::plain());
         let (first, rest) = text.split_once('\n').unwrap();
         assert_eq!(first, why);
         assert!(

@@ -11,11 +11,11 @@ use super::advice::Fault;
 use super::report::{Section, shown};
 
 /// The shortest heartbeat interval that a node accepts.
-const BEAT: Duration = Duration::from_secs(5);
+const MIN_HEARTBEAT: Duration = Duration::from_secs(5);
 
 /// The state shared by all checks.
 #[derive(Clone)]
-pub(super) struct Ward {
+pub(super) struct CheckContext {
     pub(super) probe: Probe,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) rng: Arc<dyn Rng>,
@@ -23,10 +23,10 @@ pub(super) struct Ward {
     /// Anything that takes longer than this counts as slow or buffered.
     pub(super) within: Duration,
     /// The reason why publishing failed, if it did.
-    pub(super) mute: Option<String>,
+    pub(super) publish_error: Option<String>,
 }
 
-impl Ward {
+impl CheckContext {
     pub(super) fn after(&self, time: Duration) -> Duration {
         self.clock.now().saturating_add(time)
     }
@@ -43,14 +43,14 @@ impl Ward {
 
     /// Publishes `mark` and returns the time until it was acknowledged.
     pub(super) async fn publish(&self, mark: &str) -> Result<Duration, String> {
-        if let Some(why) = &self.mute {
+        if let Some(why) = &self.publish_error {
             return Err(why.clone());
         }
-        let answered = self.probe.publish(&self.topic, mark, self.limit()).await;
-        let answered = answered.map_err(|silence| silence.to_string())?;
-        match answered.status {
-            200 => Ok(answered.whole),
-            status => Err(match answered.refusal() {
+        let response = self.probe.publish(&self.topic, mark, self.limit()).await;
+        let response = response.map_err(|silence| silence.to_string())?;
+        match response.status {
+            200 => Ok(response.whole),
+            status => Err(match response.refusal() {
                 Some((code, detail)) => format!("{code}: {detail}"),
                 None => format!("HTTP {status} without a code"),
             }),
@@ -59,26 +59,26 @@ impl Ward {
 }
 
 /// Runs all checks on one stream, except the idle timeout check.
-pub(super) async fn check(ward: Ward, flow: Flow) -> (Section, Option<String>) {
+pub(super) async fn check(context: CheckContext, flow: Flow) -> (Section, Option<String>) {
     let mut section = Section::default();
-    let mut live = ward.probe.stream(flow, &ward.topic, BEAT);
-    live_check(&ward, flow, &mut live, &mut section).await;
+    let mut live = context.probe.stream(flow, &context.topic, MIN_HEARTBEAT);
+    live_check(&context, flow, &mut live, &mut section).await;
     (section, live.proxy().map(ToOwned::to_owned))
 }
 
-async fn live_check(ward: &Ward, flow: Flow, live: &mut Live, section: &mut Section) {
+async fn live_check(context: &CheckContext, flow: Flow, live: &mut Live, section: &mut Section) {
     let name = flow.name();
-    let began = ward.clock.now();
+    let began = context.clock.now();
     // Wait three times the threshold, because a late response and no response are different faults.
-    let first = live.first(ward.after(ward.within * 3)).await;
+    let first = live.first(context.after(context.within * 3)).await;
     let began_late = match first {
         Waited::Heard(at) => {
             let took = at.saturating_sub(began);
             section.time("first bytes", took);
-            took > ward.within
+            took > context.within
         }
         Waited::Late => false,
-        Waited::Shut(shut) => return section_shut(section, flow, &shut, ward, began),
+        Waited::Shut(shut) => return record_close(section, flow, &shut, context, began),
     };
     if began_late {
         let what = format!(
@@ -90,32 +90,32 @@ async fn live_check(ward: &Ward, flow: Flow, live: &mut Live, section: &mut Sect
         );
         section.find(Fault::SlowFirstByte, name, what);
     }
-    if let Some(why) = &ward.mute {
+    if let Some(why) = &context.publish_error {
         if first == Waited::Late {
             let what = format!(
                 "no part of the answer arrived within {}",
-                shown(ward.within * 3)
+                shown(context.within * 3)
             );
             section.find(Fault::Buffering, name, what);
         }
         let text =
             format!("whether a message arrives at once, because publishing is refused ({why})");
-        section.not_made.push(text);
+        section.skipped_checks.push(text);
     } else {
         // A stream from `latest` misses messages published before it is attached, so wait for
         // `subscribed`. If that is buffered, the message will be too, and is reported below.
-        let attached = live.text("subscribed", ward.after(ward.within * 3));
+        let attached = live.text("subscribed", context.after(context.within * 3));
         if let Waited::Shut(shut) = attached.await {
-            return section_shut(section, flow, &shut, ward, began);
+            return record_close(section, flow, &shut, context, began);
         }
-        let mark = ward.mark();
-        match ward.publish(&mark).await {
+        let mark = context.mark();
+        match context.publish(&mark).await {
             Err(why) => section
-                .not_made
+                .skipped_checks
                 .push(format!("whether a message arrives at once ({why})")),
             Ok(_) => {
-                let acked = ward.clock.now();
-                match live.text(&mark, acked.saturating_add(ward.within)).await {
+                let acked = context.clock.now();
+                match live.text(&mark, acked.saturating_add(context.within)).await {
                     Waited::Heard(at) => section.time("message", at.saturating_sub(acked)),
                     Waited::Late => {
                         let nothing = match first {
@@ -124,47 +124,60 @@ async fn live_check(ward: &Ward, flow: Flow, live: &mut Live, section: &mut Sect
                         };
                         let what = format!(
                             "{nothing} arrived within {} of its acknowledgement",
-                            shown(ward.within)
+                            shown(context.within)
                         );
                         return section.find(Fault::Buffering, name, what);
                     }
-                    Waited::Shut(shut) => return section_shut(section, flow, &shut, ward, began),
+                    Waited::Shut(shut) => {
+                        return record_close(section, flow, &shut, context, began);
+                    }
                 }
             }
         }
     }
-    beat(ward, flow, live, section).await;
+    check_heartbeat(context, flow, live, section).await;
 }
 
 /// Waits for the first heartbeat, which is the first data after an idle period. Messages from the
 /// other checks may arrive before it.
-async fn beat(ward: &Ward, flow: Flow, live: &mut Live, section: &mut Section) {
+async fn check_heartbeat(
+    context: &CheckContext,
+    flow: Flow,
+    live: &mut Live,
+    section: &mut Section,
+) {
     loop {
         let quiet_since = live.heard_at();
-        let late = quiet_since.saturating_add(BEAT + ward.within);
-        match live.more(late.max(ward.clock.now())).await {
+        let late = quiet_since.saturating_add(MIN_HEARTBEAT + context.within);
+        match live.more(late.max(context.clock.now())).await {
             Waited::Heard(at) => {
                 let silence = at.saturating_sub(quiet_since);
-                if silence >= BEAT / 2 {
+                if silence >= MIN_HEARTBEAT / 2 {
                     return section.time("heartbeat", silence);
                 }
             }
             Waited::Late => {
                 let what = format!(
                     "no heartbeat arrived within {}, though one is due every {}",
-                    shown(BEAT + ward.within),
-                    shown(BEAT)
+                    shown(MIN_HEARTBEAT + context.within),
+                    shown(MIN_HEARTBEAT)
                 );
                 return section.find(Fault::Buffering, flow.name(), what);
             }
-            Waited::Shut(shut) => return section_shut(section, flow, &shut, ward, quiet_since),
+            Waited::Shut(shut) => return record_close(section, flow, &shut, context, quiet_since),
         }
     }
 }
 
 /// Records a finding for a stream that failed to open or was closed.
-fn section_shut(section: &mut Section, flow: Flow, shut: &Shut, ward: &Ward, since: Duration) {
-    let after = shown(ward.clock.now().saturating_sub(since));
+fn record_close(
+    section: &mut Section,
+    flow: Flow,
+    shut: &Shut,
+    context: &CheckContext,
+    since: Duration,
+) {
+    let after = shown(context.clock.now().saturating_sub(since));
     let name = flow.name();
     match shut {
         Shut::Silence(Silence::NotConnected(why)) => {
@@ -177,11 +190,11 @@ fn section_shut(section: &mut Section, flow: Flow, shut: &Shut, ward: &Ward, sin
             };
             section.find(fault, name, format!("{silence}, after {after}"));
         }
-        Shut::Answered(answered) => {
-            let status = answered.status;
-            let refusal = answered.refusal();
+        Shut::Answered(response) => {
+            let status = response.status;
+            let refusal = response.refusal();
             let code = refusal.as_ref().map(|(code, _)| code.as_str());
-            let (fault, what) = match (flow, code, answered.ours) {
+            let (fault, what) = match (flow, code, response.ours) {
                 // The handshake was valid when it was sent, so a proxy must have changed it.
                 (Flow::Ws, Some("protocol_error"), _) => (
                     Fault::NoUpgrade,
@@ -211,7 +224,7 @@ fn section_shut(section: &mut Section, flow: Flow, shut: &Shut, ward: &Ward, sin
         }
         Shut::Told(code) => {
             let text = format!("the node ended the stream with `{code}`: fanfare errors {code}");
-            section.not_made.push(text);
+            section.skipped_checks.push(text);
         }
     }
 }

@@ -7,10 +7,10 @@ use fanfare_core::presence::Counts;
 use serde_json::json;
 
 use crate::ask::count;
-use crate::table::{inert, tame};
+use crate::table::{inert, sanitize};
 
 /// Maximum characters of member data in a table. `--json` prints all of it.
-const DATA: usize = 100;
+const MAX_DATA_CHARS: usize = 100;
 
 /// The member counts and flags of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,11 +27,11 @@ impl Heading {
         Self { counts, partial }
     }
 
-    pub fn of_page(page: &MemberPage) -> Self {
+    pub fn from_page(page: &MemberPage) -> Self {
         Self::new(page.count, page.guests, page.settling, page.partial)
     }
 
-    pub fn of_members(members: &Members) -> Self {
+    pub fn from_members(members: &Members) -> Self {
         let (settling, partial) = (members.is_settling(), members.is_partial());
         Self::new(members.count(), members.guests(), settling, partial)
     }
@@ -70,7 +70,7 @@ impl Heading {
 
 pub fn cells(member: &Member) -> [String; 2] {
     let data = member.data.as_deref().unwrap_or("-");
-    [inert(&member.id), tame(data, DATA)]
+    [inert(&member.id), sanitize(data, MAX_DATA_CHARS)]
 }
 
 /// Formats one line per member, prefixed with `word`.
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_are_told_unless_the_list_is_settling() {
+    fn counts_are_shown_unless_the_list_is_settling() {
         let of = |count, guests, settling| Heading::new(Some(count), Some(guests), settling, true);
         assert_eq!(of(0, 0, false).text(), "nobody is here");
         assert_eq!(of(1, 0, false).text(), "1 member");

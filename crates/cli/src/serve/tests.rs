@@ -45,7 +45,7 @@ impl Process {
         let (ends, ended) = mpsc::channel();
         thread::spawn(move || {
             let node = async move {
-                let told = async {
+                let stopped = async {
                     while !stop() {
                         tokio::time::sleep(Duration::from_millis(1)).await;
                     }
@@ -58,7 +58,7 @@ impl Process {
                 };
                 let listening = |at: &Addresses| says.send(at.clone()).unwrap();
                 let hangup = signal(SignalKind::hangup())?;
-                until(told, hangup, config, deps, mode, listening).await
+                run_node(stopped, hangup, config, deps, mode, listening).await
             };
             let ended = runtime::run(&mut Builder::new_multi_thread(), node);
             ends.send(ended.unwrap()).unwrap();
@@ -72,7 +72,7 @@ impl Process {
 }
 
 #[test]
-fn a_node_says_where_it_listens_and_not_only_what_it_tells_others() {
+fn a_node_prints_its_bound_and_advertised_addresses() {
     let bound = Addresses {
         peer: "127.0.0.1:28105".to_owned(),
         edge: "127.0.0.1:8080".to_owned(),

@@ -8,16 +8,16 @@ use serde_json::value::RawValue;
 
 use crate::args::Joins;
 use crate::failure::{Failure, typed};
-use crate::{output, reach};
+use crate::{connection, output};
 
 /// The topics to join, and the member ID and data to join with.
-pub struct Wanted {
+pub struct JoinRequest {
     topics: Vec<TopicName>,
     member: Option<MemberId>,
     data: Option<Box<RawValue>>,
 }
 
-impl Wanted {
+impl JoinRequest {
     pub fn read(args: &Joins) -> Result<Self, Failure> {
         let mut topics = Vec::new();
         for name in &args.join {
@@ -35,7 +35,7 @@ impl Wanted {
         }
         let member = args.member.as_deref().map(str::parse).transpose();
         let data = args.data.as_deref().map(member_data).transpose();
-        let data = data.map_err(|error| reach::invalid("--data", &error))?;
+        let data = data.map_err(|error| connection::invalid("--data", &error))?;
         let data = data.map(|data| RawValue::from_string(data.to_string()));
         Ok(Self {
             topics,

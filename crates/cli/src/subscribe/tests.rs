@@ -116,7 +116,8 @@ fn a_wrong_join_names_the_flag() {
         (&["--join", "chat", "--member", ""], "--member"),
         (&["--join", "chat", "--data", "Anna"], "--data"),
     ] {
-        let Err(Failure::Usage(text)) = joins::Wanted::read(&args(line).joins).map(drop) else {
+        let Err(Failure::Usage(text)) = joins::JoinRequest::read(&args(line).joins).map(drop)
+        else {
             panic!("{line:?} was taken")
         };
         assert!(text.starts_with(flag), "{text}");

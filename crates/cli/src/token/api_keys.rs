@@ -7,11 +7,11 @@ use fanfare_client::{KeyRow, MadeKey, NewKey};
 use fanfare_host::{Clock as _, RealClock};
 use serde_json::{Value, json};
 
-use super::{lists, read_grants, text_of_days};
-use crate::args::{Asked, KeyCommand};
+use super::{format_duration, lists, read_grants};
+use crate::args::{CommonArgs, KeyCommand};
 use crate::failure::Failure;
-use crate::table::{age, tame};
-use crate::{ask, output, reach};
+use crate::table::{age, sanitize};
+use crate::{ask, connection, output};
 
 pub fn run(command: KeyCommand) -> Result<(), Failure> {
     match command {
@@ -19,7 +19,7 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
             name,
             grants,
             expires,
-            reach,
+            connection,
             json,
         } => {
             let mut request = NewKey::new(name);
@@ -32,7 +32,7 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
                 let why = "--expires: must be above 0";
                 return Err(Failure::Usage(why.to_owned()));
             }
-            reach::administer(&reach, async |_, admin| {
+            connection::run_admin(&connection, async |_, admin| {
                 let made: MadeKey = admin.create_key(&request).await?;
                 if json {
                     let mut object = shown_json(&made.row);
@@ -44,31 +44,35 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
                 Ok(())
             })
         }
-        KeyCommand::List { reach, json } => reach::administer(&reach, async |_, admin| {
-            let keys = admin.keys().await?;
-            if json {
-                let mut lines = keys.iter().map(|key| shown_json(key).to_string());
-                return lines.try_for_each(|line| output::line(&line));
-            }
-            if keys.is_empty() {
-                output::note("there are no API keys yet: `fanfare token key create --help`");
-                return Ok(());
-            }
-            let now = RealClock::new().wall_ms();
-            let rows: Vec<_> = keys.iter().map(|key| cells(key, now)).collect();
-            output::table("NAME|CREATED|EXPIRES|ALLOWS", &rows)
-        }),
-        KeyCommand::Revoke { name, yes, asked } => {
-            reach::administer(&asked.reach, async |_, admin| {
+        KeyCommand::List { connection, json } => {
+            connection::run_admin(&connection, async |_, admin| {
+                let keys = admin.keys().await?;
+                if json {
+                    let mut lines = keys.iter().map(|key| shown_json(key).to_string());
+                    return lines.try_for_each(|line| output::line(&line));
+                }
+                if keys.is_empty() {
+                    output::note("there are no API keys yet: `fanfare token key create --help`");
+                    return Ok(());
+                }
+                let now = RealClock::new().wall_ms();
+                let rows: Vec<_> = keys.iter().map(|key| cells(key, now)).collect();
+                output::table("NAME|CREATED|EXPIRES|ALLOWS", &rows)
+            })
+        }
+        KeyCommand::Revoke { name, yes, common } => {
+            connection::run_admin(&common.connection, async |_, admin| {
                 // Do not ask for confirmation if the key does not exist.
-                if ask::asks(yes) && admin.keys().await?.iter().any(|key| key.name == name) {
+                if ask::is_interactive(yes)
+                    && admin.keys().await?.iter().any(|key| key.name == name)
+                {
                     let act = format!(
                         "this revokes the API key {name} for good: its clients are disconnected"
                     );
-                    ask::sure(&act, yes).await?;
+                    ask::confirm(&act, yes).await?;
                 }
                 admin.revoke_key(&name).await?;
-                output::line(&match asked.json {
+                output::line(&match common.json {
                     true => json!({ "name": name, "revoked": true }).to_string(),
                     false => format!("{name} is revoked"),
                 })
@@ -78,20 +82,20 @@ pub fn run(command: KeyCommand) -> Result<(), Failure> {
 }
 
 /// Runs `fanfare token revoke`.
-pub fn revoke_subject(subject: &str, asked: &Asked) -> Result<(), Failure> {
-    reach::administer(&asked.reach, async |_, admin| {
+pub fn revoke_subject(subject: &str, common: &CommonArgs) -> Result<(), Failure> {
+    connection::run_admin(&common.connection, async |_, admin| {
         let revoked_ms = admin.revoke_subject(subject).await?;
         let clock = RealClock::new();
         clock
             .sleep(until_valid_again(revoked_ms, clock.wall_ms()))
             .await;
-        output::line(&match asked.json {
+        output::line(&match common.json {
             true => json!({ "subject": subject, "revoked_ms": revoked_ms }).to_string(),
             false => {
                 let until = UNIX_EPOCH + Duration::from_millis(revoked_ms);
                 format!(
                     "revoked: tokens of {} issued until {}",
-                    tame(subject, 128),
+                    sanitize(subject, 128),
                     humantime::format_rfc3339_seconds(until)
                 )
             }
@@ -103,9 +107,9 @@ pub fn revoke_subject(subject: &str, asked: &Asked) -> Result<(), Failure> {
 /// either of which may issue the next token. The wait is capped in case the local clock is far
 /// behind.
 fn until_valid_again(revoked_ms: u64, local_ms: u64) -> Duration {
-    const LONGEST: Duration = Duration::from_secs(11);
+    const MAX_WAIT: Duration = Duration::from_secs(11);
     let next_second_ms = (revoked_ms / 1_000 + 1) * 1_000;
-    Duration::from_millis(next_second_ms - revoked_ms.min(local_ms)).min(LONGEST)
+    Duration::from_millis(next_second_ms - revoked_ms.min(local_ms)).min(MAX_WAIT)
 }
 
 fn shown_json(key: &KeyRow) -> Value {
@@ -130,7 +134,7 @@ fn cells(key: &KeyRow, now: u64) -> [String; 4] {
     let ends = match key.expires_ms {
         None => "-".to_owned(),
         Some(end) if end <= now => "expired".to_owned(),
-        Some(end) => format!("in {}", text_of_days((end - now) / 1_000)),
+        Some(end) => format!("in {}", format_duration((end - now) / 1_000)),
     };
     let allows: Vec<String> = said.chain(admin).collect();
     [

@@ -9,7 +9,7 @@ use fanfare_core::rule::Rules;
 use serde_json::{Value, json};
 
 use super::{retention, rule, rules_json};
-use crate::ask::{count, sure};
+use crate::ask::{confirm, count};
 use crate::failure::Failure;
 use crate::output;
 
@@ -31,17 +31,17 @@ pub async fn set(
         }
         return own(admin, &row.info.name, &typed.rules, false, yes, json).await;
     }
-    let said = admin.patterns().await?;
-    let (rules, from) = typed.set_of(pattern, &said);
+    let existing = admin.patterns().await?;
+    let (rules, from) = typed.set_of(pattern, &existing);
     let change = RuleChange::Pattern(pattern.clone(), Some(rules.clone()));
-    let toll = weigh(admin, &change).await?;
-    ask(toll, yes).await?;
+    let impact = estimate_impact(admin, &change).await?;
+    confirm_drop(impact, yes).await?;
     admin.put_pattern(pattern, &rules).await?;
     if let Some(from) = from {
         output::note(&format!("the other rules are those of `{from}`"));
     }
     retention::warn(&typed.rules, &rules.rules.over(&Rules::default()));
-    told(toll, &rule(pattern, &rules, json), json)
+    print_result(impact, &rule(pattern, &rules, json), json)
 }
 
 /// Deletes the rules of a pattern or, if there is no such pattern, a topic's own rules.
@@ -51,37 +51,37 @@ pub async fn forget(
     yes: bool,
     json: bool,
 ) -> Result<(), Failure> {
-    let said = admin.patterns().await?;
-    let there = said.iter().any(|(have, _)| have == pattern);
+    let existing = admin.patterns().await?;
+    let there = existing.iter().any(|(have, _)| have == pattern);
     if !there && let Some(row) = created(admin, pattern).await? {
         let none = RuleLayer::default();
         return own(admin, &row.info.name, &none, true, yes, json).await;
     }
-    let toll = weigh(admin, &RuleChange::Pattern(pattern.clone(), None)).await?;
-    ask(toll, yes).await?;
+    let impact = estimate_impact(admin, &RuleChange::Pattern(pattern.clone(), None)).await?;
+    confirm_drop(impact, yes).await?;
     admin.delete_rule(pattern).await?;
     let line = match json {
         true => rule(pattern, &PatternRules::default(), json),
         false => format!("{pattern}: no rules of its own"),
     };
-    told(toll, &line, json)
+    print_result(impact, &line, json)
 }
 
 /// Deletes a topic.
 pub async fn delete(admin: &Admin, name: &TopicName, yes: bool, json: bool) -> Result<(), Failure> {
     // An ephemeral topic may not be found here, and can still be deleted.
-    let held = found(admin.topic_row(name).await)?;
+    let held = optional(admin.topic_row(name).await)?;
     let messages = held.as_ref().map_or(0, TopicRow::retained);
-    let toll = Toll {
+    let impact = Toll {
         topics: 1,
         losing: u64::from(messages > 0),
         messages,
         ..Toll::default()
     };
-    ask(Some(toll), yes).await?;
+    confirm_drop(Some(impact), yes).await?;
     admin.delete(name, None).await?;
     if json {
-        let line = json!({ "name": name.as_str(), "deleted": true, "dropped": dropped(toll) });
+        let line = json!({ "name": name.as_str(), "deleted": true, "dropped": dropped(impact) });
         return output::line(&line.to_string());
     }
     if messages > 0 {
@@ -103,8 +103,8 @@ async fn own(
         own: rules.clone(),
         whole,
     };
-    let toll = weigh(admin, &change).await?;
-    ask(toll, yes).await?;
+    let impact = estimate_impact(admin, &change).await?;
+    confirm_drop(impact, yes).await?;
     let row = admin.set_rules(name, rules, whole).await?;
     retention::warn(rules, &row.info.rules);
     let rules = PatternRules::from(row.own);
@@ -113,7 +113,7 @@ async fn own(
         false if rules == PatternRules::default() => format!("{name}: no rules of its own"),
         false => format!("{name}: {rules}"),
     };
-    told(toll, &line, json)
+    print_result(impact, &line, json)
 }
 
 /// Returns the topic that a pattern names, if that topic was created with its own rules.
@@ -121,12 +121,12 @@ async fn created(admin: &Admin, pattern: &TopicPattern) -> Result<Option<TopicRo
     let Some(name) = pattern.topic() else {
         return Ok(None);
     };
-    let row = found(admin.topic_row(&name).await)?;
+    let row = optional(admin.topic_row(&name).await)?;
     Ok(row.filter(|row| row.own != RuleLayer::default()))
 }
 
 /// Converts a `topic_not_found` error into `None`.
-pub fn found(asked: Result<TopicRow, AdminError>) -> Result<Option<TopicRow>, AdminError> {
+pub fn optional(asked: Result<TopicRow, AdminError>) -> Result<Option<TopicRow>, AdminError> {
     match asked {
         Ok(row) => Ok(Some(row)),
         Err(AdminError::Refused(told))
@@ -140,47 +140,50 @@ pub fn found(asked: Result<TopicRow, AdminError>) -> Result<Option<TopicRow>, Ad
 
 /// Estimates the impact of a change. Returns `None` if it is unknown, because a node runs an older
 /// release or a shard has no leader.
-async fn weigh(admin: &Admin, change: &RuleChange) -> Result<Option<Toll>, AdminError> {
+async fn estimate_impact(admin: &Admin, change: &RuleChange) -> Result<Option<Toll>, AdminError> {
     match admin.weigh_rules(change).await {
-        Ok(toll) => Ok(Some(toll)),
+        Ok(impact) => Ok(Some(impact)),
         Err(error @ AdminError::Unreachable(_)) => Err(error),
         // If the rules are invalid, the change itself will report that.
         Err(AdminError::Refused(_) | AdminError::NoAnswer(_)) => Ok(None),
     }
 }
 
-async fn ask(toll: Option<Toll>, yes: bool) -> Result<(), Failure> {
-    match toll {
-        Some(toll) if toll.messages == 0 => Ok(()),
-        Some(toll) => sure(&format!("this drops {}", lost(toll)), yes).await,
-        None => sure("no node can say how many messages this drops", yes).await,
+async fn confirm_drop(impact: Option<Toll>, yes: bool) -> Result<(), Failure> {
+    match impact {
+        Some(impact) if impact.messages == 0 => Ok(()),
+        Some(impact) => confirm(&format!("this drops {}", describe_dropped(impact)), yes).await,
+        None => confirm("no node can say how many messages this drops", yes).await,
     }
 }
 
 /// Formats the dropped messages, such as `3 messages of 1 topic`.
-pub fn lost(toll: Toll) -> String {
-    let (messages, topics) = (count(toll.messages, "message"), count(toll.losing, "topic"));
+pub fn describe_dropped(impact: Toll) -> String {
+    let (messages, topics) = (
+        count(impact.messages, "message"),
+        count(impact.losing, "topic"),
+    );
     format!("{messages} of {topics}")
 }
 
-fn dropped(toll: Toll) -> Value {
-    json!({ "topics": toll.losing, "messages": toll.messages })
+fn dropped(impact: Toll) -> Value {
+    json!({ "topics": impact.losing, "messages": impact.messages })
 }
 
 /// Prints the new rules and the impact of the change.
-fn told(toll: Option<Toll>, line: &str, json: bool) -> Result<(), Failure> {
-    let Some(toll) = toll else {
+fn print_result(impact: Option<Toll>, line: &str, json: bool) -> Result<(), Failure> {
+    let Some(impact) = impact else {
         output::note("no node could say how many topics and messages this affects");
         return output::line(line);
     };
     if json {
         let mut line: Value = serde_json::from_str(line).unwrap_or_default();
-        line["topics"] = json!(toll.topics);
-        line["others"] = json!(toll.others);
-        line["dropped"] = dropped(toll);
+        line["topics"] = json!(impact.topics);
+        line["others"] = json!(impact.others);
+        line["dropped"] = dropped(impact);
         return output::line(&line.to_string());
     }
-    output::note(&match (toll.topics, toll.others) {
+    output::note(&match (impact.topics, impact.others) {
         (0, 0) => "no topic matches yet: the rules will apply to new ones".to_owned(),
         (topics, 0) => format!("applies to {}", count(topics, "topic")),
         (topics, others) => format!(
@@ -190,8 +193,8 @@ fn told(toll: Option<Toll>, line: &str, json: bool) -> Result<(), Failure> {
             count(others, "topic")
         ),
     });
-    if toll.messages > 0 {
-        output::note(&format!("dropped {}", lost(toll)));
+    if impact.messages > 0 {
+        output::note(&format!("dropped {}", describe_dropped(impact)));
     }
     output::line(line)
 }

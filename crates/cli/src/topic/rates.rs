@@ -13,7 +13,7 @@ use crate::output;
 use crate::table::{age, table};
 
 /// The head of a topic, and when it was sampled.
-struct Look {
+struct Sample {
     head: Position,
     at: Duration,
 }
@@ -25,25 +25,25 @@ struct Grown {
     head: Position,
 }
 
-/// Takes two samples, separated by `apart`, and prints the topics that grew, fastest first.
+/// Takes two samples, separated by `interval`, and prints the topics that grew, fastest first.
 pub async fn list(
     machine: &Machine,
     admin: &Admin,
     pattern: Option<&TopicPattern>,
-    apart: Duration,
+    interval: Duration,
     json: bool,
 ) -> Result<(), Failure> {
     let mut before = HashMap::new();
-    each(machine, admin, pattern, |name, look| {
-        before.insert(name, look);
+    each(machine, admin, pattern, |name, sample| {
+        before.insert(name, sample);
     })
     .await?;
-    machine.clock.sleep(apart).await;
+    machine.clock.sleep(interval).await;
     let mut grown = Vec::new();
-    each(machine, admin, pattern, |name, look| {
-        let per_second = rate(before.get(&name), &look, apart);
+    each(machine, admin, pattern, |name, sample| {
+        let per_second = rate(before.get(&name), &sample, interval);
         if per_second > 0.0 {
-            let head = look.head;
+            let head = sample.head;
             grown.push(Grown {
                 name,
                 per_second,
@@ -56,7 +56,7 @@ pub async fn list(
         let faster = b.per_second.total_cmp(&a.per_second);
         faster.then_with(|| a.name.cmp(&b.name))
     });
-    print(&grown, apart, json)
+    print(&grown, interval, json)
 }
 
 /// Calls `seen` with the head of every matching topic.
@@ -64,7 +64,7 @@ async fn each(
     machine: &Machine,
     admin: &Admin,
     pattern: Option<&TopicPattern>,
-    mut seen: impl FnMut(TopicName, Look),
+    mut seen: impl FnMut(TopicName, Sample),
 ) -> Result<(), AdminError> {
     let mut token = Some(String::new());
     while let Some(page) = token {
@@ -72,7 +72,7 @@ async fn each(
         let at = machine.clock.now();
         for topic in topics {
             let head = topic.info.head;
-            seen(topic.info.name, Look { head, at });
+            seen(topic.info.name, Sample { head, at });
         }
         token = next;
     }
@@ -80,16 +80,16 @@ async fn each(
 }
 
 /// Returns the messages per second between two samples. A new or recreated topic counts from zero.
-fn rate(before: Option<&Look>, now: &Look, apart: Duration) -> f64 {
-    let before = before.filter(|look| look.head.epoch == now.head.epoch);
-    let (from, over) = before.map_or((0, apart), |look| {
-        (look.head.offset.0, now.at.saturating_sub(look.at))
+fn rate(before: Option<&Sample>, now: &Sample, interval: Duration) -> f64 {
+    let before = before.filter(|sample| sample.head.epoch == now.head.epoch);
+    let (from, over) = before.map_or((0, interval), |sample| {
+        (sample.head.offset.0, now.at.saturating_sub(sample.at))
     });
     let grown = now.head.offset.0.saturating_sub(from);
     grown as f64 / over.max(Duration::from_millis(1)).as_secs_f64()
 }
 
-fn print(grown: &[Grown], apart: Duration, json: bool) -> Result<(), Failure> {
+fn print(grown: &[Grown], interval: Duration, json: bool) -> Result<(), Failure> {
     if json {
         let line = |topic: &Grown| {
             let rate = (topic.per_second * 10.0).round() / 10.0;
@@ -100,7 +100,7 @@ fn print(grown: &[Grown], apart: Duration, json: bool) -> Result<(), Failure> {
             .try_for_each(|topic| output::line(&line(topic).to_string()));
     }
     if grown.is_empty() {
-        let within = age(apart);
+        let within = age(interval);
         return output::line(&format!("no topic received a message within {within}"));
     }
     let cells = |topic: &Grown| {
@@ -116,21 +116,21 @@ fn print(grown: &[Grown], apart: Duration, json: bool) -> Result<(), Failure> {
 mod tests {
     use super::*;
 
-    fn look(head: &str, at: u64) -> Look {
-        Look {
+    fn sample(head: &str, at: u64) -> Sample {
+        Sample {
             head: head.parse().unwrap(),
             at: Duration::from_secs(at),
         }
     }
 
     #[test]
-    fn a_rate_counts_what_came_between_two_looks() {
+    fn a_rate_counts_the_messages_between_two_samples() {
         let two = Duration::from_secs(2);
-        let now = look("7-130", 14);
-        assert_eq!(rate(Some(&look("7-100", 11)), &now, two), 10.0);
+        let now = sample("7-130", 14);
+        assert_eq!(rate(Some(&sample("7-100", 11)), &now, two), 10.0);
         assert_eq!(rate(Some(&now), &now, two), 0.0);
         // The topic was created, or deleted and recreated, after the first sample.
         assert_eq!(rate(None, &now, two), 65.0);
-        assert_eq!(rate(Some(&look("3-9000", 11)), &now, two), 65.0);
+        assert_eq!(rate(Some(&sample("3-9000", 11)), &now, two), 65.0);
     }
 }

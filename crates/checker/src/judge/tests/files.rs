@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_directory_is_judged_in_the_order_of_time_over_files() {
+fn the_files_of_a_directory_are_merged_by_time() {
     let dir = tempfile::tempdir().unwrap();
     let History { run, mut lines } = History::good();
     // Threads that share a file write slightly out of order, and one file ends in a partial line.
@@ -37,11 +37,11 @@ fn a_directory_is_judged_in_the_order_of_time_over_files() {
     write("b-pub.jsonl", &publishers);
     write("a-sub.jsonl", &others);
     write("run.json", &serde_json::to_vec(&run).unwrap());
-    let report = judge_dir(dir.path()).unwrap();
+    let report = verify_dir(dir.path()).unwrap();
     assert!(report.is_clean(), "{report}");
     assert_eq!(report.acked_durable, 11);
     // A line that is not an observation is reported with its file and line number.
     write("c.jsonl", b"{}\n");
-    let error = judge_dir(dir.path()).unwrap_err().to_string();
+    let error = verify_dir(dir.path()).unwrap_err().to_string();
     assert!(error.contains("c.jsonl, line 1"), "{error}");
 }

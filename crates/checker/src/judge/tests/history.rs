@@ -340,7 +340,7 @@ impl History {
         self.add_ms(t + 1, closed("x1"));
     }
 
-    pub(super) fn judged(mut self) -> Report {
+    pub(super) fn check(mut self) -> Report {
         self.lines.sort_by_key(|(t, _)| *t);
         let mut judge = Judge::of(self.run);
         for (t, event) in self.lines {

@@ -56,7 +56,7 @@ fn a_cluster_gets_an_authority_and_its_nodes_certificates_for_their_names() {
 }
 
 #[test]
-fn no_new_authority_comes_of_a_renewal_in_the_wrong_place() {
+fn renewing_in_the_wrong_directory_creates_no_authority() {
     let dir = TempDir::new().unwrap();
     let Err(Failure::Usage(why)) = made(&dir, "--cluster prod n1 --renew") else {
         panic!("made")
@@ -83,7 +83,7 @@ fn a_new_certificate_is_for_the_old_key() {
 }
 
 #[test]
-fn what_no_certificate_can_say_is_refused_before_anything_is_written() {
+fn invalid_flags_are_rejected_before_anything_is_written() {
     let dir = TempDir::new().unwrap();
     for wrong in [
         "--host https://push.example:8443",
@@ -105,7 +105,7 @@ fn what_no_certificate_can_say_is_refused_before_anything_is_written() {
 }
 
 #[test]
-fn an_authority_that_was_cut_short_is_finished() {
+fn a_partly_created_authority_is_completed() {
     let dir = TempDir::new().unwrap();
     made(&dir, "--cluster prod n1").unwrap();
     let key = text_of(&dir, "ca.key");
@@ -116,7 +116,7 @@ fn an_authority_that_was_cut_short_is_finished() {
 }
 
 #[test]
-fn what_cannot_sign_is_told() {
+fn a_missing_authority_key_is_reported() {
     let dir = TempDir::new().unwrap();
     made(&dir, "--cluster prod n1").unwrap();
     let other = TempDir::new().unwrap();
@@ -155,7 +155,7 @@ impl Clock for Later {
 }
 
 #[test]
-fn a_node_says_when_its_certificate_ends_and_what_to_type() {
+fn a_node_reports_certificate_expiry_and_how_to_renew() {
     let dir = TempDir::new().unwrap();
     made(&dir, "--cluster prod n1 --expires 30d").unwrap();
     let at = |name: &str| dir.path().join(name);
@@ -170,14 +170,14 @@ fn a_node_says_when_its_certificate_ends_and_what_to_type() {
         ca: at("ca.pem"),
     };
     let day = 86_400;
-    let told = |days: u64| {
+    let check_after = |days: u64| {
         let clock: Arc<dyn Clock> = Arc::new(Later(days * day - 60));
         tls::check(&config, &RealDisk, &clock).map_err(|why| why.to_string())
     };
-    assert_eq!(told(2).unwrap(), Vec::<String>::new());
-    let soon = told(21).unwrap().join("\n");
+    assert_eq!(check_after(2).unwrap(), Vec::<String>::new());
+    let soon = check_after(21).unwrap().join("\n");
     assert!(soon.contains("expires in 9 days"), "{soon}");
-    let expired = told(31).unwrap_err();
+    let expired = check_after(31).unwrap_err();
     let file = at("n1.pem").display().to_string();
     let command = "`fanfare cluster cert --cluster prod n1 --renew --dir DIR`";
     for part in ["`peer.tls`", &file, "it expired on 20", command] {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args as Group, ValueEnum};
 
-use super::{Reach, duration};
+use super::{ConnectionArgs, duration};
 
 /// List the connected clients of all nodes.
 #[derive(Debug, Group)]
@@ -30,7 +30,7 @@ pub struct Sessions {
     #[arg(long)]
     pub node: Option<String>,
     #[command(flatten)]
-    pub whom: Whom,
+    pub filter: SessionFilter,
     /// Only sessions that are at least this many messages behind.
     #[arg(long, value_name = "MESSAGES")]
     pub lagging: Option<u64>,
@@ -44,12 +44,12 @@ pub struct Sessions {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub reach: Reach,
+    pub connection: ConnectionArgs,
 }
 
 /// Session filters. A session must match all filters that are set.
 #[derive(Debug, Default, Group)]
-pub struct Whom {
+pub struct SessionFilter {
     /// Only sessions subscribed to this topic.
     #[arg(long)]
     pub topic: Option<String>,
@@ -81,7 +81,7 @@ pub struct Disconnect {
     #[arg(conflicts_with_all = ["topic", "subject", "address", "agent"])]
     pub session: Option<String>,
     #[command(flatten)]
-    pub whom: Whom,
+    pub filter: SessionFilter,
     /// Do not ask for confirmation.
     #[arg(long)]
     pub yes: bool,
@@ -89,7 +89,7 @@ pub struct Disconnect {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub reach: Reach,
+    pub connection: ConnectionArgs,
 }
 
 /// Show the clients that put the most load on the cluster.
@@ -125,7 +125,7 @@ pub struct Clients {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub reach: Reach,
+    pub connection: ConnectionArgs,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -166,5 +166,5 @@ pub struct Top {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub reach: Reach,
+    pub connection: ConnectionArgs,
 }

@@ -8,22 +8,22 @@ use fanfare_client::{Content, Message, Position, Received, ReceivedMessage, Rule
 
 /// What to do with a message of the backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Decision {
     /// The topic already contains the message.
-    There,
+    Present,
     /// The message was published, and has since expired under the topic's retention rules.
-    Gone,
+    Expired,
     /// The message should be appended.
     Missing,
     /// The topic contains other messages, which the backup must not be mixed with.
-    Other,
+    Conflict,
     /// Appending the message would exceed the retention limits and drop an older one.
     NoRoom,
 }
 
 /// The state of a topic when its first message was read from the backup.
 #[derive(Clone, Debug, Default)]
-pub struct Place {
+pub struct TopicState {
     /// The head of the topic, if it retains any messages.
     head: Option<Position>,
     /// The offset of the oldest retained message.
@@ -36,17 +36,17 @@ pub struct Place {
     /// If the offsets have restarted, the number of other messages before those of the backup.
     before: u64,
     /// True if the backup is being appended after other messages.
-    behind: bool,
+    appending: bool,
     compared: bool,
     /// The number of backup messages seen so far.
     seen: u64,
     /// How many messages and bytes still fit.
     room: (u64, u64),
     /// Once set, this applies to all remaining messages, and nothing more is restored.
-    closed: Option<Verdict>,
+    stopped: Option<Decision>,
 }
 
-impl Place {
+impl TopicState {
     /// Returns the state of a topic that retains no messages.
     pub fn empty(rules: &Rules) -> Self {
         Self {
@@ -70,7 +70,7 @@ impl Place {
     }
 
     /// Records a message that the topic retains.
-    pub fn knows(&mut self, message: &ReceivedMessage) {
+    pub fn record(&mut self, message: &ReceivedMessage) {
         let ReceivedMessage { topic, message } = message;
         let print = fingerprint(topic, &message.content);
         self.known.insert(message.position.offset.0, print);
@@ -78,51 +78,51 @@ impl Place {
 
     /// Decides what to do with the next message of the backup. With `append`, the backup is added
     /// after any other messages.
-    pub fn judge(
+    pub fn decide(
         &mut self,
         ReceivedMessage { topic, message }: &ReceivedMessage,
         append: bool,
-    ) -> Verdict {
-        if let Some(closed) = self.closed {
-            return closed;
+    ) -> Decision {
+        if let Some(stopped) = self.stopped {
+            return stopped;
         }
         self.seen += 1;
         let cost = message.content.cost();
         let print = || fingerprint(topic, &message.content);
-        let stands = match self.behind {
-            true => Verdict::Missing,
-            false => self.stands(message.position, print),
+        let classify = match self.appending {
+            true => Decision::Missing,
+            false => self.classify(message.position, print),
         };
-        self.behind |= append && stands == Verdict::Other;
-        let stands = if self.behind {
-            Verdict::Missing
+        self.appending |= append && classify == Decision::Conflict;
+        let classify = if self.appending {
+            Decision::Missing
         } else {
-            stands
+            classify
         };
         let fits = self.room.0 > 0 && self.room.1 >= cost;
-        let verdict = match stands == Verdict::Missing && !fits {
-            true => Verdict::NoRoom,
-            false => stands,
+        let decision = match classify == Decision::Missing && !fits {
+            true => Decision::NoRoom,
+            false => classify,
         };
-        match verdict {
-            Verdict::There | Verdict::Gone => {}
-            Verdict::Missing => self.room = (self.room.0 - 1, self.room.1 - cost),
+        match decision {
+            Decision::Present | Decision::Expired => {}
+            Decision::Missing => self.room = (self.room.0 - 1, self.room.1 - cost),
             // Restoring later messages would leave a hole.
-            Verdict::Other | Verdict::NoRoom => self.closed = Some(verdict),
+            Decision::Conflict | Decision::NoRoom => self.stopped = Some(decision),
         }
-        verdict
+        decision
     }
 
-    fn stands(&mut self, at: Position, print: impl FnOnce() -> u64) -> Verdict {
+    fn classify(&mut self, at: Position, print: impl FnOnce() -> u64) -> Decision {
         let Some(head) = self.head else {
-            return Verdict::Missing;
+            return Decision::Missing;
         };
         if at.epoch == head.epoch {
             // The backup was taken from this same epoch, so offsets are comparable.
             self.compared = true;
             return match at.offset <= head.offset {
-                true => self.was_there(at.offset.0),
-                false => Verdict::Missing,
+                true => self.present_or_expired(at.offset.0),
+                false => Decision::Missing,
             };
         }
         let print = print();
@@ -141,24 +141,24 @@ impl Place {
         match self.known.get(&place) {
             Some(have) if *have == print => {
                 self.compared = true;
-                Verdict::There
+                Decision::Present
             }
-            Some(_) => Verdict::Other,
-            None if place <= head.offset.0 => self.was_there(place),
-            None if self.compared => Verdict::Missing,
-            None => Verdict::Other,
+            Some(_) => Decision::Conflict,
+            None if place <= head.offset.0 => self.present_or_expired(place),
+            None if self.compared => Decision::Missing,
+            None => Decision::Conflict,
         }
     }
 
-    fn was_there(&self, offset: u64) -> Verdict {
+    fn present_or_expired(&self, offset: u64) -> Decision {
         match offset < self.oldest {
-            true => Verdict::Gone,
-            false => Verdict::There,
+            true => Decision::Expired,
+            false => Decision::Present,
         }
     }
 
     /// Returns false if the topic has messages, but none of them could be compared with the backup.
-    pub fn is_sure(&self) -> bool {
+    pub fn is_verified(&self) -> bool {
         self.compared || self.head.is_none()
     }
 }
@@ -214,121 +214,124 @@ mod tests {
     }
 
     /// Returns the state of a topic that retains these messages.
-    fn place(held: &[ReceivedMessage], keeps: u64) -> Place {
+    fn place(held: &[ReceivedMessage], keeps: u64) -> TopicState {
         let head = held.last().unwrap().message.position;
-        let mut place = Place::held(&rules(keeps), head, held.len() as u64, 0);
-        held.iter().for_each(|message| place.knows(message));
+        let mut place = TopicState::held(&rules(keeps), head, held.len() as u64, 0);
+        held.iter().for_each(|message| place.record(message));
         place
     }
 
-    fn judged(mut place: Place, backup: &[ReceivedMessage]) -> (Vec<Verdict>, bool) {
-        let verdicts = backup
+    fn decided(mut place: TopicState, backup: &[ReceivedMessage]) -> (Vec<Decision>, bool) {
+        let decisions = backup
             .iter()
-            .map(|message| place.judge(message, false))
+            .map(|message| place.decide(message, false))
             .collect();
-        (verdicts, place.is_sure())
+        (decisions, place.is_verified())
     }
 
-    use Verdict::{Gone, Missing, NoRoom, Other, There};
+    use Decision::{Conflict, Expired, Missing, NoRoom, Present};
 
     #[test]
-    fn a_lost_topic_comes_back_whole_and_only_once() {
+    fn a_lost_topic_is_restored_completely_and_only_once() {
         let all = backup(4, 6);
-        let empty = Place::empty(&rules(9));
-        assert_eq!(judged(empty, &all), (vec![Missing; 3], true));
-        let anew = |n: u64| message(9, n, &format!("m{}", n + 3));
-        let restored: Vec<_> = (1..=3).map(anew).collect();
-        assert_eq!(judged(place(&restored, 9), &all), (vec![There; 3], true));
+        let empty = TopicState::empty(&rules(9));
+        assert_eq!(decided(empty, &all), (vec![Missing; 3], true));
+        let restarted = |n: u64| message(9, n, &format!("m{}", n + 3));
+        let restored: Vec<_> = (1..=3).map(restarted).collect();
+        assert_eq!(decided(place(&restored, 9), &all), (vec![Present; 3], true));
         let half = place(&restored[..2], 9);
-        assert_eq!(judged(half, &all), (vec![There, There, Missing], true));
+        assert_eq!(decided(half, &all), (vec![Present, Present, Missing], true));
         let mut more = restored;
         more.push(message(9, 4, "of today"));
-        assert_eq!(judged(place(&more, 9), &all), (vec![There; 3], true));
+        assert_eq!(decided(place(&more, 9), &all), (vec![Present; 3], true));
     }
 
     #[test]
-    fn what_an_operator_put_back_is_known_again() {
+    fn restored_messages_are_recognized_despite_a_new_author() {
         let by = |mut message: ReceivedMessage, who: &str| {
             message.message.content.sign(Some(who.into()));
             message
         };
         let all = backup(1, 2).into_iter().map(|one| by(one, "anna"));
         let restored = [1, 2].map(|n| by(message(9, n, &format!("m{n}")), "operator"));
-        let told = judged(place(&restored, 9), &all.collect::<Vec<_>>());
-        assert_eq!(told, (vec![There; 2], true));
+        let result = decided(place(&restored, 9), &all.collect::<Vec<_>>());
+        assert_eq!(result, (vec![Present; 2], true));
     }
 
     #[test]
     fn a_topic_that_was_never_lost_gets_nothing() {
         let there = place(&backup(5, 9), 9);
-        let told = [[Gone; 4].as_slice(), &[There; 5]].concat();
-        assert_eq!(judged(there, &backup(1, 9)), (told, true));
+        let result = [[Expired; 4].as_slice(), &[Present; 5]].concat();
+        assert_eq!(decided(there, &backup(1, 9)), (result, true));
     }
 
     #[test]
     fn after_an_accepted_loss_the_rest_follows() {
         let left: Vec<_> = (3..=4).map(|n| message(9, n, &format!("m{n}"))).collect();
-        let told = judged(place(&left, 9), &backup(3, 5));
-        assert_eq!(told, (vec![There, There, Missing], true));
+        let result = decided(place(&left, 9), &backup(3, 5));
+        assert_eq!(result, (vec![Present, Present, Missing], true));
     }
 
     #[test]
     fn other_messages_are_left_alone() {
         let others = [message(9, 1, "m1"), message(9, 2, "of today")];
-        let (told, _) = judged(place(&others, 9), &backup(1, 3));
-        assert_eq!(told, [There, Other, Other]);
+        let (result, _) = decided(place(&others, 9), &backup(1, 3));
+        assert_eq!(result, [Present, Conflict, Conflict]);
         // So many messages were published since that none can be compared.
         let late = [message(9, 50, "of today")];
         assert_eq!(
-            judged(place(&late, 9), &backup(1, 2)),
-            (vec![Gone; 2], false)
+            decided(place(&late, 9), &backup(1, 2)),
+            (vec![Expired; 2], false)
         );
         assert_eq!(late[0].message.position.offset, Offset(50));
     }
 
     #[test]
-    fn nothing_is_dropped_for_what_comes_back() {
-        let empty = Place::empty(&rules(2));
-        assert_eq!(judged(empty, &backup(1, 3)).0, [Missing, Missing, NoRoom]);
+    fn a_restore_never_drops_existing_messages() {
+        let empty = TopicState::empty(&rules(2));
+        assert_eq!(decided(empty, &backup(1, 3)).0, [Missing, Missing, NoRoom]);
         let full = place(&[message(9, 1, "m1")], 1);
-        assert_eq!(judged(full, &backup(1, 2)).0, [There, NoRoom]);
+        assert_eq!(decided(full, &backup(1, 2)).0, [Present, NoRoom]);
         let mut more = place(&[message(9, 1, "m1")], 2);
         let more: Vec<_> = backup(1, 2)
             .iter()
-            .map(|message| more.judge(message, true))
+            .map(|message| more.decide(message, true))
             .collect();
-        assert_eq!(more, [There, Missing]);
+        assert_eq!(more, [Present, Missing]);
     }
 
     #[test]
-    fn whoever_puts_messages_back_takes_room_too() {
+    fn the_new_author_counts_towards_the_size_limit() {
         let mut all = backup(1, 2);
         let room = all.iter().map(|one| one.message.content.cost()).sum();
         let rules = Rules {
             retain_bytes: room,
             ..rules(9)
         };
-        assert_eq!(judged(Place::empty(&rules), &all).0, [Missing; 2]);
+        assert_eq!(decided(TopicState::empty(&rules), &all).0, [Missing; 2]);
         let sign = |one: &mut ReceivedMessage| one.message.content.sign(Some("operator".into()));
         all.iter_mut().for_each(sign);
-        assert_eq!(judged(Place::empty(&rules), &all).0, [Missing, NoRoom]);
+        assert_eq!(
+            decided(TopicState::empty(&rules), &all).0,
+            [Missing, NoRoom]
+        );
     }
 
     #[test]
-    fn what_goes_behind_others_does_so_once() {
+    fn appending_is_idempotent() {
         let today = message(9, 1, "of today");
-        let told = |mut place: Place| -> Vec<Verdict> {
+        let result = |mut place: TopicState| -> Vec<Decision> {
             let backup = backup(1, 3);
             backup
                 .iter()
-                .map(|message| place.judge(message, true))
+                .map(|message| place.decide(message, true))
                 .collect()
         };
         let mut held = vec![today];
-        assert_eq!(told(place(&held, 9)), [Missing; 3]);
+        assert_eq!(result(place(&held, 9)), [Missing; 3]);
         held.extend((1..=2).map(|n| message(9, n + 1, &format!("m{n}"))));
-        assert_eq!(told(place(&held, 9)), [There, There, Missing]);
+        assert_eq!(result(place(&held, 9)), [Present, Present, Missing]);
         // Nothing is appended to a topic that was never lost.
-        assert_eq!(told(place(&backup(1, 3), 9)), [There; 3]);
+        assert_eq!(result(place(&backup(1, 3), 9)), [Present; 3]);
     }
 }

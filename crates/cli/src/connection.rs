@@ -12,65 +12,68 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::runtime::Builder;
 
-use crate::args::{Reach, Token, Trust};
+use crate::args::{ConnectionArgs, Token, Trust};
 use crate::failure::Failure;
 use crate::port::Port;
 use crate::token_file::{TokenFile, secret};
 use crate::{ask, output, runtime, text};
 
 /// Parses the HTTP and gRPC addresses.
-pub fn endpoints(reach: &Reach) -> Result<Endpoints, Failure> {
-    Endpoints::read(&reach.url, &reach.grpc).map_err(|e| Failure::Usage(e.to_string()))
+pub fn endpoints(connection: &ConnectionArgs) -> Result<Endpoints, Failure> {
+    Endpoints::read(&connection.url, &connection.grpc).map_err(|e| Failure::Usage(e.to_string()))
 }
 
 /// How long to wait for a node before also probing the next one.
-const NEXT: Duration = Duration::from_millis(300);
+const PROBE_DELAY: Duration = Duration::from_millis(300);
 /// How long to wait for any node to respond to a probe.
-const NOBODY: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Rotates the addresses so that a responsive node comes first. A hung node still accepts
 /// connections, so the command would otherwise wait for it.
-pub async fn awake(machine: &Machine, endpoints: Endpoints) -> Endpoints {
+pub async fn prefer_responsive(machine: &Machine, endpoints: Endpoints) -> Endpoints {
     let Endpoints { edges, grpc } = endpoints;
-    let (edges, grpc) = tokio::join!(awake_first(machine, edges), awake_first(machine, grpc));
+    let (edges, grpc) = tokio::join!(
+        responsive_first(machine, edges),
+        responsive_first(machine, grpc)
+    );
     Endpoints { edges, grpc }
 }
 
-async fn awake_first(machine: &Machine, mut addresses: Vec<Address>) -> Vec<Address> {
+async fn responsive_first(machine: &Machine, mut addresses: Vec<Address>) -> Vec<Address> {
     if addresses.len() < 2 {
         return addresses;
     }
     let clock = &machine.clock;
-    let mut signs = FuturesUnordered::new();
+    let mut probes = FuturesUnordered::new();
     let mut left = addresses.iter().cloned().enumerate();
-    let end = clock.now().saturating_add(NOBODY);
+    let end = clock.now().saturating_add(PROBE_TIMEOUT);
     let mut next = clock.now();
     let first = loop {
         tokio::select! { biased;
-            Some((at, answer)) = signs.next() => match answer {
+            Some((at, answer)) = probes.next() => match answer {
                 Err(AdminError::Unreachable(_)) => next = clock.now(),
                 // Any response, even an error, shows that the node is alive.
                 _ => break at,
             },
             () = clock.sleep_until(next) => match left.next() {
                 Some((at, address)) => {
-                    signs.push(async move {
-                        (at, ask_ops(machine, &address, "/v1/ready", NOBODY).await)
+                    probes.push(async move {
+                        (at, ask_ops(machine, &address, "/v1/ready", PROBE_TIMEOUT).await)
                     });
-                    next = clock.now().saturating_add(NEXT);
+                    next = clock.now().saturating_add(PROBE_DELAY);
                 }
-                None if signs.is_empty() || clock.now() >= end => break 0,
+                None if probes.is_empty() || clock.now() >= end => break 0,
                 None => next = end,
             },
         }
     };
-    drop(signs);
+    drop(probes);
     addresses.rotate_left(first);
     addresses
 }
 
 /// Runs a command like [`run`], with the configured credentials.
-pub fn with(
+pub fn run_authenticated(
     token: &Token,
     command: impl AsyncFnOnce(Machine) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
@@ -78,12 +81,12 @@ pub fn with(
     let done = run(&token.trust, async move |machine| {
         command(Machine { tokens, ..machine }).await
     });
-    done.map_err(|failure| advised(token, failure))
+    done.map_err(|failure| with_token_hint(token, failure))
 }
 
 /// Adds a hint on how to set a token, if the request failed because it had none. For an invalid
 /// token, the node's own message explains the problem.
-pub fn advised(token: &Token, failure: Failure) -> Failure {
+pub fn with_token_hint(token: &Token, failure: Failure) -> Failure {
     match failure {
         Failure::Refused { code, detail }
             if code == Code::Unauthenticated.as_str() && matches!(tokens(token), Ok(None)) =>
@@ -127,7 +130,7 @@ fn none() -> Arc<dyn Tokens> {
 /// Returns the credentials from `--token-file` or `FANFARE_TOKEN`, if there are any.
 #[expect(
     clippy::disallowed_methods,
-    reason = "a flag would show the token to everybody on the machine"
+    reason = "a flag would expose the token to other users of the machine"
 )]
 fn tokens(token: &Token) -> Result<Option<Arc<dyn Tokens>>, Failure> {
     if let Some(path) = &token.token_file {
@@ -165,42 +168,42 @@ pub fn run(
 }
 
 /// How long a subscriber or a member waits for the first response from any node.
-pub const FIRST_CONTACT: Duration = Duration::from_secs(10);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a command waits for nodes that are starting.
-const STARTING: Duration = Duration::from_secs(30);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs an administrative command, with a client that waits for nodes that are starting.
-pub fn administer(
-    reach: &Reach,
+pub fn run_admin(
+    connection: &ConnectionArgs,
     command: impl AsyncFnOnce(Machine, Admin) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let endpoints = endpoints(reach)?;
-    with(&reach.token, async |machine| {
+    let endpoints = endpoints(connection)?;
+    run_authenticated(&connection.token, async |machine| {
         let machine = crate::environment::or_node_secret(machine, &endpoints);
-        let admin = administrator(machine.clone(), &endpoints);
+        let admin = admin_client(machine.clone(), &endpoints);
         let Err(failure) = command(machine.clone(), admin).await else {
             return Ok(());
         };
-        let failure = asked_at(reach)(failure);
+        let failure = with_addresses(connection)(failure);
         Err(Port::Grpc.explain(&machine, &endpoints.grpc, failure).await)
     })
 }
 
 /// Returns an admin client that waits for nodes that are starting, and prints a note when it does.
-pub fn administrator(machine: Machine, endpoints: &Endpoints) -> Admin {
-    let said = Once::new();
+pub fn admin_client(machine: Machine, endpoints: &Endpoints) -> Admin {
+    let noted = Once::new();
     let waits = move |told: &Told| {
-        said.call_once(|| output::note(&format!("waiting up to {STARTING:?}: {told}")));
+        noted.call_once(|| output::note(&format!("waiting up to {STARTUP_TIMEOUT:?}: {told}")));
     };
-    Admin::new(machine, endpoints).patient(STARTING, waits)
+    Admin::new(machine, endpoints).patient(STARTUP_TIMEOUT, waits)
 }
 
 /// Interval between retries during an outage.
-const LOOK: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Retries `call` for up to `limit` while it fails with transient errors, and prints each error.
-pub async fn insist<T>(
+pub async fn retry_transient<T>(
     clock: &dyn Clock,
     admin: &Admin,
     limit: Duration,
@@ -224,7 +227,7 @@ pub async fn insist<T>(
             return Err(error);
         }
         output::note(&format!("waiting: {error}"));
-        clock.sleep(LOOK).await;
+        clock.sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -255,11 +258,13 @@ pub fn refused(told: &Told) -> Failure {
 }
 
 /// Converts an error from a `Client` that is connected to `port`.
-pub fn failed(reach: &Reach, port: Port, error: Error) -> Failure {
+pub fn failed(connection: &ConnectionArgs, port: Port, error: Error) -> Failure {
     match error {
         Error::Refused(told) => refused(&told),
-        Error::Unreachable(why) if port == Port::Grpc => unreachable("--grpc", &reach.grpc, &why),
-        Error::Unreachable(why) => unreachable("--url", &reach.url, &why),
+        Error::Unreachable(why) if port == Port::Grpc => {
+            unreachable("--grpc", &connection.grpc, &why)
+        }
+        Error::Unreachable(why) => unreachable("--url", &connection.url, &why),
         Error::Unknown(_) | Error::Ended | Error::Invalid { .. } | _ => {
             Failure::No(error.to_string())
         }
@@ -275,7 +280,7 @@ pub fn invalid(flag: &str, error: &Error) -> Failure {
 }
 
 /// Returns an error if a list is incomplete because `silent` nodes did not contribute to it.
-pub fn lacks(what: &str, silent: usize) -> Result<(), Failure> {
+pub fn require_complete(what: &str, silent: usize) -> Result<(), Failure> {
     match silent as u64 {
         0 => Ok(()),
         n => {
@@ -288,7 +293,7 @@ pub fn lacks(what: &str, silent: usize) -> Result<(), Failure> {
 }
 
 /// Formats the error of one node for a request that was sent to all nodes.
-pub fn unheard(node: &str, why: &AdminError) -> String {
+pub fn node_error(node: &str, why: &AdminError) -> String {
     match why {
         AdminError::Refused(told) => format!("{node} refused: {told}"),
         AdminError::Unreachable(_) | AdminError::NoAnswer(_) => {
@@ -304,13 +309,13 @@ pub fn unreachable(flag: &str, addresses: &[String], why: &str) -> Failure {
     let bare = list.split_once("://").map_or("", |(_, at)| at);
     let why = why.strip_prefix(bare).unwrap_or(why);
     let why = why.strip_prefix(": ").unwrap_or(why);
-    let advice = elsewhere(flag, why);
+    let advice = unreachable_hint(flag, why);
     Failure::Unreachable(format!("cannot reach a node at {list}: {why}{advice}"))
 }
 
 /// Returns a hint for an unreachable node. TLS errors get none, because the node is running and the
 /// error already contains advice.
-pub fn elsewhere(flag: &str, why: &str) -> String {
+pub fn unreachable_hint(flag: &str, why: &str) -> String {
     if ["--ca", "TLS"].iter().any(|word| why.contains(word)) {
         return String::new();
     }
@@ -318,16 +323,16 @@ pub fn elsewhere(flag: &str, why: &str) -> String {
 }
 
 /// Returns a function that adds the gRPC addresses to a `Failure::Unreachable`.
-pub fn asked_at(reach: &Reach) -> impl Fn(Failure) -> Failure {
+pub fn with_addresses(connection: &ConnectionArgs) -> impl Fn(Failure) -> Failure {
     |failure| match &failure {
-        Failure::Unreachable(why) => unreachable("--grpc", &reach.grpc, why),
+        Failure::Unreachable(why) => unreachable("--grpc", &connection.grpc, why),
         Failure::No(_) | Failure::Usage(_) | Failure::Refused { .. } | Failure::Interrupted => {
             failure
         }
     }
 }
 
-/// Converts the error of an admin call. [`asked_at`] adds the addresses.
+/// Converts the error of an admin call. [`with_addresses`] adds the addresses.
 impl From<AdminError> for Failure {
     fn from(error: AdminError) -> Self {
         match error {
@@ -347,14 +352,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_no_credential_is_told_how_to_send_one_whatever_the_node_says() {
+    fn the_token_hint_is_added_only_without_a_credential() {
         let told = |file: Option<&str>| {
             let token = Token {
                 token_file: file.map(Into::into),
                 trust: Trust { ca: None },
             };
             let (code, detail) = ("unauthenticated".to_owned(), "sign in first".to_owned());
-            advised(&token, Failure::Refused { code, detail }).text()
+            with_token_hint(&token, Failure::Refused { code, detail }).text()
         };
         let text = told(None);
         assert!(text.contains("sign in first\nSet a token with"), "{text}");
@@ -365,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_found_in_what_people_copy() {
+    fn a_token_is_extracted_from_pasted_text() {
         for raw in [
             "eyJ.a.b",
             " eyJ.a.b\n",

@@ -13,7 +13,7 @@ use crate::failure::{Failure, typed};
 use crate::text::{self, Lines};
 
 /// The fields that all drafts of a command share.
-pub(super) struct Form {
+pub(super) struct Template {
     draft: Draft,
     pub(super) named_type: Option<ContentType>,
     key: Option<String>,
@@ -21,11 +21,11 @@ pub(super) struct Form {
     numbered: bool,
 }
 
-impl Form {
+impl Template {
     pub(super) fn read(args: &Publish) -> Result<Self, Failure> {
         let wrong = |why: &str| Err(Failure::Usage(why.to_owned()));
-        let stands = |rate: f64| !rate.is_finite() || rate <= 0.0;
-        if args.rate.is_some_and(stands) {
+        let is_invalid = |rate: f64| !rate.is_finite() || rate <= 0.0;
+        if args.rate.is_some_and(is_invalid) {
             return wrong("--rate: must be above 0");
         }
         let stdin = args.data == "-";
@@ -53,7 +53,7 @@ impl Form {
         let mut draft = Draft::new(topic, ContentType::default(), Bytes::new());
         draft.content.meta = Arc::new(meta);
         draft.ack = Ack::spelled(&args.ack).unwrap_or_default();
-        let form = Self {
+        let template = Self {
             draft,
             named_type: typed("--type", named.transpose())?,
             key: args.key.clone(),
@@ -61,8 +61,8 @@ impl Form {
         };
         // Validate the longest possible key now, so that the command does not fail halfway.
         let longest = if stdin { u64::MAX } else { args.count };
-        form.key_of(longest)?;
-        Ok(form)
+        template.key_of(longest)?;
+        Ok(template)
     }
 
     /// Returns true unless `--type` names something other than UTF-8 text or JSON.
@@ -172,8 +172,13 @@ mod tests {
     }
 
     fn keys(line: &[&str]) -> Vec<String> {
-        let form = Form::read(&args(line)).unwrap();
-        let key = |n| form.key_of(n).unwrap().map(|key| key.as_bytes().clone());
+        let template = Template::read(&args(line)).unwrap();
+        let key = |n| {
+            template
+                .key_of(n)
+                .unwrap()
+                .map(|key| key.as_bytes().clone())
+        };
         let text = |key: Bytes| String::from_utf8(key.to_vec()).unwrap();
         [1, 2].into_iter().filter_map(key).map(text).collect()
     }
@@ -195,8 +200,8 @@ mod tests {
         assert_eq!(guess(b"hello").as_str(), ContentType::TEXT);
         assert_eq!(guess(b"").as_str(), ContentType::TEXT);
         assert_eq!(guess(b"\xff\xd8").as_str(), ContentType::BYTES);
-        let form = Form::read(&args(&["news", "{}", "--type", "text/plain"])).unwrap();
-        let draft = form.draft(1, Bytes::from_static(b"{}")).unwrap();
+        let template = Template::read(&args(&["news", "{}", "--type", "text/plain"])).unwrap();
+        let draft = template.draft(1, Bytes::from_static(b"{}")).unwrap();
         assert_eq!(draft.content.meta.content_type.as_str(), "text/plain");
     }
 
@@ -212,7 +217,7 @@ mod tests {
             (&["news", "-", "--count", "2"], "--count"),
             (&["news", "x", "--count", "10", "--key", &long], "--key"),
         ] {
-            let Err(Failure::Usage(text)) = Form::read(&args(line)).map(drop) else {
+            let Err(Failure::Usage(text)) = Template::read(&args(line)).map(drop) else {
                 panic!("{line:?} was taken")
             };
             assert!(text.starts_with(flag), "{text}");

@@ -7,29 +7,29 @@ use fanfare_client::probe::{Flow, Shut, Waited};
 
 use super::advice::Fault;
 use super::report::{Section, shown};
-use super::streams::Ward;
+use super::streams::CheckContext;
 
 /// The heartbeat interval that clients request by default.
-const USUAL: Duration = Duration::from_secs(15);
+const DEFAULT_HEARTBEAT: Duration = Duration::from_secs(15);
 /// The longest heartbeat interval that a node accepts.
-const LONGEST: Duration = Duration::from_secs(55);
+const MAX_HEARTBEAT: Duration = Duration::from_secs(55);
 /// The long poll duration that is documented as safe behind proxies.
-const WAIT: Duration = Duration::from_secs(25);
+const LONG_POLL_WAIT: Duration = Duration::from_secs(25);
 
-/// Keeps idle streams of one transport open for `patience`, and reports whether they survive.
-pub(super) async fn watch(ward: Ward, flow: Flow, patience: Duration) -> Section {
-    let usual = stays(&ward, flow, USUAL, patience);
-    let longest = stays(&ward, flow, LONGEST, patience);
+/// Keeps idle streams of one transport open for `duration`, and reports whether they survive.
+pub(super) async fn watch(context: CheckContext, flow: Flow, duration: Duration) -> Section {
+    let usual = hold_open(&context, flow, DEFAULT_HEARTBEAT, duration);
+    let longest = hold_open(&context, flow, MAX_HEARTBEAT, duration);
     let (usual, longest) = tokio::join!(usual, longest);
     let mut section = Section::default();
     let kept = usual.is_ok();
     match usual {
-        Ok(()) => section.time("stayed open", patience),
+        Ok(()) => section.time("stayed open", duration),
         Err(cut) => {
             let what = format!(
                 "cut after {} though heartbeats came every {}: {}",
                 shown(cut.after),
-                shown(USUAL),
+                shown(DEFAULT_HEARTBEAT),
                 cut.how
             );
             section.find(cut.fault, flow.name(), what);
@@ -46,7 +46,7 @@ pub(super) async fn watch(ward: Ward, flow: Flow, patience: Duration) -> Section
 }
 
 /// How a stream failed.
-struct Ended {
+struct StreamFailure {
     fault: Fault,
     after: Duration,
     /// How long the stream was idle before it failed.
@@ -54,81 +54,86 @@ struct Ended {
     how: String,
 }
 
-/// Holds a stream open for `patience`, then checks that it still delivers a message.
-async fn stays(ward: &Ward, flow: Flow, beat: Duration, patience: Duration) -> Result<(), Ended> {
-    let began = ward.clock.now();
-    let end = began.saturating_add(patience);
-    let mut live = ward.probe.stream(flow, &ward.topic, beat);
+/// Holds a stream open for `duration`, then checks that it still delivers a message.
+async fn hold_open(
+    context: &CheckContext,
+    flow: Flow,
+    beat: Duration,
+    duration: Duration,
+) -> Result<(), StreamFailure> {
+    let began = context.clock.now();
+    let end = began.saturating_add(duration);
+    let mut live = context.probe.stream(flow, &context.topic, beat);
     let ended = |live: &fanfare_client::probe::Live, fault, how: String| {
-        let now = ward.clock.now();
-        Ended {
+        let now = context.clock.now();
+        StreamFailure {
             fault,
             after: now.saturating_sub(began),
             quiet: now.saturating_sub(live.heard_at()),
             how,
         }
     };
-    while ward.clock.now() < end {
+    while context.clock.now() < end {
         let late = live
             .heard_at()
-            .saturating_add(beat + ward.within.max(Duration::from_secs(3)));
+            .saturating_add(beat + context.within.max(Duration::from_secs(3)));
         match live.more(late.min(end)).await {
             Waited::Heard(_) => {}
-            Waited::Late if ward.clock.now() >= end => {}
+            Waited::Late if context.clock.now() >= end => {}
             Waited::Late => {
                 let how = "nothing arrives, not even heartbeats".to_owned();
                 return Err(ended(&live, Fault::Buffering, how));
             }
             Waited::Shut(shut) => {
-                return told(shut).map_err(|how| ended(&live, Fault::IdleCut, how));
+                return check_close(shut).map_err(|how| ended(&live, Fault::IdleCut, how));
             }
         }
     }
-    let mark = ward.mark();
-    if ward.publish(&mark).await.is_err() {
+    let mark = context.mark();
+    if context.publish(&mark).await.is_err() {
         return Ok(());
     }
-    match live.text(&mark, ward.after(ward.within)).await {
+    match live.text(&mark, context.after(context.within)).await {
         Waited::Heard(_) => Ok(()),
         Waited::Late => {
             let how = "it is open, but an acknowledged message does not arrive".to_owned();
             Err(ended(&live, Fault::Buffering, how))
         }
-        Waited::Shut(shut) => told(shut).map_err(|how| ended(&live, Fault::IdleCut, how)),
+        Waited::Shut(shut) => check_close(shut).map_err(|how| ended(&live, Fault::IdleCut, how)),
     }
 }
 
 /// Returns an error unless the node itself ended the stream, which is not the proxy's fault.
-fn told(shut: Shut) -> Result<(), String> {
+fn check_close(shut: Shut) -> Result<(), String> {
     match shut {
         Shut::Told(_) => Ok(()),
         Shut::Cut(how) => Err(how),
         Shut::Silence(silence) => Err(silence.to_string()),
-        Shut::Answered(answered) => Err(format!("answered with HTTP {}", answered.status)),
+        Shut::Answered(response) => Err(format!("answered with HTTP {}", response.status)),
     }
 }
 
 /// Checks that an idle long poll is not cut off by a request timeout.
-pub(super) async fn poll(ward: Ward, topic: String, patience: Duration) -> Section {
+pub(super) async fn poll(context: CheckContext, topic: String, duration: Duration) -> Section {
     let mut section = Section::default();
-    let wait = WAIT.min(patience).as_secs().max(1);
+    let wait = LONG_POLL_WAIT.min(duration).as_secs().max(1);
     let path = format!("/v1/poll?topic={topic}&from=latest&wait={wait}");
-    let limit = Duration::from_secs(wait) + ward.within + Duration::from_secs(10);
-    match ward.probe.get(&path, limit).await {
-        Ok(answered) if answered.status == 200 && answered.ours => {
-            section.time("empty poll", answered.whole);
+    let limit = Duration::from_secs(wait) + context.within + Duration::from_secs(10);
+    match context.probe.get(&path, limit).await {
+        Ok(response) if response.status == 200 && response.ours => {
+            section.time("empty poll", response.whole);
         }
-        Ok(answered) if answered.ours => {
-            let (code, detail) = answered.refusal().unwrap_or_default();
+        Ok(response) if response.ours => {
+            let (code, detail) = response.refusal().unwrap_or_default();
             section
-                .not_made
+                .skipped_checks
                 .push(format!("a long poll of {wait} s ({code}: {detail})"));
         }
-        Ok(answered) => {
+        Ok(response) => {
             let what = format!(
                 "a poll with wait={wait} got {} after {}, not from the node",
-                answered.status,
-                shown(answered.whole)
+                response.status,
+                shown(response.whole)
             );
             section.find(Fault::IdleCut, "longpoll", what);
         }

@@ -49,7 +49,7 @@ pub(super) fn change(count: u64, joined: &[&str], left: &[&str]) -> Roll {
 }
 
 /// A presence history. A visit's session is named after its member.
-pub(super) struct Afternoon {
+pub(super) struct History {
     lines: Vec<Line>,
     follower: String,
     /// The epoch and offset of the last message.
@@ -61,7 +61,7 @@ pub(super) struct Afternoon {
     pub(super) delay: u64,
 }
 
-impl Afternoon {
+impl History {
     /// Creates a history with Anna and a guest on n1, Ben on n2, and one follower.
     pub(super) fn new() -> Self {
         let mut a = Self {
@@ -257,7 +257,7 @@ impl Afternoon {
 
     /// Checks the history as if it were read from a file. The follower closes with its last
     /// message.
-    pub(super) fn judged(mut self) -> Report {
+    pub(super) fn check(mut self) -> Report {
         let is_told = |line: &&Line| {
             use Event::{Change, Closed, Members};
             matches!(line.event, Members { .. } | Change { .. } | Closed { .. })

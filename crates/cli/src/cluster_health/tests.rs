@@ -6,7 +6,7 @@ use fanfare_core::id::{NodeId, ReplicaId, Term};
 use super::*;
 
 /// Returns a healthy survey of three nodes that serve one shard.
-fn calm() -> Survey {
+fn healthy() -> Survey {
     let node = |id| NodeOverview {
         id: NodeId(id),
         name: format!("n{id}"),
@@ -43,10 +43,10 @@ fn calm() -> Survey {
 }
 
 /// Returns the problem that is reported after `change` is applied to a healthy cluster.
-fn lacks(change: impl FnOnce(&mut Survey)) -> String {
-    let mut survey = calm();
+fn problem_after(change: impl FnOnce(&mut Survey)) -> String {
+    let mut survey = healthy();
     change(&mut survey);
-    lack(&survey).unwrap_or_default()
+    first_problem(&survey).unwrap_or_default()
 }
 
 fn shard(survey: &mut Survey) -> &mut ShardOverview {
@@ -58,13 +58,13 @@ fn n3(survey: &mut Survey) -> &mut NodeOverview {
 }
 
 #[test]
-fn a_cluster_that_any_node_may_leave_is_calm() {
-    assert_eq!(lack(&calm()), None);
+fn a_cluster_that_can_lose_any_node_is_healthy() {
+    assert_eq!(first_problem(&healthy()), None);
 }
 
 #[test]
-fn older_nodes_that_tell_less_can_be_calm() {
-    let why = lacks(|survey| {
+fn older_nodes_that_report_less_can_be_healthy() {
+    let why = problem_after(|survey| {
         survey.metadata = None;
         for replica in &mut shard(survey).replicas {
             replica.votes = None;
@@ -74,41 +74,41 @@ fn older_nodes_that_tell_less_can_be_calm() {
 }
 
 #[test]
-fn a_shard_is_calm_when_three_near_replicas_vote() {
-    let why = lacks(|survey| shard(survey).leader = None);
+fn a_healthy_shard_has_three_caught_up_voters() {
+    let why = problem_after(|survey| shard(survey).leader = None);
     assert_eq!(why, "shard 0 has no leader");
-    let why = lacks(|survey| shard(survey).replicas[1].behind = Some(5_000));
+    let why = problem_after(|survey| shard(survey).replicas[1].behind = Some(5_000));
     assert_eq!(why, "shard 0 on n2 is 5000 entries behind");
-    let why = lacks(|survey| shard(survey).replicas[2].behind = None);
+    let why = problem_after(|survey| shard(survey).replicas[2].behind = None);
     assert_eq!(why, "shard 0 on n3 does not report");
-    let why = lacks(|survey| shard(survey).replicas[2].votes = Some(false));
+    let why = problem_after(|survey| shard(survey).replicas[2].votes = Some(false));
     assert_eq!(why, "shard 0 on n3 cannot vote yet");
-    let why = lacks(|survey| shard(survey).replicas.truncate(2));
+    let why = problem_after(|survey| shard(survey).replicas.truncate(2));
     assert_eq!(why, "shard 0 has 2 of 3 replicas");
-    let why = lacks(|survey| n3(survey).state = Some(NodeState::Gone));
+    let why = problem_after(|survey| n3(survey).state = Some(NodeState::Gone));
     assert_eq!(why, "shard 0 has 3 of 2 replicas");
 }
 
 #[test]
 fn a_node_that_could_not_take_over_is_waited_for() {
-    let why = lacks(|survey| n3(survey).state = Some(NodeState::Draining));
+    let why = problem_after(|survey| n3(survey).state = Some(NodeState::Draining));
     assert!(why.starts_with("n3 is draining"), "{why}");
-    let why = lacks(|survey| {
+    let why = problem_after(|survey| {
         n3(survey).state = Some(NodeState::Draining);
         n3(survey).alive = false;
     });
     assert!(why.starts_with("n3 is down"), "{why}");
-    let why = lacks(|survey| n3(survey).full = true);
+    let why = problem_after(|survey| n3(survey).full = true);
     assert_eq!(why, "n3 has a full disk");
-    let why = lacks(|survey| n3(survey).departing = true);
+    let why = problem_after(|survey| n3(survey).departing = true);
     assert_eq!(why, "n3 is leaving");
-    let why = lacks(|survey| survey.views.retain(|node, _| *node != NodeId(3)));
+    let why = problem_after(|survey| survey.views.retain(|node, _| *node != NodeId(3)));
     assert!(why.starts_with("n3 does not answer at "), "{why}");
-    let why = lacks(|survey| survey.views.extend([(NodeId(3), 6)]));
+    let why = problem_after(|survey| survey.views.extend([(NodeId(3), 6)]));
     assert_eq!(why, "n3 has not received the latest cluster state");
     let not_ready = |why: &str| {
         let why = Some(why.to_owned());
-        lacks(|survey| drop(survey.readiness.insert(NodeId(3), why)))
+        problem_after(|survey| drop(survey.readiness.insert(NodeId(3), why)))
     };
     assert_eq!(not_ready("cut off"), "n3 is not ready: cut off");
     // This node's removal was cancelled.
@@ -117,14 +117,14 @@ fn a_node_that_could_not_take_over_is_waited_for() {
 }
 
 #[test]
-fn the_metadata_goes_on_without_any_one_node_too() {
+fn the_metadata_must_also_survive_the_loss_of_a_node() {
     fn metadata(survey: &mut Survey) -> &mut Metadata {
         survey.metadata.as_mut().unwrap()
     }
-    let why = lacks(|survey| metadata(survey).leader = None);
+    let why = problem_after(|survey| metadata(survey).leader = None);
     assert_eq!(why, "the metadata has no leader");
-    let why = lacks(|survey| metadata(survey).voters.truncate(1));
+    let why = problem_after(|survey| metadata(survey).voters.truncate(1));
     assert_eq!(why, "1 of 3 nodes vote in the metadata");
-    let why = lacks(|survey| metadata(survey).voters.clear());
+    let why = problem_after(|survey| metadata(survey).voters.clear());
     assert_eq!(why, "the replicas of the metadata are changing");
 }

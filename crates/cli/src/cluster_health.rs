@@ -11,13 +11,13 @@ use fanfare_core::membership::CAUGHT_UP;
 use fanfare_core::view::{NodeState, StoreState};
 
 use crate::failure::Failure;
-use crate::node::{is_leaving_clients, name_of};
-use crate::{output, reach};
+use crate::node::{name_of, reports_draining};
+use crate::{connection, output};
 
 /// Interval between checks.
-const LOOK: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Consecutive checks that must pass, because what nodes report about each other is slightly stale.
-const LOOKS: u32 = 2;
+const REQUIRED_CHECKS: u32 = 2;
 /// Replicas per shard, if there are enough nodes.
 const REPLICAS: usize = 3;
 
@@ -26,17 +26,17 @@ const REPLICAS: usize = 3;
 pub async fn wait(machine: &Machine, admin: &Admin, limit: Duration) -> Result<Survey, Failure> {
     let end = machine.clock.now() + limit;
     let mut last = String::new();
-    let mut calm = 0;
+    let mut healthy_checks = 0;
     loop {
         let why = match admin.survey().await {
-            Ok(survey) => match lack(&survey) {
+            Ok(survey) => match first_problem(&survey) {
                 None => {
-                    calm += 1;
-                    if calm >= LOOKS {
-                        warn_of_two(&survey.overview);
+                    healthy_checks += 1;
+                    if healthy_checks >= REQUIRED_CHECKS {
+                        warn_if_two_nodes(&survey.overview);
                         return Ok(survey);
                     }
-                    machine.clock.sleep(LOOK).await;
+                    machine.clock.sleep(CHECK_INTERVAL).await;
                     continue;
                 }
                 Some(why) => why,
@@ -44,11 +44,11 @@ pub async fn wait(machine: &Machine, admin: &Admin, limit: Duration) -> Result<S
             Err(AdminError::Refused(told))
                 if matches!(told.advice(), Advice::GiveUp | Advice::Reauthenticate) =>
             {
-                return Err(reach::refused(&told));
+                return Err(connection::refused(&told));
             }
             Err(error) => error.to_string(),
         };
-        calm = 0;
+        healthy_checks = 0;
         if machine.clock.now() >= end {
             return Err(Failure::No(format!("not safe yet after {limit:?}: {why}")));
         }
@@ -56,40 +56,40 @@ pub async fn wait(machine: &Machine, admin: &Admin, limit: Duration) -> Result<S
             output::note(&format!("waiting: {why}"));
             last = why;
         }
-        machine.clock.sleep(LOOK).await;
+        machine.clock.sleep(CHECK_INTERVAL).await;
     }
 }
 
 /// Warns that a two-node cluster cannot lose a node, even when it is healthy.
-fn warn_of_two(overview: &Overview) {
-    if here(overview).count() == 2 {
+fn warn_if_two_nodes(overview: &Overview) {
+    if current_nodes(overview).count() == 2 {
         output::note("all is well, but a cluster of two needs both nodes: do not stop either");
     }
 }
 
 /// Returns the first reason why the cluster is not healthy, if any.
-fn lack(survey: &Survey) -> Option<String> {
+fn first_problem(survey: &Survey) -> Option<String> {
     let overview = &survey.overview;
-    if here(overview).next().is_none() {
+    if current_nodes(overview).next().is_none() {
         return Some("the cluster has no nodes".to_owned());
     }
-    let mut nodes = here(overview);
+    let mut nodes = current_nodes(overview);
     nodes
-        .find_map(|node| node_lacks(survey, node))
-        .or_else(|| metadata_lacks(survey))
+        .find_map(|node| node_problem(survey, node))
+        .or_else(|| metadata_problem(survey))
         .or_else(|| {
-            let wanted = REPLICAS.min(here(overview).count());
+            let wanted = REPLICAS.min(current_nodes(overview).count());
             let mut shards = overview.shards.iter().enumerate();
-            shards.find_map(|(id, shard)| shard_lacks(overview, id, shard, wanted))
+            shards.find_map(|(id, shard)| shard_problem(overview, id, shard, wanted))
         })
 }
 
-fn here(overview: &Overview) -> impl Iterator<Item = &NodeOverview> {
+fn current_nodes(overview: &Overview) -> impl Iterator<Item = &NodeOverview> {
     let nodes = overview.nodes.iter();
     nodes.filter(|node| node.state != Some(NodeState::Gone))
 }
 
-fn node_lacks(survey: &Survey, node: &NodeOverview) -> Option<String> {
+fn node_problem(survey: &Survey, node: &NodeOverview) -> Option<String> {
     let name = name_of(&survey.overview, node.id);
     let view = survey.views.get(&node.id);
     let not_ready = survey.readiness.get(&node.id).and_then(Option::as_ref);
@@ -103,9 +103,7 @@ fn node_lacks(survey: &Survey, node: &NodeOverview) -> Option<String> {
         }
         // With TLS, the cause may be a certificate that lacks this name, so the address is shown.
         _ if view.is_none() => format!("does not answer at {}", node.addresses.grpc),
-        _ if is_leaving_clients(survey, node) => {
-            "takes no clients until it is restarted".to_owned()
-        }
+        _ if reports_draining(survey, node) => "takes no clients until it is restarted".to_owned(),
         _ if node.full => "has a full disk".to_owned(),
         _ if view < Some(&survey.overview.version) => {
             "has not received the latest cluster state".to_owned()
@@ -116,10 +114,10 @@ fn node_lacks(survey: &Survey, node: &NodeOverview) -> Option<String> {
 }
 
 /// Checks the metadata group, which must also survive the loss of any one node.
-fn metadata_lacks(survey: &Survey) -> Option<String> {
+fn metadata_problem(survey: &Survey) -> Option<String> {
     // Older releases do not report on the metadata group.
     let metadata = survey.metadata.as_ref()?;
-    let wanted = here(&survey.overview)
+    let wanted = current_nodes(&survey.overview)
         .filter(|node| node.meta_voter)
         .count();
     match (metadata.leader, metadata.voters.len()) {
@@ -130,7 +128,7 @@ fn metadata_lacks(survey: &Survey) -> Option<String> {
     }
 }
 
-fn shard_lacks(
+fn shard_problem(
     overview: &Overview,
     id: usize,
     shard: &ShardOverview,
@@ -150,7 +148,7 @@ fn shard_lacks(
     }
     for replica in &shard.replicas {
         let on = name(replica.node);
-        if !here(overview).any(|node| node.id == replica.node) {
+        if !current_nodes(overview).any(|node| node.id == replica.node) {
             return Some(format!("shard {id} still has a replica on {on}"));
         }
         match replica.behind {
