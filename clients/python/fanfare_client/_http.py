@@ -154,6 +154,10 @@ class _Progress:
 
     def ended(self, url: str, error: Exception) -> Ended:
         """Translates any error, also one that httpx does not wrap, such as a missing package for a proxy."""
+        if isinstance(error, httpx.InvalidURL) and "too long" in str(error):
+            # Repeating the request cannot help, so it is treated like one that a server has refused.
+            why = "the request does not fit into a URL: is a topic or a member's id far too long?"
+            return Ended(told({"detail": why}, http=414))
         if isinstance(error, _UNREACHED) or not self.has_begun:
             return Ended(unreached(url, error))
         why = "no answer in time" if isinstance(error, httpx.TimeoutException) else str(error)

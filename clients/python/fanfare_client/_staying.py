@@ -34,7 +34,7 @@ def is_about_topics(ending: Ending, is_anonymous: bool) -> bool:
 
 def too_long(ending: Ending) -> Ending:
     """Returns the refusal of a topic that exceeds a proxy's limit even in a request of its own."""
-    why = "a proxy refuses the request as too long, even with only this topic: raise its limit for headers"
+    why = "the URL is too long even with only this topic: shorten it, or raise a proxy's limit for headers"
     return told({"code": ending.code, "advice": "give_up", "detail": why})
 
 

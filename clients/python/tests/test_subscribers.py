@@ -182,3 +182,18 @@ def test_a_second_reader_of_a_topic_without_messages_becomes_ready(guarded: Clos
 
 def test_a_request_that_is_too_large_for_a_proxy_is_not_blamed_on_the_address() -> None:
     assert "too large for a proxy" in str(told(None, http=413).failure())
+
+
+@pytest.mark.parametrize("via", VIAS)
+def test_a_topic_that_fits_into_no_url_fails_alone(guarded: ClosedNode, via: Via) -> None:
+    huge = "public." + "x" * 70_000
+
+    async def story() -> None:
+        async with connect(guarded.url, transports=[via], patience=5) as push:
+            other = push.subscribe(fresh("public"))
+            calls = [push.page(huge), push.who(huge), push.subscribe(huge).ready(), push.join(huge).ready()]
+            for call in calls:
+                assert await code_of(call) in ("invalid_topic", "http_414")
+            await other.ready()
+
+    run(story())
