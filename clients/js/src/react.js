@@ -81,15 +81,20 @@ export function useTopic(topic, options) {
 }
 
 /** @type {typeof import("../types/react.js").useFold} */
-export function useFold(topic, fold, start, { from = "first" } = {}) {
+export function useFold(topic, fold, start, { from = "first", onError } = {}) {
   const client = useFanfare();
-  // The newest function is used, and never a reason to subscribe again.
+  // The latest functions are used, so that new ones are no reason to subscribe again.
   const newest = useRef(fold);
-  useInsertionEffect(() => void (newest.current = fold));
-  const result = useMemo(
-    () => (topic ? foldStore(client, topic, from, newest, start) : { ...none, get: () => start, start: () => start }),
-    [client, topic, from],
-  );
+  const report = useRef({ topic, onError });
+  useInsertionEffect(() => {
+    newest.current = fold;
+    report.current = { topic, onError };
+  });
+  const result = useMemo(() => {
+    if (!topic) return { ...none, get: () => start, start: () => start };
+    // The previous topic stays subscribed for a moment, but its errors no longer concern the component.
+    return foldStore(client, topic, from, newest, start, (error) => report.current.topic === topic && report.current.onError?.(error));
+  }, [client, topic, from]);
   return useSyncExternalStore(result.subscribe, result.get, result.start);
 }
 

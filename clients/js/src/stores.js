@@ -1,6 +1,7 @@
 // The stores behind `useFold` and `usePresence`. They know nothing of React, and do nothing until they have a listener.
 
 import { needsNewToken, newReader } from "./access.js";
+import { guard } from "./failure.js";
 import { gathered, later, LINGER } from "./feed.js";
 import { join, members } from "./presence.js";
 
@@ -32,10 +33,12 @@ function listening(reader) {
 /**
  * @param {Fanfare} client @param {string} topic @param {"first" | "earliest"} from
  * @param {{ current: (result: any, item: any) => any }} fold @param {any} start
+ * @param {(error: Failure | undefined) => void} [onError] Gets a refusal, and `undefined` once the topic is accepted after one.
  */
-export function foldStore(client, topic, from, fold, start) {
+export function foldStore(client, topic, from, fold, start, onError) {
   let result = start;
   let hidden = false;
+  let refused = false;
   /** @type {import("../types/index.js").Position | undefined} */
   let received;
   const take = (/** @type {import("../types/index.js").Message | import("../types/index.js").Gap} */ item) => {
@@ -49,9 +52,16 @@ export function foldStore(client, topic, from, fold, start) {
   };
   const reader = newReader(client, topic, {
     open: () => client.subscribe(topic, take, { from: received ?? from, gap: take }),
-    ready: () => setHidden(false),
-    failed({ field }) {
-      if (field !== "from" || from !== "first") return;
+    ready() {
+      setHidden(false);
+      if (refused) guard(() => onError?.(undefined));
+      refused = false;
+    },
+    failed(error) {
+      if (error.field !== "from" || from !== "first") {
+        refused = true;
+        return void guard(() => onError?.(error));
+      }
       // The node is of a release that does not know `first`.
       from = "earliest";
       reader.start();

@@ -52,6 +52,15 @@ for (const via of ["ws", "sse", "poll"]) {
     await eventually(here, ["live", "anna", undefined]);
   });
 
+  test(`${via}: a fold reports a refusal, and that it is over`, async (t) => {
+    const { app } = open(t, via, []);
+    const errors = [];
+    foldStore(app.client, "chat", "first", concatenate, "", (error) => errors.push(error?.code)).subscribe(() => {});
+    await eventually(() => errors, ["forbidden"]);
+    await app.change({ rooms: ["chat"] });
+    await eventually(() => errors.at(-1), undefined);
+  });
+
   test(`${via}: a logout removes private rows at once, also offline, and public ones continue`, async (t) => {
     const { server, app, show } = open(t, via, ["chat"]);
     for (const topic of ["chat", "news"]) server.publish(topic, "a");

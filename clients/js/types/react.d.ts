@@ -22,13 +22,14 @@ export function useTopic<T = any>(topic: string | null | undefined, options?: Fe
 /**
  * What `fold` makes of all messages and gaps of a topic, beginning with `start`. If the topic's first messages are gone, the
  * first item is a gap. With `from: "earliest"` it begins with the oldest message retained, without that gap.
- * `fold` must not change what it is given.
+ * `fold` must not change what it is given. `onError` gets the error if the topic is refused, and `undefined` when a later token
+ * is accepted, so it can be the setter of a state.
  */
 export function useFold<A, T = any>(
   topic: string | null | undefined,
   fold: (result: A, item: Message<T> | Gap) => A,
   start: A,
-  options?: { from?: "first" | "earliest" },
+  options?: { from?: "first" | "earliest"; onError?: (error: Failure | undefined) => void },
 ): A;
 
 /**
