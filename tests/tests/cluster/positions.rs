@@ -100,17 +100,22 @@ fn a_gap_ends_right_before_the_oldest_message_that_is_kept() -> Result<()> {
                 for behind in [5, 6, 9] {
                     let from = before(behind);
                     let (mut session, _) = subscribe(node, transport, &from.to_string()).await?;
-                    // A node may still have messages in its relay that the topic has dropped.
-                    let next = match soon("an item", SOON, session.next()).await?? {
-                        Some(Seen::Message(message)) if message.position == from.next() => continue,
-                        Some(Seen::Gap(gap)) if behind > 5 => {
-                            let exact = (from, before(5), Some(behind - 5));
-                            ensure!((gap.from, gap.to, gap.missed) == exact, "{gap:?}");
-                            soon("a message", SOON, session.message()).await??.position
+                    // A relay may still have messages that the topic has dropped, or an earlier gap
+                    // before them. So a gap may end sooner, but nothing is left out without one.
+                    let mut at = from;
+                    let first = loop {
+                        match soon("an item", SOON, session.next()).await?? {
+                            Some(Seen::Message(message)) => break message.position,
+                            Some(Seen::Gap(gap)) => {
+                                let missed = gap.to.offset.0.checked_sub(at.offset.0);
+                                ensure!((gap.from, gap.missed) == (at, missed), "{gap:?}");
+                                ensure!(gap.to <= before(5), "{gap:?} with the head {head}");
+                                at = gap.to;
+                            }
+                            other => bail!("{transport}, from {from} of {head}: {other:?}"),
                         }
-                        other => bail!("{transport}, from {from} with the head {head}: {other:?}"),
                     };
-                    ensure!(next == before(4), "{transport}: {next} follows the gap");
+                    ensure!(first == at.next(), "{transport}: {first} follows {at}");
                 }
             }
             Ok(())
