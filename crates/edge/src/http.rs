@@ -9,6 +9,7 @@ use axum::response::{IntoResponse as _, Response};
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::Rng;
+use fanfare_http::ResponseChannel;
 use fanfare_protocol::header::prefers_html;
 use fanfare_protocol::limit::Limits;
 use fanfare_protocol::query::{BodyFormat, MembersQuery, ReadQuery, ReadRoute};
@@ -16,7 +17,6 @@ use http::header::{self, HeaderName, HeaderValue};
 use http::{Method, Request};
 
 use crate::cors::{Origin, wrong_host};
-use crate::direct::WayOut;
 use crate::problem::{RequestId, problem};
 use crate::routes::{HOME, Route, explain};
 use crate::state::EdgeState;
@@ -143,7 +143,7 @@ async fn routed(
     let from = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let from = from.map(|from| from.0);
     let peer = from.map(|from| from.ip());
-    let way = WayOut::of(&request);
+    let way = ResponseChannel::from_request(&request);
     let EdgeState { deps, limiter, .. } = &*front.state;
     let call = Call {
         front,

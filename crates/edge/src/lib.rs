@@ -8,8 +8,6 @@ mod batch;
 mod client;
 pub mod config;
 mod cors;
-mod cut;
-mod direct;
 pub mod directory;
 mod grpc_gate;
 mod grpc_publish;
@@ -36,8 +34,6 @@ mod transport;
 mod waits;
 
 pub use audit::Operator;
-pub use cut::Cut;
-pub use direct::{Begun, Direct, Onward};
 /// For whoever writes answers of HTTP/1.1.
 pub use fanfare_protocol::chunk;
 pub use http::{FollowUp, Missing, early};

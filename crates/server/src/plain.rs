@@ -13,7 +13,8 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use bytes::Bytes;
-use fanfare_edge::{Again, Begun, Direct, FollowUp};
+use fanfare_edge::{Again, FollowUp};
+use fanfare_http::{Handover, SocketTakeover};
 use fanfare_host::{Socket, Stream};
 use futures_util::future::BoxFuture;
 use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, TE, TRAILER, TRANSFER_ENCODING, UPGRADE};
@@ -115,16 +116,16 @@ where
                 if let Some(shown) = socket.shown() {
                     extensions.insert(shown);
                 }
-                let direct = Direct::new(stream.clone());
+                let direct = SocketTakeover::new(stream.clone());
                 extensions.insert(direct.clone());
                 let answered = tokio::select! { biased;
                     answered = service.clone().oneshot(request) => answered,
                     () = gone(&*socket, &mut early) => return Ending::Gone,
                 };
                 let Ok(response) = answered;
-                if let Some(onward) = direct.take() {
+                if let Some(onward) = direct.take_handler() {
                     let head = answer::head_of_onward(&response, ground.clock.wall_ms());
-                    return Ending::GoesOn(onward(Begun { head, early }));
+                    return Ending::GoesOn(onward(Handover { head, early }));
                 }
                 response
             }

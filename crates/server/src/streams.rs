@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use fanfare_edge::Cut;
+use fanfare_http::StreamReset;
 use hyper::rt::Executor;
 use hyper_util::rt::TokioExecutor;
 use tokio_util::sync::CancellationToken;
@@ -45,8 +45,8 @@ where
 
 /// Ends the stream of the request that is being answered; `None` over HTTP/1.1, where the
 /// connection itself ends if its writes make no progress.
-pub(crate) fn cut() -> Option<Cut> {
-    CUT.try_with(|cut| Cut::new(cut.clone())).ok()
+pub(crate) fn cut() -> Option<StreamReset> {
+    CUT.try_with(|cut| StreamReset::new(cut.clone())).ok()
 }
 
 #[cfg(test)]
@@ -119,7 +119,7 @@ mod tests {
         assert!(begun.recv().await.unwrap().is_some());
         assert!(let_go.try_recv().is_err());
 
-        cut.now();
+        cut.reset();
         let_go.recv().await.expect("its body is let go");
         while let Some(piece) = stuck.frame().await {
             if piece.is_err() {
@@ -144,7 +144,7 @@ mod tests {
         };
         let (tracker, abort) = (ground.tracker.clone(), ground.abort.clone());
         let service = tower::service_fn(async |request: Request<Body>| {
-            let cuttable = request.extensions().get::<Cut>().is_some();
+            let cuttable = request.extensions().get::<StreamReset>().is_some();
             Ok(Response::new(Body::from(cuttable.to_string())))
         });
         let limits = Limits::public(8, &Edge::default());

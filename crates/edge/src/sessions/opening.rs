@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use fanfare_core::cursor::Cursor;
+use fanfare_http::StreamReset;
 
 use crate::auth::Bearer;
-use crate::cut::Cut;
 use crate::presence::Visits;
 use crate::session::attach::{AttachRequest, Attached};
 
@@ -19,7 +19,7 @@ pub(crate) struct Opening {
     /// Of a WebSocket's URL: where topics go on that are subscribed later.
     pub(crate) cursor: Option<Cursor>,
     /// Of a session that is the answer to a request.
-    pub(crate) cut: Option<Cut>,
+    pub(crate) cut: Option<StreamReset>,
     /// Topics that have their answers.
     pub(crate) attached: Vec<Attached>,
     /// Topics of a WebSocket's URL: what refuses one of them ends the session.

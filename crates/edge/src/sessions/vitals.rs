@@ -7,6 +7,7 @@ use std::time::Duration;
 use fanfare_core::grant::Rights;
 use fanfare_core::name::TopicName;
 use fanfare_core::session::Pulse;
+use fanfare_http::StreamReset;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -14,7 +15,6 @@ use super::admission::OfSubject;
 use super::opening::{Opening, millis};
 use crate::client::{Client, agent_of};
 use crate::config::EdgeDeps;
-use crate::cut::Cut;
 use crate::metrics::Metrics;
 use crate::publishers::Who;
 use crate::session::delivery::SessionOutput;
@@ -53,7 +53,7 @@ pub(crate) struct Vitals {
     expires_ms: AtomicU64,
     /// It is let in only because the node is open.
     uninvited: Uninvited,
-    cut: Option<Cut>,
+    cut: Option<StreamReset>,
 }
 
 /// What operators see of a session, and nothing else depends on.
@@ -93,7 +93,7 @@ impl Vitals {
     /// Ends the stream of a client that takes nothing, if there is one: its body is not looked at.
     pub(crate) fn cut(&self) {
         if let Some(cut) = &self.cut {
-            cut.now();
+            cut.reset();
         }
     }
 

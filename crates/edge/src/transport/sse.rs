@@ -5,6 +5,7 @@ use axum::response::{IntoResponse as _, Response};
 use fanfare_core::injected::bug;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::Rng;
+use fanfare_http::ResponseChannel;
 use fanfare_protocol::query::{BodyFormat, ReadQuery};
 use fanfare_protocol::run::Carrier;
 use fanfare_protocol::sse;
@@ -14,7 +15,6 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use super::wait::{OnDrain, guarded};
 use super::{presented, wanted};
 use crate::auth::Bearer;
-use crate::direct::WayOut;
 use crate::presence::Visits;
 use crate::session::attach::attach_all;
 use crate::session::body::{BodyWire, SessionBody};
@@ -27,7 +27,7 @@ pub(crate) async fn serve(
     sessions: &Sessions,
     query: ReadQuery,
     bearer: Bearer,
-    way: WayOut,
+    way: ResponseChannel,
 ) -> Result<Response, Refusal> {
     let carrier = match query.format {
         BodyFormat::Json => Carrier::Sse,
@@ -79,7 +79,10 @@ pub(super) async fn stream(
     sessions: &Sessions,
     query: ReadQuery,
     bearer: Bearer,
-    WayOut { cut, direct }: WayOut,
+    ResponseChannel {
+        reset: cut,
+        takeover: direct,
+    }: ResponseChannel,
     wire: BodyWire,
 ) -> Result<Body, Refusal> {
     let admission = sessions.admit(&bearer)?;
@@ -114,7 +117,7 @@ pub(super) async fn stream(
         return Ok(Body::new(body));
     };
     let stream = direct.stream().clone();
-    direct.go_on(Box::new(move |begun| {
+    direct.take_over(Box::new(move |begun| {
         Box::pin(body.run(stream, begun.head))
     }));
     Ok(Body::empty())

@@ -2,13 +2,13 @@
 
 use axum::response::Response;
 use fanfare_core::receipt::Refusal;
+use fanfare_http::ResponseChannel;
 use fanfare_protocol::ndjson;
 use fanfare_protocol::query::ReadQuery;
 use fanfare_protocol::run::Carrier;
 
 use super::sse::{stream, streamed};
 use crate::auth::Bearer;
-use crate::direct::WayOut;
 use crate::session::body::BodyWire;
 use crate::sessions::Sessions;
 
@@ -18,7 +18,7 @@ pub(crate) async fn serve(
     sessions: &Sessions,
     query: ReadQuery,
     bearer: Bearer,
-    way: WayOut,
+    way: ResponseChannel,
 ) -> Result<Response, Refusal> {
     let wire = BodyWire::new(Carrier::Tail, way.socket(), &[]);
     let body = stream(sessions, query, bearer, way, wire).await?;

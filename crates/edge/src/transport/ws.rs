@@ -12,6 +12,7 @@ use base64::Engine as _;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::Stream;
+use fanfare_http::{Handover, SocketTakeover};
 use fanfare_protocol::header::{Offer, SUBPROTOCOL, subprotocol, wrong_subprotocol};
 use fanfare_protocol::query::ReadQuery;
 use http::header::{
@@ -27,7 +28,6 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
 use crate::auth::Bearer;
 use crate::client::Client;
-use crate::direct::{Begun, Direct};
 use crate::problem::{RequestId, problem};
 use crate::sessions::{Admission, Sessions};
 use connection::Connection;
@@ -47,9 +47,9 @@ pub(crate) fn serve(
     let subject = known.and_then(|(_, bearer)| bearer.rights.subject.as_ref());
     let admission = sessions.admit_as(client, subject)?;
     let (accept, confirmed) = handshake(request.headers())?;
-    if let Some(direct) = request.extensions_mut().remove::<Direct>() {
+    if let Some(direct) = request.extensions_mut().remove::<SocketTakeover>() {
         let (sessions, stream) = (sessions.clone(), direct.stream().clone());
-        direct.go_on(Box::new(move |begun| {
+        direct.take_over(Box::new(move |begun| {
             Box::pin(run(begin_at_once(
                 sessions, admission, stream, begun, opening,
             )))
@@ -95,7 +95,7 @@ async fn begin_at_once(
     sessions: Sessions,
     admission: Admission,
     mut stream: Stream,
-    Begun { head, early }: Begun,
+    Handover { head, early }: Handover,
     opening: Result<(ReadQuery, Bearer), Refusal>,
 ) -> Option<Box<Connection>> {
     stream.write_all(&head).await.ok()?;

@@ -102,8 +102,8 @@ fn every_alert_names_metrics_that_are_there_and_a_section_that_says_what_to_do()
     let sections = of("section:");
     assert_eq!(sections.len(), alerts.len());
     for section in sections {
-        let heading = format!("\n## {}\n", section.trim_matches('"'));
-        assert!(OPERATIONS.contains(&heading), "no section {section}");
+        let link = format!("[{}](", section.trim_matches('"'));
+        assert!(OPERATIONS.contains(&link), "no section {section}");
     }
 }
 

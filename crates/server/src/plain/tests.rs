@@ -44,7 +44,7 @@ fn only_a_whole_request_that_asks_for_nothing_special_is_plain() {
 /// Says what it was asked.
 async fn endpoint() -> Endpoint {
     let service = tower::service_fn(async |request: Request<Body>| {
-        let direct = request.extensions().get::<Direct>().is_some();
+        let direct = request.extensions().get::<SocketTakeover>().is_some();
         let path = request.uri().path().to_owned();
         let body = axum::body::to_bytes(request.into_body(), 1 << 20).await;
         let said = String::from_utf8(body.unwrap().to_vec()).unwrap();

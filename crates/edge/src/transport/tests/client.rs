@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use fanfare_core::position::Position;
+use fanfare_http::StreamReset;
 use fanfare_protocol::json::Received;
 use fanfare_protocol::json::server_frame::ServerFrame;
 use fanfare_protocol::sse::{Event, Parser, SseItem};
@@ -21,7 +22,6 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tower::ServiceExt as _;
 
-use crate::Cut;
 use crate::session::fake_cluster::{Fixture, Patience, pipe};
 
 /// Signs of life in a row after which a wait has failed: they come for ever.
@@ -108,7 +108,7 @@ impl Events {
     }
 
     /// Over a stream that can be cut.
-    pub(super) async fn cuttable(fixture: &Fixture, uri: &str, cut: Cut) -> Self {
+    pub(super) async fn cuttable(fixture: &Fixture, uri: &str, cut: StreamReset) -> Self {
         let request = request("GET", uri, &[]).extension(cut);
         Self::of(fixture, answered(fixture, request).await)
     }

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use fanfare_core::position::Position;
 use fanfare_core::rule::{Html, RuleLayer, RuleTable};
+use fanfare_http::StreamReset;
 use fanfare_protocol::json::server_frame::ServerFrame;
 use fanfare_protocol::sse::SseItem;
 use tokio_util::sync::CancellationToken;
 
 use super::client::{Events, get, one, subscribed};
-use crate::Cut;
 use crate::config::EdgeConfig;
 use crate::session::fake_cluster::Fixture;
 
@@ -357,7 +357,7 @@ async fn html_that_may_not_be_shown_any_more_is_escaped_for_all() {
 /// Opens a stream that nobody reads, and waits until it is cut; says after how long.
 async fn unread(fixture: &Fixture, uri: &str, then: impl Future<Output = ()>) -> Duration {
     let token = CancellationToken::new();
-    let events = Events::cuttable(fixture, uri, Cut::new(token.clone())).await;
+    let events = Events::cuttable(fixture, uri, StreamReset::new(token.clone())).await;
     fixture.cluster.publish("news", "unread");
     let begin = fixture.deps.clock.now();
     then.await;
