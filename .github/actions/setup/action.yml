@@ -1,0 +1,32 @@
+name: Set up
+description: Installs the toolchains that the scripts in .ci use, and restores the build cache.
+inputs:
+  cache:
+    description: Jobs that build the same things share a cache by giving the same name.
+    default: debug
+  packages:
+    description: Programs to install with .ci/install, which needs root.
+    default: ""
+runs:
+  using: composite
+  steps:
+    - run: rustup toolchain install stable --profile minimal --component clippy,rustfmt
+      shell: bash
+    - uses: Swatinem/rust-cache@v2
+      with:
+        shared-key: ${{ inputs.cache }}
+        workspaces: |
+          .
+          tests/sim
+    - uses: actions/setup-node@v4
+      with:
+        node-version: 22
+    - name: Use the runner's Chrome, since Ubuntu ships Chromium only as a snap
+      if: runner.os == 'Linux'
+      run: echo "CHROMIUM=$(command -v google-chrome)" >>"$GITHUB_ENV"
+      shell: bash
+    - if: inputs.packages != ''
+      run: xargs sudo .ci/install <<<"$PACKAGES"
+      shell: bash
+      env:
+        PACKAGES: ${{ inputs.packages }}

@@ -1,0 +1,89 @@
+# The steps of .ci/run as parallel jobs. The quick checks come first, so that a typo does not start the slow ones.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+env:
+  CARGO_INCREMENTAL: "0"
+  CARGO_PROFILE_DEV_DEBUG: "0"
+
+jobs:
+  lint:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
+        with:
+          cache: lint
+      - run: cargo fmt --all --check
+      - run: cargo clippy --locked --workspace --all-targets -- -D warnings
+      - run: cargo clippy --manifest-path tests/peers/Cargo.toml --all-targets -- -D warnings
+      - run: .ci/lint
+      - uses: EmbarkStudios/cargo-deny-action@v2
+
+  unit:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
+      - run: cargo test --locked --workspace --exclude fanfare-tests
+
+  clusters:
+    needs: [lint, unit]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
+        with:
+          packages: nginx:nginx-light caddy haproxy openssl curl
+      - run: cargo test --locked -p fanfare-tests
+        env:
+          PROXIES: required
+
+  scripts:
+    name: ${{ matrix.script }}
+    needs: [lint, unit]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { script: clients, packages: "nginx:nginx-light" }
+          - { script: libraries }
+          - { script: browser }
+          - { script: upgrade }
+          - { script: sim, cache: sim }
+          - { script: deploy, root: true }
+          - { script: package, root: true }
+          - { script: chaos, root: true }
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The upgrade test builds older releases.
+          fetch-depth: 0
+      - uses: ./.github/actions/setup
+        with:
+          cache: ${{ matrix.cache || 'debug' }}
+          packages: ${{ matrix.packages }}
+      - if: ${{ !matrix.root }}
+        run: .ci/${{ matrix.script }}
+      - name: Build as the runner's user, so that the cache stays readable
+        if: matrix.root
+        run: echo "FANFARE_BIN=$(.ci/binary)" >>"$GITHUB_ENV"
+      - if: matrix.root
+        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" "BUILT=$PWD/target/debug" .ci/${{ matrix.script }}

@@ -1,0 +1,141 @@
+# Builds and publishes the release that a tag such as v0.2.0 names. CONTRIBUTING.md lists the settings that this needs.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  version:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v4
+      - name: Verify that the packages and the changelog have the version of the tag
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          has() { grep -qF -- "$1" "$2" || { echo "::error file=$2::expected $1"; exit 1; }; }
+          has "version = \"$version\"" Cargo.toml
+          has "version = \"$version\"" clients/python/pyproject.toml
+          has "\"version\": \"$version\"" clients/js/package.json
+          has "## $version " CHANGELOG.md
+
+  test:
+    needs: version
+    uses: ./.github/workflows/ci.yml
+
+  linux:
+    needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
+        with:
+          cache: dist
+      - run: deploy/release dist
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist-linux
+          path: dist
+
+  macos:
+    needs: version
+    runs-on: macos-15
+    timeout-minutes: 120
+    strategy:
+      matrix:
+        arch: [aarch64, x86_64]
+    env:
+      ARCH: ${{ matrix.arch }}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/setup
+        with:
+          cache: dist-${{ matrix.arch }}
+      - run: rustup target add "$ARCH-apple-darwin"
+      - run: cargo build --locked --profile dist --config profile.dist.strip=true --target "$ARCH-apple-darwin"
+      - name: Publish and read a message
+        if: matrix.arch == 'aarch64'
+        run: |
+          export PATH=$PWD/target/$ARCH-apple-darwin/dist:$PATH
+          fanfare dev --dir "$RUNNER_TEMP/data" &
+          curl --fail --silent --retry 60 --retry-delay 1 --retry-all-errors http://127.0.0.1:8080/v1/ready
+          fanfare pub news hello
+          fanfare sub news --from earliest --count 1 | grep hello
+          kill $!
+      - name: Pack the archive
+        run: |
+          name=fanfare-${GITHUB_REF_NAME#v}-macos-$ARCH
+          mkdir -p "$name" dist
+          cp -R "target/$ARCH-apple-darwin/dist/fanfare" README.md CHANGELOG.md LICENSE-* docs "$name"
+          deploy/licences >"$name/LICENCES.txt"
+          tar -czf "dist/$name.tar.gz" "$name"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist-macos-${{ matrix.arch }}
+          path: dist
+
+  # Each destination is a job of its own, so that one that failed can be repeated alone.
+  publish:
+    name: publish (${{ matrix.to }})
+    needs: [test, linux, macos]
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      contents: write
+      packages: write
+      # PyPI and npm verify the origin of an upload with this token.
+      id-token: write
+    strategy:
+      fail-fast: false
+      matrix:
+        to: [github, npm, pypi, registry]
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: dist-*
+          merge-multiple: true
+          path: dist
+
+      - if: matrix.to == 'github'
+        run: |
+          (cd dist && sha256sum -- *-macos-* >>SHA256SUMS)
+          awk -v version="${GITHUB_REF_NAME#v}" '/^## / { on = ($2 == version); next } on' CHANGELOG.md >notes.md
+          gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file notes.md dist/*
+        env:
+          GH_TOKEN: ${{ github.token }}
+
+      - if: matrix.to == 'npm'
+        run: |
+          host=$(npm config get registry)
+          npm config set "${host#https:}:_authToken" "$NPM_TOKEN"
+          npm publish --access public ./dist/fanfare-client-*.tgz
+        env:
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+
+      - if: matrix.to == 'pypi'
+        run: mkdir wheels && cp dist/*.whl wheels
+      - if: matrix.to == 'pypi'
+        uses: pypa/gh-action-pypi-publish@release/v1
+        with:
+          packages-dir: wheels
+
+      - name: Push the image and the chart
+        if: matrix.to == 'registry'
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          : "${REGISTRY:?set the variable REGISTRY to HOST/NAMESPACE}"
+          docker login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
+          helm registry login "${REGISTRY%%/*}" --username "$LOGIN" --password-stdin <<<"$PASSWORD"
+          docker load --input "dist/fanfare-$version-image-x86_64.tar.gz"
+          docker tag "fanfare:$version" "$REGISTRY/fanfare:$version"
+          docker push "$REGISTRY/fanfare:$version"
+          helm push "dist/fanfare-chart-$version.tgz" "oci://$REGISTRY/charts"
+        env:
+          REGISTRY: ${{ vars.REGISTRY }}
+          LOGIN: ${{ vars.REGISTRY_USER || github.actor }}
+          PASSWORD: ${{ secrets.REGISTRY_TOKEN || github.token }}
