@@ -223,8 +223,11 @@ class Credentials:
             self._set_problem(token_failed("the token function has not returned for 15 s"))
         topics = dict.fromkeys(filter(None, map(_named, in_use)))
         # Refused requests must make progress even if the subscriptions alone fill the list.
-        most = max(_MOST_TOPICS, len(topics) + min(len(self._requests), 10))
-        for topic in (*(topic for _, topic in self._requests), *waiting, *reversed(self._refused_topics)):
+        # That includes those that have a token by now, or each renewal would take it away again.
+        waiting = list(waiting)
+        urgent = [topic for _, topic in self._requests] + [t for t in waiting if t in self._refused_topics]
+        most = max(_MOST_TOPICS, len(topics) + min(len(urgent), 10))
+        for topic in (*urgent, *waiting, *reversed(self._refused_topics)):
             name = _named(topic)
             if len(topics) >= most:
                 break

@@ -135,6 +135,16 @@ def test_many_refused_topics_are_named_a_hundred_at_a_time() -> None:
     assert len(named) == 251 and credentials.call_at(4_000) is None
 
 
+def test_a_renewal_keeps_the_topic_of_a_waiting_message_although_subscriptions_fill_the_list() -> None:
+    credentials, rooms = renewable(), [f"room.{n}" for n in range(100)]
+    credentials.on_error_for(("publish", "mail"), 1, fetch(credentials, "t0", 0), FORBIDDEN, 0)
+    for now in (1_000, 2_000):
+        call = credentials.begin_call(now, rooms, ["mail"])
+        assert "mail" in call.topics
+        credentials.on_result(call, f"t{now}", now, WALL, 0)
+    assert len(credentials.begin_call(3_000, rooms, []).topics) == 100
+
+
 def test_another_user_needs_a_logout_first() -> None:
     credentials = renewable()
     tokens = ["", jwt(sub="anna"), "", jwt(sub="ben"), "opaque", jwt(sub="anna")]
