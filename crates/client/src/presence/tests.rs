@@ -248,3 +248,36 @@ async fn an_older_node_is_known_by_its_welcome() {
     let codes = tokio::select! { codes = asking => codes, () = older => unreachable!() };
     assert_eq!(codes, ["unsupported", "unsupported", "forbidden"]);
 }
+
+#[tokio::test]
+async fn a_long_list_of_ids_is_split_until_a_proxy_accepts_it() {
+    let edge = FakeEdge::routes(|_, uri| {
+        if uri.len() > 4_000 {
+            return answer(414, "<h1>Too long</h1>");
+        }
+        let ids = uri.split("&member=").skip(1);
+        let members: Vec<_> = ids.map(|id| json!({ "id": id })).collect();
+        let list =
+            json!({"topic": "chat", "count": 250, "guests": 0, "members": members, "more": false});
+        answer(200, &list.to_string())
+    })
+    .await;
+    let client = over_sse(&[&edge]);
+    let wanted: Vec<String> = (0..100).map(|n| format!("{n:0>120}")).collect();
+    let page = client.who("chat").among(&wanted).await.unwrap();
+    let mut found = ids(&page.members);
+    found.sort_unstable();
+    assert_eq!(found, wanted);
+    assert_eq!((page.count, page.more), (Some(250), false));
+    assert!(
+        edge.asked()
+            .iter()
+            .all(|request| request.uri.len() <= 7_500)
+    );
+
+    let first = client.who("chat").among(&wanted).limit(40).await.unwrap();
+    assert_eq!(
+        (&first.members[..], first.more),
+        (&page.members[..40], true)
+    );
+}

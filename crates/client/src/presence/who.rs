@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::http::Http;
 use crate::machine::NO_HEADER;
 use crate::told::{Ending, Told};
-use crate::transport::malformed;
+use crate::transport::{URL_LIMIT, malformed};
 use crate::way::Way;
 
 /// Members of a topic, in an order that is fixed but not alphabetical.
@@ -128,20 +128,61 @@ fn is_too_old(ending: &Ending) -> bool {
     }
 }
 
+/// Sends the query in as many requests as the length of its ids requires.
 async fn over_http(
     way: &Way,
     address: Address,
     token: Option<String>,
     query: &MemberQuery,
 ) -> Result<MemberList, Ending> {
-    let asked = MembersQuery {
-        query: query.clone(),
-        format: BodyFormat::Json,
-        follow: None,
+    let mut http = Http::new(way.machine.clone(), address);
+    let mut list: Option<MemberList> = None;
+    let mut parts = vec![query.clone()];
+    while let Some(mut part) = parts.pop() {
+        let request = MembersQuery {
+            query: part.clone(),
+            format: BodyFormat::Json,
+            follow: None,
+        };
+        let url = request.url("");
+        let can_split = part.members.len() > 1;
+        if url.len() <= URL_LIMIT || !can_split {
+            match way.get(&mut http, url.as_bytes(), token.as_deref()).await {
+                // A proxy has a lower limit.
+                Err(Ending::Told(told)) if told.is_url_too_long() && can_split => {}
+                response => {
+                    let next = ReceivedMembers::read(&response?).map_err(malformed)?.list;
+                    list = Some(merge(list, next));
+                    continue;
+                }
+            }
+        }
+        let mut second = part.clone();
+        second.members = part.members.split_off(part.members.len() / 2);
+        parts.extend([second, part]);
+    }
+    let mut list = list.unwrap_or_default();
+    let limit = query.limit as usize;
+    list.more |= list.members.len() > limit;
+    list.members.truncate(limit);
+    Ok(list)
+}
+
+/// Joins the responses to two parts of a query. The result is settling if either of them is.
+fn merge(earlier: Option<MemberList>, next: MemberList) -> MemberList {
+    let Some(mut list) = earlier else {
+        return next;
     };
-    let (mut http, url) = (Http::new(way.machine.clone(), address), asked.url(""));
-    let body = way.get(&mut http, url.as_bytes(), token.as_deref()).await?;
-    Ok(ReceivedMembers::read(&body).map_err(malformed)?.list)
+    list.counts = list.counts.and(next.counts);
+    list.partial |= next.partial;
+    list.more |= next.more;
+    for member in next.members {
+        // An id that was named twice may be in two parts.
+        if !list.members.iter().any(|known| known.id == member.id) {
+            list.members.push(member);
+        }
+    }
+    list
 }
 
 async fn over_grpc(
