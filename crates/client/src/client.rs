@@ -226,7 +226,7 @@ impl Client {
     }
 
     /// Waits until every message so far has its outcome. An error is the first failure since the last flush of
-    /// which nobody heard, because its [`Pending`] was dropped.
+    /// which nobody heard, because its [`Pending`](crate::Pending) was dropped.
     pub async fn flush(&self) -> Result<(), Error> {
         match self.0.publisher.get() {
             Some(publisher) => Ok(publisher.flush().await?),

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::future::IntoFuture;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use fanfare_core::name::TopicName;
@@ -96,7 +97,7 @@ impl Join {
         let (report, standing) = watch::channel(Standing::default());
         let visit = Visit {
             topic: join.topic.clone(),
-            clock: self.way.machine.clock.clone(),
+            clock: AssertUnwindSafe(self.way.machine.clock.clone()),
             update,
             standing,
             leaving: CancellationToken::new(),
@@ -125,7 +126,8 @@ impl IntoFuture for Join {
 #[must_use = "a visit ends when this is dropped"]
 pub struct Visit {
     topic: TopicName,
-    clock: Arc<dyn Clock>,
+    /// A visit only reads the clock, so a panic cannot leave that in a broken state.
+    clock: AssertUnwindSafe<Arc<dyn Clock>>,
     update: watch::Sender<DataUpdate>,
     standing: watch::Receiver<Standing>,
     leaving: CancellationToken,
@@ -143,7 +145,7 @@ impl Visit {
     pub async fn update(&mut self, data: &(impl Serialize + ?Sized)) -> Result<(), Error> {
         let data = Some(data_of(data)?);
         let number = self.update.borrow().number + 1;
-        let set = Stamp::of(&*self.clock);
+        let set = Stamp::of(&**self.clock);
         self.update.send_replace(DataUpdate { number, data, set });
         self.answer(number).await
     }
