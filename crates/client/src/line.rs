@@ -13,6 +13,7 @@ use crate::endpoint::Address;
 use crate::http::Http;
 use crate::machine::{Machine, NO_HEADER};
 use crate::outbox::Sent;
+use crate::sending::Uploaded;
 use crate::socket;
 use crate::told::Ending;
 
@@ -24,7 +25,7 @@ const OPEN: Duration = Duration::from_secs(15);
 pub enum Via {
     /// One publish stream, many drafts in flight.
     Grpc,
-    /// One request after the other.
+    /// One HTTP request at a time. Drafts that queue up meanwhile are sent together as a batch.
     Http,
     /// A WebSocket, with at most 64 drafts in flight (protocol section 4).
     Ws,
@@ -47,7 +48,7 @@ pub(crate) enum Line {
         http: Option<Http>,
         /// The value of each request's `authorization` header.
         header: Option<String>,
-        work: Option<BoxFuture<'static, (u64, Sent, Http)>>,
+        work: Option<BoxFuture<'static, (Uploaded, Http)>>,
     },
 }
 
@@ -55,6 +56,7 @@ pub(crate) enum Line {
 pub(crate) enum News {
     Open(Line),
     Sent(u64, Sent),
+    Uploaded(Uploaded),
     Refreshed(Refreshed),
 }
 
@@ -196,20 +198,19 @@ impl Line {
 
     /// What happens next, or the end. Safe to cancel.
     pub(crate) async fn next(&mut self) -> Result<News, Ending> {
-        let (id, sent) = match self {
-            Self::Opening(opening) => return opening.await.map(News::Open),
-            Self::Stream { answers, .. } => return answers.next().await,
+        match self {
+            Self::Opening(opening) => opening.await.map(News::Open),
+            Self::Stream { answers, .. } => answers.next().await,
             Self::Http { http, work, .. } => {
                 let Some(running) = work.as_mut() else {
                     return std::future::pending().await;
                 };
-                let (id, sent, idle) = running.await;
+                let (uploaded, idle) = running.await;
                 *work = None;
                 *http = Some(idle);
-                (id, sent)
+                Ok(News::Uploaded(uploaded))
             }
-            Self::Down { .. } => return std::future::pending().await,
-        };
-        Ok(News::Sent(id, sent))
+            Self::Down { .. } => std::future::pending().await,
+        }
     }
 }

@@ -46,7 +46,7 @@ impl Default for Patience {
 /// Ten years.
 const ENDLESS: Duration = Duration::from_secs(315_360_000);
 /// Beyond the server's time for a sending, its answer may take so long on its way.
-const GRACE: Duration = Duration::from_secs(5);
+pub(crate) const GRACE: Duration = Duration::from_secs(5);
 
 /// What one sending came to. Of one that was cut nobody knows whether the draft was placed.
 pub(crate) type Sent = Result<Acked, Ending>;
@@ -214,6 +214,15 @@ impl Outbox {
     /// The next draft to send now: in the first order, and of one topic none before an earlier one
     /// that waits to be sent again.
     pub(crate) fn next_due(&mut self, now: Duration) -> Option<Due> {
+        self.next_due_if(now, |_| true)
+    }
+
+    /// Like [`next_due`](Self::next_due), but leaves the draft in place unless `accept` returns true.
+    pub(crate) fn next_due_if(
+        &mut self,
+        now: Duration,
+        accept: impl Fn(&Draft) -> bool,
+    ) -> Option<Due> {
         let mut held: BTreeSet<&TopicName> = BTreeSet::new();
         let mut due = None;
         for (id, row) in &self.waiting {
@@ -221,7 +230,7 @@ impl Outbox {
                 continue;
             }
             if row.at <= now && !row.held && self.lanes.has_room(&row.draft.topic) {
-                due = Some(*id);
+                due = accept(&row.draft).then_some(*id);
                 break;
             }
             held.insert(&row.draft.topic);

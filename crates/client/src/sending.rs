@@ -1,18 +1,41 @@
-//! One sending over HTTP: the request of a draft, and what its answer means.
+//! Publishes over HTTP: the request for a draft or a batch, and what its response means.
+
+mod batch;
 
 use bytes::Bytes;
 use fanfare_core::code::{Advice, Code};
 use fanfare_core::message::{Ack, Content, Draft, Meta};
 use fanfare_protocol::header::{KEY, KEY_AGE};
 use fanfare_protocol::json::ack::Acked;
+use fanfare_protocol::ndjson;
 use fanfare_protocol::query::put_encoded;
+use http::request::Builder;
 use http::{HeaderValue, Request, header};
 use http_body_util::Full;
 
 use crate::http::Http;
 use crate::machine::Machine;
-use crate::outbox::{Patience, Sent};
+use crate::outbox::{GRACE, Patience, Sent};
 use crate::told::{Ending, Status, Told};
+
+pub(crate) use batch::{BatchLimit, Upload};
+
+/// The result of one request.
+pub(crate) enum Uploaded {
+    /// The result of each draft, in order.
+    Results(Vec<(u64, Sent)>),
+    /// The batch was refused as a whole, and its drafts may pass in smaller requests.
+    Rejected {
+        ids: Vec<u64>,
+        bytes: usize,
+        error: Box<Told>,
+    },
+}
+
+/// Returns the `timeout` parameter, in seconds.
+fn timeout_secs(patience: &Patience) -> u64 {
+    patience.sending.as_secs().clamp(1, 30)
+}
 
 /// Path and query of a draft's publish.
 fn path(draft: &Draft, patience: &Patience) -> String {
@@ -39,10 +62,7 @@ fn path(draft: &Draft, patience: &Patience) -> String {
     if let Some(expect) = draft.expect {
         put("expect", &expect.to_string());
     }
-    put(
-        "timeout",
-        &patience.sending.as_secs().clamp(1, 30).to_string(),
-    );
+    put("timeout", &timeout_secs(patience).to_string());
     // Everything in it is ASCII.
     String::from_utf8(out).unwrap_or_default()
 }
@@ -71,44 +91,89 @@ fn request(
             request = request.header(KEY_AGE, draft.key_age_ms);
         }
     }
-    if let Some(text) = authorization {
-        let mut value = HeaderValue::from_str(text)?;
-        value.set_sensitive(true);
-        request = request.header(header::AUTHORIZATION, value);
-    }
-    request.body(Full::new(payload.clone()))
+    authorized(request, authorization)?.body(Full::new(payload.clone()))
 }
 
-/// Sends a draft and hears what became of it.
+fn batch_request(
+    body: Vec<u8>,
+    patience: &Patience,
+    authorization: Option<&str>,
+) -> Result<Request<Full<Bytes>>, http::Error> {
+    let path = format!("/v1/publish/batch?timeout={}", timeout_secs(patience));
+    let request = Request::post(path).header(header::CONTENT_TYPE, ndjson::CONTENT_TYPE);
+    authorized(request, authorization)?.body(Full::from(body))
+}
+
+fn authorized(request: Builder, authorization: Option<&str>) -> Result<Builder, http::Error> {
+    let Some(text) = authorization else {
+        return Ok(request);
+    };
+    let mut value = HeaderValue::from_str(text)?;
+    value.set_sensitive(true);
+    Ok(request.header(header::AUTHORIZATION, value))
+}
+
+/// Sends one request, and returns the results of its drafts.
 pub(crate) async fn send(
     machine: &Machine,
     http: &mut Http,
-    draft: &Draft,
+    upload: Upload,
     patience: &Patience,
     authorization: Option<&str>,
-) -> Sent {
-    let request = match request(draft, patience, authorization) {
-        Ok(request) => request,
-        Err(error) => {
-            let json = br#"{"code":"invalid_argument","outcome":"not_placed","advice":"give_up"}"#;
-            let mut told = Told::of_http(400, json);
-            told.problem.detail = format!("HTTP cannot carry this message: {error}");
-            return Err(told.into());
+) -> Uploaded {
+    match upload {
+        Upload::Single(due) => {
+            let request = request(&due.draft, patience, authorization);
+            let sent = match exchange(machine, http, request, patience).await {
+                Ok(body) => {
+                    Acked::read(&body).map_err(|why| Ending::Cut(format!("not an ack: {why}")))
+                }
+                Err(Ending::Told(told)) => Err(too_large_for_proxy(*told).into()),
+                Err(ending) => Err(ending),
+            };
+            Uploaded::Results(vec![(due.id, sent)])
+        }
+        Upload::Batch { ids, body } => {
+            let bytes = body.len();
+            let request = batch_request(body, patience, authorization);
+            let ending = match exchange(machine, http, request, patience).await {
+                Ok(body) => return Uploaded::Results(batch::read_results(&ids, &body)),
+                Err(ending) => ending,
+            };
+            match ending {
+                Ending::Told(error) if batch::is_rejection(&error) => {
+                    Uploaded::Rejected { ids, bytes, error }
+                }
+                Ending::Told(_) | Ending::NotConnected(_) | Ending::Cut(_) => {
+                    Uploaded::Results(ids.iter().map(|id| (*id, Err(ending.clone()))).collect())
+                }
+            }
+        }
+    }
+}
+
+/// Sends a request, and returns the body of a successful response.
+async fn exchange(
+    machine: &Machine,
+    http: &mut Http,
+    request: Result<Request<Full<Bytes>>, http::Error>,
+    patience: &Patience,
+) -> Result<Bytes, Ending> {
+    let request = request.map_err(|error| {
+        let json = br#"{"code":"invalid_argument","outcome":"not_placed","advice":"give_up"}"#;
+        let mut told = Told::of_http(400, json);
+        told.problem.detail = format!("HTTP cannot carry this message: {error}");
+        told
+    })?;
+    let response = tokio::select! { biased;
+        response = http.ask(request) => response?,
+        () = machine.clock.sleep(patience.sending.saturating_add(GRACE)) => {
+            return Err(Ending::Cut("no answer in time".to_owned()));
         }
     };
-    let late = patience
-        .sending
-        .saturating_add(std::time::Duration::from_secs(5));
-    let answered = tokio::select! { biased;
-        answered = http.ask(request) => answered,
-        () = machine.clock.sleep(late) => Err(Ending::Cut("no answer in time".to_owned())),
-    };
-    let response = answered?;
     match response.status().as_u16() {
-        200 | 202 => {
-            Acked::read(response.body()).map_err(|why| Ending::Cut(format!("not an ack: {why}")))
-        }
-        _ => Err(too_large_for_proxy(Told::of_answer(&response, machine.clock.wall_ms())).into()),
+        200 | 202 => Ok(response.into_body()),
+        _ => Err(Told::of_answer(&response, machine.clock.wall_ms()).into()),
     }
 }
 

@@ -18,6 +18,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use serde_json::Value;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::endpoint::Endpoints;
@@ -104,6 +105,48 @@ pub(crate) struct Asked {
     pub(crate) body: Bytes,
 }
 
+impl Asked {
+    pub(crate) fn is_batch(&self) -> bool {
+        self.uri.starts_with("/v1/publish/batch")
+    }
+
+    /// Returns the lines of a batch.
+    pub(crate) fn lines(&self) -> Vec<Value> {
+        let lines = serde_json::Deserializer::from_slice(&self.body).into_iter();
+        lines.map(Result::unwrap).collect()
+    }
+
+    /// Returns the texts that this request publishes.
+    pub(crate) fn texts(&self) -> Vec<String> {
+        if !self.is_batch() {
+            return vec![String::from_utf8_lossy(&self.body).into_owned()];
+        }
+        let text = |line: &Value| line["data"].as_str().unwrap().to_owned();
+        self.lines().iter().map(text).collect()
+    }
+
+    /// Responds to a publish or a batch. `outcome` returns the ack or the problem for each text.
+    pub(crate) fn respond(&self, outcome: impl Fn(&str) -> Result<String, String>) -> Answer {
+        let mut outcomes = self.texts().into_iter().map(|text| outcome(&text));
+        if !self.is_batch() {
+            return match outcomes.next().unwrap() {
+                Ok(ack) => answer(200, &ack),
+                Err(problem) => answer(503, &problem),
+            };
+        }
+        let lines = outcomes.enumerate().map(|(index, outcome)| match outcome {
+            Ok(ack) => format!("{{\"index\":{index},\"ack\":{ack}}}\n"),
+            Err(problem) => format!("{{\"index\":{index},\"error\":{problem}}}\n"),
+        });
+        answer(200, &lines.collect::<String>())
+    }
+
+    /// Acks every message of a publish or a batch.
+    pub(crate) fn ack_all(&self) -> Answer {
+        self.respond(|_| Ok(ack_json("news", 45)))
+    }
+}
+
 impl FakeEdge {
     /// `script` is given the number of the request, from 0.
     pub(crate) async fn start(script: impl Fn(usize) -> Answer + Send + Sync + 'static) -> Self {
@@ -113,6 +156,13 @@ impl FakeEdge {
     /// `script` is given the path and query, too.
     pub(crate) async fn routes(
         script: impl Fn(usize, &str) -> Answer + Send + Sync + 'static,
+    ) -> Self {
+        Self::requests(move |number, request| script(number, &request.uri)).await
+    }
+
+    /// Like `start`, but `script` is given the whole request, too.
+    pub(crate) async fn requests(
+        script: impl Fn(usize, &Asked) -> Answer + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -127,18 +177,17 @@ impl FakeEdge {
                     let (script, asked) = (script.clone(), asked.clone());
                     async move {
                         let (parts, body) = request.into_parts();
-                        let uri = parts.uri.to_string();
-                        let body = body.collect().await?.to_bytes();
+                        let request = Asked {
+                            uri: parts.uri.to_string(),
+                            headers: parts.headers,
+                            body: body.collect().await?.to_bytes(),
+                        };
                         let number = {
                             let mut asked = asked.lock();
-                            asked.push(Asked {
-                                uri: uri.clone(),
-                                headers: parts.headers,
-                                body,
-                            });
+                            asked.push(request.clone());
                             asked.len() - 1
                         };
-                        Ok::<_, hyper::Error>(script(number, &uri))
+                        Ok::<_, hyper::Error>(script(number, &request))
                     }
                 });
                 let served = http1::Builder::new().serve_connection(TokioIo::new(stream), service);

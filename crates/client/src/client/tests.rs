@@ -146,12 +146,15 @@ async fn a_message_waits_for_the_subscription_asked_for_before_it_but_not_for_ev
 
 #[tokio::test]
 async fn flush_tells_the_first_failure_that_nobody_awaited() {
-    let script = behind_a_proxy(|number| match number {
-        2 | 3 => refusal("forbidden", "give_up"),
-        _ => answer(200, &ack_json("news", 45)),
-    });
-    let edge = FakeEdge::routes(script).await;
-    let client = client(&[&edge]);
+    let forbidden = r#"{"code":"forbidden","outcome":"not_placed","advice":"give_up"}"#;
+    let edge = FakeEdge::requests(|_, request| {
+        request.respond(|text| match text {
+            "two" | "three" => Err(forbidden.to_owned()),
+            _ => Ok(ack_json("news", 45)),
+        })
+    })
+    .await;
+    let client = over_http(machine(), &edge);
     client.flush().await.unwrap();
     let mut lines = Vec::new();
     for text in ["one", "two", "three"] {

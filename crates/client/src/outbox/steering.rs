@@ -43,6 +43,23 @@ impl Outbox {
         None
     }
 
+    /// Puts back a draft whose request was not processed, so that it is due again at once. Returns a
+    /// report if it was cancelled in the meantime.
+    pub(crate) fn put_back(&mut self, id: u64, now: Duration) -> Option<Report> {
+        let mut row = self.in_flight.remove(&id)?;
+        self.lanes.on_back(&row.draft.topic);
+        if let Some(told) = row.cancelled.take() {
+            row.last = Some(Ending::Told(told));
+            return Some(self.end(row));
+        }
+        if !row.unknown && row.age_ms == 0 {
+            row.first_sent = None;
+        }
+        row.at = now;
+        self.waiting.insert(id, row);
+        None
+    }
+
     /// There is a new token.
     pub(crate) fn release(&mut self) {
         for row in self.waiting.values_mut() {

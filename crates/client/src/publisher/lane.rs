@@ -1,12 +1,12 @@
 //! The task of a publisher: it moves drafts from the queue through the outbox onto a line, and reports their outcomes.
 
 mod connection;
+mod results;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::code::Advice;
 use fanfare_core::name::TopicName;
 use fanfare_rpc::public::StreamDraft;
 use futures_util::future::FutureExt as _;
@@ -14,16 +14,17 @@ use tokio::sync::mpsc;
 
 use super::{Job, Setup};
 use crate::course::Course;
-use crate::credential::{Cause, Credential, Reading};
+use crate::credential::{Credential, Reading};
 use crate::line::{Detour, Line, News, Via};
 use crate::machine::sleep;
-use crate::outbox::{Due, Outbox, PublishError, Report, Sent, earlier_failed};
+use crate::outbox::{Outbox, PublishError, earlier_failed};
 use crate::panics::caught;
 use crate::pending::Teller;
+use crate::sending::{self, BatchLimit, Upload};
+use crate::socket;
 use crate::stamp::Stamp;
 use crate::tokens::Interest;
 use crate::told::{Ending, Told};
-use crate::{sending, socket};
 
 /// While nodes respond, a draft that has spent its time in the queue still gets this long for one attempt.
 const ONE_ATTEMPT: Duration = Duration::from_secs(1);
@@ -45,6 +46,7 @@ pub(super) struct Lane {
     line: Line,
     node: usize,
     detour: Detour,
+    batch_limit: BatchLimit,
     credential: Credential,
     reading: Option<Reading>,
     /// The login of all drafts that may still be sent, and that of the line's token.
@@ -83,6 +85,7 @@ impl Lane {
             },
             node: 0,
             detour: setup.detour.clone(),
+            batch_limit: BatchLimit::default(),
             credential: Credential::new(setup.tokens.clone(), machine.clock.clone()),
             reading: None,
             login: 0,
@@ -166,6 +169,7 @@ impl Lane {
                 news = self.line.next() => match news {
                     Ok(News::Open(line)) => self.on_open(line),
                     Ok(News::Sent(id, sent)) => self.on_sent(id, sent),
+                    Ok(News::Uploaded(uploaded)) => self.on_uploaded(uploaded),
                     Ok(News::Refreshed(response)) => self.on_refreshed(response),
                     Err(ending) => self.on_over(&ending),
                 },
@@ -220,7 +224,11 @@ impl Lane {
     /// Connects if that is due, and sends what is due.
     fn step(&mut self, now: Duration) {
         if self.outbox.is_overdue(now) || self.refresh_due.is_some_and(|due| due <= now) {
+            self.batch_limit.on_cut();
             self.on_over(&Ending::Cut("an answer is overdue".to_owned()));
+        }
+        if self.outbox.is_empty() {
+            self.batch_limit.on_idle();
         }
         if matches!(self.line, Line::Http { work: None, .. }) && self.detour.is_over(now) {
             self.go_down(now);
@@ -260,7 +268,7 @@ impl Lane {
                 let Some(mut idle) = http.take() else {
                     return;
                 };
-                let Some(Due { id, draft, .. }) = self.outbox.next_due(now) else {
+                let Some(upload) = Upload::take(&mut self.outbox, &self.batch_limit, now) else {
                     *http = Some(idle);
                     return;
                 };
@@ -268,8 +276,8 @@ impl Lane {
                 let (machine, header) = (self.setup.machine.clone(), header.clone());
                 let request = async move {
                     let header = header.as_deref();
-                    let sent = sending::send(&machine, &mut idle, &draft, &patience, header).await;
-                    (id, sent, idle)
+                    let uploaded = sending::send(&machine, &mut idle, upload, &patience, header);
+                    (uploaded.await, idle)
                 };
                 *work = Some(request.boxed());
             }
@@ -288,103 +296,5 @@ impl Lane {
         let sleep_check = (!self.outbox.is_empty()).then(|| self.awake.next_check());
         let times = [next, self.outbox.wake_at(), sleep_check];
         times.into_iter().flatten().min()
-    }
-
-    fn on_sent(&mut self, id: u64, sent: Sent) {
-        let (now, trouble) = (self.now(), self.setup.trouble.clone());
-        let (mut advice, mut cause) = (None, Cause::Other);
-        self.unreachable = None;
-        match &sent {
-            Ok(_) => {
-                self.acked_at = now;
-                self.course.on_good(now);
-                trouble.on_ack();
-                self.credential.on_accepted();
-                if let Line::Http { .. } = self.line {
-                    self.outbox.on_turn(now);
-                }
-            }
-            Err(ending) => {
-                cause = self.credential.on_error(ending);
-                match ending {
-                    Ending::Told(told) => {
-                        advice = Some(told.advice());
-                        trouble.on_failure(told.to_string(), true);
-                    }
-                    Ending::NotConnected(why) | Ending::Cut(why) => {
-                        self.unreachable = Some(ending.clone());
-                        trouble.on_failure(why.clone(), false);
-                    }
-                }
-            }
-        }
-        let may_retry = |waiter: &Waiter| self.credential.may_retry(&waiter.interest);
-        let awaits_token = match cause {
-            Cause::Token => true,
-            Cause::Denied => self.waiters.get(&id).is_some_and(may_retry),
-            Cause::Other => false,
-        };
-        let report = match sent {
-            Err(Ending::Told(told)) if awaits_token => self.outbox.hold(id, told, now),
-            Err(Ending::Told(told)) if cause == Cause::Denied => self.outbox.refuse(id, told),
-            sent => {
-                let chance = self.setup.machine.chance.next_u64();
-                self.outbox.on_sent(id, sent, now, chance)
-            }
-        };
-        trouble.count(&self.outbox);
-        let renews = cause != Cause::Denied && advice == Some(Advice::Reauthenticate);
-        self.report(report.map(|report| (id, report)), false);
-        let reroutes = advice == Some(Advice::Reroute);
-        match &mut self.line {
-            // The rest is still answered here; what is refused goes to another node, or with another token.
-            Line::Stream { drafts, .. } => {
-                if renews || (reroutes && self.setup.addresses().len() > 1) {
-                    *drafts = None;
-                }
-                if drafts.is_none() && !self.outbox.has_in_flight() {
-                    self.move_on(now);
-                }
-            }
-            Line::Http { .. } if reroutes || self.unreachable.is_some() => self.move_on(now),
-            Line::Http { .. } if renews => self.go_down(now),
-            Line::Http { .. } | Line::Opening(_) | Line::Down { .. } => {}
-        }
-    }
-
-    /// Reports outcomes, and fails the drafts that must not follow a failed one.
-    fn report(&mut self, reports: impl IntoIterator<Item = (u64, Report)>, timed_out: bool) {
-        for (id, report) in reports {
-            let Some(Waiter { teller, topic, .. }) = self.waiters.remove(&id) else {
-                continue;
-            };
-            let Err(error) = &report else {
-                teller.tell(report, false);
-                continue;
-            };
-            let is_unknown = matches!(error, PublishError::Unknown(_));
-            // A proxy's refusal says nothing about the message, and the next one may get through.
-            let is_of_proxy = matches!(error, PublishError::Refused(told) if told.is_of_proxy());
-            let leaves_hole =
-                (timed_out || is_unknown || is_of_proxy) && !self.setup.trouble.insists();
-            let follows = |other: &u64| {
-                let waiter = self.waiters.get(other).filter(|_| *other > id);
-                waiter.is_some_and(|waiter| match leaves_hole {
-                    true => waiter.topic == topic,
-                    false => Arc::ptr_eq(&waiter.teller.chain, &teller.chain),
-                })
-            };
-            let followers = match leaves_hole || teller.chain.is_strict {
-                true => self.outbox.cancel(follows, &earlier_failed(error)),
-                false => Vec::new(),
-            };
-            let is_follower = error.is_earlier_failed() && !teller.chain.is_strict;
-            teller.tell(report, leaves_hole || is_follower);
-            for (id, report) in followers {
-                if let Some(waiter) = self.waiters.remove(&id) {
-                    waiter.teller.tell(report, true);
-                }
-            }
-        }
     }
 }

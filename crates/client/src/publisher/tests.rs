@@ -1,5 +1,6 @@
 //! A publisher against a scripted gRPC endpoint and a fake edge.
 
+mod batches;
 mod closed;
 
 use fanfare_core::code::Code;
@@ -356,4 +357,24 @@ async fn a_draft_whose_token_has_ended_goes_with_the_next_one() {
     publisher.publish(numbered(1)).await.unwrap();
     let shown = served.node.shown.lock().join(", ");
     assert_eq!(shown, "Bearer old, Bearer new");
+}
+
+#[tokio::test]
+async fn a_draft_that_failed_for_its_token_stops_the_next_one_of_its_topic() {
+    let served = node(|_, draft| match draft.content.payload == "m1" {
+        true => Act::Refuse(Code::TokenExpired),
+        false => Act::Place,
+    })
+    .await;
+    let mut machine = machine();
+    machine.tokens = Arc::new(Renewed);
+    let mut options = PublishOptions::default();
+    options.patience.refused = Duration::from_secs(3_600);
+    let publisher = Publisher::start(machine, grpc(&[&served]), options);
+    drop(publisher.submit(numbered(1)).await.unwrap());
+    publisher.drafts.open.earlier().await;
+
+    let next = publisher.publish(numbered(2)).await;
+    assert!(next.is_err_and(|error| error.is_earlier_failed()));
+    publisher.publish(numbered(3)).await.unwrap();
 }

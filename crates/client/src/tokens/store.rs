@@ -138,6 +138,11 @@ impl Store {
         self.state.lock().ended.clone()
     }
 
+    /// Returns whether [`reopen`](Self::reopen) can lead to a token that works.
+    pub(crate) fn can_reopen(&self) -> bool {
+        self.closing.is_none() && !self.is_fixed
+    }
+
     /// Lets a publisher without a client try again with later messages, after its tokens were refused.
     pub(crate) fn reopen(&self) {
         if self.closing.is_none() {

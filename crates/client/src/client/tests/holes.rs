@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::*;
-use crate::testing::{draft, patient};
+use crate::testing::{Asked, draft, patient};
 
 const NO_QUORUM: &str = r#"{"code":"no_quorum","outcome":"not_placed","advice":"retry_later"}"#;
 
@@ -11,8 +11,8 @@ const NO_QUORUM: &str = r#"{"code":"no_quorum","outcome":"not_placed","advice":"
 async fn outage() -> (FakeEdge, Client, Arc<AtomicBool>) {
     let is_over = Arc::new(AtomicBool::new(false));
     let flag = is_over.clone();
-    let edge = FakeEdge::start(move |_| match flag.load(Ordering::SeqCst) {
-        true => answer(200, &ack_json("news", 45)),
+    let edge = FakeEdge::requests(move |_, request| match flag.load(Ordering::SeqCst) {
+        true => request.ack_all(),
         false => answer(503, NO_QUORUM),
     })
     .await;
@@ -21,7 +21,8 @@ async fn outage() -> (FakeEdge, Client, Arc<AtomicBool>) {
 }
 
 fn was_sent(edge: &FakeEdge, text: &str) -> bool {
-    edge.asked().iter().any(|asked| asked.body == text)
+    let has_text = |request: &Asked| request.texts().iter().any(|sent| sent == text);
+    edge.asked().iter().any(has_text)
 }
 
 async fn settled(client: &Client) {

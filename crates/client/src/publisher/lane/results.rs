@@ -1,0 +1,166 @@
+//! How a publisher's task handles the responses of a node, and reports the outcomes of drafts.
+
+use std::sync::Arc;
+
+use fanfare_core::code::Advice;
+
+use super::{Lane, Waiter};
+use crate::credential::Cause;
+use crate::line::Line;
+use crate::outbox::{PublishError, Report, Sent, earlier_failed};
+use crate::sending::Uploaded;
+use crate::told::Ending;
+
+/// What a response means for the connection that it came on.
+struct LineChange {
+    /// The node wants a new token.
+    renews: bool,
+    /// The node wants the client to go to another one.
+    reroutes: bool,
+    is_broken: bool,
+}
+
+impl Lane {
+    /// Handles a response on a publish stream.
+    pub(super) fn on_sent(&mut self, id: u64, sent: Sent) {
+        let change = self.settle(id, sent);
+        let Line::Stream { drafts, .. } = &mut self.line else {
+            return;
+        };
+        // The drafts in flight still get their responses here. The refused ones wait for the next
+        // connection, which has another node or another token.
+        if change.renews || (change.reroutes && self.setup.addresses().len() > 1) {
+            *drafts = None;
+        }
+        if drafts.is_none() && !self.outbox.has_in_flight() {
+            self.move_on(self.now());
+        }
+    }
+
+    /// Handles the response to an HTTP request. All of its drafts are settled before any is sent
+    /// again, so that they keep their order.
+    pub(super) fn on_uploaded(&mut self, uploaded: Uploaded) {
+        let now = self.now();
+        let results = match uploaded {
+            Uploaded::Results(results) => results,
+            Uploaded::Rejected { ids, bytes, error } => {
+                self.batch_limit.on_rejected(bytes, &error);
+                for id in ids {
+                    let report = self.outbox.put_back(id, now);
+                    self.report(report.map(|report| (id, report)), false);
+                }
+                return;
+            }
+        };
+        let (mut leaves_node, mut renews) = (false, false);
+        for (id, sent) in results {
+            if let Err(Ending::Cut(_)) = sent {
+                self.batch_limit.on_cut();
+            }
+            let change = self.settle(id, sent);
+            leaves_node |= change.reroutes || change.is_broken;
+            renews |= change.renews;
+        }
+        if leaves_node {
+            self.move_on(now);
+        } else if renews {
+            self.go_down(now);
+        }
+    }
+
+    /// Records the result of one attempt, and reports the draft's outcome if that is final.
+    fn settle(&mut self, id: u64, sent: Sent) -> LineChange {
+        let (now, trouble) = (self.now(), self.setup.trouble.clone());
+        let (mut advice, mut cause) = (None, Cause::Other);
+        self.unreachable = None;
+        match &sent {
+            Ok(_) => {
+                self.acked_at = now;
+                self.course.on_good(now);
+                trouble.on_ack();
+                self.credential.on_accepted();
+                if let Line::Http { .. } = self.line {
+                    self.outbox.on_turn(now);
+                }
+            }
+            Err(ending) => {
+                cause = self.credential.on_error(ending);
+                match ending {
+                    Ending::Told(told) => {
+                        advice = Some(told.advice());
+                        trouble.on_failure(told.to_string(), true);
+                    }
+                    Ending::NotConnected(why) | Ending::Cut(why) => {
+                        self.unreachable = Some(ending.clone());
+                        trouble.on_failure(why.clone(), false);
+                    }
+                }
+            }
+        }
+        let may_retry = |waiter: &Waiter| self.credential.may_retry(&waiter.interest);
+        let awaits_token = match cause {
+            Cause::Token => true,
+            Cause::Denied => self.waiters.get(&id).is_some_and(may_retry),
+            Cause::Other => false,
+        };
+        let report = match sent {
+            Err(Ending::Told(told)) if awaits_token => self.outbox.hold(id, told, now),
+            Err(Ending::Told(told)) if cause == Cause::Denied => self.outbox.refuse(id, told),
+            sent => {
+                let chance = self.setup.machine.chance.next_u64();
+                self.outbox.on_sent(id, sent, now, chance)
+            }
+        };
+        trouble.count(&self.outbox);
+        let renews = cause != Cause::Denied && advice == Some(Advice::Reauthenticate);
+        self.report(report.map(|report| (id, report)), false);
+        LineChange {
+            renews,
+            reroutes: advice == Some(Advice::Reroute),
+            is_broken: self.unreachable.is_some(),
+        }
+    }
+
+    /// Reports outcomes, and fails the drafts that must not follow a failed one.
+    pub(super) fn report(
+        &mut self,
+        reports: impl IntoIterator<Item = (u64, Report)>,
+        timed_out: bool,
+    ) {
+        for (id, report) in reports {
+            let Some(Waiter { teller, topic, .. }) = self.waiters.remove(&id) else {
+                continue;
+            };
+            let Err(error) = &report else {
+                teller.tell(report, false);
+                continue;
+            };
+            let is_unknown = matches!(error, PublishError::Unknown(_));
+            // A proxy's refusal says nothing about the message, and the next one may get through.
+            let is_of_proxy = matches!(error, PublishError::Refused(told) if told.is_of_proxy());
+            // A publisher that tries again with a later token would publish behind this draft.
+            let is_of_token = self.setup.tokens.can_reopen()
+                && matches!(error, PublishError::Refused(told) if told.advice() == Advice::Reauthenticate);
+            let leaves_hole = is_of_token
+                || ((timed_out || is_unknown || is_of_proxy) && !self.setup.trouble.insists());
+            let follows = |other: &u64| {
+                let waiter = self.waiters.get(other).filter(|_| *other > id);
+                waiter.is_some_and(|waiter| match leaves_hole {
+                    true => waiter.topic == topic,
+                    false => Arc::ptr_eq(&waiter.teller.chain, &teller.chain),
+                })
+            };
+            let followers = match leaves_hole || teller.chain.is_strict {
+                true => self.outbox.cancel(follows, &earlier_failed(error)),
+                false => Vec::new(),
+            };
+            let is_follower = error.is_earlier_failed() && !teller.chain.is_strict;
+            teller.tell(report, leaves_hole || is_follower);
+            for (id, report) in followers {
+                if let Some(waiter) = self.waiters.remove(&id) {
+                    waiter.teller.tell(report, true);
+                }
+            }
+        }
+    }
+}

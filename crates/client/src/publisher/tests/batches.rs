@@ -1,0 +1,147 @@
+//! Over HTTP, a publisher sends the drafts that have queued up in batches.
+
+use std::sync::atomic::AtomicBool;
+
+use tokio_util::sync::CancellationToken;
+
+use super::*;
+use crate::testing::Asked;
+
+/// Returns its token only once it is released, so that drafts queue up until then.
+struct Withheld(CancellationToken);
+
+impl crate::Tokens for Withheld {
+    fn token(&self, _renew: bool) -> BoxFuture<'static, Option<crate::Secret>> {
+        let released = self.0.clone().cancelled_owned();
+        released.map(|()| Some(crate::Secret::new("t1"))).boxed()
+    }
+}
+
+/// Queues the texts for one topic, lets the publisher send them, and returns their outcomes.
+async fn publish_all(edge: &FakeEdge, texts: &[String]) -> Vec<Result<Acked, PublishError>> {
+    let options = PublishOptions {
+        via: Via::Http,
+        ..PublishOptions::default()
+    };
+    let (mut machine, release) = (patient(), CancellationToken::new());
+    machine.tokens = Arc::new(Withheld(release.clone()));
+    let publisher = Publisher::start(machine, FakeEdge::endpoints(&[edge]), options);
+    let mut pending = Vec::new();
+    for text in texts {
+        let mut draft = draft("news", None);
+        draft.content.payload = Bytes::from(text.clone());
+        pending.push(publisher.submit(draft).await.unwrap());
+    }
+    release.cancel();
+    let mut outcomes = Vec::new();
+    for one in &mut pending {
+        outcomes.push(one.outcome().await);
+    }
+    outcomes
+}
+
+/// Returns `count` different texts of `length` bytes.
+fn texts(count: usize, length: usize) -> Vec<String> {
+    (0..count).map(|n| format!("{n:0>length$}")).collect()
+}
+
+/// Returns the texts of the requests that `filter` accepts, in the order in which they arrived.
+fn received(edge: &FakeEdge, filter: impl Fn(&Asked) -> bool) -> Vec<String> {
+    let requests = edge.asked().into_iter().filter(filter);
+    requests.flat_map(|request| request.texts()).collect()
+}
+
+#[tokio::test]
+async fn a_long_queue_needs_few_requests_and_keeps_its_order() {
+    let edge = FakeEdge::requests(|_, request| request.ack_all()).await;
+    let sent = texts(250, 3);
+    assert!(publish_all(&edge, &sent).await.iter().all(Result::is_ok));
+    assert_eq!(received(&edge, |_| true), sent);
+    assert!(edge.asked().len() <= 2, "{}", edge.asked().len());
+}
+
+#[tokio::test]
+async fn a_batch_stays_below_a_megabyte() {
+    let edge = FakeEdge::requests(|_, request| request.ack_all()).await;
+    let outcomes = publish_all(&edge, &texts(40, 60_000)).await;
+    assert!(outcomes.iter().all(Result::is_ok));
+    let requests = edge.asked();
+    assert!(requests.iter().any(Asked::is_batch));
+    assert!(requests.iter().all(|one| one.body.len() < 1_000_000));
+}
+
+#[tokio::test]
+async fn a_batch_is_split_after_a_413_and_only_the_oversized_message_fails() {
+    let fits = |request: &Asked| request.body.len() <= 2_000;
+    let edge = FakeEdge::requests(move |_, request| match fits(request) {
+        true => request.ack_all(),
+        false => answer(413, "<h1>Too large</h1>"),
+    })
+    .await;
+    let mut sent = texts(60, 100);
+    sent[30] = "x".repeat(3_000);
+    let mut outcomes = publish_all(&edge, &sent).await;
+
+    let oversized = crate::Error::from(outcomes.remove(30).unwrap_err());
+    assert_eq!(oversized.code(), "payload_too_large");
+    assert!(outcomes.iter().all(Result::is_ok));
+    sent.remove(30);
+    assert_eq!(received(&edge, fits), sent);
+    assert!(edge.asked().iter().any(|one| one.is_batch() && fits(one)));
+}
+
+#[tokio::test]
+async fn messages_go_one_by_one_through_a_proxy_that_refuses_batches() {
+    let edge = FakeEdge::requests(|_, request| match request.is_batch() {
+        true => answer(404, "<h1>Not found</h1>"),
+        false => request.ack_all(),
+    })
+    .await;
+    let sent = texts(20, 2);
+    assert!(publish_all(&edge, &sent).await.iter().all(Result::is_ok));
+    assert_eq!(received(&edge, |request| !request.is_batch()), sent);
+    assert!(edge.asked().iter().any(Asked::is_batch));
+}
+
+#[tokio::test]
+async fn lines_without_a_response_are_sent_again_in_order_and_with_their_keys() {
+    let was_cut = AtomicBool::new(false);
+    let edge = FakeEdge::requests(move |_, request| {
+        if request.is_batch() && !was_cut.swap(true, Ordering::SeqCst) {
+            let ack = ack_json("news", 45);
+            return answer(200, &format!("{{\"index\":0,\"ack\":{ack}}}\n{{\"ind"));
+        }
+        request.ack_all()
+    })
+    .await;
+    let outcomes = publish_all(&edge, &texts(20, 2)).await;
+    assert!(outcomes.iter().all(Result::is_ok));
+
+    let requests = edge.asked();
+    let cut = requests.iter().position(Asked::is_batch).unwrap();
+    let (batch, later) = (&requests[cut], &requests[cut + 1..]);
+    let repeated: Vec<String> = later.iter().flat_map(Asked::texts).collect();
+    assert!(repeated.starts_with(&batch.texts()[1..]), "{repeated:?}");
+    let key = batch.lines()[1]["key"].to_string();
+    assert_eq!(later[0].headers["idempotency-key"], key);
+}
+
+#[tokio::test]
+async fn a_refused_line_is_reported_as_it_would_be_alone() {
+    let refusal =
+        r#"{"status":412,"code":"expectation_failed","outcome":"not_placed","advice":"give_up"}"#;
+    let edge = FakeEdge::requests(|_, request| {
+        request.respond(|text| match text {
+            "07" => Err(refusal.to_owned()),
+            _ => Ok(ack_json("news", 45)),
+        })
+    })
+    .await;
+    let mut outcomes = publish_all(&edge, &texts(20, 2)).await;
+    let Err(PublishError::Refused(error)) = outcomes.remove(7) else {
+        panic!("not refused")
+    };
+    assert!(error.is(Code::ExpectationFailed));
+    assert_eq!(error.status, crate::Status::Http(412));
+    assert!(outcomes.iter().all(Result::is_ok));
+}
