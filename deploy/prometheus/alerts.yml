@@ -1,6 +1,6 @@
 # Alerts on a fanfare cluster. They expect a scrape job named `fanfare` whose `instance` is the node:
 # the operator's endpoint answers on loopback only, see docs/deploy.md for how to scrape it. Every metric
-# is one of docs/metrics.md (a test compares). `do` says what to do, docs/operations.md says more under `section`.
+# is one of docs/metrics.md (a test compares). `do` says what to do, `section` names a procedure in docs/operations.md.
 #
 # They work if nodes are scraped every 15 s, and also every minute, which is Prometheus' default: a range
 # has at least three scrapes in it, and where nodes are added up, whose numbers are not of one moment, the
@@ -44,7 +44,7 @@ groups:
           summary: "{{ $labels.instance }} does not answer, and belongs to the cluster no more"
           description: "It was removed or replaced: all nodes that the cluster has were up without it."
           do: "Take it off the scrape list of Prometheus, and out of the balancer and the other nodes' `seeds`."
-          section: "Remove a node"
+          section: "Removing a node"
 
       - alert: FanfareNodeNotScraped
         expr: max by (cluster) (fanfare_nodes) > count by (cluster) (up{job="fanfare"})
@@ -54,7 +54,7 @@ groups:
           summary: "the cluster has {{ $value }} nodes, and fewer are scraped"
           description: "What happens on the others is in no alert and in no panel; nor is a shard without a leader."
           do: "See in `fanfare cluster status` that all nodes live, and have Prometheus scrape every one."
-          section: "Add a node"
+          section: "Adding a node"
 
       - alert: FanfareNodeNotReady
         expr: fanfare_ready == 0 unless fanfare_draining == 1
@@ -74,7 +74,7 @@ groups:
           summary: "{{ $labels.instance }} has been drained for half a day"
           description: "It leads nothing and has no clients. Its replicas still count, so nothing is in danger."
           do: "If its work is done, start it again: `systemctl restart fanfare`."
-          section: "Drain a node"
+          section: "Draining a node"
 
       - alert: FanfareMetadataWithoutLeader
         expr: max by (cluster) (fanfare_metadata_reached) == 0
@@ -106,7 +106,7 @@ groups:
           summary: "publishers of {{ $labels.instance }} wait and nothing is acked"
           description: "Drafts are on their way for minutes without one ack: no leader, a disk that hangs, or a network that is cut."
           do: "`fanfare cluster status`: a shard without a leader, or a node that is not `active`, is the cause."
-          section: "Is it well?"
+          section: "Health checks"
 
       - alert: FanfarePublishRefused
         expr: sum by (cluster, instance) (rate(fanfare_edge_refused_total[5m])) > 0.05 * sum by (cluster, instance) (rate(fanfare_edge_acked_total[5m]) + rate(fanfare_edge_refused_total[5m])) and sum by (cluster, instance) (rate(fanfare_edge_refused_total[5m])) > 1
@@ -165,7 +165,7 @@ groups:
           summary: "a replica lacks {{ $value | humanize }} entries of a shard that {{ $labels.instance }} leads"
           description: "Until it catches up the shard stands on two disks. A node that is down, or a slow disk."
           do: "`fanfare cluster status` shows whose replica it is. Start that node, or look for what slows it: `fanfare top`."
-          section: "Is it well?"
+          section: "Health checks"
 
       - alert: FanfareElections
         expr: sum by (cluster) (increase(fanfare_elections_total[5m])) > max by (cluster) (fanfare_shards)
@@ -215,7 +215,7 @@ groups:
           summary: "there are {{ $value | humanize }} sessions, more than three times as many as in the hour before"
           description: "A client that opens new ones without closing the old, or many that came at once."
           do: "`fanfare clients --sort sessions` shows who they are; `fanfare disconnect` ends their sessions."
-          section: "One client is too loud"
+          section: "A client sends too much traffic"
 
       - alert: FanfareSessionsNearLimit
         expr: fanfare_sessions > 0.9 * fanfare_sessions_limit
@@ -225,7 +225,7 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value | humanize }} sessions, near its limit"
           description: "At edge.max_sessions new ones are told `overloaded`. Keep room for those of a node that dies."
           do: "Add a node, or raise `edge.max_sessions` where descriptors and memory allow it."
-          section: "Add a node"
+          section: "Adding a node"
 
       - alert: FanfareMemoryNearLimit
         expr: fanfare_memory_bytes > 0.85 * fanfare_memory_limit_bytes
@@ -265,7 +265,7 @@ groups:
           summary: "the clock of {{ $labels.instance }} is {{ $value | humanize }} ms from those of the other nodes"
           description: "Messages of the shards that it leads are dated wrong, and it takes good tokens for too young or too old. Order and retention do not go by it."
           do: "See that `chronyd`, `systemd-timesyncd` or `ntpd` runs on the machine and reaches its servers."
-          section: "A clock is off"
+          section: "Clock skew"
 
       - alert: FanfareVersionsDiffer
         expr: count by (cluster) (count by (cluster, version) (fanfare_build_info)) > 1
@@ -275,7 +275,7 @@ groups:
           summary: "nodes run {{ $value }} versions of fanfare for an hour"
           description: "An upgrade has stopped half way. What the new version brings waits until all nodes run it."
           do: "`fanfare cluster status` shows which version runs where: upgrade the others, or put the old binary back."
-          section: "Upgrade to a new binary"
+          section: "Upgrading"
 
       - alert: FanfareReplicasLost
         expr: fanfare_replicas_lost > 0
@@ -285,7 +285,7 @@ groups:
           summary: "{{ $value }} replicas on {{ $labels.instance }} have bad data and are made anew"
           description: "The cluster has other copies. If it does not end, or comes back, the disk is failing."
           do: "Wait until `fanfare cluster status` shows all replicas again. If that takes long, or it happens twice, replace the node."
-          section: "Is a data directory sound?"
+          section: "Checking a data directory"
 
       - alert: FanfareShardHalted
         expr: fanfare_shards_halted > 0
@@ -313,7 +313,7 @@ groups:
           summary: "{{ $labels.instance }} set {{ $value }} bad files aside since its start"
           description: "They are in the quarantine of its data directory. A disk that does it twice is failing."
           do: "Check the disk. If it happens again, replace the node."
-          section: "Is a data directory sound?"
+          section: "Checking a data directory"
 
       - alert: FanfareHistoryNearlyFull
         expr: fanfare_history_shard_bytes > 0.9 * fanfare_history_share_bytes unless increase(fanfare_budget_trims_total[15m]) > 0
@@ -342,7 +342,7 @@ groups:
           summary: "topics were deleted, with all their messages"
           description: "Their subscribers are told a gap, `epoch_changed`. A topic that is published to again is there again, without its past."
           do: "If nobody you know did it: the log of the nodes says who asked."
-          section: "Who changed it?"
+          section: "Audit log"
 
       - alert: FanfareSubscribersSlow
         expr: fanfare_waiting_bytes > 0.9 * fanfare_waiting_budget_bytes
@@ -402,7 +402,7 @@ groups:
           summary: "the certificate of {{ $labels.instance }} for {{ $labels.port }} expires in {{ $value | humanizeDuration }}"
           description: "Then whoever checks it refuses the node: clients, and for `peer` all other nodes."
           do: "Put a new one in its place: `fanfare cluster cert --cluster CLUSTER NODE --renew --dir DIR`, with the directory that has `ca.key`, makes it, if that made the old one. Nodes read it within a minute."
-          section: "A certificate expires"
+          section: "Renewing certificates"
 
       # Nodes fetch the keys every 10 minutes, and every 30 s while that fails.
       - alert: FanfareTokenKeysStale
@@ -413,7 +413,7 @@ groups:
           summary: "{{ $labels.instance }} has not been able to fetch the identity provider's keys for {{ $value | humanizeDuration }}"
           description: "Tokens of new keys get not_ready, and withdrawn keys are still accepted. A node that never had the keys accepts none of the provider's tokens."
           do: "`fanfare cluster status` shows why the fetch fails. Check `auth.jwks_url`, the provider, and the proxy settings."
-          section: "Is it well?"
+          section: "Health checks"
 
       # What expires has its own alert.
       - alert: FanfareNodeRemarks
@@ -424,7 +424,7 @@ groups:
           summary: "{{ $labels.instance }} has noticed something that you should look at"
           description: "Certificates that others refuse, files that cannot be used, seeds of another cluster, other clients let in than elsewhere, a process that stands still: it serves, and may not after a restart."
           do: "`fanfare cluster status` says what it is, on a line that begins with the node's name."
-          section: "Is it well?"
+          section: "Health checks"
 
       - alert: FanfareLogsLost
         expr: increase(fanfare_logs_lost_total[15m]) > 0

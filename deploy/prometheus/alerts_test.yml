@@ -144,7 +144,7 @@ tests:
               summary: "n1 has been drained for half a day"
               description: "It leads nothing and has no clients. Its replicas still count, so nothing is in danger."
               do: "If its work is done, start it again: `systemctl restart fanfare`."
-              section: "Drain a node"
+              section: "Draining a node"
   - name: "a node is drained on purpose, and forgotten, scraped every 1m"
     interval: 1m
     input_series:
@@ -219,7 +219,7 @@ tests:
               summary: "publishers of n1 wait and nothing is acked"
               description: "Drafts are on their way for minutes without one ack: no leader, a disk that hangs, or a network that is cut."
               do: "`fanfare cluster status`: a shard without a leader, or a node that is not `active`, is the cause."
-              section: "Is it well?"
+              section: "Health checks"
   - name: "publishers wait and nothing is acked; nobody publishes to the other node, scraped every 1m"
     interval: 1m
     input_series:
@@ -343,7 +343,7 @@ tests:
               summary: "a replica lacks 20k entries of a shard that n1 leads"
               description: "Until it catches up the shard stands on two disks. A node that is down, or a slow disk."
               do: "`fanfare cluster status` shows whose replica it is. Start that node, or look for what slows it: `fanfare top`."
-              section: "Is it well?"
+              section: "Health checks"
   - name: a replica lags for longer than a restart, scraped every 1m
     interval: 1m
     input_series:
@@ -386,7 +386,7 @@ tests:
               summary: "n1 has 95k sessions, near its limit"
               description: "At edge.max_sessions new ones are told `overloaded`. Keep room for those of a node that dies."
               do: "Add a node, or raise `edge.max_sessions` where descriptors and memory allow it."
-              section: "Add a node"
+              section: "Adding a node"
   - name: the sessions of a node that died fill another, scraped every 1m
     interval: 1m
     input_series:
@@ -460,7 +460,7 @@ tests:
               summary: "2 replicas on n1 have bad data and are made anew"
               description: "The cluster has other copies. If it does not end, or comes back, the disk is failing."
               do: "Wait until `fanfare cluster status` shows all replicas again. If that takes long, or it happens twice, replace the node."
-              section: "Is a data directory sound?"
+              section: "Checking a data directory"
       - eval_time: 9m
         alertname: FanfareSetAside
         exp_alerts:
@@ -469,7 +469,7 @@ tests:
               summary: "n1 set 1 bad files aside since its start"
               description: "They are in the quarantine of its data directory. A disk that does it twice is failing."
               do: "Check the disk. If it happens again, replace the node."
-              section: "Is a data directory sound?"
+              section: "Checking a data directory"
   - name: bad bytes are found, scraped every 1m
     interval: 1m
     input_series:
@@ -639,7 +639,7 @@ tests:
               summary: "n3 does not answer, and belongs to the cluster no more"
               description: "It was removed or replaced: all nodes that the cluster has were up without it."
               do: "Take it off the scrape list of Prometheus, and out of the balancer and the other nodes' `seeds`."
-              section: "Remove a node"
+              section: "Removing a node"
   - name: "a dead node is replaced, and stays on the scrape list, scraped every 1m"
     interval: 1m
     input_series:
@@ -682,7 +682,7 @@ tests:
               summary: "n4 does not answer, and belongs to the cluster no more"
               description: "It was removed or replaced: all nodes that the cluster has were up without it."
               do: "Take it off the scrape list of Prometheus, and out of the balancer and the other nodes' `seeds`."
-              section: "Remove a node"
+              section: "Removing a node"
       - {eval_time: 58m, alertname: FanfareNodeDown, exp_alerts: []}
   - name: "a removed node stays on the scrape list, and another one dies, scraped every 1m"
     interval: 1m
@@ -932,7 +932,7 @@ tests:
               summary: "there are 6.2k sessions, more than three times as many as in the hour before"
               description: "A client that opens new ones without closing the old, or many that came at once."
               do: "`fanfare clients --sort sessions` shows who they are; `fanfare disconnect` ends their sessions."
-              section: "One client is too loud"
+              section: "A client sends too much traffic"
   - name: "sessions move from one node to the others, then a client opens thousands, scraped every 1m"
     interval: 1m
     input_series:
@@ -1001,7 +1001,7 @@ tests:
               summary: "topics were deleted, with all their messages"
               description: "Their subscribers are told a gap, `epoch_changed`. A topic that is published to again is there again, without its past."
               do: "If nobody you know did it: the log of the nodes says who asked."
-              section: "Who changed it?"
+              section: "Audit log"
       - {eval_time: 30m, alertname: FanfareTopicDeleted, exp_alerts: []}
   - name: "a topic is deleted, scraped every 1m"
     interval: 1m
@@ -1053,7 +1053,7 @@ tests:
               summary: "the clock of n2 is 259.2M ms from those of the other nodes"
               description: "Messages of the shards that it leads are dated wrong, and it takes good tokens for too young or too old. Order and retention do not go by it."
               do: "See that `chronyd`, `systemd-timesyncd` or `ntpd` runs on the machine and reaches its servers."
-              section: "A clock is off"
+              section: "Clock skew"
   - name: "a clock is three days ahead, scraped every 1m"
     interval: 1m
     input_series:
@@ -1076,7 +1076,7 @@ tests:
               summary: "nodes run 2 versions of fanfare for an hour"
               description: "An upgrade has stopped half way. What the new version brings waits until all nodes run it."
               do: "`fanfare cluster status` shows which version runs where: upgrade the others, or put the old binary back."
-              section: "Upgrade to a new binary"
+              section: "Upgrading"
   - name: "an upgrade stops half way, scraped every 1m"
     interval: 1m
     input_series:
@@ -1250,7 +1250,7 @@ tests:
               summary: "n1 has not been able to fetch the identity provider's keys for 30m 0s"
               description: "Tokens of new keys get not_ready, and withdrawn keys are still accepted. A node that never had the keys accepts none of the provider's tokens."
               do: "`fanfare cluster status` shows why the fetch fails. Check `auth.jwks_url`, the provider, and the proxy settings."
-              section: "Is it well?"
+              section: "Health checks"
       - {eval_time: 45m, alertname: FanfareTokenKeysStale, exp_alerts: []}
 
   - name: a certificate expires, and is renewed
@@ -1271,7 +1271,7 @@ tests:
               summary: "the certificate of n1 for edge expires in 10d 0h 0m 0s"
               description: "Then whoever checks it refuses the node: clients, and for `peer` all other nodes."
               do: "Put a new one in its place: `fanfare cluster cert --cluster CLUSTER NODE --renew --dir DIR`, with the directory that has `ca.key`, makes it, if that made the old one. Nodes read it within a minute."
-              section: "A certificate expires"
+              section: "Renewing certificates"
       - {eval_time: 70m, alertname: FanfareCertificateExpires, exp_alerts: []}
   - name: a fourth node is not scraped, scraped every 15s
     interval: 15s
@@ -1291,7 +1291,7 @@ tests:
               summary: "the cluster has 4 nodes, and fewer are scraped"
               description: "What happens on the others is in no alert and in no panel; nor is a shard without a leader."
               do: "See in `fanfare cluster status` that all nodes live, and have Prometheus scrape every one."
-              section: "Add a node"
+              section: "Adding a node"
       - {eval_time: 50m, alertname: FanfareNodeNotScraped, exp_alerts: []}
   - name: a fourth node is not scraped, scraped every 1m
     interval: 1m
@@ -1318,7 +1318,7 @@ tests:
               summary: "n1 has noticed something that you should look at"
               description: "Certificates that others refuse, files that cannot be used, seeds of another cluster, other clients let in than elsewhere, a process that stands still: it serves, and may not after a restart."
               do: "`fanfare cluster status` says what it is, on a line that begins with the node's name."
-              section: "Is it well?"
+              section: "Health checks"
       - {eval_time: 50m, alertname: FanfareNodeRemarks, exp_alerts: []}
   - name: a node has a remark, scraped every 1m
     interval: 1m

@@ -1,12 +1,13 @@
-// Which pages are read here, block by block, and who runs the blocks of the others.
+// Lists the pages whose code blocks are run here, and the tests that run the blocks of the other pages.
 
-/** Pages of a row share a cluster. */
+/** The pages in one row share a cluster. */
 export const ROWS = [
   ["README.md"],
   ["docs/tutorial.md"],
   ["docs/concepts.md"],
   ["docs/transports.md"],
   ["docs/recipes.md"],
+  ["docs/http-recipes.md"],
   ["docs/presence.md"],
   [
     "docs/clients.md",
@@ -25,11 +26,16 @@ export const ROWS = [
   ],
 ];
 
-/** Whose test proves the blocks of these. */
+/** Maps each remaining page to the test that runs its blocks. */
 export const ELSEWHERE = {
-  "ARCHITECTURE.md": "nobody: it is a drawing",
+  "ARCHITECTURE.md": "none: its only block is a diagram",
   "docs/inbox.md": "stories/inbox.mjs",
   "docs/operations.md": "tests/tests/operations",
+  "docs/enable-auth.md": "tests/tests/operations",
+  "docs/scaling.md": "tests/tests/operations",
+  "docs/backups.md": "tests/tests/operations",
+  "docs/incidents.md": "tests/tests/operations",
+  "docs/disk-incidents.md": "tests/tests/operations",
   "clients/js/README.md": "clients/js/test/readme.test.js",
   "clients/python/README.md": "clients/python/tests/test_readme.py",
   "crates/client/README.md": "cargo test --doc",

@@ -66,7 +66,7 @@ fn through_a_pipe_there_is_one_json_object_and_no_progress() -> Result<()> {
         let told = json(&output)?;
         ensure!(told["clean"] == true, "{told}");
         let page = include_str!("../../../docs/bench.md");
-        let page = page.split("## As a program").nth(1).context("no part")?;
+        let page = page.split("## JSON output").nth(1).context("no part")?;
         for part in [&told, &told["published"], &told["delivered"]] {
             for member in part.as_object().context("no object")?.keys() {
                 ensure!(page.contains(&format!("`{member}`")), "{member}");

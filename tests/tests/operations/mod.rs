@@ -1,5 +1,5 @@
-//! Every command of docs/operations.md, run in the order of the page against processes of this
-//! machine. What the page calls hosts, ports, paths and services is set out once, in `world.rs`.
+//! Runs every command of docs/operations.md and its related pages, in order, against local processes.
+//! `world.rs` maps the hosts, ports, paths and services of the pages to this machine.
 
 mod night;
 mod page;
@@ -16,6 +16,15 @@ use world::World;
 const BLOCK: Duration = Duration::from_secs(600);
 /// Blocks below which the page was not read as it is written.
 const BLOCKS: usize = 30;
+/// The pages in the order in which they run. Each continues with the cluster of the previous one.
+const PAGES: [&str; 6] = [
+    include_str!("../../../docs/operations.md"),
+    include_str!("../../../docs/enable-auth.md"),
+    include_str!("../../../docs/scaling.md"),
+    include_str!("../../../docs/backups.md"),
+    include_str!("../../../docs/incidents.md"),
+    include_str!("../../../docs/disk-incidents.md"),
+];
 
 #[test]
 fn every_command_of_the_page_does_what_the_page_says() {
@@ -25,7 +34,7 @@ fn every_command_of_the_page_does_what_the_page_says() {
 }
 
 fn page_holds() -> Result<()> {
-    let page = Page::read(include_str!("../../../docs/operations.md"))?;
+    let page = Page::read(&PAGES)?;
     let shown = page.steps.len();
     ensure!(
         shown >= BLOCKS,
@@ -51,7 +60,7 @@ fn page_holds() -> Result<()> {
         )?;
         let place = || {
             format!(
-                "docs/operations.md:{}, {}:\n{}\n{}",
+                "line {}, section \"{}\":\n{}\n{}",
                 step.line,
                 step.heading,
                 step.script,

@@ -28,9 +28,9 @@ pub struct Page {
 impl Page {
     /// Reads ```` ```sh ```` blocks, each with the ```` ```text ```` block after it, and
     /// `<!-- sh … -->` for what only the test does.
-    pub fn read(text: &str) -> Result<Self> {
+    pub fn read(texts: &[&str]) -> Result<Self> {
         let mut page = Self::default();
-        let mut lines = text.lines().enumerate();
+        let mut lines = texts.iter().flat_map(|text| text.lines().enumerate());
         let mut heading = String::new();
         while let Some((at, line)) = lines.next() {
             if line.starts_with('#') {
@@ -118,9 +118,9 @@ fn matches(want: &str, line: &str) -> bool {
 
 #[test]
 fn a_page_is_its_blocks_in_order() {
-    let page = Page::read(
+    let page = Page::read(&[
         "## Look\n```sh\nfanfare cluster status\n```\nYou see\n```text\nview …\nexit code 3\n```\n<!-- sh\nbreak it\n-->\n",
-    )
+    ])
     .unwrap();
     let step = Step {
         line: 2,

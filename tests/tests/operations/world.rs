@@ -82,7 +82,7 @@ impl World {
             };
             for (_, port) in PORTS {
                 let own = &self.addresses[&format!("{host}:{port}")];
-                line = line.replace(&format!("0.0.0.0:{port}"), own);
+                line = line.replace(&format!("10.0.0.1:{port}"), own);
                 line = line.replace(&format!("127.0.0.1:{port}"), own);
             }
             let data = home.join("data").display().to_string();
