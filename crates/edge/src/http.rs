@@ -21,7 +21,7 @@ use crate::problem::{RequestId, problem};
 use crate::routes::{HOME, Route, explain};
 use crate::state::EdgeState;
 use crate::transport;
-use crate::transport::poll::{Polled, Poller};
+use crate::transport::poll::{Again, Polled, Poller};
 use crate::{batch, presence, single};
 
 mod asked;
@@ -32,7 +32,8 @@ mod revoke;
 use asked::Asked;
 use call::{Call, Front};
 pub use early::{Missing, early};
-pub use follow_up::FollowUp;
+use follow_up::FollowUp;
+pub use follow_up::Shortcut;
 
 /// Where a connection comes from, as the edge sees it.
 const SEEN_FROM: HeaderName = HeaderName::from_static("fanfare-seen-from");
@@ -47,7 +48,9 @@ pub(crate) async fn serve(State(front): State<Front>, request: Request<Body>) ->
     let mut response = asked.answered(&front.state.config.origins, response);
     if let Some(polled) = response.extensions_mut().remove::<Polled>() {
         let follow_up = FollowUp::new(&front, asked.origin, polled);
-        response.extensions_mut().insert(follow_up);
+        response.extensions_mut().insert(Shortcut::FollowUp(follow_up));
+    } else if let Some(again) = response.extensions_mut().remove::<Again>() {
+        response.extensions_mut().insert(Shortcut::Again(again));
     }
     response
 }

@@ -34,12 +34,9 @@ mod transport;
 mod waits;
 
 pub use audit::Operator;
-/// For whoever writes answers of HTTP/1.1.
-pub use fanfare_protocol::chunk;
-pub use http::{FollowUp, Missing, early};
+pub use http::{Missing, Shortcut, early};
 pub use metrics::{Metrics, Refusals};
 pub use sessions::Roster;
-pub use transport::poll::Again;
 
 use std::sync::Arc;
 use std::time::Duration;

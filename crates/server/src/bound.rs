@@ -9,7 +9,6 @@ use fanfare_host::{
     TcpListener,
 };
 
-use crate::accept::patience;
 use crate::config::Config;
 
 /// What a node takes from its machine.
@@ -68,8 +67,8 @@ impl Listeners {
         };
         let public = |listener: TcpListener| -> Result<Box<dyn Listener>> {
             let listener = listener.unsent(UNSENT);
-            let listener =
-                listener.and_then(|listener| listener.vanished_after(patience(&config.edge)));
+            let listener = listener
+                .and_then(|listener| listener.vanished_after(config.edge.socket_write_timeout()));
             Ok(Box::new(listener.context("cannot set up a listener")?))
         };
         Ok(Self {

@@ -1,28 +1,20 @@
 //! A whole node: composition, accept loops, configuration, telemetry, operator's interface. Makes
 //! no decision of the algorithm.
 
-mod accept;
 mod admin;
 mod bound;
 mod codec;
 pub mod config;
-mod connection;
-mod crowd;
+mod descriptors;
 pub mod dev;
 mod gauges;
-mod ground;
 pub mod health;
 pub mod keys;
 mod late;
 mod metrics;
 pub mod node;
 mod ops;
-mod plain;
-mod preface;
 mod remarks;
-mod rest;
-mod stall;
-mod streams;
 pub mod telemetry;
 pub mod text;
 pub mod tls;

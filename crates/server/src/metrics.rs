@@ -17,9 +17,9 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
-use crate::crowd::Counts;
 use crate::gauges::NodeGauges;
 use crate::remarks::Remarks;
+use fanfare_http::ConnectionMetrics;
 
 mod room;
 mod rows;
@@ -37,7 +37,7 @@ pub(crate) struct Metrics {
     /// How long the process stood still, each time.
     pub(crate) pauses: Histogram,
     /// Connections of clients.
-    pub(crate) connections: Arc<Counts>,
+    pub(crate) connections: Arc<ConnectionMetrics>,
     /// Connections without TLS at ports that speak it.
     pub(crate) cleartext: Arc<Cleartext>,
     /// How long the certificates of ports are good.

@@ -2,11 +2,49 @@
 //! asks it here, and is spared the way through the routes, headers and credentials.
 
 use axum::response::Response;
+use fanfare_http::{NextPoll, PollShortcut};
 
 use super::asked::Asked;
 use super::call::Front;
 use crate::cors::Origin;
-use crate::transport::poll::Polled;
+use crate::transport::poll::{Again, Polled};
+
+/// The shortcut that a poll response offers for the next request on its connection.
+#[derive(Clone)]
+pub enum Shortcut {
+    Again(Again),
+    FollowUp(FollowUp),
+}
+
+impl PollShortcut for Shortcut {
+    const CURSOR_PARAMETER: &str = "cursor";
+    const REQUEST_ID_HEADER: &str = "fanfare-request-id";
+
+    fn next_poll(&self) -> NextPoll<'_> {
+        match self {
+            Self::Again(_) => NextPoll::Identical,
+            Self::FollowUp(follow_up) => NextPoll::Continued {
+                first_cursor: follow_up.before(),
+                cursor: follow_up.cursor(),
+                etag: follow_up.tag(),
+            },
+        }
+    }
+
+    fn replay(&self) -> Option<u64> {
+        match self {
+            Self::Again(again) => again.holds(),
+            Self::FollowUp(_) => None,
+        }
+    }
+
+    async fn follow_up(&mut self, has_etag: bool) -> Option<Response> {
+        match self {
+            Self::Again(_) => None,
+            Self::FollowUp(follow_up) => follow_up.ask(has_etag).await,
+        }
+    }
+}
 
 /// See the module. Beside the answer of a long poll, for the accept loop.
 #[derive(Clone)]

@@ -38,7 +38,7 @@ use crate::state::EdgeState;
 use crate::waits::{self, Role, Wait};
 use wire::PollWire;
 
-pub use again::Again;
+pub(crate) use again::Again;
 pub(crate) use answer::{Poller, refused};
 pub(crate) use polled::Polled;
 

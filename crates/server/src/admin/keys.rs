@@ -15,8 +15,8 @@ use fanfare_rpc::public::{Caller, Reply};
 use futures_util::future::FutureExt as _;
 
 use super::changes::record;
+use super::millis;
 use super::{Admin, checked_wall_ms};
-use crate::ground::millis;
 
 impl Admin {
     async fn make_key(&self, request: NewKey) -> Result<MadeKey, Refusal> {

@@ -17,9 +17,9 @@ use fanfare_rpc::public::Reply;
 use futures_util::future::FutureExt as _;
 
 use super::changes::record;
+use super::millis;
 use super::{CLOCK_OFF_MS, checked_wall_ms, knows_cluster};
 use crate::config::Auth;
-use crate::ground::millis;
 
 /// Records revocations in the metadata group.
 #[derive(Clone)]

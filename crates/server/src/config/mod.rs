@@ -381,6 +381,14 @@ impl Default for Listen {
     }
 }
 
+impl Edge {
+    /// Returns how long writes to a client's socket may make no progress. It is slightly longer than
+    /// `write_timeout`, so that the session times out first and can end with an error code.
+    pub(crate) fn socket_write_timeout(&self) -> Duration {
+        self.write_timeout.saturating_add(Duration::from_secs(10))
+    }
+}
+
 impl Default for Edge {
     fn default() -> Self {
         Self {

@@ -21,7 +21,7 @@ use fanfare_host::{Disk as _, Faults, Open, RealDisk, Trials};
 use parking_lot::Mutex;
 
 use crate::config::{Auth, Config, Edge};
-use crate::crowd::Room;
+use crate::descriptors::DescriptorBudget;
 use crate::node::{Budgets, Look, Mode};
 use callers::Callers;
 use host::Host;
@@ -319,7 +319,10 @@ fn config(number: usize, addresses: &Addresses, seeds: &[String], plan: &Plan) -
         config.grpc.advertise = reachable.grpc.to_string();
     }
     // Nobody chose these limits, so they are fitted to the machine without a warning.
-    config.edge.max_sessions = config.edge.max_sessions.min(Room::here().sessions);
+    config.edge.max_sessions = config
+        .edge
+        .max_sessions
+        .min(DescriptorBudget::here().sessions);
     Budgets::here(plan.nodes.len() as u64).lower(&mut config);
     // Small segments: three logs of a laptop's dev cluster should not take half a gigabyte.
     config.log.segment = 8 << 20;

@@ -1,9 +1,9 @@
 //! What each number of a node is called, and what it says.
 
 use super::{Metrics, Row, Value, numbered};
-use crate::crowd::Counts;
 use crate::gauges::NodeGauges;
 use crate::telemetry;
+use fanfare_http::ConnectionMetrics;
 
 fn broker(metrics: &fanfare_broker::Metrics) -> Vec<Row> {
     numbered!(metrics, fanfare_broker::Metrics {
@@ -166,12 +166,12 @@ fn node(gauges: &NodeGauges) -> Vec<Row> {
     })
 }
 
-fn connections(counts: &Counts) -> Vec<Row> {
-    numbered!(counts, Counts {
+fn connections(counts: &ConnectionMetrics) -> Vec<Row> {
+    numbered!(counts, ConnectionMetrics {
         closed: Counter "connections_closed",
             "Connections of clients that were closed because there were too many";
         open: Gauge "connections", "Connections of clients, with or without a session";
-        most: Gauge "connections_limit", "Most connections of clients";
+        max: Gauge "connections_limit", "Most connections of clients";
     })
 }
 

@@ -8,9 +8,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::{Fatal, Mode};
-use crate::ground::Ground;
 use crate::health::Health;
 use crate::metrics::Metrics;
+use fanfare_http::ListenerContext;
 
 /// See the module.
 pub(crate) struct Base {
@@ -62,8 +62,8 @@ impl Base {
     }
 
     /// What its endpoints stand on.
-    pub(crate) fn ground(&self) -> Ground {
-        Ground {
+    pub(crate) fn ground(&self) -> ListenerContext {
+        ListenerContext {
             clock: Arc::clone(&self.clock),
             tracker: self.connections.clone(),
             stop: self.close.clone(),

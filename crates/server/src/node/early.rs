@@ -9,15 +9,15 @@ use axum::response::Response;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::Listener;
+use fanfare_http::ConnectionLimit;
 use fanfare_rpc::server::refused;
 
 use super::base::Base;
 use super::behind::Behind;
 use super::grpc_guard::guarded;
 use super::{Mode, listeners, settings};
-use crate::accept::Limits;
 use crate::config::Config;
-use crate::crowd::{Crowd, Room};
+use crate::descriptors::DescriptorBudget;
 use crate::health::Health;
 use crate::ops;
 
@@ -67,9 +67,9 @@ impl Public {
             }),
         };
         let sessions = config.edge.max_sessions;
-        let limits = Limits::public(sessions.saturating_add(OTHERS), &config.edge);
-        let crowd = Crowd::new(
-            Room::here().connections,
+        let limits = listeners::public_limits(sessions.saturating_add(OTHERS), &config.edge);
+        let limit = ConnectionLimit::new(
+            DescriptorBudget::here().connections,
             Arc::clone(&base.metrics.connections),
         );
         let open = |name, listener, behind: &Behind| {
@@ -77,9 +77,13 @@ impl Public {
             listeners::open(ground, tasks, name, listener, behind.clone(), limits);
         };
         let addresses = settings::connections(&config.edge)?;
-        open("edge", crowd.at(edge, Some(addresses)), &public.edge);
+        open(
+            "edge",
+            limit.apply(edge, move |ip| addresses.admit(ip)),
+            &public.edge,
+        );
         // Backends share an address.
-        open("grpc", crowd.at(grpc, None), &public.grpc);
+        open("grpc", limit.apply(grpc, |_| Some(())), &public.grpc);
         Ok(public)
     }
 }
@@ -88,7 +92,7 @@ impl Public {
 pub(crate) fn operators(base: &Base, config: &Config, listener: Box<dyn Listener>) -> Behind {
     let gate = ops::Gate::new(&config.ops);
     let behind = Behind::new(|later| ops::early(base.health.clone(), later, gate));
-    let limits = Limits::public(Room::here().operators, &config.edge);
+    let limits = listeners::public_limits(DescriptorBudget::here().operators, &config.edge);
     let (ground, tasks) = (base.ground(), &base.tracker);
     listeners::open(ground, tasks, "ops", listener, behind.clone(), limits);
     behind

@@ -1,26 +1,27 @@
 //! Opens the endpoints of a node: each is an accept loop over a tower service.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::{self, Next};
 use axum::response::Response;
+use fanfare_edge::Shortcut;
+use fanfare_edge::config::SessionLimits;
 use fanfare_host::{Listener, Shown, Tasks};
+use fanfare_http::{ClientLimits, Limits, ListenerContext, accept};
+use fanfare_rpc::client::ClientSettings;
 use fanfare_rpc::identity::Local;
 use fanfare_rpc::proof::Proof;
 use fanfare_rpc::public::Remote;
 use fanfare_rpc::server::{PeerServices, Routes, peer_routes};
 use std::net::SocketAddr;
-use tower::Service;
 
 use super::behind::Behind;
 use super::grpc_guard::guarded;
 use super::shared::Shared;
-use crate::accept::{Limits, accept};
-use crate::crowd::Room;
-use crate::ground::Ground;
+use crate::config::Edge;
+use crate::descriptors::DescriptorBudget;
 use crate::metrics::{Exposition, Metrics};
 use crate::ops::{self, Ops};
 use crate::tls::Names;
@@ -28,7 +29,7 @@ use crate::wire::RaftService;
 
 /// Serves peers and the operator, whom a node needs before it is a member.
 pub(crate) fn serve_inner(
-    ground: Ground,
+    ground: ListenerContext,
     shared: &Arc<Shared>,
     peer: Box<dyn Listener>,
     operators: &Behind,
@@ -42,14 +43,14 @@ pub(crate) fn serve_inner(
         tasks: shared.tracker.unwatched(),
         close: shared.close.clone(),
     });
-    let (tasks, limits) = (&shared.tracker, Limits::peers(Room::here().peers));
+    let (tasks, limits) = (&shared.tracker, peer_limits());
     let judge = Judge {
         cluster: shared.config.cluster.clone(),
         local: shared.local.clone(),
         metrics: Arc::clone(&shared.metrics),
     };
     let peers = router(peers).layer(middleware::from_fn_with_state(Arc::new(judge), proven));
-    open(ground, tasks, "peer", peer, peers, limits);
+    open(ground, tasks, "peer", peer, Behind::new(|_| peers), limits);
     let state = Ops {
         health: shared.health.clone(),
         metrics: Exposition::new(Arc::clone(&shared.metrics)),
@@ -106,20 +107,48 @@ pub(crate) fn router(routes: Routes) -> Router {
     guarded(routes.into_axum_router()).layer(axum::middleware::map_request(remote))
 }
 
+/// Returns the limits of a listener that anyone can reach.
+pub(crate) fn public_limits(connections: usize, edge: &Edge) -> Limits {
+    Limits::public(connections, client_limits(edge))
+}
+
+fn client_limits(edge: &Edge) -> ClientLimits {
+    ClientLimits {
+        header_timeout: edge.header_timeout,
+        idle_timeout: edge.idle_timeout,
+        write_timeout: edge.socket_write_timeout(),
+        head_bytes: SessionLimits::head_bytes(edge.max_topics),
+    }
+}
+
+fn peer_limits() -> Limits {
+    // A calling node sends no ping while it receives data. If only its own bytes are stuck, as during
+    // TCP retransmission, this end must detect that, and as quickly as the caller would.
+    let caller = ClientSettings::default();
+    Limits::peers(
+        DescriptorBudget::here().peers,
+        caller.keep_alive,
+        caller.keep_alive_timeout,
+    )
+}
+
 /// Runs an accept loop.
-pub(crate) fn open<S>(
-    ground: Ground,
+pub(crate) fn open(
+    ground: ListenerContext,
     tasks: &Tasks,
     name: &'static str,
     listener: Box<dyn Listener>,
-    service: S,
+    service: Behind,
     limits: Limits,
-) where
-    S: Service<Request, Response = Response, Error = Infallible> + Clone + Send + 'static,
-    S::Future: Send,
-{
+) {
     let connections = ground.tracker.clone();
     // A connection that fails is its own; an endpoint must stay open.
-    let accepting = accept(name, listener, service, limits, ground);
+    let accepting = accept::<_, Shortcut>(name, listener, service, limits, ground);
     connections.spawn(tasks.watch(accepting));
+}
+
+#[test]
+fn the_default_head_limit_fits_the_largest_token_and_cursor() {
+    let (query, token, other_headers) = (12_000, 16 << 10, 1_000);
+    assert!(client_limits(&Edge::default()).head_bytes > query + token + other_headers);
 }

@@ -32,7 +32,7 @@ use tokio::sync::watch;
 use crate::admin::leaders;
 pub use crate::bound::{Deps, Listeners};
 use crate::config::Config;
-use crate::crowd::Room;
+use crate::descriptors::DescriptorBudget;
 use crate::gauges::told;
 use crate::health::Health;
 use crate::keys;
@@ -231,7 +231,7 @@ fn fit_descriptors(config: &mut Config) {
     let Some(limit) = descriptor_limit() else {
         return;
     };
-    let sessions = Room::of(limit).sessions;
+    let sessions = DescriptorBudget::of(limit).sessions;
     let most = &mut config.edge.max_sessions;
     if *most > sessions {
         tracing::warn!(

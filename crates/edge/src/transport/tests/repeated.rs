@@ -8,15 +8,16 @@ use fanfare_core::name::TopicName;
 
 use super::client::{answered, request};
 use super::signed_in::{LIFETIME, SignedIn};
+use crate::Shortcut;
 use crate::config::EdgeConfig;
 use crate::limits::Rate;
-use crate::{Again, FollowUp};
+use fanfare_http::PollShortcut as _;
 
 /// A user who has made one short poll and one long poll.
 struct Poller {
     user: SignedIn,
-    short: Again,
-    long: FollowUp,
+    short: Shortcut,
+    long: Shortcut,
 }
 
 impl Poller {
@@ -43,8 +44,8 @@ impl Poller {
 
     /// Whether each of them may be repeated without authentication.
     async fn repeat(&mut self) -> (bool, bool) {
-        let short = self.short.holds().is_some();
-        (short, self.long.ask(false).await.is_some())
+        let short = self.short.replay().is_some();
+        (short, self.long.follow_up(false).await.is_some())
     }
 
     async fn valid() -> Self {
@@ -89,8 +90,8 @@ async fn repeated_polls_count_towards_the_rate_limit() {
         ..EdgeConfig::default()
     };
     let mut poller = Poller::open(config).await;
-    assert!(poller.short.holds().is_some());
-    assert!(poller.short.holds().is_some());
+    assert!(poller.short.replay().is_some());
+    assert!(poller.short.replay().is_some());
     assert_eq!(poller.repeat().await, (false, false));
 }
 

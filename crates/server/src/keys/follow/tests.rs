@@ -11,6 +11,7 @@ use fanfare_host::{
     Certificate, DirLock, File, HeldDir, Listener as _, Open, RealDisk, Secured, Space,
     TcpConnector, TcpListener,
 };
+use fanfare_http::ManualClock;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -18,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::*;
-use crate::accept::testing::Hands;
 
 const SET: &str = include_str!("../../../../edge/testdata/jwks.json");
 const CA: &str = include_str!("../../../../host/testdata/ca.pem");
@@ -113,8 +113,7 @@ impl Published {
     async fn asked_again(&self, node: &Node, what: &str) {
         let wanted = self.times() + 1;
         let answered = self.answered.clone();
-        node.hands
-            .pass_until(what, answered, |times| *times >= wanted)
+        node.advance_until(what, answered, |times| *times >= wanted)
             .await;
     }
 
@@ -132,17 +131,17 @@ impl Drop for Published {
     }
 }
 
-impl Hands {
+impl Node {
     /// Moves the clock on until something is seen. What is on its way then is given up, so a slow machine gets more
     /// time for it each time.
-    async fn pass_until<T>(
+    async fn advance_until<T>(
         &self,
         what: &str,
         mut seen: watch::Receiver<T>,
         is: impl Fn(&T) -> bool,
     ) {
         for round in 0..10 {
-            self.jump(FETCH);
+            self.manual_clock.advance(FETCH);
             let wait = Duration::from_millis(100 << round);
             let found = tokio::time::timeout(wait, seen.wait_for(&is)).await;
             if found.is_ok_and(|found| found.is_ok()) {
@@ -155,7 +154,7 @@ impl Hands {
 
 /// A node's keys as they are followed.
 struct Node {
-    hands: Hands,
+    manual_clock: ManualClock,
     tokens: Tokens,
     metrics: Arc<Metrics>,
     reload: watch::Sender<()>,
@@ -168,17 +167,21 @@ impl Node {
     }
 
     fn begin_with(auth: &Auth, disk: Arc<dyn Disk>, connector: Arc<dyn Connector>) -> Self {
-        let (hands, ground) = Hands::ground();
+        let manual_clock = ManualClock::default();
         let connector = TlsConnector::trusting(connector, CA).unwrap();
         let (metrics, (reload, reloads)) = (Arc::<Metrics>::default(), watch::channel(()));
-        let begun = begin(auth, disk, ground.clock, connector, Arc::clone(&metrics));
+        let begun = begin(
+            auth,
+            disk,
+            Arc::new(manual_clock.clone()),
+            connector,
+            Arc::clone(&metrics),
+        );
         let (tokens, follow) = begun.unwrap().unwrap();
         let over = CancellationToken::new();
-        ground
-            .tracker
-            .spawn(over.clone().run_until_cancelled_owned(follow.run(reloads)));
+        TaskTracker::new().spawn(over.clone().run_until_cancelled_owned(follow.run(reloads)));
         Self {
-            hands,
+            manual_clock,
             tokens,
             metrics,
             reload,
@@ -202,7 +205,7 @@ impl Node {
     async fn comes_to_have(&self, set: &str) {
         let (wanted, keys) = (Keys::set(set).unwrap().0, self.tokens.keys.clone());
         let same = |keys: &Arc<Keys>| keys.is_same(&wanted);
-        self.hands.pass_until("new keys", keys, same).await;
+        self.advance_until("new keys", keys, same).await;
     }
 }
 
@@ -315,8 +318,8 @@ async fn a_look_that_fails_is_not_the_last() {
     node.has(&old).await;
     write(&new);
     disk.0.store(true, Ordering::Relaxed);
-    node.hands.pass(LOOK).await;
-    node.hands.pass(LOOK).await;
+    node.manual_clock.advance_to_timer(LOOK).await;
+    node.manual_clock.advance_to_timer(LOOK).await;
     node.has(&new).await;
     assert!(!disk.0.load(Ordering::Relaxed), "it has failed once");
 }
@@ -339,12 +342,12 @@ async fn the_last_secret_is_taken_out_like_any_other() {
     let mut keys = node.tokens.keys.clone();
     assert!(!keys.borrow_and_update().is_empty());
     write("# it has leaked\n");
-    node.hands.pass(LOOK).await;
+    node.manual_clock.advance_to_timer(LOOK).await;
     assert!(
         !node.tokens.keys.borrow().is_empty(),
         "it may be written now"
     );
-    node.hands.pass(LOOK).await;
+    node.manual_clock.advance_to_timer(LOOK).await;
     let none = tokio::time::timeout(SOON, keys.wait_for(|keys| keys.is_empty())).await;
     drop(none.expect("the old one counts").unwrap());
 }

@@ -25,7 +25,7 @@ impl Node {
 
     /// Lets the rate limit pass, and waits for the fetch that a token of this key causes.
     async fn fetch_for(&self, key: &str) {
-        self.hands.jump(PAUSE);
+        self.manual_clock.advance(PAUSE);
         self.issuer().ask(key).await;
     }
 }
@@ -55,7 +55,7 @@ async fn an_unknown_key_is_only_rejected_after_a_later_fetch_and_fetches_are_lim
     }
     assert_eq!(issuer.times(), 2);
     // The fetch is made when the rate limit allows it, without another token.
-    node.hands.jump(PAUSE);
+    node.manual_clock.advance(PAUSE);
     node.has(&new).await;
     assert_eq!(node.issuer().retry_after("999"), None);
     assert_eq!(issuer.times(), 3);

@@ -1,4 +1,4 @@
-//! Refusals that come before their requests were read, as clients see them.
+//! Tests of what clients see when a response is ready before their request has been read.
 
 use std::convert::Infallible;
 
@@ -7,23 +7,22 @@ use tokio::sync::mpsc;
 use tokio_util::task::TaskTracker;
 
 use super::*;
-use crate::accept::Limits;
-use crate::accept::testing::{Client, Endpoint};
-use crate::config::Edge;
+use crate::fake_service::test_limits;
+use crate::testing::{Client, Endpoint};
 
-/// What becomes of a path's requests.
+/// Rejects a request before or after its first frame, or reads all of it, depending on the path.
 async fn route(request: Request<Body>) -> Result<Response<Body>, Infallible> {
     let (head, mut body) = request.into_parts();
-    let refusal = |why| {
+    let reject = |why| {
         let mut response = Response::new(Body::from(why));
         *response.status_mut() = StatusCode::PAYLOAD_TOO_LARGE;
         Ok(response)
     };
     match head.uri.path() {
-        "/unread" => refusal("not a byte of it;"),
+        "/unread" => reject("not a byte of it;"),
         "/begun" => {
             body.frame().await;
-            refusal("a piece of it;")
+            reject("a piece of it;")
         }
         _ => {
             let whole = body.collect().await.unwrap().to_bytes();
@@ -33,7 +32,7 @@ async fn route(request: Request<Body>) -> Result<Response<Body>, Infallible> {
 }
 
 async fn endpoint() -> Endpoint {
-    let limits = Limits::public(8, &Edge::default());
+    let limits = test_limits(8);
     Endpoint::open(limits, tower::service_fn(route)).await
 }
 
@@ -47,15 +46,15 @@ async fn good_publish(client: &mut Client) {
 }
 
 #[tokio::test]
-async fn a_refusal_reaches_who_sends_first_and_the_connection_goes_on() {
+async fn a_rejected_body_is_drained_and_the_connection_is_reused() {
     let endpoint = endpoint().await;
     let mut client = endpoint.connect().await;
     for path in ["/unread", "/begun"] {
         client.send(post(path, 5_000_000)).await;
         client.send(vec![b'x'; 5_000_000]).await;
-        let answer = client.read_to(";").await;
-        assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
-        assert!(!answer.contains("connection: close"), "{answer}");
+        let response = client.read_to(";").await;
+        assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
+        assert!(!response.contains("connection: close"), "{response}");
         good_publish(&mut client).await;
     }
     let head = "POST /unread HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n";
@@ -71,7 +70,7 @@ async fn a_refusal_reaches_who_sends_first_and_the_connection_goes_on() {
 }
 
 #[tokio::test]
-async fn what_is_far_too_much_is_refused_and_the_connection_ends_in_order() {
+async fn a_body_too_large_to_drain_closes_the_connection_without_a_reset() {
     let endpoint = endpoint().await;
     let mut client = endpoint.connect().await;
     let size = 60 << 20;
@@ -79,56 +78,57 @@ async fn what_is_far_too_much_is_refused_and_the_connection_ends_in_order() {
     for _ in 0..60 {
         client.send(vec![b'x'; 1 << 20]).await;
     }
-    let answer = client.end().await;
-    assert!(answer.contains("connection: close"), "{answer}");
-    assert!(answer.ends_with("not a byte of it;"), "{answer}");
+    let response = client.end().await;
+    assert!(response.contains("connection: close"), "{response}");
+    assert!(response.ends_with("not a byte of it;"), "{response}");
 }
 
 #[tokio::test]
-async fn a_refusal_does_not_wait_for_ever_for_the_rest() {
+async fn draining_a_body_times_out() {
     let endpoint = endpoint().await;
     let mut client = endpoint.connect().await;
     client.send(post("/unread", 1_000)).await;
     client.send("the beginning").await;
-    endpoint.hands.pass(WAIT).await;
-    let answer = client.read_to("not a byte of it;").await;
-    assert!(answer.contains("connection: close"), "{answer}");
+    endpoint.clock.advance_to_timer(DRAIN_TIMEOUT).await;
+    let response = client.read_to("not a byte of it;").await;
+    assert!(response.contains("connection: close"), "{response}");
     client.send(vec![b'x'; 900]).await;
     assert_eq!(client.end().await, "");
 }
 
 #[tokio::test]
-async fn who_asks_whether_to_send_is_refused_without_being_asked_to() {
+async fn a_rejected_request_gets_no_100_continue() {
     let endpoint = endpoint().await;
     let mut client = endpoint.connect().await;
-    let expects = |path| post(path, 4).replace("\r\n\r\n", "\r\nExpect: 100-continue\r\n\r\n");
-    client.send(expects("/")).await;
+    let expects_continue =
+        |path| post(path, 4).replace("\r\n\r\n", "\r\nExpect: 100-continue\r\n\r\n");
+    client.send(expects_continue("/")).await;
     assert_eq!(
         client.read_to("\r\n\r\n").await,
         "HTTP/1.1 100 Continue\r\n\r\n"
     );
     client.send("good").await;
     client.read_to("4 bytes;").await;
-    client.send(expects("/unread")).await;
-    let answer = client.end().await;
-    assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
-    assert!(answer.contains("connection: close"), "{answer}");
+    client.send(expects_continue("/unread")).await;
+    let response = client.end().await;
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
+    assert!(response.contains("connection: close"), "{response}");
 }
 
 #[tokio::test]
-async fn a_head_that_is_refused_is_a_refusal_too() {
+async fn the_response_to_an_oversized_head_reaches_the_client() {
     let endpoint = endpoint().await;
     let mut client = endpoint.connect().await;
     client
         .send(format!("GET /?{} HTTP/1.1\r\n", "x".repeat(1 << 20)))
         .await;
-    let answer = client.end().await;
-    assert!(answer.starts_with("HTTP/1.1 4"), "{answer}");
+    let response = client.end().await;
+    assert!(response.starts_with("HTTP/1.1 4"), "{response}");
 }
 
-/// Answers each piece of a request while it still comes, as a batch does.
+/// Echoes each frame of a request while the rest is still arriving, as a batch publish does.
 async fn piecewise(request: Request<Body>) -> Result<Response<Body>, Infallible> {
-    let (pieces, answers) = mpsc::channel(64);
+    let (pieces, responses) = mpsc::channel(64);
     let mut body = request.into_body();
     TaskTracker::new().spawn(async move {
         while let Some(Ok(piece)) = body.frame().await {
@@ -136,39 +136,39 @@ async fn piecewise(request: Request<Body>) -> Result<Response<Body>, Infallible>
             pieces.send(Ok::<_, Infallible>(piece)).await.unwrap();
         }
     });
-    let answers = tokio_stream::wrappers::ReceiverStream::new(answers);
-    Ok(Response::new(Body::from_stream(answers)))
+    let responses = tokio_stream::wrappers::ReceiverStream::new(responses);
+    Ok(Response::new(Body::from_stream(responses)))
 }
 
 #[tokio::test]
-async fn an_answer_begins_when_its_request_was_read() {
-    let limits = Limits::public(8, &Edge::default());
+async fn a_response_starts_after_its_request_has_been_read() {
+    let limits = test_limits(8);
     let endpoint = Endpoint::open(limits, tower::service_fn(piecewise)).await;
     let mut client = endpoint.connect().await;
     let head = post("/", 8).replace("\r\n\r\n", "\r\nExpect: 100-continue\r\n\r\n");
     client.send(head).await;
-    // An answer that had begun would be all there is.
+    // If the response had already started, there would be no `100 Continue`.
     assert_eq!(
         client.read_to("\r\n\r\n").await,
         "HTTP/1.1 100 Continue\r\n\r\n"
     );
     client.send("one;").await;
     client.send("two;").await;
-    let answer = client.read_to("0\r\n\r\n").await;
-    assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+    let response = client.read_to("0\r\n\r\n").await;
+    assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
     assert!(
-        answer.contains("one;") && answer.contains("two;"),
-        "{answer}"
+        response.contains("one;") && response.contains("two;"),
+        "{response}"
     );
 }
 
 #[tokio::test]
-async fn who_waits_for_an_answer_before_going_on_gets_it() {
-    let limits = Limits::public(8, &Edge::default());
+async fn a_response_starts_when_the_request_body_pauses() {
+    let limits = test_limits(8);
     let endpoint = Endpoint::open(limits, tower::service_fn(piecewise)).await;
     let mut client = endpoint.connect().await;
     client.send(post("/", 12) + "one;").await;
-    endpoint.hands.pass(PAUSE).await;
+    endpoint.clock.advance_to_timer(BODY_PAUSE_TIMEOUT).await;
     client.read_to("4\r\none;\r\n").await;
     client.send("two;").await;
     assert_eq!(client.read_to("two;\r\n").await, "4\r\ntwo;\r\n");

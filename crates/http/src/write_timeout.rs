@@ -1,5 +1,5 @@
-//! A socket whose peer stopped reading is given up: no response waits for ever in a connection,
-//! whatever protocol it carries. Sessions have a limit of their own, below this one, with a code.
+//! Fails the writes of a socket whose peer has stopped reading, so that no response of any protocol
+//! waits forever. Sessions have their own, shorter timeout, which ends them with an error code.
 
 use std::io;
 use std::sync::Arc;
@@ -10,25 +10,29 @@ use fanfare_host::{Clock, Shown, Socket, Stream};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 
-/// A stream whose writes fail with `TimedOut` once one has waited for `limit` without progress.
-pub(crate) fn impatient(stream: &Stream, clock: Arc<dyn Clock>, limit: Duration) -> Stream {
-    Stream::new(Arc::new(Impatient {
+/// Wraps a stream so that a write fails with `TimedOut` after `timeout` without progress.
+pub(crate) fn with_write_timeout(
+    stream: &Stream,
+    clock: Arc<dyn Clock>,
+    timeout: Duration,
+) -> Stream {
+    Stream::new(Arc::new(WriteTimeout {
         inner: Arc::clone(stream.socket()),
         clock,
-        limit,
-        patience: Mutex::new(None),
+        timeout,
+        timer: Mutex::new(None),
     }))
 }
 
-struct Impatient {
+struct WriteTimeout {
     inner: Arc<dyn Socket>,
     clock: Arc<dyn Clock>,
-    limit: Duration,
-    /// Runs while a write waits: nothing is kept for a socket that takes what it is given.
-    patience: Mutex<Option<BoxFuture<'static, ()>>>,
+    timeout: Duration,
+    /// Exists only while a write is blocked, so that a healthy socket holds no timer.
+    timer: Mutex<Option<BoxFuture<'static, ()>>>,
 }
 
-impl Socket for Impatient {
+impl Socket for WriteTimeout {
     fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.inner.poll_read_ready(cx)
     }
@@ -39,26 +43,26 @@ impl Socket for Impatient {
 
     fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let ready = self.inner.poll_write_ready(cx);
-        let mut patience = self.patience.lock();
+        let mut slot = self.timer.lock();
         if ready.is_ready() {
-            *patience = None;
+            *slot = None;
             return ready;
         }
-        let timer = patience.get_or_insert_with(|| self.clock.sleep(self.limit));
+        let timer = slot.get_or_insert_with(|| self.clock.sleep(self.timeout));
         if timer.poll_unpin(cx).is_pending() {
             return Poll::Pending;
         }
-        *patience = None;
+        *slot = None;
         let why = "the peer has stopped reading";
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, why)))
     }
 
     fn try_write(&self, buf: &[u8]) -> io::Result<usize> {
-        self.moved(self.inner.try_write(buf))
+        self.record_progress(self.inner.try_write(buf))
     }
 
     fn try_write_vectored(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize> {
-        self.moved(self.inner.try_write_vectored(bufs))
+        self.record_progress(self.inner.try_write_vectored(bufs))
     }
 
     fn shutdown_write(&self) -> io::Result<()> {
@@ -70,11 +74,12 @@ impl Socket for Impatient {
     }
 }
 
-impl Impatient {
-    /// Bytes that were taken are progress, whoever asked for readiness before.
-    fn moved(&self, written: io::Result<usize>) -> io::Result<usize> {
+impl WriteTimeout {
+    /// Cancels the timer if bytes were written. A writer may call `try_write` without waiting for
+    /// readiness first.
+    fn record_progress(&self, written: io::Result<usize>) -> io::Result<usize> {
         if written.as_ref().is_ok_and(|bytes| *bytes > 0) {
-            *self.patience.lock() = None;
+            *self.timer.lock() = None;
         }
         written
     }
@@ -89,9 +94,9 @@ mod tests {
 
     use super::*;
 
-    const LIMIT: Duration = Duration::from_secs(70);
+    const TIMEOUT: Duration = Duration::from_secs(70);
 
-    /// Takes bytes while it is open; never wakes anybody.
+    /// A socket that is writable while `reads` is set. It never wakes a task.
     #[derive(Default)]
     struct Peer {
         reads: AtomicBool,
@@ -124,35 +129,35 @@ mod tests {
     fn connected() -> (Arc<Peer>, Stream, Arc<RealClock>) {
         let peer = Arc::new(Peer::default());
         let clock = Arc::new(RealClock::new());
-        let stream = impatient(&Stream::new(peer.clone()), clock.clone(), LIMIT);
+        let stream = with_write_timeout(&Stream::new(peer.clone()), clock.clone(), TIMEOUT);
         (peer, stream, clock)
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_peer_that_stopped_reading_is_given_up() {
+    async fn a_write_times_out_when_the_peer_stops_reading() {
         let (_peer, mut stream, clock) = connected();
         let refused = stream.write_all(b"news").await.unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::TimedOut);
-        assert!(clock.now() >= LIMIT);
+        assert!(clock.now() >= TIMEOUT);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_peer_that_reads_again_in_time_is_not() {
+    async fn a_write_succeeds_when_a_slow_peer_resumes_in_time() {
         let (peer, mut stream, clock) = connected();
         for _ in 0..3 {
             peer.reads.store(false, Ordering::Relaxed);
             let resumes = async {
-                clock.sleep(LIMIT - Duration::from_secs(1)).await;
+                clock.sleep(TIMEOUT - Duration::from_secs(1)).await;
                 peer.reads.store(true, Ordering::Relaxed);
             };
-            // The peer wakes nobody: join polls the write again when the pause is over.
+            // The socket wakes no task, but `join!` polls the write again after the sleep.
             let (written, ()) = tokio::join!(stream.write_all(b"news"), resumes);
             written.unwrap();
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_write_without_asking_is_progress_too() {
+    async fn a_write_without_a_readiness_check_counts_as_progress() {
         let (_peer, stream, clock) = connected();
         let wait = async |within: Duration| {
             let writable = stream.writable();
@@ -163,7 +168,7 @@ mod tests {
         };
         assert!(!wait(Duration::from_millis(100)).await);
         assert_eq!(stream.try_write(b"news").unwrap(), 4);
-        clock.sleep(LIMIT + Duration::from_secs(1)).await;
-        assert!(!wait(LIMIT - Duration::from_secs(1)).await);
+        clock.sleep(TIMEOUT + Duration::from_secs(1)).await;
+        assert!(!wait(TIMEOUT - Duration::from_secs(1)).await);
     }
 }

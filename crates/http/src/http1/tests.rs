@@ -1,15 +1,17 @@
-//! What is plain, and what a client sees of it.
+//! Tests of which requests take the fast path, and of what clients see of it.
 
-use bytes::Bytes;
+use std::convert::Infallible;
+
+use axum::body::Body;
+use http::{Request, Response};
 
 use super::*;
-use crate::accept::Limits;
-use crate::accept::testing::Endpoint;
-use crate::config::Edge;
+use crate::fake_service::test_limits;
+use crate::testing::Endpoint;
 
 #[test]
-fn only_a_whole_request_that_asks_for_nothing_special_is_plain() {
-    let is_plain = |text: &str| plain(&Bytes::copy_from_slice(text.as_bytes())).is_some();
+fn only_a_complete_simple_request_takes_the_fast_path() {
+    let is_simple = |text: &str| request::parse(&Bytes::copy_from_slice(text.as_bytes())).is_some();
     for text in [
         "GET /v1/poll?topic=a HTTP/1.1\r\nHost: a\r\n\r\n",
         "GET / HTTP/1.1\r\nHost: a\r\nConnection: Keep-Alive\r\nCookie: b=c\r\n\r\n",
@@ -17,7 +19,7 @@ fn only_a_whole_request_that_asks_for_nothing_special_is_plain() {
         "POST / HTTP/1.1\r\nHost: a\r\n\r\n",
         "GET / HTTP/1.1\r\nHost: a\r\nConnection: keep-alive, Upgrade\r\nUpgrade: WebSocket\r\n\r\n",
     ] {
-        assert!(is_plain(text), "{text}");
+        assert!(is_simple(text), "{text}");
     }
     for text in [
         "",
@@ -37,36 +39,36 @@ fn only_a_whole_request_that_asks_for_nothing_special_is_plain() {
         "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n",
         "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\nExpect: 100-continue\r\n\r\n",
     ] {
-        assert!(!is_plain(text), "{text}");
+        assert!(!is_simple(text), "{text}");
     }
 }
 
-/// Says what it was asked.
+/// Opens an endpoint that responds with the path, the body and whether the fast path was used.
 async fn endpoint() -> Endpoint {
     let service = tower::service_fn(async |request: Request<Body>| {
         let direct = request.extensions().get::<SocketTakeover>().is_some();
         let path = request.uri().path().to_owned();
         let body = axum::body::to_bytes(request.into_body(), 1 << 20).await;
-        let said = String::from_utf8(body.unwrap().to_vec()).unwrap();
+        let sent = String::from_utf8(body.unwrap().to_vec()).unwrap();
         Ok(Response::new(Body::from(format!(
-            "{path} {said} {direct}."
+            "{path} {sent} {direct}."
         ))))
     });
-    Endpoint::open(Limits::public(8, &Edge::default()), service).await
+    Endpoint::open(test_limits(8), service).await
 }
 
 #[tokio::test]
-async fn a_connection_goes_on_whatever_comes_after_plain_requests() {
+async fn a_connection_moves_to_hyper_at_the_first_other_request() {
     let endpoint = endpoint().await;
     let mut client = endpoint.connect().await;
     client.send("GET /a HTTP/1.1\r\nHost: a\r\n\r\n").await;
-    let answer = client.read_to("/a  true.").await;
-    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
-    assert!(answer.contains("content-length: 9\r\n"), "{answer}");
+    let response = client.read_to("/a  true.").await;
+    assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
+    assert!(response.contains("content-length: 9\r\n"), "{response}");
     let post = "POST /b HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nhi";
     client.send(post).await;
     client.read_to("/b hi true.").await;
-    // Two at once.
+    // Two pipelined requests move the connection to hyper.
     client.send(post.repeat(2)).await;
     client.read_to("/b hi false.").await;
     client.send(post).await;
@@ -82,7 +84,7 @@ async fn a_request_that_arrives_in_pieces_is_handed_over_with_its_first_piece() 
     let endpoint = endpoint().await;
     let post = "POST /b HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nhi";
     let mut other = endpoint.connect().await;
-    // In the method, in a header, in the empty line and in the body.
+    // Split in the method, in a header, in the empty line and in the body.
     for split in [1, 20, post.len() - 3, post.len() - 1] {
         let mut client = endpoint.connect().await;
         client.send(post).await;
@@ -130,7 +132,7 @@ async fn a_transfer_coding_other_than_chunked_is_refused() {
 }
 
 #[tokio::test]
-async fn answers_of_every_kind_of_body_are_told_apart() {
+async fn each_kind_of_body_gets_its_framing() {
     let service = tower::service_fn(async |request: Request<Body>| {
         let pieces = ["one", "", "two"].map(|piece| Ok::<_, Infallible>(Bytes::from(piece)));
         let (status, body) = match request.uri().path() {
@@ -143,13 +145,13 @@ async fn answers_of_every_kind_of_body_are_told_apart() {
         *response.status_mut() = status.try_into().unwrap();
         Ok(response)
     });
-    let endpoint = Endpoint::open(Limits::public(8, &Edge::default()), service).await;
+    let endpoint = Endpoint::open(test_limits(8), service).await;
     let mut client = endpoint.connect().await;
-    let ask = |path: &str| format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n");
-    client.send(ask("/large")).await;
+    let request = |path: &str| format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n");
+    client.send(request("/large")).await;
     let large = client.read_to("end").await;
     assert!(large.contains("content-length: 100003\r\n") && large.len() > 100_050);
-    client.send(ask("/pieces")).await;
+    client.send(request("/pieces")).await;
     let pieces = client.read_to("0\r\n\r\n").await;
     assert!(
         pieces.contains("transfer-encoding: chunked\r\n"),
@@ -159,43 +161,43 @@ async fn answers_of_every_kind_of_body_are_told_apart() {
         pieces.ends_with("\r\n\r\n3\r\none\r\n3\r\ntwo\r\n0\r\n\r\n"),
         "{pieces}"
     );
-    client.send(ask("/none")).await;
+    client.send(request("/none")).await;
     let none = client.read_to("\r\n\r\n").await;
     assert!(
         none.starts_with("HTTP/1.1 204 No Content\r\n") && !none.contains("length"),
         "{none}"
     );
-    client.send(ask("/lost")).await;
+    client.send(request("/lost")).await;
     let lost = client.read_to("\r\n\r\n").await;
     assert!(lost.contains("content-length: 0\r\n"), "{lost}");
 }
 
 #[tokio::test]
-async fn an_answer_that_is_waited_for_ends_with_its_client() {
-    struct Held(tokio::sync::mpsc::Sender<()>);
-    impl Drop for Held {
+async fn a_pending_request_is_dropped_when_its_client_disconnects() {
+    struct DropSignal(tokio::sync::mpsc::Sender<()>);
+    impl Drop for DropSignal {
         fn drop(&mut self) {
             self.0.try_send(()).ok();
         }
     }
-    let (gone, mut let_go) = tokio::sync::mpsc::channel(1);
+    let (on_drop, mut dropped) = tokio::sync::mpsc::channel(1);
     let service = tower::service_fn(move |_: Request<Body>| {
-        let held = Held(gone.clone());
+        let signal = DropSignal(on_drop.clone());
         async move {
             std::future::pending::<()>().await;
-            drop(held);
+            drop(signal);
             Ok(Response::new(Body::empty()))
         }
     });
-    let endpoint = Endpoint::open(Limits::public(8, &Edge::default()), service).await;
+    let endpoint = Endpoint::open(test_limits(8), service).await;
     let mut client = endpoint.connect().await;
     client.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
     drop(client);
-    let_go.recv().await.expect("the service is let go");
+    dropped.recv().await.expect("the service is let go");
 }
 
 #[tokio::test]
-async fn an_answer_is_not_lost_to_what_came_after_its_question() {
+async fn a_pipelined_request_and_a_half_close_do_not_lose_the_response() {
     let (gate, mut asked) = tokio::sync::mpsc::channel::<tokio::sync::oneshot::Sender<()>>(2);
     let service = tower::service_fn(move |_: Request<Body>| {
         let gate = gate.clone();
@@ -206,13 +208,13 @@ async fn an_answer_is_not_lost_to_what_came_after_its_question() {
             Ok(Response::new(Body::from("done")))
         }
     });
-    let endpoint = Endpoint::open(Limits::public(8, &Edge::default()), service).await;
+    let endpoint = Endpoint::open(test_limits(8), service).await;
     let mut client = endpoint.connect().await;
     let post = "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nhi";
     client.send(post).await;
     let first = asked.recv().await.unwrap();
     client.send(post).await;
-    client.says_no_more().await;
+    client.close_write().await;
     first.send(()).unwrap();
     assert!(client.end().await.contains("done"));
 }

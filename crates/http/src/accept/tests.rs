@@ -1,57 +1,64 @@
-//! How long a connection may be silent.
+//! Tests of the header and idle timeouts, and of the HTTP/2 settings.
 
-use super::testing::{Client, Endpoint};
+use axum::body::Body;
+use http::{Request, Response};
+
 use super::*;
+use crate::fake_service::test_limits;
+use crate::testing::{Client, Endpoint};
 
-const ASK: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
+const REQUEST: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
 
 fn limits() -> Limits {
-    Limits::public(8, &Edge::default())
+    test_limits(8)
 }
 
-/// An endpoint that answers everything.
+/// Opens an endpoint that responds to every request with `here`.
 async fn endpoint(limits: Limits) -> Endpoint {
-    let answers = tower::service_fn(async |_| Ok(Response::new(Body::from("here"))));
-    Endpoint::open(limits, answers).await
+    let responses = tower::service_fn(async |_| Ok(Response::new(Body::from("here"))));
+    Endpoint::open(limits, responses).await
 }
 
 #[tokio::test]
-async fn who_asks_for_nothing_is_closed() {
-    for said in ["", "PRI * HTTP/2", "GET / HT"] {
+async fn a_connection_without_a_request_is_closed() {
+    for sent in ["", "PRI * HTTP/2", "GET / HT"] {
         let endpoint = endpoint(limits()).await;
         let mut client = endpoint.connect().await;
-        client.send(said).await;
-        endpoint.hands.pass(Duration::from_secs(5)).await;
+        client.send(sent).await;
+        endpoint
+            .clock
+            .advance_to_timer(Duration::from_secs(5))
+            .await;
         assert_eq!(client.end().await, "");
     }
 }
 
 #[tokio::test]
-async fn who_has_asked_may_rest() {
+async fn a_connection_may_be_idle_after_a_request() {
     let endpoint = endpoint(limits()).await;
     let mut client = endpoint.connect().await;
-    client.send(ASK).await;
+    client.send(REQUEST).await;
     client.read_to("here").await;
-    endpoint.hands.jump(Duration::from_secs(70));
-    client.send(ASK).await;
+    endpoint.clock.advance(Duration::from_secs(70));
+    client.send(REQUEST).await;
     client.read_to("here").await;
 }
 
 #[tokio::test]
-async fn a_rest_without_end_is_ended() {
+async fn an_idle_connection_is_closed_after_the_idle_timeout() {
     let idle_timeout = Duration::from_millis(50);
     let endpoint = endpoint(Limits {
         idle_timeout,
         ..limits()
     });
     let endpoint = endpoint.await;
-    for ask in [ASK, "GET / HTTP/1.1\r\nHost: a\r\nTE: trailers\r\n\r\n"] {
+    for request in [REQUEST, "GET / HTTP/1.1\r\nHost: a\r\nTE: trailers\r\n\r\n"] {
         let mut client = endpoint.connect().await;
-        client.send(ask).await;
+        client.send(request).await;
         client.read_to("here").await;
         let time_goes_on = async {
             loop {
-                endpoint.hands.jump(idle_timeout);
+                endpoint.clock.advance(idle_timeout);
                 tokio::task::yield_now().await;
             }
         };
@@ -81,7 +88,7 @@ fn on_stream(stream: u8, kind: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
     [&[0, 0, length, kind, flags, 0, 0, 0, stream], payload].concat()
 }
 
-/// What the next frame of a kind with these flags has.
+/// Returns the payload of the next frame with this type and these flags.
 async fn next(client: &mut Client, kind: u8, flags: u8) -> Vec<u8> {
     loop {
         let head = client.read(9).await;
@@ -93,20 +100,21 @@ async fn next(client: &mut Client, kind: u8, flags: u8) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn who_speaks_http2_may_be_silent_and_is_told_before_the_end() {
+async fn an_http2_connection_may_be_idle_and_ends_with_goaway() {
     let endpoint = endpoint(limits()).await;
     let mut client = endpoint.connect().await;
     client
         .send([HTTP2, &frame(SETTINGS, 0, b"")].concat())
         .await;
     next(&mut client, SETTINGS, 0).await;
-    endpoint.hands.jump(Duration::from_secs(600));
+    endpoint.clock.advance(Duration::from_secs(600));
     client.send(frame(PING, 0, b"is there")).await;
     assert_eq!(next(&mut client, PING, ACK).await, b"is there");
 
-    endpoint.hands.jump(Duration::from_secs(20));
+    endpoint.clock.advance(Duration::from_secs(20));
     next(&mut client, GOAWAY, 0).await;
-    // It may have asked in the meantime: the second word comes when it has heard the first.
+    // A request may be in flight, so the final GOAWAY comes only after the client has acknowledged
+    // a ping.
     let asked = next(&mut client, PING, 0).await;
     client.send(frame(PING, ACK, &asked)).await;
     next(&mut client, GOAWAY, 0).await;
@@ -114,7 +122,7 @@ async fn who_speaks_http2_may_be_silent_and_is_told_before_the_end() {
 }
 
 #[tokio::test]
-async fn a_stream_of_small_pieces_may_be_ahead_of_its_reader() {
+async fn a_stream_may_fill_its_window_with_small_frames() {
     let never = tower::service_fn(async |request: Request<Body>| {
         std::future::pending::<()>().await;
         Ok(Response::new(request.into_body()))
@@ -124,13 +132,13 @@ async fn a_stream_of_small_pieces_may_be_ahead_of_its_reader() {
     client
         .send([HTTP2, &frame(SETTINGS, 0, b"")].concat())
         .await;
-    // Its windows hold once they are acknowledged.
+    // The server's windows take effect once they are acknowledged.
     next(&mut client, SETTINGS, 0).await;
     client.send(frame(SETTINGS, ACK, b"")).await;
-    // POST http://a/ in HPACK's table, and the host beside it.
+    // `POST http://a/`: three entries of HPACK's static table and a literal authority.
     let head = [0x83, 0x86, 0x84, 0x41, 1, b'a'];
     client.send(on_stream(1, HEADERS, END_HEADERS, &head)).await;
-    // 250 kB, as much as a stream may send unread.
+    // 250 kB, which nearly fills the stream's window.
     let draft = on_stream(1, DATA, 0, &[b'x'; 50]);
     client.send(draft.repeat(5_000)).await;
     client.send(frame(PING, 0, b"all read")).await;
@@ -138,8 +146,8 @@ async fn a_stream_of_small_pieces_may_be_ahead_of_its_reader() {
 }
 
 #[tokio::test]
-async fn one_connection_may_carry_as_many_streams_as_all() {
-    let endpoint = endpoint(Limits::public(5_000, &Edge::default())).await;
+async fn the_stream_limit_equals_the_connection_limit() {
+    let endpoint = endpoint(test_limits(5_000)).await;
     let mut client = endpoint.connect().await;
     client
         .send([HTTP2, &frame(SETTINGS, 0, b"")].concat())

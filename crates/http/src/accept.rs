@@ -1,0 +1,145 @@
+//! The accept loop of a listener, which serves HTTP/1.1 and HTTP/2 on one port.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fanfare_host::{Listener, Seldom, Stream};
+use futures_util::future::{BoxFuture, FutureExt as _};
+use tokio::sync::Semaphore;
+use tracing::{debug, warn};
+
+use crate::close::{close, linger};
+use crate::connection::Connection;
+use crate::context::ListenerContext;
+use crate::http1::{self, Outcome};
+use crate::hyper_server;
+use crate::limits::Limits;
+use crate::service::HttpService;
+use crate::shortcut::PollShortcut;
+use crate::write_timeout::with_write_timeout;
+
+/// Minimum interval between warnings about rejected peers.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// Delay before accepting again after an error.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Accepts and serves connections until `context.stop` is cancelled, then waits until they have all
+/// closed or `context.abort` is cancelled.
+///
+/// `name` identifies the listener in the log. `P` is the type of [`PollShortcut`] that the service
+/// may attach to its responses.
+pub async fn accept<S: HttpService, P: PollShortcut>(
+    name: &'static str,
+    listener: Box<dyn Listener>,
+    service: S,
+    limits: Limits,
+    context: ListenerContext,
+) {
+    let max_connections = u32::try_from(limits.connections).unwrap_or(u32::MAX);
+    let permits = Arc::new(Semaphore::new(max_connections as usize));
+    let context = Arc::new(context);
+    let warnings = Arc::new(Seldom::every(WARNING_INTERVAL));
+    loop {
+        let accepted = tokio::select! { biased;
+            () = context.stop.cancelled() => break,
+            accepted = listener.accept() => accepted,
+        };
+        let (stream, from) = match accepted {
+            Ok(accepted) => accepted,
+            Err(e) => {
+                // The usual cause is a lack of file descriptors, so an immediate retry would fail.
+                warn!(door = name, error = %e, "cannot accept");
+                context.clock.sleep(ACCEPT_RETRY_DELAY).await;
+                continue;
+            }
+        };
+        let Ok(permit) = permits.clone().try_acquire_owned() else {
+            debug!(door = name, %from, "too many connections: this one is closed");
+            continue;
+        };
+        let stream = match limits.write_timeout {
+            Some(timeout) => with_write_timeout(&stream, Arc::clone(&context.clock), timeout),
+            None => stream,
+        };
+        let connection = Arc::new(Connection::new(from, &context, limits.drain_bodies));
+        let warnings = Arc::clone(&warnings);
+        let served = serve::<S, P>(name, stream, service.clone(), limits, connection, warnings);
+        let (tracker, abort) = (context.tracker.clone(), context.abort.clone());
+        context.tracker.spawn(async move {
+            if let Some(takeover) = served.await {
+                // A new task frees the memory of this one, which is much larger.
+                tracker.spawn(async move {
+                    let _permit = permit;
+                    abort.run_until_cancelled_owned(takeover).await;
+                });
+            }
+        });
+    }
+    drop(listener);
+    tokio::select! { biased;
+        () = context.abort.cancelled() => {}
+        // All permits are available again once the last connection has closed.
+        _ = permits.acquire_many(max_connections) => {}
+    }
+}
+
+/// Serves a connection until it closes. If a response takes over the socket, returns the future
+/// that runs the connection from then on.
+fn serve<S: HttpService, P: PollShortcut>(
+    name: &'static str,
+    stream: Stream,
+    service: S,
+    limits: Limits,
+    connection: Arc<Connection>,
+    warnings: Arc<Seldom>,
+) -> impl Future<Output = Option<BoxFuture<'static, ()>>> + Send + use<S, P> {
+    let from = connection.from;
+    let header_timeout = connection.header_timeout(limits.header_timeout);
+    let context = Arc::clone(&connection.context);
+    let abort = context.abort.clone();
+    let requests = async move {
+        let buffered = if limits.fast_path {
+            let idle_timeout = limits.idle_timeout;
+            match http1::serve::<S, P>(stream.clone(), &service, &connection, idle_timeout).await {
+                Outcome::Disconnected => return None,
+                Outcome::Close => {
+                    close(stream, &context).await;
+                    return None;
+                }
+                Outcome::Linger => {
+                    linger(stream, &context).await;
+                    return None;
+                }
+                Outcome::UseHyper(buffered) => buffered,
+                Outcome::TakenOver(takeover) => {
+                    let then_close = async move {
+                        takeover.await;
+                        close(stream, &context).await;
+                    };
+                    return Some(then_close.boxed());
+                }
+            }
+        } else {
+            Bytes::new()
+        };
+        // This future is large and most connections never need it, so it is boxed.
+        Box::pin(hyper_server::serve(
+            name, &stream, buffered, service, limits, connection, warnings,
+        ))
+        .await;
+        None
+    };
+    async move {
+        tokio::select! { biased;
+            () = abort.cancelled() => debug!(door = name, %from, "connection closed"),
+            // Polled before the timeout, because a request may be waiting unread in the socket.
+            takeover = requests => return takeover,
+            () = header_timeout => debug!(door = name, %from, "connection closed: no request came"),
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests;

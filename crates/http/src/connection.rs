@@ -1,0 +1,216 @@
+//! The state of an accepted connection: its client's address, its activity and its timeouts.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use fanfare_host::Clock;
+use tokio::sync::Notify;
+
+use crate::context::{ListenerContext, millis};
+use crate::drain::BodyDrain;
+
+/// Interval between checks of whether the runtime is still overloaded.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The runtime counts as overloaded if a timer fires this much later than it was due.
+const OVERLOAD_DELAY: Duration = Duration::from_millis(50);
+/// Maximum time by which overload extends the header timeout.
+const MAX_EXTENSION: Duration = Duration::from_secs(60);
+
+pub(crate) struct Connection {
+    pub(crate) from: SocketAddr,
+    /// Present if unread request bodies are drained on this connection.
+    pub(crate) drain: Option<Arc<BodyDrain>>,
+    pub(crate) context: Arc<ListenerContext>,
+    /// Notified by a request, or by the HTTP/2 preface, because HTTP/2 clients connect long before
+    /// their first request.
+    started: Notify,
+    http2: AtomicBool,
+    /// Number of open HTTP/2 streams.
+    streams: AtomicUsize,
+    /// Monotonic time of the last activity, in milliseconds.
+    idle_since: AtomicU64,
+}
+
+impl Connection {
+    pub(crate) fn new(
+        from: SocketAddr,
+        context: &Arc<ListenerContext>,
+        drain_bodies: bool,
+    ) -> Self {
+        let drain = drain_bodies.then(|| Arc::new(BodyDrain::new(Arc::clone(context))));
+        Self {
+            from,
+            drain,
+            context: Arc::clone(context),
+            started: Notify::new(),
+            http2: AtomicBool::new(false),
+            streams: AtomicUsize::new(0),
+            idle_since: AtomicU64::new(millis(context.clock.now())),
+        }
+    }
+
+    pub(crate) fn on_http2_preface(&self) {
+        self.http2.store(true, Ordering::Relaxed);
+        self.on_request();
+    }
+
+    pub(crate) fn on_request(&self) {
+        self.started.notify_one();
+    }
+
+    /// Counts an HTTP/2 stream as open until the returned guard is dropped.
+    pub(crate) fn open_stream(self: &Arc<Self>) -> OpenStream {
+        self.streams.fetch_add(1, Ordering::Relaxed);
+        OpenStream(Arc::clone(self))
+    }
+
+    /// Completes if no request arrives within `timeout`. hyper has no timer for protocol detection,
+    /// or for a client that sends nothing.
+    ///
+    /// The timeout is extended while the runtime is overloaded. When thousands of clients connect
+    /// at once, most of them are waiting for this node and would only reconnect.
+    pub(crate) fn header_timeout(
+        self: &Arc<Self>,
+        timeout: Duration,
+    ) -> impl Future<Output = ()> + Send + use<> {
+        let this = Arc::clone(self);
+        let deadline = Box::pin(sleep_past_overload(
+            Arc::clone(&self.context.clock),
+            timeout,
+        ));
+        async move {
+            let started = tokio::select! { biased;
+                () = this.started.notified() => true,
+                () = deadline => false,
+            };
+            if started {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// Completes when a connection served by hyper should shut down gracefully: the listener has
+    /// stopped, or an HTTP/2 connection has had no stream for `idle`. hyper has its own idle timer
+    /// for HTTP/1.1.
+    pub(crate) async fn shutdown_due(&self, idle: Duration) {
+        tokio::select! { biased;
+            () = self.context.stop.cancelled() => {}
+            () = self.http2_idle(idle) => {}
+        }
+    }
+
+    async fn http2_idle(&self, idle: Duration) {
+        let clock = &*self.context.clock;
+        loop {
+            let is_idle =
+                self.http2.load(Ordering::Relaxed) && self.streams.load(Ordering::Relaxed) == 0;
+            let since = match is_idle {
+                true => Duration::from_millis(self.idle_since.load(Ordering::Relaxed)),
+                false => clock.now(),
+            };
+            let deadline = since.saturating_add(idle);
+            if deadline <= clock.now() {
+                return;
+            }
+            clock.sleep_until(deadline).await;
+        }
+    }
+
+    /// Restarts the idle timeout after a response on the fast path.
+    pub(crate) fn on_fast_path_response(&self) {
+        let now = millis(self.context.clock.now());
+        self.idle_since.store(now, Ordering::Relaxed);
+    }
+
+    /// Completes once the fast path has sent no response for `idle`. The future rereads the time of
+    /// the last response, so one instance serves the whole connection.
+    pub(crate) async fn fast_path_idle(&self, idle: Duration) {
+        let clock = &*self.context.clock;
+        loop {
+            let since = Duration::from_millis(self.idle_since.load(Ordering::Relaxed));
+            let deadline = since.saturating_add(idle);
+            if deadline <= clock.now() {
+                return;
+            }
+            clock.sleep_until(deadline).await;
+        }
+    }
+
+    /// Returns true if the client may still be sending or has yet to read an HTTP/2 GOAWAY, so that
+    /// closing the socket at once could lose data.
+    pub(crate) fn must_linger(&self) -> bool {
+        let unread = self.drain.as_ref().is_some_and(|drain| drain.unread());
+        unread || self.http2.load(Ordering::Relaxed)
+    }
+}
+
+/// Sleeps for `timeout`, and then until a timer fires on time or `MAX_EXTENSION` has passed.
+async fn sleep_past_overload(clock: Arc<dyn Clock>, timeout: Duration) {
+    let mut due = clock.now().saturating_add(timeout);
+    let end = due.saturating_add(MAX_EXTENSION);
+    loop {
+        clock.sleep_until(due).await;
+        let now = clock.now();
+        if now < due.saturating_add(OVERLOAD_DELAY) || now >= end {
+            return;
+        }
+        due = now.saturating_add(RECHECK_INTERVAL);
+    }
+}
+
+/// Guard for an open HTTP/2 stream.
+pub(crate) struct OpenStream(Arc<Connection>);
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        let now = millis(self.0.context.clock.now());
+        self.0.idle_since.store(now, Ordering::Relaxed);
+        self.0.streams.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::FutureExt as _;
+
+    use super::*;
+    use crate::testing::manual_context;
+
+    const IDLE: Duration = Duration::from_secs(620);
+
+    #[tokio::test]
+    async fn the_header_timeout_is_extended_while_the_runtime_is_overloaded() {
+        let (clock, context) = manual_context();
+        let from = ([127, 0, 0, 1], 1).into();
+        let connection = Arc::new(Connection::new(from, &Arc::new(context), true));
+        let mut header_timeout = std::pin::pin!(connection.header_timeout(Duration::from_secs(5)));
+        assert!(header_timeout.as_mut().now_or_never().is_none());
+        // The timer fires about a second late three times, and then on time.
+        for late in [6, 1, 1] {
+            clock.advance(Duration::from_secs(late));
+            assert!(header_timeout.as_mut().now_or_never().is_none());
+        }
+        clock.advance(RECHECK_INTERVAL);
+        header_timeout.await;
+    }
+
+    #[tokio::test]
+    async fn a_connection_with_an_open_stream_is_not_idle() {
+        let (clock, context) = manual_context();
+        let from = ([127, 0, 0, 1], 1).into();
+        let connection = Arc::new(Connection::new(from, &Arc::new(context), true));
+        connection.on_http2_preface();
+        let stream = connection.open_stream();
+        let mut shutdown_due = std::pin::pin!(connection.shutdown_due(IDLE));
+        for _ in 0..3 {
+            assert!(shutdown_due.as_mut().now_or_never().is_none());
+            clock.advance(IDLE);
+        }
+        drop(stream);
+        assert!(shutdown_due.as_mut().now_or_never().is_none());
+        clock.advance(IDLE);
+        shutdown_due.await;
+    }
+}

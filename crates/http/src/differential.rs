@@ -1,0 +1,185 @@
+//! Compares the HTTP/1.1 fast path with hyper. The seeded test and the `http1` fuzz target both
+//! call [`compare_with_hyper`].
+
+mod fake_socket;
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use fanfare_host::RealClock;
+use futures_util::StreamExt as _;
+use http::header::{CONNECTION, CONTENT_LENGTH};
+use http::{HeaderValue, Request, Response, StatusCode};
+use http_body_util::BodyExt as _;
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use crate::accept::accept;
+use crate::fake_service::{NoShortcut, test_context, test_limits};
+use crate::limits::Limits;
+use crate::takeover::SocketTakeover;
+use fake_socket::FakeClient;
+
+/// In a script, ends a TCP segment. The next one follows immediately.
+const SPLIT: u8 = 0xfe;
+/// In a script, ends a TCP segment and waits until the server is idle.
+const WAIT: u8 = 0xff;
+/// Longer scripts are truncated, so that their waits stay below the idle timeout.
+const MAX_SCRIPT_BYTES: usize = 16 << 10;
+
+/// Tokio's time is paused, so a sleep completes only once every task is idle.
+const CLIENT_PAUSE: Duration = Duration::from_millis(20);
+const SERVICE_PAUSE: Duration = Duration::from_millis(1);
+
+/// What the service and the client observed on one connection.
+#[derive(Debug, PartialEq, Eq)]
+struct Transcript {
+    requests: Vec<String>,
+    responses: String,
+    closed: bool,
+}
+
+#[derive(Default)]
+struct ServiceLog {
+    requests: Vec<String>,
+    fast_path_requests: usize,
+}
+
+/// Sends `script` to a listener with the fast path and to one without it, and returns the number of
+/// requests that the fast path served. The bytes `0xfe` and `0xff` split the script into segments.
+///
+/// # Panics
+///
+/// Panics if the two listeners differ in the requests that they pass to the service, in their
+/// responses, or in whether they close the connection.
+pub fn compare_with_hyper(script: &[u8]) -> usize {
+    let script = &script[..script.len().min(MAX_SCRIPT_BYTES)];
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build()
+        .expect("a runtime without I/O can always be built");
+    let (fast, fast_path_requests) = runtime.block_on(run(script, true));
+    let (hyper, _) = runtime.block_on(run(script, false));
+    assert_eq!(
+        fast,
+        hyper,
+        "fast path (left) for {}",
+        script.escape_ascii()
+    );
+    fast_path_requests
+}
+
+async fn run(script: &[u8], fast_path: bool) -> (Transcript, usize) {
+    let log = Arc::new(Mutex::new(ServiceLog::default()));
+    let service = tower::service_fn({
+        let log = Arc::clone(&log);
+        move |request| respond(request, Arc::clone(&log))
+    });
+    let limits = Limits {
+        fast_path,
+        ..test_limits(1)
+    };
+    let context = test_context(Arc::new(RealClock::new()));
+    let (client, listener) = FakeClient::connect();
+    let accepting = accept::<_, NoShortcut>("test", listener, service, limits, context.clone());
+    context.tracker.spawn(accepting);
+
+    for segments in script.split(|byte| *byte == WAIT) {
+        for segment in segments.split(|byte| *byte == SPLIT) {
+            client.send(segment);
+        }
+        sleep(CLIENT_PAUSE).await;
+    }
+    // Every timeout that could still produce a response expires in this time, but not the idle one.
+    sleep(Duration::from_secs(60)).await;
+
+    let log = std::mem::take(&mut *log.lock());
+    let transcript = Transcript {
+        requests: log.requests,
+        responses: normalize(&client.received()),
+        closed: client.is_closed(),
+    };
+    context.stop.cancel();
+    context.abort.cancel();
+    (transcript, log.fast_path_requests)
+}
+
+/// Records a request, and responds with the kind of response that its path names.
+async fn respond(
+    request: Request<Body>,
+    log: Arc<Mutex<ServiceLog>>,
+) -> Result<Response<Body>, Infallible> {
+    let (head, body) = request.into_parts();
+    let path = head.uri.path();
+    let body = match path {
+        "/unread" => None,
+        _ => body.collect().await.ok().map(|body| body.to_bytes()),
+    };
+    {
+        let mut log = log.lock();
+        let (method, uri, headers) = (&head.method, &head.uri, &head.headers);
+        let request = format!("{method} {uri} {:?} {headers:?} {body:?}", head.version);
+        log.requests.push(request);
+        log.fast_path_requests += usize::from(head.extensions.get::<SocketTakeover>().is_some());
+    }
+    if path == "/slow" {
+        sleep(SERVICE_PAUSE).await;
+    }
+    let mut response = Response::new(match path {
+        "/empty" | "/204" | "/304" => Body::empty(),
+        "/large" => Body::from("x".repeat(20_000)),
+        "/stream" | "/sized-stream" => stream(vec![Ok("more than nine"), Ok(""), Ok("end")]),
+        "/empty-stream" => stream(Vec::new()),
+        "/failing-stream" => stream(vec![Ok("start"), Err(io::ErrorKind::Other.into())]),
+        _ => Body::from("hello"),
+    });
+    if let Ok(status) = path.trim_start_matches('/').parse::<StatusCode>()
+        && (200..600).contains(&status.as_u16())
+        && status.canonical_reason().is_some()
+    {
+        *response.status_mut() = status;
+    }
+    let headers = response.headers_mut();
+    match path {
+        "/sized" => headers.insert(CONTENT_LENGTH, 5.into()),
+        "/sized-stream" => headers.insert(CONTENT_LENGTH, 17.into()),
+        // axum adds this header to every empty response.
+        "/204" | "/304" => headers.insert(CONTENT_LENGTH, 0.into()),
+        "/close" => headers.insert(CONNECTION, HeaderValue::from_static("close")),
+        _ => None,
+    };
+    Ok(response)
+}
+
+/// Returns a body of unknown length that pauses before each item.
+fn stream(items: Vec<io::Result<&'static str>>) -> Body {
+    Body::from_stream(futures_util::stream::iter(items).then(async |item| {
+        sleep(SERVICE_PAUSE).await;
+        item.map(Bytes::from)
+    }))
+}
+
+/// Removes the differences that carry no meaning: the date, and the case of chunk sizes.
+fn normalize(responses: &[u8]) -> String {
+    // HTTP/2 frames hold a compressed date. hyper serves them on both listeners, so only their
+    // presence matters.
+    if !responses.is_empty() && !responses.starts_with(b"HTTP/1.") {
+        return "HTTP/2".to_owned();
+    }
+    let text = String::from_utf8_lossy(responses).to_ascii_lowercase();
+    let lines = text
+        .split("\r\n")
+        .map(|line| match line.starts_with("date: ") {
+            true => "date",
+            false => line,
+        });
+    lines.collect::<Vec<_>>().join("\r\n")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,181 @@
+//! The HTTP/1.1 fast path, which serves simple requests without hyper's buffers and tasks.
+//!
+//! A request is simple if it arrives complete in one read and needs nothing but a response or a
+//! WebSocket upgrade. Most polls and subscriptions are. At the first other request, the connection
+//! moves to hyper for good, along with the bytes that were read.
+
+mod cached_poll;
+mod next_poll;
+mod repeated_polls;
+mod request;
+mod response;
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use axum::extract::ConnectInfo;
+use bytes::Bytes;
+use fanfare_host::{Socket, Stream};
+use futures_util::future::BoxFuture;
+use tokio::io::AsyncWriteExt as _;
+use tower::ServiceExt as _;
+
+use crate::connection::Connection;
+use crate::service::HttpService;
+use crate::shortcut::PollShortcut;
+use crate::takeover::{Handover, SocketTakeover};
+use repeated_polls::RepeatedPolls;
+
+/// Maximum size of a request on the fast path, including its body.
+const MAX_REQUEST_BYTES: usize = 4 << 10;
+
+/// What to do with a connection once the fast path is done with it.
+pub(crate) enum Outcome {
+    /// Nothing, because the client has disconnected.
+    Disconnected,
+    /// Close it. Neither side has anything left to send.
+    Close,
+    /// Close it with care, because the client may still be sending.
+    Linger,
+    /// Continue with hyper, starting with these bytes.
+    UseHyper(Bytes),
+    /// Run this future, which has taken over the socket.
+    TakenOver(BoxFuture<'static, ()>),
+}
+
+/// Serves simple requests until another kind arrives or the connection is idle for `idle_timeout`.
+pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
+    mut stream: Stream,
+    service: &S,
+    connection: &Connection,
+    idle_timeout: Duration,
+) -> Outcome {
+    let socket = Arc::clone(stream.socket());
+    let context = &*connection.context;
+    let mut stopped = pin!(context.stop.cancelled());
+    let mut idle = pin!(connection.fast_path_idle(idle_timeout));
+    // Bytes that arrived while the previous request was being served.
+    let mut early = Vec::new();
+    let mut polls = RepeatedPolls::<P>::default();
+    loop {
+        let input = if early.is_empty() {
+            tokio::select! { biased;
+                input = read(&*socket) => match input {
+                    Ok(input) if input.is_empty() => return Outcome::Disconnected,
+                    Ok(input) => input,
+                    Err(_) => return Outcome::Linger,
+                },
+                () = &mut stopped => return Outcome::Close,
+                () = &mut idle => return Outcome::Close,
+            }
+        } else {
+            std::mem::take(&mut early).into()
+        };
+        // The service decides how to respond during a shutdown.
+        if context.stop.is_cancelled() {
+            polls.clear();
+        }
+        if let Some(cached) = polls.replay(&input, context.clock.wall_ms()) {
+            if stream.write_all(cached).await.is_err() {
+                return Outcome::Disconnected;
+            }
+            connection.on_fast_path_response();
+            continue;
+        }
+        let followed_up = tokio::select! { biased;
+            response = polls.follow_up(&input) => response,
+            () = disconnected(&*socket, &mut early) => return Outcome::Disconnected,
+        };
+        let mut response = match followed_up {
+            Some(response) => response,
+            None => {
+                polls.clear();
+                let Some(mut request) = request::parse(&input) else {
+                    return Outcome::UseHyper(input);
+                };
+                connection.on_request();
+                let extensions = request.extensions_mut();
+                extensions.insert(ConnectInfo(connection.from));
+                if let Some(certificate) = socket.shown() {
+                    extensions.insert(certificate);
+                }
+                let takeover = SocketTakeover::new(stream.clone());
+                extensions.insert(takeover.clone());
+                let Ok(response) = tokio::select! { biased;
+                    response = service.clone().oneshot(request) => response,
+                    () = disconnected(&*socket, &mut early) => return Outcome::Disconnected,
+                };
+                if let Some(handler) = takeover.take_handler() {
+                    let head = response::takeover_head(&response, context.clock.wall_ms());
+                    return Outcome::TakenOver(handler(Handover { head, early }));
+                }
+                response
+            }
+        };
+        polls.take_shortcut(&input, &mut response);
+        let is_last = context.stop.is_cancelled();
+        let writing = response::write(&mut stream, response, context.clock.wall_ms(), is_last);
+        let written = tokio::select! { biased;
+            written = writing => written,
+            () = disconnected(&*socket, &mut early) => return Outcome::Disconnected,
+        };
+        let Ok(written) = written else {
+            return Outcome::Disconnected;
+        };
+        if is_last {
+            // Closing with unread input would reset the connection and could lose the response.
+            return match early.is_empty() {
+                true => Outcome::Close,
+                false => Outcome::Linger,
+            };
+        }
+        polls.cache(input, written);
+        connection.on_fast_path_response();
+    }
+}
+
+/// Reads once. The result is empty if the client has closed its side.
+async fn read(socket: &dyn Socket) -> io::Result<Bytes> {
+    poll_fn(|cx| {
+        loop {
+            ready!(socket.poll_read_ready(cx))?;
+            // The buffer is on the stack so that an idle connection holds none.
+            let mut buffer = [0; MAX_REQUEST_BYTES];
+            match socket.try_read(&mut buffer) {
+                Ok(count) => return Poll::Ready(Ok(Bytes::copy_from_slice(&buffer[..count]))),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Err(error) => return Poll::Ready(Err(error)),
+            }
+        }
+    })
+    .await
+}
+
+/// Completes if the client disconnects while a request is being served.
+///
+/// If the client sends more instead, those bytes start its next request and go into `early`. The
+/// client then expects both responses even if it closes its side, so this never completes.
+async fn disconnected(socket: &dyn Socket, early: &mut Vec<u8>) {
+    poll_fn(|cx| {
+        while early.is_empty() {
+            if ready!(socket.poll_read_ready(cx)).is_err() {
+                return Poll::Ready(());
+            }
+            let mut buffer = [0; MAX_REQUEST_BYTES];
+            match socket.try_read(&mut buffer) {
+                Ok(count @ 1..) => early.extend_from_slice(&buffer[..count]),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Ok(0) | Err(_) => return Poll::Ready(()),
+            }
+        }
+        Poll::Pending
+    })
+    .await;
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,163 @@
+//! Runs each HTTP/2 stream as a task that can be cancelled on its own. hyper stops polling a body
+//! whose client does not read, so the body cannot end such a stream itself.
+
+use std::sync::Arc;
+
+use hyper::rt::Executor;
+use hyper_util::rt::TokioExecutor;
+use tokio_util::sync::CancellationToken;
+
+use crate::connection::Connection;
+use crate::stream_reset::StreamReset;
+
+tokio::task_local! {
+    static STREAM_RESET: CancellationToken;
+}
+
+/// Spawns the streams of a connection. Cancelling one drops it, which resets the stream and
+/// releases its body.
+#[derive(Clone)]
+pub(crate) struct StreamExecutor(Arc<Connection>);
+
+impl StreamExecutor {
+    pub(crate) fn new(connection: &Arc<Connection>) -> Self {
+        Self(Arc::clone(connection))
+    }
+}
+
+impl<F> Executor<F> for StreamExecutor
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    fn execute(&self, stream: F) {
+        let reset = CancellationToken::new();
+        let (over, open) = (reset.clone(), self.0.open_stream());
+        let run = async move {
+            let _open = open;
+            tokio::select! { biased;
+                () = over.cancelled() => {}
+                _ = stream => {}
+            }
+        };
+        TokioExecutor::new().execute(STREAM_RESET.scope(reset, run));
+    }
+}
+
+/// Returns a handle that resets the stream of the current request. Returns `None` over HTTP/1.1,
+/// where the write timeout closes the whole connection instead.
+pub(crate) fn current_stream_reset() -> Option<StreamReset> {
+    STREAM_RESET
+        .try_with(|reset| StreamReset::new(reset.clone()))
+        .ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use axum::body::Body;
+    use bytes::Bytes;
+    use fanfare_host::{Connector as _, TcpConnector};
+    use http_body_util::BodyExt as _;
+    use hyper::{Request, Response};
+    use hyper_util::rt::TokioIo;
+    use hyper_util::server::conn::auto;
+    use tokio::sync::mpsc;
+    use tokio_util::task::TaskTracker;
+
+    use super::*;
+    use crate::fake_service::test_limits;
+    use crate::testing::{Endpoint, manual_context};
+
+    /// Sends a message when it is dropped.
+    struct DropSignal(mpsc::Sender<()>);
+
+    impl Drop for DropSignal {
+        fn drop(&mut self) {
+            self.0.try_send(()).ok();
+        }
+    }
+
+    #[tokio::test]
+    async fn resetting_a_stalled_stream_leaves_the_others_open() {
+        let tracker = TaskTracker::new();
+        let (client, server) = tokio::io::duplex(64 << 10);
+        let (on_drop, mut dropped) = mpsc::channel(8);
+        let (resets, mut begun) = mpsc::channel(8);
+        let service = hyper::service::service_fn(move |_| {
+            let (signal, resets) = (DropSignal(on_drop.clone()), resets.clone());
+            async move {
+                resets.send(current_stream_reset()).await.ok();
+                let endless = futures_util::stream::repeat_with(move || {
+                    let _signal = &signal;
+                    Ok::<_, Infallible>(Bytes::from_static(&[b'x'; 1_000]))
+                });
+                Ok::<_, Infallible>(Response::new(Body::from_stream(endless)))
+            }
+        });
+        let (_hands, context) = manual_context();
+        let from = ([127, 0, 0, 1], 1).into();
+        let connection = Arc::new(Connection::new(from, &Arc::new(context), true));
+        tracker.spawn(async move {
+            let builder = auto::Builder::new(StreamExecutor::new(&connection));
+            let served = builder.serve_connection_with_upgrades(TokioIo::new(server), service);
+            served.await.ok();
+        });
+        let handshake = hyper::client::conn::http2::Builder::new(TokioExecutor::new())
+            .initial_stream_window_size(1_000)
+            .handshake::<_, Body>(TokioIo::new(client));
+        let (mut requests, connection) = handshake.await.unwrap();
+        tracker.spawn(async move { drop(connection.await) });
+        let request = || {
+            Request::get("http://edge.example/")
+                .body(Body::empty())
+                .unwrap()
+        };
+        let mut stuck = requests.send_request(request()).await.unwrap().into_body();
+        let reset = begun.recv().await.unwrap().expect("a stream of HTTP/2");
+        let mut read = requests.send_request(request()).await.unwrap().into_body();
+        assert!(begun.recv().await.unwrap().is_some());
+        assert!(dropped.try_recv().is_err());
+
+        reset.reset();
+        dropped.recv().await.expect("the body is dropped");
+        while let Some(piece) = stuck.frame().await {
+            if piece.is_err() {
+                break;
+            }
+        }
+        for _ in 0..10 {
+            read.frame().await.unwrap().unwrap();
+        }
+        assert!(dropped.try_recv().is_err(), "the other stream continues");
+    }
+
+    #[tokio::test]
+    async fn only_http2_requests_carry_a_stream_reset() {
+        let tracker = TaskTracker::new();
+        let service = tower::service_fn(async |request: Request<Body>| {
+            let resettable = request.extensions().get::<StreamReset>().is_some();
+            Ok(Response::new(Body::from(resettable.to_string())))
+        });
+        let endpoint = Endpoint::open(test_limits(8), service).await;
+        let address = endpoint.address.to_string();
+        let request = || Request::get("http://edge.example/").body(Body::empty());
+
+        let stream = TokioIo::new(TcpConnector.connect(&address).await.unwrap());
+        let executor = TokioExecutor::new();
+        let handshake = hyper::client::conn::http2::handshake::<_, _, Body>(executor, stream);
+        let (mut requests, connection) = handshake.await.unwrap();
+        tracker.spawn(async move { drop(connection.await) });
+        let response = requests.send_request(request().unwrap()).await.unwrap();
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        assert_eq!(body, "true");
+
+        let stream = TokioIo::new(TcpConnector.connect(&address).await.unwrap());
+        let handshake = hyper::client::conn::http1::handshake::<_, Body>(stream);
+        let (mut requests, connection) = handshake.await.unwrap();
+        tracker.spawn(async move { drop(connection.await) });
+        let response = requests.send_request(request().unwrap()).await.unwrap();
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        assert_eq!(body, "false");
+    }
+}

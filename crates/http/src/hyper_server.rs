@@ -1,0 +1,141 @@
+//! Serves a connection with hyper: all of HTTP/2, and the HTTP/1 that the fast path declines.
+
+use std::convert::Infallible;
+use std::error::Error;
+use std::io;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::ConnectInfo;
+use bytes::Bytes;
+use fanfare_host::{Seldom, Stream};
+use futures_util::future::FutureExt as _;
+use http::header::TRANSFER_ENCODING;
+use http::{HeaderMap, Request, Response, StatusCode};
+use hyper::body::Incoming;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use tower::ServiceExt as _;
+use tracing::{debug, warn};
+
+use crate::close::linger;
+use crate::connection::Connection;
+use crate::drain;
+use crate::http2::{self, StreamExecutor};
+use crate::limits::Limits;
+use crate::preface::detect_preface;
+use crate::service::HttpService;
+
+/// Serves a connection until it closes. `buffered` holds the bytes that were already read from it.
+pub(crate) async fn serve(
+    name: &'static str,
+    stream: &Stream,
+    buffered: Bytes,
+    service: impl HttpService,
+    limits: Limits,
+    connection: Arc<Connection>,
+    warnings: Arc<Seldom>,
+) {
+    let (from, context) = (connection.from, &connection.context);
+    let stream = detect_preface(stream, buffered, {
+        let connection = Arc::clone(&connection);
+        move || connection.on_http2_preface()
+    });
+    let service = hyper::service::service_fn({
+        let (connection, socket) = (Arc::clone(&connection), Arc::clone(stream.socket()));
+        move |mut request: Request<Incoming>| {
+            connection.on_request();
+            if let Some(certificate) = socket.shown() {
+                request.extensions_mut().insert(certificate);
+            }
+            respond(service.clone(), request, Arc::clone(&connection))
+        }
+    });
+    let builder = builder(&limits, StreamExecutor::new(&connection));
+    let http = builder
+        .serve_connection_with_upgrades(TokioIo::new(stream.clone()), service)
+        .into_owned();
+    let mut http = std::pin::pin!(http);
+    let result = tokio::select! { biased;
+        result = &mut http => result,
+        () = connection.shutdown_due(limits.idle_timeout) => {
+            // HTTP/2 sends GOAWAY, and HTTP/1.1 closes after the current response.
+            http.as_mut().graceful_shutdown();
+            http.await
+        }
+    };
+    if let Err(e) = &result {
+        // An operator may be waiting for this node to join, and needs to know why it cannot.
+        let rejected_peer = limits.warn_of_invalid_data && is_invalid_data(&**e);
+        match rejected_peer && warnings.is_due(context.clock.now()) {
+            true => warn!(door = name, %from, error = %e, "not accepted as a node"),
+            false => debug!(door = name, %from, error = %e, "connection ended"),
+        }
+    }
+    // The usual error is a malformed head, and the client may still be sending the rest of it.
+    if result.is_err() || connection.must_linger() {
+        linger(stream, context).await;
+    }
+}
+
+/// Returns true if the error was caused by invalid data, usually an untrusted TLS certificate.
+fn is_invalid_data(error: &(dyn Error + 'static)) -> bool {
+    std::iter::successors(Some(error), |&error| error.source())
+        .filter_map(|error| error.downcast_ref::<io::Error>())
+        .any(|error| error.kind() == io::ErrorKind::InvalidData)
+}
+
+fn builder(limits: &Limits, executor: StreamExecutor) -> auto::Builder<StreamExecutor> {
+    let mut builder = auto::Builder::new(executor);
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        // This timer also runs between requests, so it serves as the idle timeout. The first head
+        // has its own, shorter timeout.
+        .header_read_timeout(limits.idle_timeout)
+        .max_buf_size(limits.head_bytes)
+        .keep_alive(true);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(limits.http2_streams)
+        .max_pending_accept_reset_streams(limits.http2_resets)
+        .initial_stream_window_size(limits.http2_window)
+        .initial_connection_window_size(limits.http2_connection_window)
+        .keep_alive_interval(Some(limits.http2_ping_after))
+        .keep_alive_timeout(limits.http2_ping_timeout)
+        .max_header_list_size(u32::try_from(limits.head_bytes).unwrap_or(u32::MAX));
+    builder
+}
+
+async fn respond(
+    service: impl HttpService,
+    mut request: Request<Incoming>,
+    connection: Arc<Connection>,
+) -> Result<Response<Body>, Infallible> {
+    let extensions = request.extensions_mut();
+    extensions.insert(ConnectInfo(connection.from));
+    if let Some(reset) = http2::current_stream_reset() {
+        extensions.insert(reset);
+    }
+    let call = |request: Request<Body>| {
+        if has_unsupported_coding(request.headers()) {
+            let mut response = Response::new(Body::empty());
+            *response.status_mut() = StatusCode::NOT_IMPLEMENTED;
+            return std::future::ready(Ok(response)).left_future();
+        }
+        service.oneshot(request).right_future()
+    };
+    match &connection.drain {
+        Some(body_drain) => drain::respond(body_drain, request, call).await,
+        None => call(request.map(Body::new)).await,
+    }
+}
+
+/// Returns true for a transfer coding other than a single `chunked`. hyper removes only that one,
+/// so the service would mistake the encoded bytes for the content (RFC 9112, 6.1).
+fn has_unsupported_coding(headers: &HeaderMap) -> bool {
+    let mut codings = headers.get_all(TRANSFER_ENCODING).iter();
+    let first = codings.next().map(|value| value.as_bytes().trim_ascii());
+    first.is_some_and(|first| !first.eq_ignore_ascii_case(b"chunked")) || codings.next().is_some()
+}
