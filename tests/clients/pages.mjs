@@ -21,6 +21,7 @@ export const ROWS = [
     "docs/bench.md",
     "docs/chaos.md",
     "docs/testing.md",
+    "docs/test-tools.md",
     "CONTRIBUTING.md",
     "clients/conformance/README.md",
   ],
