@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_client::{Address, Admin, AdminError, Endpoints, Machine, Stopped, Told};
+use fanfare_client::{Address, Admin, AdminError, Endpoints, Machine, ServerError, Stopped};
 use fanfare_core::name::TopicName;
 use fanfare_core::rule::RuleLayer;
 use futures_util::StreamExt as _;
@@ -46,7 +46,7 @@ pub enum BenchError {
     Unreachable(String),
     /// A node refused what everything else needs: act by the code.
     #[error("{0}")]
-    Refused(Box<Told>),
+    Refused(Box<ServerError>),
     /// This machine does not do what is needed.
     #[error("this machine: {0}")]
     Machine(String),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_client::{ClientOrder, ClientRow, ClientsPage, NodeOverview, Said};
+use fanfare_client::{ClientOrder, ClientRow, ClientsPage, NodeOverview, NodeResult};
 use serde_json::{Value, json};
 
 use crate::args::{ClientPart, Clients, ClientsBy};
@@ -46,7 +46,7 @@ struct Found {
 }
 
 impl Found {
-    fn of(said: Vec<Said<ClientsPage>>, by: Option<ClientPart>) -> Self {
+    fn of(said: Vec<NodeResult<ClientsPage>>, by: Option<ClientPart>) -> Self {
         let (mut silent, mut more) = (Vec::new(), false);
         let mut sums = BTreeMap::new();
         for (node, page) in said {

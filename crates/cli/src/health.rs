@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_client::{
-    Address, AdminError, Advice, Code, FixedToken, Machine, OpsAnswer, Outcome, Secret, ask_ops,
+    Address, AdminError, Advice, Code, FixedToken, Machine, OpsResponse, Outcome, Secret, ask_ops,
 };
 use serde_json::json;
 
@@ -71,7 +71,7 @@ pub async fn look(machine: &Machine, ops: &Address, path: &str) -> Result<String
     }
 }
 
-fn read(answer: OpsAnswer, ops: &Address) -> Result<String, Failure> {
+fn read(answer: OpsResponse, ops: &Address) -> Result<String, Failure> {
     match Port::of(answer.status, &answer.text) {
         Some(found @ (Port::Http | Port::Grpc)) => Err(Failure::Unreachable(
             Port::Admin.instead_of(found, &ops.url()),
@@ -143,7 +143,7 @@ mod tests {
             let (status, text) = answers[tried];
             tried += 1;
             let text = text.to_owned();
-            read(OpsAnswer { status, text }, &ops)
+            read(OpsResponse { status, text }, &ops)
         });
         let done = done.await;
         (tried, done)

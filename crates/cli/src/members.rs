@@ -33,7 +33,7 @@ pub fn run(args: &Members) -> Result<(), Failure> {
     reach::with(&reach.token, async |machine| {
         let endpoints = reach::awake(&machine, Endpoints { edges, grpc }).await;
         let addresses = [&endpoints.edges[..], &endpoints.grpc].concat();
-        let client = Client::with(machine.clone(), endpoints).patience(reach::FIRST_CONTACT);
+        let client = Client::with(machine.clone(), endpoints).timeout(reach::FIRST_CONTACT);
         let failed = |error| reach::failed(reach, port, error);
         let done = match args.follow {
             true => follow(&client, &topic, args.asked.json, failed).await,

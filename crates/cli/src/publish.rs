@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_client::{
-    Acked, Address, Code, Machine, Patience, Pending, PublishError, PublishOptions, Publisher,
-    Told, Via,
+    Acked, Address, Code, Machine, Pending, PublishError, PublishOptions, PublishTimeouts,
+    Publisher, ServerError, Via,
 };
 use fanfare_core::receipt::Reached;
 use fanfare_host::Clock;
@@ -44,9 +44,9 @@ pub fn run(args: Publish) -> Result<(), Failure> {
     reach::with(&token, async move |machine| {
         let options = PublishOptions {
             via,
-            patience: Patience {
+            patience: PublishTimeouts {
                 refused: Duration::from_secs(10),
-                ..Patience::default()
+                ..PublishTimeouts::default()
             },
             ..PublishOptions::default()
         };
@@ -324,7 +324,7 @@ impl Run {
     }
 
     /// True if another line may be taken all the same.
-    fn is_of_line(&self, told: &Told) -> bool {
+    fn is_of_line(&self, told: &ServerError) -> bool {
         let of_payload = [Code::PayloadTooLarge, Code::InvalidPayload];
         let code = told.problem.code.known();
         self.lines && code.is_some_and(|code| of_payload.contains(&code))

@@ -5,8 +5,8 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use fanfare_client::{
-    Address, Admin, AdminError, Advice, Clock, Code, Endpoints, Error, FixedToken, Machine, Status,
-    Tokens, Told, ask_ops,
+    Address, Admin, AdminError, Advice, Clock, Code, Endpoints, Error, FixedToken, Machine,
+    ServerError, Status, Tokens, ask_ops,
 };
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -190,10 +190,10 @@ pub fn administer(
 /// An administrator who waits for nodes that are starting, and says so.
 pub fn administrator(machine: Machine, endpoints: &Endpoints) -> Admin {
     let said = Once::new();
-    let waits = move |told: &Told| {
+    let waits = move |told: &ServerError| {
         said.call_once(|| output::note(&format!("waiting up to {STARTING:?}: {told}")));
     };
-    Admin::new(machine, endpoints).patient(STARTING, waits)
+    Admin::new(machine, endpoints).wait_for_startup(STARTING, waits)
 }
 
 /// Between two attempts of a question that outlasts an outage.
@@ -229,7 +229,7 @@ pub async fn insist<T>(
 }
 
 /// A node's refusal, with its code and what it means.
-pub fn refused(told: &Told) -> Failure {
+pub fn refused(told: &ServerError) -> Failure {
     let problem = &told.problem;
     let code = problem.code.as_str().to_owned();
     let title = problem.code.known().map(|known| known.title().to_owned());

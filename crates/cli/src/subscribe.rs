@@ -43,7 +43,7 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
         };
         let client = Client::with(machine.clone(), endpoints.clone())
             .transports(options.transports.clone())
-            .patience(reach::FIRST_CONTACT);
+            .timeout(reach::FIRST_CONTACT);
         let mut subscriber = Subscriber::new(machine.clone(), endpoints, options);
         let failed = |error| reach::failed(&args.reach, port, error);
         let printed = match wanted.join(&client).await {

@@ -1,5 +1,5 @@
-//! Lets the conformance suite judge this client: commands come in as lines of JSON, what an application sees goes
-//! out as such (`clients/conformance/README.md`).
+//! The driver through which the conformance suite tests this client. It reads commands as lines of
+//! JSON, and prints what an application would see (`clients/conformance/README.md`).
 
 #![expect(clippy::print_stdout, reason = "what it says is read there")]
 
@@ -27,7 +27,7 @@ type Failed = Box<dyn std::error::Error>;
 /// What a call of the token function returns.
 type Token = Result<Option<String>, &'static str>;
 
-// One thread: what is asked for first is begun first.
+// A single thread starts the commands in their order.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Failed> {
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
@@ -37,7 +37,7 @@ async fn main() -> Result<(), Failed> {
         match (&mut driver, text(&command, "do")) {
             (None, Some("connect")) => driver = Some(Driver::connect(&command)?),
             (Some(driver), Some("close")) if command.get("as").is_none() => {
-                // Each message says itself what became of it.
+                // Each message reports its own outcome.
                 drop(driver.client.close().await);
                 driver.tasks.close();
                 driver.tasks.wait().await;
@@ -46,7 +46,7 @@ async fn main() -> Result<(), Failed> {
             }
             (Some(driver), Some(what)) => {
                 driver.obey(what, &command)?;
-                // What it spawned begins before the next command.
+                // This lets the spawned task start before the next command.
                 tokio::task::yield_now().await;
             }
             (None, _) | (Some(_), None) => return Err(format!("what is {line}?").into()),
@@ -63,7 +63,7 @@ struct Driver {
     /// Lets the readers that hang continue.
     released: CancellationToken,
     endpoint: Arc<TokenEndpoint>,
-    patience: Duration,
+    timeout: Duration,
 }
 
 /// A token function that prints each call, and returns what the command `token` says.
@@ -122,9 +122,9 @@ impl Driver {
         if !transports.is_empty() {
             client = client.transports(transports);
         }
-        let patience = millis(command, "patience");
-        if let Some(patience) = patience {
-            client = client.patience(patience);
+        let timeout = millis(command, "patience");
+        if let Some(timeout) = timeout {
+            client = client.timeout(timeout);
         }
         if let Some(heartbeat) = millis(command, "heartbeat") {
             client = client.heartbeat(heartbeat);
@@ -144,7 +144,7 @@ impl Driver {
             ends: HashMap::new(),
             released: CancellationToken::new(),
             endpoint,
-            patience: patience.unwrap_or_default(),
+            timeout: timeout.unwrap_or_default(),
         })
     }
 
@@ -154,7 +154,7 @@ impl Driver {
         match what {
             "subscribe" => {
                 let since = text(command, "from").map(str::parse).transpose()?;
-                let persists = (command["persists"] == true).then_some(self.patience);
+                let persists = (command["persists"] == true).then_some(self.timeout);
                 let wanted = subscribe(
                     self.client.clone(),
                     topic.to_owned(),
@@ -173,7 +173,7 @@ impl Driver {
                         }
                     };
                     let ended = end.run_until_cancelled(read).await;
-                    // One that the client's end has ended was not refused.
+                    // A subscription that ended because the client was closed has not failed.
                     match ended.filter(|error| *error != Error::Ended) {
                         Some(error) => say(&failure("done", &name, &error)),
                         None => say(&json!({"saw": "done", "as": name})),
@@ -274,7 +274,8 @@ impl Driver {
     }
 }
 
-/// Subscribes. If it `persists`, it tries again after each failure that took as long as that timeout.
+/// Subscribes. If it `persists`, it tries again after each failure that took as long as that
+/// timeout.
 async fn subscribe(
     client: Client,
     topic: String,
@@ -283,11 +284,11 @@ async fn subscribe(
 ) -> Result<Subscription, Error> {
     loop {
         let mut attempt = client.subscribe(&topic).since(since).into_future();
-        let Some(patience) = persists else {
+        let Some(timeout) = persists else {
             return attempt.await;
         };
         tokio::select! { biased;
-            () = sleep(patience * 9 / 10) => {}
+            () = sleep(timeout * 9 / 10) => {}
             result = &mut attempt => return result,
         }
         if let Ok(subscription) = attempt.await {
@@ -327,7 +328,7 @@ async fn submit(
     client.publish(topic, last).await
 }
 
-/// Says what a subscription hands out, and why it ended.
+/// Prints the items of a subscription, and returns why it ended.
 async fn read(
     name: &str,
     mut subscription: Subscription,
@@ -417,7 +418,8 @@ fn publish(client: &Client, topic: &str, command: &Value) -> Result<Publish, Fai
     Ok(wanted)
 }
 
-/// A function that returns the tokens of a command, one a call, and then the last one again and again.
+/// A function that returns the tokens of a command, one a call, and then the last one again and
+/// again.
 fn tokens_of(tokens: Vec<Value>) -> impl Fn() -> Ready<Token> {
     let calls = AtomicUsize::new(0);
     move || {

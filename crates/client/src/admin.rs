@@ -1,4 +1,4 @@
-//! An administrator: topics, rules, the cluster and who may use it, asked of the nodes in turn until one answers.
+//! The admin client, which manages topics, rules, nodes and credentials over gRPC.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,56 +19,59 @@ use fanfare_rpc::received::{CallError, Overview};
 use fanfare_rpc::topics::{TopicInfo, TopicRow};
 use parking_lot::Mutex;
 
-use crate::asking::Turns;
 use crate::endpoint::{Address, Endpoints, grpc};
+use crate::failover::Failover;
 use crate::machine::Machine;
-use crate::told::{AdminError, Told, admin_error};
+use crate::server_error::{AdminError, ServerError, admin_error};
 use crate::transport::grpc::received;
 
-/// Topics of one page of a list.
-const PAGE: u32 = 1_000;
+/// The number of topics in one page of a list.
+const PAGE_SIZE: u32 = 1_000;
 
-/// See the module. Reads and changes go to the first node that answers.
+/// A client for managing topics, rules, nodes and credentials. Each request goes to the first node
+/// that responds.
 pub struct Admin {
     pub(crate) machine: Machine,
-    /// Nodes say where they are reached, and not how: it is the way that was given for the first ones.
+    /// Whether to use TLS. Nodes advertise only their addresses, so this follows the configured
+    /// endpoints.
     secure: bool,
-    turns: Turns,
-    patience: Duration,
-    waits: Waits,
-    /// Nodes that did not answer when they were asked last: nobody waits for them as for the others.
-    pub(crate) mute: Mutex<BTreeSet<NodeId>>,
+    failover: Failover,
+    startup_timeout: Duration,
+    on_wait: WaitCallback,
+    /// Nodes that did not respond to their last request. They get a shorter timeout.
+    pub(crate) unresponsive: Mutex<BTreeSet<NodeId>>,
 }
 
-/// Hears of each wait for nodes that are starting.
-type Waits = Box<dyn Fn(&Told) + Send + Sync>;
+/// A callback that runs before each wait for nodes that are starting.
+type WaitCallback = Box<dyn Fn(&ServerError) + Send + Sync>;
 
 impl Admin {
-    /// An administrator by the gRPC endpoints of `endpoints`.
+    /// Creates an admin client for the gRPC addresses in `endpoints`.
     pub fn new(machine: Machine, endpoints: &Endpoints) -> Self {
         let addresses = endpoints.grpc.iter();
         let clients = addresses.filter_map(|address| machine.grpc(&address.dial_grpc()));
         Self {
             secure: endpoints.grpc.iter().any(Address::is_secure),
-            turns: Turns::new(clients.collect()),
+            failover: Failover::new(clients.collect()),
             machine,
-            patience: Duration::ZERO,
-            waits: Box::new(|_| {}),
-            mute: Mutex::default(),
+            startup_timeout: Duration::ZERO,
+            on_wait: Box::new(|_| {}),
+            unresponsive: Mutex::default(),
         }
     }
 
-    /// The same, who asks again for at most so long while no node can answer yet and one says when it
-    /// could, as nodes do that are starting; `waits` hears why, each time. Nothing is done twice by it.
+    /// Makes requests retry for up to `startup_timeout` while nodes respond with `not_ready` and a
+    /// retry delay, as they do during startup. `on_wait` receives the error before each wait. These
+    /// retries never apply a change twice.
     #[must_use]
-    pub fn patient(
+    pub fn wait_for_startup(
         self,
-        patience: Duration,
-        waits: impl Fn(&Told) + Send + Sync + 'static,
+        startup_timeout: Duration,
+        on_wait: impl Fn(&ServerError) + Send + Sync + 'static,
     ) -> Self {
         Self {
-            patience,
-            waits: Box::new(waits),
+            startup_timeout,
+            on_wait: Box::new(on_wait),
             ..self
         }
     }
@@ -78,10 +81,10 @@ impl Admin {
         call: impl AsyncFn(PublicClient) -> Result<T, CallError>,
     ) -> Result<T, AdminError> {
         let clock = &self.machine.clock;
-        let end = clock.now().saturating_add(self.patience);
+        let end = clock.now().saturating_add(self.startup_timeout);
         loop {
             let error = match self.ask_all(&call).await {
-                Err(AdminError::Refused(told)) => told,
+                Err(AdminError::Refused(refusal)) => refusal,
                 done => return done,
             };
             let is_early = error.problem.code.known() == Some(Code::NotReady);
@@ -89,22 +92,24 @@ impl Admin {
             if !is_early || error.problem.retry_after_ms.is_none() || again >= end {
                 return Err(AdminError::Refused(error));
             }
-            (self.waits)(&error);
+            (self.on_wait)(&error);
             clock.sleep_until(again).await;
         }
     }
 
-    /// Asks the nodes once, until one answers.
+    /// Tries each node once, until one responds.
     async fn ask_all<T>(
         &self,
         call: &impl AsyncFn(PublicClient) -> Result<T, CallError>,
     ) -> Result<T, AdminError> {
         let authorization = self.machine.authorization().await;
         let clock = &*self.machine.clock;
-        self.turns.ask(clock, authorization.as_deref(), call).await
+        self.failover
+            .ask(clock, authorization.as_deref(), call)
+            .await
     }
 
-    /// Makes a topic.
+    /// Creates a topic.
     pub async fn create(
         &self,
         name: &TopicName,
@@ -114,17 +119,17 @@ impl Admin {
         Ok(made.await?.info)
     }
 
-    /// Describes a topic.
+    /// Returns the description of a topic.
     pub async fn topic(&self, name: &TopicName) -> Result<TopicInfo, AdminError> {
         Ok(self.topic_row(name).await?.info)
     }
 
-    /// The same, with all that is told of it.
+    /// Like [`topic`](Self::topic), with all details.
     pub async fn topic_row(&self, name: &TopicName) -> Result<TopicRow, AdminError> {
         self.ask(async |client| client.topic(name).await).await
     }
 
-    /// A page of topics in the order of their names, and the token of the next one.
+    /// Returns a page of topics, sorted by name, and the token of the next page.
     pub async fn topics(
         &self,
         pattern: Option<&TopicPattern>,
@@ -134,18 +139,18 @@ impl Admin {
         Ok((rows.into_iter().map(|row| row.info).collect(), next))
     }
 
-    /// The same, with all that is told of them.
+    /// Like [`topics`](Self::topics), with all details.
     pub async fn topic_rows(
         &self,
         pattern: Option<&TopicPattern>,
         token: &str,
     ) -> Result<(Vec<TopicRow>, Option<String>), AdminError> {
-        self.ask(async |client| client.list(pattern, PAGE, token.to_owned()).await)
+        self.ask(async |client| client.list(pattern, PAGE_SIZE, token.to_owned()).await)
             .await
     }
 
-    /// What is retained of a topic after a position: at most `limit` items, up to 1,000, and from where
-    /// to read on.
+    /// Reads a topic's retained items after a position. Returns at most `limit` items (up to
+    /// 1,000), and the position from which to continue.
     pub async fn read(
         &self,
         name: &TopicName,
@@ -165,14 +170,14 @@ impl Admin {
         Ok((items.collect(), page.next))
     }
 
-    /// Ends a topic; only if its epoch is `epoch`, if given.
+    /// Deletes a topic. If `epoch` is given, the topic must have that epoch.
     pub async fn delete(&self, name: &TopicName, epoch: Option<Epoch>) -> Result<(), AdminError> {
         self.ask(async |client| client.delete(name, epoch).await)
             .await
     }
 
-    /// Changes the rules of a topic's own. `whole`: it has these and no others; else those that are not
-    /// said stay as they are.
+    /// Changes a topic's own rules. With `whole`, `rules` replaces all of them. Otherwise those
+    /// that it does not set stay unchanged.
     pub async fn set_rules(
         &self,
         name: &TopicName,
@@ -183,18 +188,18 @@ impl Admin {
             .await
     }
 
-    /// What a change of rules would do to the topics that are there.
+    /// Returns how a rule change would affect existing topics, without applying it.
     pub async fn weigh_rules(&self, change: &RuleChange) -> Result<Toll, AdminError> {
         self.ask(async |client| client.weigh_rules(change.clone()).await)
             .await
     }
 
-    /// Sets the rules of all topics that match.
+    /// Sets the rules for all topics that match a pattern.
     pub async fn put_rule(&self, of: &TopicPattern, rules: &RuleLayer) -> Result<(), AdminError> {
         self.put_pattern(of, &rules.clone().into()).await
     }
 
-    /// The same, with all that a pattern may say.
+    /// Like [`put_rule`](Self::put_rule), with the settings that only patterns have.
     pub async fn put_pattern(
         &self,
         of: &TopicPattern,
@@ -204,28 +209,28 @@ impl Admin {
             .await
     }
 
-    /// Forgets the rules of a pattern.
+    /// Deletes the rules of a pattern.
     pub async fn delete_rule(&self, of: &TopicPattern) -> Result<(), AdminError> {
         self.ask(async |client| client.delete_rule(of).await).await
     }
 
-    /// All rules by pattern, from the least to the most specific.
+    /// Returns the rules of all patterns, from the least to the most specific.
     pub async fn rules(&self) -> Result<Vec<(TopicPattern, RuleLayer)>, AdminError> {
         let said = self.patterns().await?.into_iter();
         Ok(said.map(|(of, said)| (of, said.rules)).collect())
     }
 
-    /// The same, with all that they say.
+    /// Like [`rules`](Self::rules), with the settings that only patterns have.
     pub async fn patterns(&self) -> Result<Vec<(TopicPattern, PatternRules)>, AdminError> {
         self.ask(async |client| client.rules().await).await
     }
 
-    /// The cluster as one node sees it.
+    /// Returns one node's view of the cluster.
     pub async fn overview(&self) -> Result<Overview, AdminError> {
         self.ask(async |client| client.overview().await).await
     }
 
-    /// The same, now and on each change, until that node ends.
+    /// Streams one node's view of the cluster, now and after each change, until that node stops.
     pub async fn watch(&self) -> Result<Overviews, AdminError> {
         self.ask(async |client| client.watch_overview().await).await
     }
@@ -235,8 +240,9 @@ impl Admin {
         self.ask(async |client| client.upgrade().await).await
     }
 
-    /// What is left of a group that lost its majority, and its new beginning if the request accepts the
-    /// loss. `at`: the gRPC address of the node to ask, else any.
+    /// Reports what is left of a group that has lost its majority, and restarts the group if the
+    /// request accepts the loss. `at` is the gRPC address of the node to ask; by default any node
+    /// is used.
     pub async fn repair(
         &self,
         wanted: &RepairRequest,
@@ -249,14 +255,14 @@ impl Admin {
         }
     }
 
-    /// Has a change of the cluster's nodes recorded. The view shows how far it is.
+    /// Records a change of the cluster's nodes. The view shows its progress.
     pub async fn change(&self, change: &ClusterChange) -> Result<Option<Changed>, AdminError> {
         self.ask(async |client| client.change(change.clone()).await)
             .await
     }
 
-    /// Asks the node that leads a shard to hand it to `node` (name or id). The view shows whether it
-    /// has; until then another request may be needed.
+    /// Asks a shard's leader to transfer leadership to `node`, given by name or id. The view shows
+    /// whether it has, and the request may have to be repeated until then.
     pub async fn transfer(&self, shard: ShardId, node: &str) -> Result<(), AdminError> {
         let view = self.overview().await?;
         let at = usize::try_from(shard.0).ok();
@@ -272,7 +278,8 @@ impl Admin {
         asked.map(drop)
     }
 
-    /// Asks the node at an address; `whose` it is, if it is none.
+    /// Sends a request to the node at `address`. `whose` names that node in the error for an
+    /// invalid address.
     async fn ask_one<T>(
         &self,
         whose: &str,
@@ -296,31 +303,33 @@ impl Admin {
         }
     }
 
-    /// Makes an API key, good at every node. Its text is in this answer and nowhere else.
+    /// Creates an API key that is valid on every node. This response is the only place where its
+    /// secret appears.
     pub async fn create_key(&self, wanted: &NewKey) -> Result<MadeKey, AdminError> {
         self.ask(async |client| client.create_key(wanted.clone()).await)
             .await
     }
 
-    /// All API keys, by name, without their texts.
+    /// Returns all API keys, sorted by name, without their secrets.
     pub async fn keys(&self) -> Result<Vec<KeyRow>, AdminError> {
         self.ask(async |client| client.keys().await).await
     }
 
-    /// Takes an API key back: what it opened ends within seconds.
+    /// Revokes an API key. Connections that use it are closed within seconds.
     pub async fn revoke_key(&self, name: &str) -> Result<(), AdminError> {
         self.ask(async |client| client.revoke_key(name.to_owned()).await)
             .await
     }
 
-    /// Refuses the tokens that a subject has by now, and ends what they opened. Answers up to when they
-    /// were issued, in ms since 1970; the whole second counts.
+    /// Revokes all tokens issued to a subject so far, and closes their connections. Returns the
+    /// cutoff time in milliseconds since the Unix epoch. Tokens issued in that same second are
+    /// revoked, too.
     pub async fn revoke_subject(&self, subject: &str) -> Result<u64, AdminError> {
         self.ask(async |client| client.revoke_subject(subject.to_owned()).await)
             .await
     }
 
-    /// Where topics stand; those that do not exist are left out.
+    /// Returns the current state of topics, omitting those that do not exist.
     pub async fn sample(&self, topics: &[TopicName]) -> Result<Vec<Sample>, AdminError> {
         self.ask(async |client| client.sample(topics).await).await
     }

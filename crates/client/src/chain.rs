@@ -1,5 +1,5 @@
-//! Messages of one topic that follow each other. Once one of them is missing, the later ones must not be published,
-//! or readers would get a stream with a hole that no gap tells them about.
+//! Consecutive messages of one topic. Once one of them is missing, the later ones must not be
+//! published, or readers would get a stream with a hole and no gap to report it.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,19 +8,19 @@ use std::sync::{Arc, OnceLock};
 use fanfare_core::name::TopicName;
 use parking_lot::Mutex;
 
+use crate::operations::Operations;
 use crate::outbox::{PublishError, earlier_failed};
-use crate::tally::Tally;
 
 /// Failures that the application has not seen are remembered for about this many topics.
-const MOST_BROKEN: usize = 10_000;
+const MAX_BROKEN: usize = 10_000;
 
-/// See the module.
+/// A sequence of messages in which a failure stops the later ones.
 #[derive(Debug, Default)]
 pub(crate) struct Chain {
-    /// Any failure breaks it. Otherwise a message that is invalid in itself fails alone.
+    /// Any failure breaks the chain. Otherwise a message that is itself invalid fails alone.
     pub(crate) is_strict: bool,
     /// Its messages that have no outcome.
-    pub(crate) open: Arc<Tally>,
+    pub(crate) open: Arc<Operations>,
     /// The failure that broke it.
     failure: OnceLock<PublishError>,
     /// The application has seen that it is broken.
@@ -45,7 +45,7 @@ impl Chain {
         self.failure.get_or_init(|| error.clone());
     }
 
-    /// The application was told about a failure of one of its messages.
+    /// Records that the application has seen a failure of one of its messages.
     pub(crate) fn on_seen(&self) {
         if self.failure().is_some() {
             self.seen.store(true, Ordering::SeqCst);
@@ -56,8 +56,9 @@ impl Chain {
         self.seen.load(Ordering::SeqCst)
     }
 
-    /// Returns whether a message has to be refused for lack of room. After one was, the next ones are too until the
-    /// earlier ones are done. Otherwise an ack in the middle of a burst would let a later message through.
+    /// Returns whether a message has to be refused for lack of room. After one was, the next ones
+    /// are too until the earlier ones are done. Otherwise an ack in the middle of a burst would let
+    /// a later message through.
     pub(crate) fn overflows(&self, is_full: bool) -> bool {
         let goes_on = self.overflowed.load(Ordering::SeqCst) && self.open.len() > 0;
         self.overflowed.store(is_full || goes_on, Ordering::SeqCst);
@@ -70,7 +71,8 @@ impl Chain {
 pub(crate) struct Chains(Mutex<HashMap<TopicName, Arc<Chain>>>);
 
 impl Chains {
-    /// The chain for the next message. It is an error, once, if the application has not seen that the last one broke.
+    /// Returns the chain for the next message. Fails once if the application has not seen that the
+    /// last chain broke.
     pub(crate) fn next(&self, topic: &TopicName) -> Result<Arc<Chain>, PublishError> {
         let mut chains = self.0.lock();
         if let Some(chain) = chains.get(topic) {
@@ -86,9 +88,9 @@ impl Chains {
             chains.retain(|_, chain| {
                 let is_unseen = chain.failure().is_some() && !chain.is_seen();
                 broken += usize::from(is_unseen);
-                Arc::strong_count(chain) > 1 || (is_unseen && broken <= MOST_BROKEN)
+                Arc::strong_count(chain) > 1 || (is_unseen && broken <= MAX_BROKEN)
             });
-            // Room for as many again keeps these sweeps rare.
+            // Doubling the capacity keeps these sweeps rare.
             let kept = chains.len();
             chains.reserve(kept);
         }

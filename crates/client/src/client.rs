@@ -1,5 +1,5 @@
-//! The client that most programs want: subscribe and publish by name, and everything that may pass by itself is
-//! tried again. It puts `Publisher` and `Subscriber` to work, which have more to choose from.
+//! The high-level client. It subscribes and publishes by topic name, and retries temporary
+//! failures. It is built on `Publisher` and `Subscriber`, which have more options.
 
 mod many;
 mod presence;
@@ -24,84 +24,92 @@ use crate::closing::Closing;
 use crate::endpoint::Endpoints;
 use crate::error::Error;
 use crate::machine::{FixedToken, Machine};
-use crate::outbox::Patience;
+use crate::operations::Operations;
+use crate::outbox::PublishTimeouts;
 use crate::page::ReadPage;
 use crate::publisher::Publisher;
+use crate::requester::Requester;
+use crate::server_error::ServerError;
 use crate::subscriber::{SubscribeOptions, Subscriber};
-use crate::subscription::{Subscription, Word};
-use crate::tally::Tally;
+use crate::subscription::{ClientSignals, Subscription};
 use crate::token_request::TokenRequest;
 use crate::tokens::{Source, Store};
-use crate::told::Told;
 use crate::transport::Transport;
-use crate::way::Way;
 
 pub use many::{IntoPublish, PublishManyError};
 pub use publish::Publish;
 pub use writer::{Write, Writer};
 
-/// How long a message waits for the subscriptions that were asked for before it.
-const READY: Duration = Duration::from_secs(5);
-/// How long closing waits for acks.
-const CLOSING: Duration = Duration::from_secs(5);
+/// How long a message waits for subscriptions that were requested before it.
+const SUBSCRIBE_WAIT: Duration = Duration::from_secs(5);
+/// How long `close` waits for acks.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How nodes are reached.
+/// The settings of a client.
 #[derive(Clone)]
-struct Reach {
+struct Settings {
     machine: Machine,
     source: Source,
     endpoints: Endpoints,
-    patience: Duration,
+    timeout: Duration,
     heartbeat: Duration,
     transports: Vec<Transport>,
 }
 
 struct Inner {
-    reach: Reach,
+    settings: Settings,
     tokens: Arc<Store>,
-    /// Both are started by the first message.
+    /// The publisher and its queue, both started by the first message.
     publisher: OnceLock<Arc<Publisher>>,
-    queue: Mutex<Option<mpsc::Sender<publish::Waiting>>>,
-    /// Subscriptions that no node has answered yet.
-    asked: Arc<Tally>,
+    queue: Mutex<Option<mpsc::Sender<publish::Queued>>>,
+    /// Subscriptions that no node has confirmed yet.
+    asked: Arc<Operations>,
     hurry: watch::Sender<()>,
     closing: Closing,
 }
 
-/// A client of a cluster. A clone is the same client. Make one for the whole program, inside or outside of a
-/// runtime: it connects when it is first needed.
+/// A client of a cluster.
+///
+/// Create one for the whole program and clone it: clones share their connections and tokens. It can
+/// be created outside a runtime, because it connects only when it is first used.
 #[derive(Clone)]
 pub struct Client(Arc<Inner>);
 
 impl Client {
-    /// A client of the nodes at these addresses, such as `http://127.0.0.1:8080`, separated by commas.
+    /// Creates a client from a comma-separated list of node URLs, such as `http://127.0.0.1:8080`.
     pub fn new(urls: &str) -> Result<Self, Error> {
         let urls: Vec<&str> = urls.split(',').collect();
         Ok(Self::with(Machine::real(), Endpoints::read(&urls, &[])?))
     }
 
-    /// The same with clock, chance, connector and credentials of your own. With addresses for gRPC it publishes
-    /// over gRPC, else over a WebSocket, or over HTTP where no WebSocket gets through.
+    /// Creates a client with your own clock, random number generator, connector and credentials.
+    ///
+    /// If `endpoints` has gRPC addresses, the client publishes over gRPC. Otherwise it publishes
+    /// over a WebSocket, and falls back to HTTP if WebSockets are blocked.
     pub fn with(machine: Machine, endpoints: Endpoints) -> Self {
         let transports = match endpoints.edges.is_empty() {
             true => vec![Transport::Grpc],
             false => vec![Transport::Ws, Transport::Sse, Transport::LongPoll],
         };
-        Self::of(Reach {
+        Self::of(Settings {
             source: Source::Tokens(machine.tokens.clone()),
             machine,
             endpoints,
-            patience: Patience::default().refused,
+            timeout: PublishTimeouts::default().refused,
             heartbeat: Duration::from_secs(15),
             transports,
         })
     }
 
-    fn of(reach: Reach) -> Self {
+    fn of(settings: Settings) -> Self {
         let closing = Closing::default();
-        let tokens = Store::new(&reach.machine, reach.source.clone(), Some(closing.clone()));
+        let tokens = Store::new(
+            &settings.machine,
+            settings.source.clone(),
+            Some(closing.clone()),
+        );
         Self(Arc::new(Inner {
-            reach,
+            settings,
             tokens,
             publisher: OnceLock::new(),
             queue: Mutex::default(),
@@ -111,26 +119,30 @@ impl Client {
         }))
     }
 
-    fn changed(self, change: impl FnOnce(&mut Reach)) -> Self {
-        let mut reach = self.0.reach.clone();
-        change(&mut reach);
-        Self::of(reach)
+    fn changed(self, change: impl FnOnce(&mut Settings)) -> Self {
+        let mut settings = self.0.settings.clone();
+        change(&mut settings);
+        Self::of(settings)
     }
 
-    /// A new client that shows this API key or token. For tokens that expire there is
-    /// [`token_from`](Self::token_from).
+    /// Returns a new client that authenticates with this API key or token. For tokens that expire,
+    /// use [`token_from`](Self::token_from).
     #[must_use]
     pub fn token(self, token: impl Into<String>) -> Self {
         let token = FixedToken(Some(Secret::new(token)));
-        self.changed(|reach| reach.source = Source::Tokens(Arc::new(token)))
+        self.changed(|settings| settings.source = Source::Tokens(Arc::new(token)))
     }
 
-    /// A new client that gets its tokens from an async function: `client.token_from(fetch_token)`. It is called for the
-    /// first token, well before one expires, and when a node refuses one. Open connections continue with the new one.
+    /// Returns a new client that gets its tokens from an async function:
+    /// `client.token_from(fetch_token)`.
     ///
-    /// If the function fails, panics or takes more than 15 s, it is called again, and [`token_error`](Self::token_error)
-    /// says why. An empty token means anonymous. `None` says that the user has signed out, and ends the client, as does
-    /// a token of another user (`user_changed`).
+    /// The function is called for the first token, well before a token expires, and when a node
+    /// refuses one. Open connections switch to the new token. If the function fails, panics or
+    /// takes more than 15 s, it is called again, and [`token_error`](Self::token_error) returns the
+    /// cause.
+    ///
+    /// An empty token means anonymous. `None` means that the user has signed out, and closes the
+    /// client. So does a token of another user (`user_changed`).
     #[must_use]
     pub fn token_from<R, T, E>(self, fetch: impl Fn() -> R + Send + Sync + 'static) -> Self
     where
@@ -141,8 +153,8 @@ impl Client {
         self.token_with(move |_| fetch())
     }
 
-    /// Like [`token_from`](Self::token_from), but the function is told why it is called, and which topics the client
-    /// needs. Use it if tokens grant rooms one by one.
+    /// Like [`token_from`](Self::token_from), but the function receives the reason for the call and
+    /// the topics that the client needs. Use this if tokens grant topics one by one.
     #[must_use]
     pub fn token_with<R, T, E>(
         self,
@@ -153,65 +165,73 @@ impl Client {
         T: Into<Option<String>>,
         E: fmt::Display,
     {
-        self.changed(|reach| reach.source = Source::function(fetch))
+        self.changed(|settings| settings.source = Source::function(fetch))
     }
 
-    /// Calls the token function now, for example after a login, a logout or a change of permissions. It returns once
-    /// the connections use the new token; a subscription that is not being read changes over when it is. It fails if that
-    /// takes longer than the client's [`patience`](Self::patience). With a fixed token it does nothing.
+    /// Calls the token function now, for example after a login, a logout or a change of
+    /// permissions.
+    ///
+    /// Returns once the connections use the new token, and fails if that takes longer than the
+    /// client's [`timeout`](Self::timeout). A subscription that is not being read switches when it
+    /// is next read. With a fixed token, this does nothing.
     pub async fn refresh_token(&self) -> Result<(), Error> {
         let Inner {
-            reach,
+            settings,
             tokens,
             closing,
             ..
         } = &*self.0;
         let refreshed = tokio::select! { biased;
             why = closing.closed() => return Err(why),
-            refreshed = within(&*reach.machine.clock, reach.patience, tokens.refresh()) => refreshed,
+            refreshed = within(&*settings.machine.clock, settings.timeout, tokens.refresh()) => refreshed,
         };
-        let late = || Error::Refused(Told::token_failed("no new token was in use in time").into());
+        let late =
+            || Error::Refused(ServerError::token_failed("no new token was in use in time").into());
         match refreshed {
             Some(refreshed) => refreshed.map_err(Error::Refused),
             None => Err(tokens.error().unwrap_or_else(late)),
         }
     }
 
-    /// What is wrong with the client's tokens at the moment: `token_failed` with the function's error, or a node's last
-    /// refusal until a token is accepted again. The client keeps trying unless it is [`closed`](Self::closed).
+    /// Returns the current problem with the client's tokens, if any: `token_failed` with the
+    /// function's error, or a node's last refusal until a token is accepted again. The client keeps
+    /// trying unless it is [`closed`](Self::closed).
     pub fn token_error(&self) -> Option<Error> {
         self.0.tokens.error()
     }
 
-    /// Waits until the client has ended, and says why: it was closed, the user signed out or changed, or three new tokens
-    /// in a row were refused. Safe to cancel.
+    /// Waits until the client is closed, and returns the reason: [`close`](Self::close) was called,
+    /// the user signed out or changed, or three new tokens in a row were refused. Cancel safe.
     pub async fn closed(&self) -> Error {
         self.0.closing.closed().await
     }
 
-    /// A new client that waits so long for the first answer of any node, and with a message that no node has taken.
-    /// Default: 30 s.
+    /// Returns a new client with this timeout. It limits the wait for the first response to a
+    /// request or subscription, and how long a message is retried while no node accepts it. The
+    /// default is 30 s.
     #[must_use]
-    pub fn patience(self, patience: Duration) -> Self {
-        self.changed(|reach| reach.patience = patience)
+    pub fn timeout(self, timeout: Duration) -> Self {
+        self.changed(|settings| settings.timeout = timeout)
     }
 
-    /// A new client whose nodes say something at least so often, 5 s to 55 s: after twice that and 5 s a connection
-    /// is taken for dead. Default: 15 s.
+    /// Returns a new client with this heartbeat interval, from 5 s to 55 s. A connection that is
+    /// silent for twice the interval plus 5 s is replaced. The default is 15 s.
     #[must_use]
     pub fn heartbeat(self, heartbeat: Duration) -> Self {
-        self.changed(|reach| reach.heartbeat = heartbeat)
+        self.changed(|settings| settings.heartbeat = heartbeat)
     }
 
-    /// A new client that subscribes over the first of these that works, and publishes over HTTP if there is no
-    /// WebSocket among them. Default: WebSocket, SSE, long polls.
+    /// Returns a new client that subscribes over the first of these transports that works. If the
+    /// list has no WebSocket, messages are published over HTTP. The default is WebSocket, then SSE,
+    /// then long polling.
     #[must_use]
     pub fn transports(self, transports: impl Into<Vec<Transport>>) -> Self {
-        self.changed(|reach| reach.transports = transports.into())
+        self.changed(|settings| settings.transports = transports.into())
     }
 
-    /// Subscribes to a topic. Awaiting it waits until a node has answered: what is published from then on is
-    /// delivered. Each subscription has a connection of its own.
+    /// Subscribes to a topic. Awaiting the result waits until a node has confirmed the
+    /// subscription, and every message published after that is delivered. Each subscription has its
+    /// own connection.
     pub fn subscribe(&self, topic: impl fmt::Display) -> Subscribe {
         Subscribe {
             client: self.clone(),
@@ -220,13 +240,14 @@ impl Client {
         }
     }
 
-    /// Reads messages that are there already: the last 50, if nothing else is said.
+    /// Reads a page of a topic's history, by default the last 50 messages.
     pub fn page(&self, topic: impl fmt::Display) -> ReadPage {
-        ReadPage::new(self.way(), read(topic))
+        ReadPage::new(self.requester(), read(topic))
     }
 
-    /// Waits until every message so far has its outcome. An error is the first failure since the last flush of
-    /// which nobody heard, because its [`Pending`](crate::Pending) was dropped.
+    /// Waits until every message submitted so far is acked or has failed. Returns the first failure
+    /// since the last flush that went unobserved because its [`Pending`](crate::Pending) was
+    /// dropped.
     pub async fn flush(&self) -> Result<(), Error> {
         match self.0.publisher.get() {
             Some(publisher) => Ok(publisher.flush().await?),
@@ -234,9 +255,11 @@ impl Client {
         }
     }
 
-    /// Connects now, where it waits before it tries again: for a button, or when the network is back. Subscriptions
-    /// that are connected check that: a dead connection is replaced within 5 s. A token function that hangs or failed is
-    /// called again.
+    /// Reconnects now instead of waiting for the backoff. Call it from a retry button, or when the
+    /// network is back.
+    ///
+    /// Connected subscriptions check their connection, and replace a dead one within 5 s. A token
+    /// function that hangs or has failed is called again.
     pub fn retry(&self) {
         self.0.tokens.retry();
         self.0.hurry.send_replace(());
@@ -245,28 +268,31 @@ impl Client {
         }
     }
 
-    /// Ends all subscriptions and visits, and takes no more messages. Those on their way have 5 s for their outcomes:
-    /// then what was sent is `Unknown`, and what was not is `Ended`. An error is that of [`flush`](Self::flush).
+    /// Ends all subscriptions and visits, and stops accepting messages.
+    ///
+    /// Pending messages get 5 s to finish. After that, those that were sent fail with
+    /// [`Error::Unknown`], and the others with [`Error::Ended`]. Returns the result of
+    /// [`flush`](Self::flush).
     pub async fn close(&self) -> Result<(), Error> {
         let inner = &self.0;
         inner.closing.close(Error::Ended);
         if let Some(publisher) = inner.publisher.get() {
-            publisher.close(CLOSING).await;
+            publisher.close(CLOSE_TIMEOUT).await;
         }
         self.flush().await
     }
 
-    fn way(&self) -> Way {
-        Way {
-            machine: self.0.reach.machine.clone(),
+    fn requester(&self) -> Requester {
+        Requester {
+            machine: self.0.settings.machine.clone(),
             tokens: self.0.tokens.clone(),
-            endpoints: self.0.reach.endpoints.clone(),
-            patience: self.0.reach.patience,
+            endpoints: self.0.settings.endpoints.clone(),
+            timeout: self.0.settings.timeout,
         }
     }
 
-    fn word(&self) -> Word {
-        Word {
+    fn signals(&self) -> ClientSignals {
+        ClientSignals {
             closing: self.0.closing.clone(),
             hurry: self.0.hurry.subscribe(),
         }
@@ -277,7 +303,7 @@ fn read(topic: impl fmt::Display) -> Result<TopicName, Error> {
     Ok(topic.to_string().parse::<TopicName>()?)
 }
 
-/// A subscription to be made; awaiting it makes it.
+/// A builder for a subscription, returned by [`Client::subscribe`]. Await it to subscribe.
 #[must_use = "a subscription begins when this is awaited"]
 pub struct Subscribe {
     client: Client,
@@ -286,9 +312,9 @@ pub struct Subscribe {
 }
 
 impl Subscribe {
-    /// From where on: by default from the next message, else with the last so many of those that are there, all of
-    /// them, or those after a position. [`Since::FIRST`] begins with the topic's first message, or with a gap if that is
-    /// gone.
+    /// Sets where the subscription starts: at the next message (the default), at the last few
+    /// messages, at the oldest retained one, or after a position. [`Since::FIRST`] starts at the
+    /// topic's first message, or with a gap if that is no longer retained.
     pub fn since(mut self, since: Since) -> Self {
         self.since = since;
         self
@@ -297,26 +323,30 @@ impl Subscribe {
     async fn open(self) -> Result<Subscription, Error> {
         let topic = self.topic?;
         let inner = &self.client.0;
-        let reach = &inner.reach;
+        let settings = &inner.settings;
         let asked = inner.asked.begin();
         let options = SubscribeOptions {
             from: self.since,
-            transports: reach.transports.clone(),
-            heartbeat: reach.heartbeat,
-            first_contact: Some(reach.patience),
+            transports: settings.transports.clone(),
+            heartbeat: settings.heartbeat,
+            first_contact: Some(settings.timeout),
             ..SubscribeOptions::new(vec![topic.clone()])
         };
         let subscriber = Subscriber::with_tokens(
-            reach.machine.clone(),
-            reach.endpoints.clone(),
+            settings.machine.clone(),
+            settings.endpoints.clone(),
             options,
             inner.tokens.clone(),
         );
-        let word = self.client.word();
-        let mut opening = Box::pin(Subscription::open(subscriber.on_ladder(), word, topic));
+        let signals = self.client.signals();
+        let mut opening = Box::pin(Subscription::open(
+            subscriber.with_fallback(),
+            signals,
+            topic,
+        ));
         tokio::select! { biased;
             opened = &mut opening => return opened,
-            () = reach.machine.clock.sleep(READY) => drop(asked),
+            () = settings.machine.clock.sleep(SUBSCRIBE_WAIT) => drop(asked),
         }
         opening.await
     }

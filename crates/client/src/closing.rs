@@ -1,4 +1,4 @@
-//! The end of a client, and why: it is closed, or it has no valid token any more.
+//! Signals that a client is closed, either by the application or because it has no valid token.
 
 use std::sync::{Arc, OnceLock};
 
@@ -6,7 +6,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
 
-/// Whether a client has ended. A clone is the same.
+/// The closed state of a client. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct Closing {
     over: CancellationToken,
@@ -14,18 +14,18 @@ pub(crate) struct Closing {
 }
 
 impl Closing {
-    /// It ends; the first reason stays.
+    /// Closes the client. Only the first reason is kept.
     pub(crate) fn close(&self, why: Error) {
         self.why.get_or_init(|| why);
         self.over.cancel();
     }
 
-    /// Why it has ended, if it has.
+    /// Returns the reason, if the client is closed.
     pub(crate) fn why(&self) -> Option<Error> {
         self.why.get().cloned()
     }
 
-    /// Waits for the end. Safe to cancel.
+    /// Waits until the client is closed. Cancel safe.
     pub(crate) async fn closed(&self) -> Error {
         self.over.cancelled().await;
         self.why().unwrap_or(Error::Ended)

@@ -1,5 +1,5 @@
-//! The token of one subscriber, publisher, visit or request: which one its connection uses, how an open connection
-//! changes to the next one, and what a refusal means for it.
+//! The token of one subscriber, publisher, visit or request: which one its connection uses, how an
+//! open connection changes to the next one, and what a refusal means for it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,23 +10,24 @@ use fanfare_host::Clock;
 use fanfare_protocol::json::client_frame::ClientFrame;
 use fanfare_protocol::json::server_frame::ServerFrame;
 
+use crate::server_error::{Ending, ServerError, Status};
 use crate::tokens::{Interest, Store, Token, Usage};
-use crate::told::{Ending, Status, Told};
 
 /// The ids of `refresh` frames are above this, and those of all other frames are below.
 const REFRESH_IDS: u64 = 1 << 52;
 /// A `refresh` that a node could not check yet is sent again after this time.
 const REFRESH_AGAIN: Duration = Duration::from_secs(1);
 
-/// A node's response to `refresh`: in how many ms the token expires, or why the old one stays in use.
-pub(crate) type Refreshed = Result<Option<u64>, Box<Told>>;
+/// A node's response to `refresh`: the new token's remaining lifetime in milliseconds, or why the
+/// old one stays in use.
+pub(crate) type Refreshed = Result<Option<u64>, Box<ServerError>>;
 
 /// Recognizes the response to a `refresh`.
 pub(crate) fn refreshed(frame: &ServerFrame) -> Option<Refreshed> {
     if let ServerFrame::Error { id, problem } = frame
         && id.is_some_and(|id| id > REFRESH_IDS)
     {
-        return Some(Err(Told::new(problem.clone(), Status::None).into()));
+        return Some(Err(ServerError::new(problem.clone(), Status::None).into()));
     }
     let ServerFrame::Refreshed(refreshed) = frame else {
         return None;
@@ -38,7 +39,7 @@ pub(crate) fn refreshed(frame: &ServerFrame) -> Option<Refreshed> {
 pub(crate) enum Switch {
     /// It is the same token, from a later call.
     Nothing,
-    /// Send this frame.
+    /// This frame must be sent.
     Refresh(Box<ClientFrame<String>>),
     Reconnect,
 }
@@ -62,7 +63,7 @@ impl Drop for Reading {
     }
 }
 
-/// See the module.
+/// The token state of one connection.
 pub(crate) struct Credential {
     pub(crate) store: Arc<Store>,
     clock: Arc<dyn Clock>,
@@ -96,31 +97,31 @@ impl Credential {
         Reading(self.usage.clone())
     }
 
-    /// The number of the call that returned the token in use.
+    /// Returns the number of the call that returned the token in use.
     pub(crate) fn call(&self) -> u64 {
         self.used.as_ref().map_or(0, |token| token.call)
     }
 
-    /// True if a user has logged out between the token in use and this one.
+    /// Returns whether a user has logged out between the token in use and this one.
     pub(crate) fn is_logout(&self, token: &Token) -> bool {
         let used = self.used.as_ref();
         used.is_some_and(|used| used.login != token.login)
     }
 
-    /// A connection or request begins with this token.
+    /// Records that a connection or request begins with this token.
     pub(crate) fn on_connect(&mut self, token: Arc<Token>) {
         self.usage.serial.store(token.serial, Ordering::SeqCst);
         self.used = Some(token);
         (self.accepted, self.offered, self.offer_at) = (false, None, None);
     }
 
-    /// The connection is gone.
+    /// Records that the connection has ended.
     pub(crate) fn on_disconnect(&mut self) {
         self.usage.serial.store(0, Ordering::SeqCst);
         (self.offered, self.offer_at) = (None, None);
     }
 
-    /// A node responded in a way that shows that the token is valid.
+    /// Records a response that shows that the token is valid.
     pub(crate) fn on_accepted(&mut self) {
         if let Some(token) = &self.used
             && !std::mem::replace(&mut self.accepted, true)
@@ -129,7 +130,7 @@ impl Credential {
         }
     }
 
-    /// A node accepted the token, and said in how many ms it expires.
+    /// Records that a node accepted the token, and when it expires.
     pub(crate) fn on_welcome(&mut self, expires_in_ms: Option<u64>) {
         self.on_accepted();
         if let (Some(token), Some(left)) = (&self.used, expires_in_ms) {
@@ -137,19 +138,19 @@ impl Credential {
         }
     }
 
-    /// True while a `refresh` has no response.
+    /// Returns whether a `refresh` has no response.
     pub(crate) fn is_refreshing(&self) -> bool {
         self.offered.is_some()
     }
 
-    /// True if the open connection should change to this token now.
+    /// Returns whether the open connection should change to this token now.
     fn is_due(&self, token: &Token) -> bool {
         let is_free = || self.offered.is_none() && self.offer_at.is_none();
         token.call > self.call() && (is_free() || self.is_logout(token))
     }
 
-    /// The token that the open connection should change to now, if there is one.
-    pub(crate) fn newer(&mut self) -> Result<Option<Arc<Token>>, Box<Told>> {
+    /// Returns the token that the open connection should change to now, if there is one.
+    pub(crate) fn newer(&mut self) -> Result<Option<Arc<Token>>, Box<ServerError>> {
         if self.store.is_fixed() {
             return Ok(None);
         }
@@ -157,7 +158,7 @@ impl Credential {
         Ok(self.store.current()?.filter(|token| self.is_due(token)))
     }
 
-    /// Waits until [`newer`](Self::newer) may have something to return. Safe to cancel.
+    /// Waits until [`newer`](Self::newer) may have something to return. Cancel safe.
     pub(crate) async fn changed(&self) {
         if self.store.is_fixed() {
             return std::future::pending().await;
@@ -200,39 +201,39 @@ impl Credential {
                 self.on_connect(token);
                 self.on_welcome(expires_in_ms);
             }
-            Err(told) if matches!(told.advice(), Advice::Reauthenticate | Advice::GiveUp) => {
-                self.store.on_refused(&token, &told, false);
+            Err(error) if matches!(error.advice(), Advice::Reauthenticate | Advice::GiveUp) => {
+                self.store.on_refused(&token, &error, false);
             }
-            Err(told) => {
-                let after = told.retry_after().max(REFRESH_AGAIN);
+            Err(error) => {
+                let after = error.retry_after().max(REFRESH_AGAIN);
                 self.offer_at = Some(self.clock.now().saturating_add(after));
             }
         }
     }
 
-    /// Tells the store what an error says about the token in use.
+    /// Classifies an error, and reports a refused token to the store.
     pub(crate) fn on_error(&mut self, ending: &Ending) -> Cause {
         let Some(token) = self.used.clone() else {
             return Cause::Other;
         };
-        let Ending::Told(told) = ending else {
+        let Ending::Told(error) = ending else {
             self.store.on_unanswered(&token);
             return Cause::Other;
         };
-        let wants_token = told.advice() == Advice::Reauthenticate;
-        if told.is(Code::Forbidden) || (wants_token && token.secret.is_none()) {
+        let wants_token = error.advice() == Advice::Reauthenticate;
+        if error.is(Code::Forbidden) || (wants_token && token.secret.is_none()) {
             self.on_accepted();
             return Cause::Denied;
         }
         if wants_token && !self.store.is_fixed() {
-            self.store.on_refused(&token, told, true);
+            self.store.on_refused(&token, error, true);
             return Cause::Token;
         }
         Cause::Other
     }
 
-    /// After [`Cause::Denied`]: true if a newer token may grant the topic. One is then being fetched, and its `call` will
-    /// be above [`call`](Self::call).
+    /// Returns, after [`Cause::Denied`], whether a newer token may grant the topic. If so, one is
+    /// being fetched, and its `call` will be above [`call`](Self::call).
     pub(crate) fn may_retry(&self, interest: &Interest) -> bool {
         // A node ends topics for a new token before it confirms the `refresh`.
         let token = self.offered.as_ref().or(self.used.as_ref());

@@ -1,22 +1,21 @@
-//! Where nodes are reached: lists of `http://HOST:PORT` or `https://HOST:PORT` for edges and gRPC
-//! endpoints, read with errors that say what to write instead.
+//! Parses the HTTP and gRPC addresses of nodes, with errors that explain the expected format.
 
 use std::fmt;
 
-/// One address, `HOST:PORT`, whether TLS is spoken there, and the path under which the routes are.
+/// The address of a node: its host and port, whether it uses TLS, and its base path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Address {
     at: String,
     secure: bool,
-    /// As it was typed, so without a default port, which some proxies do not expect in `Host`.
+    /// The host as it was written. Some proxies do not expect a default port in `Host`.
     host: String,
-    /// Empty, or a path without a slash at its end.
+    /// Empty, or a path without a trailing slash.
     base: String,
 }
 
 impl Address {
-    /// Reads `http://HOST[:PORT][/PATH]` or the same with `https://`. The port is 80 or 443 by default, and the path is
-    /// the nodes' `edge.base_path`.
+    /// Parses `http://HOST[:PORT][/PATH]`, or the same with `https://`. The default port is 80 or
+    /// 443, and the path is the nodes' `edge.base_path`.
     pub fn read(url: &str) -> Result<Self, BadEndpoint> {
         let bad = |why| BadEndpoint::new(url, why);
         let (secure, rest) = match url.trim().split_once("://") {
@@ -49,33 +48,33 @@ impl Address {
         }
     }
 
-    /// The value of the `Host` header.
+    /// Returns the value of the `Host` header.
     pub(crate) fn host(&self) -> &str {
         &self.host
     }
 
-    /// What comes before `/v1/…`.
+    /// Returns the path prefix before `/v1/…`.
     pub(crate) fn base(&self) -> &str {
         &self.base
     }
 
-    /// `HOST:PORT`.
+    /// Returns `HOST:PORT`.
     pub fn as_str(&self) -> &str {
         &self.at
     }
 
-    /// True if TLS is spoken there.
+    /// Returns whether the address uses TLS.
     pub fn is_secure(&self) -> bool {
         self.secure
     }
 
-    /// The URL as it was typed, without a slash at its end.
+    /// Returns the URL as it was written, without a trailing slash.
     pub fn url(&self) -> String {
         let scheme = if self.secure { "https" } else { "http" };
         format!("{scheme}://{}{}", self.host, self.base)
     }
 
-    /// What a [`Connector`](fanfare_host::Connector) is asked for, to speak HTTP/1.1.
+    /// Returns the string to pass to a [`Connector`](fanfare_host::Connector) for HTTP/1.1.
     pub fn dial(&self) -> String {
         match self.secure {
             true => format!("https://{}", self.at),
@@ -83,7 +82,7 @@ impl Address {
         }
     }
 
-    /// The same, to speak gRPC.
+    /// Returns the string to pass to a connector for gRPC.
     pub(crate) fn dial_grpc(&self) -> String {
         grpc(&self.at, self.secure)
     }
@@ -95,7 +94,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// What a connector is asked for to speak gRPC at `HOST:PORT`.
+/// Returns the string to pass to a connector for gRPC at `HOST:PORT`.
 pub(crate) fn grpc(at: &str, secure: bool) -> String {
     match secure {
         true => format!("h2s://{at}"),
@@ -103,20 +102,20 @@ pub(crate) fn grpc(at: &str, secure: bool) -> String {
     }
 }
 
-/// The nodes a client knows. They are tried in turn, from the first.
+/// The addresses of the nodes that a client knows. They are tried in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoints {
-    /// For HTTP: WebSocket, SSE, tail, polls, publishing.
+    /// The HTTP addresses, for WebSockets, SSE, tail, polls and publishing.
     pub edges: Vec<Address>,
-    /// For gRPC.
+    /// The gRPC addresses.
     pub grpc: Vec<Address>,
 }
 
 impl Endpoints {
-    /// Reads two lists of URLs; either may be empty if its endpoint is not used.
+    /// Parses two lists of URLs. A list may be empty if its protocol is not used.
     pub fn read<S: AsRef<str>>(edges: &[S], grpc: &[S]) -> Result<Self, BadEndpoint> {
         let list = |urls: &[S]| -> Result<Vec<Address>, _> {
-            // Behind a last comma there is nothing.
+            // A trailing comma leaves an empty entry.
             let given = urls
                 .iter()
                 .filter(|url| urls.len() == 1 || !url.as_ref().trim().is_empty());
@@ -129,13 +128,13 @@ impl Endpoints {
         }
     }
 
-    /// Those that speak gRPC, or those that speak HTTP.
-    pub(crate) fn speaking(&self, grpc: bool) -> &[Address] {
+    /// Returns the gRPC addresses if `grpc` is true, and otherwise the HTTP addresses.
+    pub(crate) fn addresses(&self, grpc: bool) -> &[Address] {
         if grpc { &self.grpc } else { &self.edges }
     }
 }
 
-/// Why a text is no address of a node.
+/// The error for a string that is not a valid node address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{url}` is not a node address: {why}")]
 pub struct BadEndpoint {
@@ -144,7 +143,7 @@ pub struct BadEndpoint {
 }
 
 impl BadEndpoint {
-    /// Leaves out the user and the query, which may hold a credential.
+    /// Redacts the user and the query, which may contain a credential.
     fn new(url: &str, why: Why) -> Self {
         let mut url = url.to_owned();
         if let Some(query) = url.find(['?', '#']) {
@@ -204,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_told_what_to_write() {
+    fn an_invalid_address_gets_a_hint() {
         for (url, hint) in [
             ("n1:8080", "write `http://HOST:PORT`"),
             ("ftp://n1:8080", "only `http://`"),

@@ -1,4 +1,4 @@
-//! The one error of the client: what it means for what was asked, and its code.
+//! The error type of [`Client`](crate::Client), with its codes and outcomes.
 
 use fanfare_core::code::Outcome;
 use fanfare_core::message::BadField;
@@ -9,43 +9,46 @@ use fanfare_protocol::spelling::Named;
 use crate::endpoint::BadEndpoint;
 use crate::machine::NO_TOKEN;
 use crate::outbox::PublishError;
+use crate::server_error::{Ending, ServerError, Status};
 use crate::subscriber::Stopped;
-use crate::told::{Ending, Status, Told};
 use crate::transport::TopicEnd;
 
-/// Why something was not done. Whatever may pass by itself was tried again before this was told.
+/// An error of a [`Client`](crate::Client). Temporary failures are retried before one is returned.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A node refused, or ended the topic: act by the code. A message that was refused is not placed.
+    /// A node refused the request or ended the topic; [`code`](Self::code) has the reason. A
+    /// refused message was not published.
     #[error("{0}")]
-    Refused(Box<Told>),
-    /// The message may be placed, now or later: in the minute in which its key protects it from standing there
-    /// twice, no answer came. Say "may have been sent", and let a person decide.
+    Refused(Box<ServerError>),
+    /// The message may have been published, or may still be. No response arrived during the minute
+    /// in which its key makes a retry safe. Report that it may have been sent, and let the user
+    /// decide.
     #[error("the message may have been sent: {0}")]
     Unknown(String),
-    /// No node was reached in time. Nothing was sent.
+    /// No node could be reached in time. Nothing was sent.
     #[error("no node could be reached: {0}{hint}", hint = hint(.0))]
     Unreachable(String),
-    /// The client was closed before. Nothing was sent.
+    /// The client was already closed. Nothing was sent.
     #[error("the client is closed: create a new one")]
     Ended,
-    /// What was given, or what a message holds, is not what it should be. Nothing was sent.
+    /// An argument is invalid, so nothing was sent, or a received payload cannot be decoded.
     #[error("`{field}`: {why}")]
     Invalid {
-        /// What is wrong, such as `topic`.
+        /// The name of the invalid value, such as `topic`.
         field: &'static str,
         why: String,
     },
 }
 
 impl Error {
-    /// A name for programs: of a node's refusal that of `docs/protocol.md`, else `outcome_unknown`,
-    /// `unreachable`, `closed`, `unsupported`, `invalid_topic`, `invalid_argument`, `too_many`, `earlier_failed`,
-    /// `signed_out`, `user_changed` or `token_failed`.
+    /// Returns a machine-readable code. A node's refusal has one of the codes in
+    /// `docs/protocol.md`. The others are `outcome_unknown`, `unreachable`, `closed`,
+    /// `unsupported`, `invalid_topic`, `invalid_argument`, `too_many`, `earlier_failed`,
+    /// `signed_out`, `user_changed` and `token_failed`.
     pub fn code(&self) -> &str {
         match self {
-            Self::Refused(told) => told.problem.code.as_str(),
+            Self::Refused(error) => error.problem.code.as_str(),
             Self::Unknown(_) => "outcome_unknown",
             Self::Unreachable(_) => "unreachable",
             Self::Ended => "closed",
@@ -54,12 +57,13 @@ impl Error {
         }
     }
 
-    /// What became of the message: `NotPlaced` may be sent again, `Unknown` may be there. `None` if there was no
+    /// Returns whether the message was published. With `NotPlaced` it is safe to publish it again,
+    /// and with `Unknown` it may have been published. `None` means that the error is not about a
     /// message.
     pub fn outcome(&self) -> Outcome {
         match self {
-            Self::Refused(told) => {
-                let outcome = told.problem.outcome.as_ref().and_then(Named::known);
+            Self::Refused(error) => {
+                let outcome = error.problem.outcome.as_ref().and_then(Named::known);
                 outcome.unwrap_or(Outcome::None)
             }
             Self::Unknown(_) => Outcome::Unknown,
@@ -74,11 +78,11 @@ impl Error {
         }
     }
 
-    /// The same error for a message that was not sent because of it.
-    pub(crate) fn of_publish(self) -> Self {
+    /// Marks this error as the reason why a message was not sent.
+    pub(crate) fn into_not_placed(self) -> Self {
         let mut error = self;
-        if let Self::Refused(told) = &mut error {
-            told.problem.outcome = Some(Outcome::NotPlaced.into());
+        if let Self::Refused(refusal) = &mut error {
+            refusal.problem.outcome = Some(Outcome::NotPlaced.into());
         }
         error
     }
@@ -95,11 +99,11 @@ impl Error {
             retry_after_ms: None,
             request_id: None,
         };
-        Self::Refused(Box::new(Told::new(problem, Status::None)))
+        Self::Refused(Box::new(ServerError::new(problem, Status::None)))
     }
 }
 
-/// What to look at, if not at one's own function.
+/// Returns a hint to check the address, unless the token function is the cause.
 fn hint(why: &str) -> &'static str {
     match why.starts_with(NO_TOKEN) {
         true => "",
@@ -110,7 +114,7 @@ fn hint(why: &str) -> &'static str {
 impl From<PublishError> for Error {
     fn from(error: PublishError) -> Self {
         match error {
-            PublishError::Refused(told) => Self::Refused(told),
+            PublishError::Refused(refusal) => Self::Refused(refusal),
             PublishError::Unreachable(why) => Self::Unreachable(why),
             PublishError::Unknown(why) => Self::Unknown(why),
             PublishError::Ended => Self::Ended,
@@ -121,7 +125,7 @@ impl From<PublishError> for Error {
 impl From<Stopped> for Error {
     fn from(stopped: Stopped) -> Self {
         match stopped {
-            Stopped::Told(told) => Self::Refused(told),
+            Stopped::Told(error) => Self::Refused(error),
             Stopped::NoTopics => Self::Ended,
             Stopped::NoAddress(_) => Self::Unreachable(stopped.to_string()),
             Stopped::Unreachable(why) => Self::Unreachable(why),
@@ -132,7 +136,7 @@ impl From<Stopped> for Error {
 impl From<Ending> for Error {
     fn from(ending: Ending) -> Self {
         match ending {
-            Ending::Told(told) => Self::Refused(told),
+            Ending::Told(error) => Self::Refused(error),
             Ending::NotConnected(why) | Ending::Cut(why) => Self::Unreachable(why),
         }
     }

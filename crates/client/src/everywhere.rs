@@ -1,5 +1,5 @@
-//! What only each node knows of itself, its sessions and its counts: every node of the view is asked
-//! over its own gRPC address, all at once. One that does not answer is told, and hides no other.
+//! Queries all nodes concurrently for what only each node knows: its sessions and counters. A node
+//! that does not respond gets an error entry, and does not affect the others.
 
 use std::time::Duration;
 
@@ -15,49 +15,50 @@ use fanfare_rpc::roster::{
 use futures_util::future::join_all;
 
 use crate::admin::Admin;
-use crate::asking::hangs;
+use crate::failover::hangs;
 use crate::machine::Machine;
-use crate::told::{AdminError, admin_error};
+use crate::server_error::{AdminError, admin_error};
 
-/// How long one node is waited for.
-const NODE: Duration = Duration::from_secs(3);
-/// How long it may take for a sign of life: a busy one is what is looked for.
-const LIVES: Signs = Signs {
-    heard: Duration::from_secs(2),
-    silent: Duration::from_millis(700),
+/// The timeout for one node.
+const NODE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The ping timeouts for most requests. They are long because these requests often investigate a
+/// busy node.
+const DEFAULT_PINGS: PingTimeouts = PingTimeouts {
+    reachable: Duration::from_secs(2),
+    unreachable: Duration::from_millis(700),
 };
-/// The same for its counts, which are asked for again and again.
-const COUNTS: Signs = Signs {
-    heard: Duration::from_millis(700),
-    silent: Duration::from_millis(100),
+/// The ping timeouts for counters, which are requested repeatedly.
+const COUNTER_PINGS: PingTimeouts = PingTimeouts {
+    reachable: Duration::from_millis(700),
+    unreachable: Duration::from_millis(100),
 };
 
-/// How long a node may take for a sign of life, if the others hear it, and if they do not.
+/// How long a node may take to respond to a ping, depending on whether the other nodes reach it.
 #[derive(Clone, Copy)]
-struct Signs {
-    heard: Duration,
-    silent: Duration,
+struct PingTimeouts {
+    reachable: Duration,
+    unreachable: Duration,
 }
 
-/// The nodes that are to be asked.
+/// A set of nodes to query, returned by [`Admin::everywhere`].
 pub struct Everywhere {
     machine: Machine,
-    nodes: Vec<Asked>,
+    nodes: Vec<Node>,
 }
 
-struct Asked {
+struct Node {
     name: String,
     client: Option<PublicClient>,
-    /// The other nodes hear it.
+    /// The other nodes reach it.
     alive: bool,
 }
 
-/// What one node said, by its name.
-pub type Said<T> = (String, Result<T, AdminError>);
+/// The name of a node, and its response.
+pub type NodeResult<T> = (String, Result<T, AdminError>);
 
 impl Admin {
-    /// All nodes that `overview` has and that are not gone; of the node `only` alone, by name
-    /// or id, if one is given.
+    /// Selects all nodes in `overview` that have not been removed. `only` narrows that to one node,
+    /// by name or id.
     pub async fn everywhere(&self, overview: &Overview, only: Option<&str>) -> Everywhere {
         let mut nodes = Vec::new();
         for node in &overview.nodes {
@@ -68,8 +69,8 @@ impl Admin {
             let wanted = only.is_none_or(|only| only == name || only == node.id.to_string());
             if wanted && node.state != Some(NodeState::Gone) {
                 let client = self.client_of(&node.addresses.grpc).await;
-                let alive = node.alive && !self.is_mute(node.id);
-                nodes.push(Asked {
+                let alive = node.alive && !self.is_unresponsive(node.id);
+                nodes.push(Node {
                     name,
                     client,
                     alive,
@@ -84,17 +85,18 @@ impl Admin {
 }
 
 impl Everywhere {
-    /// Names of the nodes, in the order of the view.
+    /// Returns the names of the nodes, in the order of the view.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.nodes.iter().map(|asked| asked.name.as_str())
     }
 
-    /// What every node counts.
-    pub async fn counts(&self) -> Vec<Said<NodeCounts>> {
-        self.ask(COUNTS, async |client| client.counts().await).await
+    /// Returns the counters of every node.
+    pub async fn counts(&self) -> Vec<NodeResult<NodeCounts>> {
+        self.ask(COUNTER_PINGS, async |client| client.counts().await)
+            .await
     }
 
-    /// A page of the sessions of one node; none of a node that is not there.
+    /// Returns a page of one node's sessions. The page is empty if the node is not in this set.
     pub async fn sessions(
         &self,
         node: &str,
@@ -107,7 +109,7 @@ impl Everywhere {
         })
     }
 
-    /// The same, with all that is told of them.
+    /// Like [`sessions`](Self::sessions), with all details.
     pub async fn session_infos(
         &self,
         node: &str,
@@ -116,33 +118,35 @@ impl Everywhere {
         match self.nodes.iter().find(|one| one.name == node) {
             Some(one) => {
                 let call = async |client: PublicClient| client.sessions(asked.clone()).await;
-                self.one(one, LIVES, &call).await
+                self.one(one, DEFAULT_PINGS, &call).await
             }
             None => Ok(SessionsPage::default()),
         }
     }
 
-    /// Who uses each node: the first `limit` in this order.
-    pub async fn clients(&self, order: ClientOrder, limit: usize) -> Vec<Said<ClientsPage>> {
-        self.ask(LIVES, async |client| client.clients(order, limit).await)
-            .await
+    /// Returns the first `limit` clients of each node, sorted by `order`.
+    pub async fn clients(&self, order: ClientOrder, limit: usize) -> Vec<NodeResult<ClientsPage>> {
+        self.ask(DEFAULT_PINGS, async |client| {
+            client.clients(order, limit).await
+        })
+        .await
     }
 
-    /// Ends sessions wherever they are; how many each node has told.
-    pub async fn disconnect(&self, wanted: &DisconnectWish) -> Vec<Said<u64>> {
+    /// Disconnects the matching sessions on all nodes, and returns their number for each node.
+    pub async fn disconnect(&self, wanted: &DisconnectWish) -> Vec<NodeResult<u64>> {
         self.end(&wanted.clone().into()).await
     }
 
-    /// The same, by whatever tells them apart.
-    pub async fn end(&self, target: &Target) -> Vec<Said<u64>> {
-        if is_vague(target) {
+    /// Like [`disconnect`](Self::disconnect), with more ways to select sessions.
+    pub async fn end(&self, target: &Target) -> Vec<NodeResult<u64>> {
+        if has_empty_filter(target) {
             let why = "an empty subject or program would match everybody";
             let refusal = Refusal::new(Code::InvalidArgument, why);
             let error = admin_error(CallError::Refused(refusal));
-            let refused = |one: &Asked| (one.name.clone(), Err(error.clone()));
+            let refused = |one: &Node| (one.name.clone(), Err(error.clone()));
             return self.nodes.iter().map(refused).collect();
         }
-        self.ask(LIVES, async |client| {
+        self.ask(DEFAULT_PINGS, async |client| {
             client.disconnect(target.clone()).await
         })
         .await
@@ -150,12 +154,12 @@ impl Everywhere {
 
     async fn ask<T>(
         &self,
-        signs: Signs,
+        pings: PingTimeouts,
         call: impl AsyncFn(PublicClient) -> Result<T, CallError>,
-    ) -> Vec<Said<T>> {
+    ) -> Vec<NodeResult<T>> {
         let call = &call;
         let asked = self.nodes.iter().map(async |one| {
-            let said = self.one(one, signs, call).await;
+            let said = self.one(one, pings, call).await;
             (one.name.clone(), said)
         });
         join_all(asked).await
@@ -163,8 +167,8 @@ impl Everywhere {
 
     async fn one<T>(
         &self,
-        asked: &Asked,
-        signs: Signs,
+        asked: &Node,
+        pings: PingTimeouts,
         call: &impl AsyncFn(PublicClient) -> Result<T, CallError>,
     ) -> Result<T, AdminError> {
         let Some(client) = &asked.client else {
@@ -172,24 +176,24 @@ impl Everywhere {
             return Err(AdminError::Unreachable(why));
         };
         let clock = &*self.machine.clock;
-        let lives = match asked.alive {
-            true => signs.heard,
-            false => signs.silent,
+        let ping_timeout = match asked.alive {
+            true => pings.reachable,
+            false => pings.unreachable,
         };
         tokio::select! { biased;
             said = call(client.clone()) => said.map_err(admin_error),
-            () = hangs(clock, client, lives) => {
+            () = hangs(clock, client, ping_timeout) => {
                 Err(AdminError::Unreachable("it does not respond: its process may be stuck".to_owned()))
             }
-            () = clock.sleep(NODE) => {
-                Err(AdminError::NoAnswer(format!("no answer within {} s", NODE.as_secs())))
+            () = clock.sleep(NODE_TIMEOUT) => {
+                Err(AdminError::NoAnswer(format!("no answer within {} s", NODE_TIMEOUT.as_secs())))
             }
         }
     }
 }
 
-/// On the wire an empty text is one that is not given.
-fn is_vague(target: &Target) -> bool {
+/// Returns whether the target has an empty string, which on the wire means "any".
+fn has_empty_filter(target: &Target) -> bool {
     match target {
         Target::All(whom) => {
             let mut texts = whom.subject.iter().chain(&whom.agent);
@@ -209,7 +213,7 @@ mod tests {
     use crate::testing::machine;
 
     #[tokio::test]
-    async fn whoever_is_nobody_is_not_everybody() {
+    async fn an_empty_subject_does_not_disconnect_every_session() {
         let admin = Admin::new(machine(), &Endpoints::default());
         let overview = Overview {
             nodes: vec![NodeOverview::default()],

@@ -1,5 +1,5 @@
-//! HTTP/1.1 to one edge over the machine's connector: requests one after the other on a connection
-//! that is kept, and bodies that are read piece by piece.
+//! A minimal HTTP/1.1 client on the machine's connector. It sends one request at a time on a reused
+//! connection, and can stream response bodies.
 
 use std::time::Duration;
 
@@ -12,17 +12,18 @@ use hyper_util::rt::TokioIo;
 
 use crate::endpoint::Address;
 use crate::machine::Machine;
-use crate::told::{Ending, Told};
+use crate::server_error::{Ending, ServerError};
 
-/// What this client calls itself: nodes list who uses them.
+/// The `User-Agent`, which nodes show in their list of clients.
 pub(crate) const AGENT: HeaderValue =
     HeaderValue::from_static(concat!("fanfare-client/", env!("CARGO_PKG_VERSION")));
-/// How long a connection may take to be made.
-pub(crate) const CONNECT: Duration = Duration::from_secs(5);
-/// Most bytes of a body that is read whole: a poll's is 1 MiB of payload and its JSON.
+/// The timeout for connecting.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum size of a body that is read into memory. A poll has up to 1 MiB of payload, plus its
+/// JSON encoding.
 const MAX_BODY: usize = 32 << 20;
 
-/// A way to one edge. The connection is made when it is needed.
+/// An HTTP client for one node. It connects on demand.
 pub(crate) struct Http {
     machine: Machine,
     address: Address,
@@ -62,8 +63,8 @@ impl Http {
         Ok(())
     }
 
-    /// Sends a request and waits for the head of its answer, without a deadline. `NotConnected`
-    /// alone says that nothing was sent.
+    /// Sends a request and waits for the response's head, without a timeout. Only `NotConnected`
+    /// guarantees that nothing was sent.
     pub(crate) async fn send(
         &mut self,
         mut request: Request<Full<Bytes>>,
@@ -87,7 +88,7 @@ impl Http {
         Ok(response)
     }
 
-    /// The same, and the whole body.
+    /// Like [`send`](Self::send), and reads the whole body.
     pub(crate) async fn ask(
         &mut self,
         request: Request<Full<Bytes>>,
@@ -98,7 +99,7 @@ impl Http {
         Ok(Response::from_parts(parts, body.to_bytes()))
     }
 
-    /// Opens a stream: an answer with status 200 and its body.
+    /// Sends a request, and returns the streaming body if the status is 200.
     pub(crate) async fn open(&mut self, request: Request<Full<Bytes>>) -> Result<Incoming, Ending> {
         let response = self.send(request).await?;
         match response.status() {
@@ -107,7 +108,7 @@ impl Http {
         }
     }
 
-    /// What an answer says that is not the one hoped for.
+    /// Converts an unsuccessful response into an error.
     pub(crate) async fn refusal(&self, response: Response<Incoming>) -> Ending {
         let (parts, body) = response.into_parts();
         let read = Limited::new(body, MAX_BODY).collect().await;
@@ -119,11 +120,11 @@ impl Http {
                 return Ending::Cut(format!("the response (HTTP {status}) was cut: {error}"));
             }
         };
-        Told::of_answer(&response, self.machine.clock.wall_ms()).into()
+        ServerError::from_response(&response, self.machine.clock.wall_ms()).into()
     }
 }
 
-/// Connects to an edge in time.
+/// Connects to a node, with a timeout.
 pub(crate) async fn connect(
     machine: &Machine,
     address: &Address,
@@ -133,7 +134,7 @@ pub(crate) async fn connect(
         connected = machine.connector.connect(&address.dial()) => {
             connected.map_err(|error| Ending::NotConnected(format!("{address}: {error}")))
         }
-        () = machine.clock.sleep(CONNECT) => Err(late()),
+        () = machine.clock.sleep(CONNECT_TIMEOUT) => Err(late()),
     }
 }
 
@@ -141,7 +142,7 @@ fn not_connected(error: impl std::fmt::Display) -> Ending {
     Ending::NotConnected(error.to_string())
 }
 
-/// The next piece of a stream's body. Safe to cancel.
+/// Returns the next chunk of a streaming body. Cancel safe.
 pub(crate) async fn piece(body: &mut Incoming) -> Result<Bytes, Ending> {
     loop {
         match body.frame().await {

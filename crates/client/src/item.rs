@@ -1,4 +1,4 @@
-//! What a subscription hands out: messages, and gaps where messages are left out.
+//! The items of a subscription: messages, and gaps where messages are missing.
 
 use std::fmt;
 
@@ -12,29 +12,32 @@ use serde::de::DeserializeOwned;
 
 use crate::error::Error;
 
-/// A message, or a gap in its place. It is shown as one line: `7-42 news hello`.
+/// A message, or a gap where messages are missing. It is displayed as one line, such as `7-42 news
+/// hello`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
     Message(Delivery),
-    /// Messages that will never come: they are no longer kept, or lost. Load your data anew if you need them.
+    /// Messages that will never be delivered, because they are no longer retained or were lost.
+    /// Reload your data if you need them.
     Gap(ReceivedGap),
 }
 
-/// A message as it was delivered.
+/// A message that a subscription or a page delivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Delivery {
     pub topic: TopicName,
     pub position: Position,
-    /// When it was published, ms since 1970: for display only.
+    /// The time of publishing in milliseconds since the Unix epoch. Use it only for display.
     pub time_ms: u64,
-    /// It was there before the subscription began: ring no bell for it.
+    /// Whether the message was published before the subscription began. Such a message usually
+    /// should not trigger a notification.
     pub backlog: bool,
     pub content: Content,
 }
 
 impl Item {
-    /// The place after it: keep it, and go on from there with `Since::After`.
+    /// Returns the position after this item. Save it, and resume from it with `Since::After`.
     pub fn position(&self) -> Position {
         match self {
             Self::Message(message) => message.position,
@@ -44,7 +47,7 @@ impl Item {
 }
 
 impl Delivery {
-    /// A message, and the head that its topic had when the subscription began.
+    /// Wraps a message. `head` is the topic's head at the start of the subscription.
     pub(crate) fn new(received: ReceivedMessage, head: Position) -> Self {
         let ReceivedMessage { topic, message } = received;
         Self {
@@ -56,17 +59,17 @@ impl Delivery {
         }
     }
 
-    /// The payload as it is.
+    /// Returns the raw payload.
     pub fn bytes(&self) -> &Bytes {
         &self.content.payload
     }
 
-    /// The payload as text. An error if it is not UTF-8.
+    /// Returns the payload as text, or an error if it is not UTF-8.
     pub fn text(&self) -> Result<&str, Error> {
         str::from_utf8(self.bytes()).map_err(|why| self.invalid(&why))
     }
 
-    /// The payload, read from JSON.
+    /// Deserializes the payload from JSON.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
         serde_json::from_slice(self.bytes()).map_err(|why| self.invalid(&why))
     }
@@ -78,29 +81,29 @@ impl Delivery {
         )
     }
 
-    /// The media type of the payload.
+    /// Returns the media type of the payload.
     pub fn content_type(&self) -> &str {
         self.content.meta.content_type.as_str()
     }
 
-    /// The name of its event, if it has one.
+    /// Returns the event name, if the message has one.
     pub fn event(&self) -> Option<&str> {
         Some(self.content.meta.event.as_ref()?.as_str())
     }
 
-    /// The value of a tag, if it has that.
+    /// Returns the value of a tag, if the message has it.
     pub fn tag(&self, key: &str) -> Option<&str> {
         let mut tags = self.content.meta.tags.iter();
         tags.find(|(name, _)| *name == key).map(|(_, value)| value)
     }
 
-    /// Who published it: the subject of the token.
+    /// Returns the subject of the token with which the message was published.
     pub fn by(&self) -> Option<&str> {
         self.content.meta.by()
     }
 }
 
-/// As `fanfare sub` shows it.
+/// Converts a message that is not marked as backlog, as `fanfare sub` prints it.
 impl From<ReceivedMessage> for Item {
     fn from(received: ReceivedMessage) -> Self {
         Self::Message(Delivery::new(received, Position::NONE))
@@ -122,7 +125,7 @@ impl fmt::Display for Item {
     }
 }
 
-/// On one line, without what a terminal would obey.
+/// Prints one line, with control characters escaped so that it is safe for a terminal.
 impl fmt::Display for Delivery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} ", self.position, self.topic)?;
@@ -162,8 +165,8 @@ fn show_gap(gap: &ReceivedGap, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     }
 }
 
-/// How many messages there are after one position, up to and including another; `None` if that cannot be known,
-/// since the topic began anew in between. What a person has not read yet is `distance(seen, head)`.
+/// Returns the number of messages after `from`, up to and including `to`. Returns `None` if the
+/// topic began a new epoch in between. A user's unread count is `distance(seen, head)`.
 pub fn distance(from: Position, to: Position) -> Option<u64> {
     (from.epoch == to.epoch).then(|| to.offset.0.saturating_sub(from.offset.0))
 }
@@ -199,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_read_as_what_it_is() {
+    fn a_delivery_exposes_its_payload_and_metadata() {
         let json = r#"{"type":"message","topic":"match.41","position":"7-42","time":"2026-03-01T10:15:30.123Z","by":"anna","event":"score","tags":{"lang":"en"},"content_type":"application/json","data":{"home":2}}"#;
         let goal = delivery(json, Position::new(7, 41));
         let score: std::collections::BTreeMap<String, u8> = goal.json().unwrap();

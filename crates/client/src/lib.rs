@@ -1,5 +1,5 @@
-//! A well-behaved client of the two public protocols (protocol section 11). Most programs need a [`Client`], which
-//! subscribes and publishes by name:
+//! The Rust client for fanfare. Most programs need only a [`Client`], which subscribes and
+//! publishes by topic name:
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), fanfare_client::Error> {
@@ -11,13 +11,14 @@
 //! # }
 //! ```
 //!
-//! It shows an API key ([`Client::token`]), or tokens that it fetches whenever it needs a new one
-//! ([`Client::token_from`]), so that a service can run for weeks. [`Client::join`], [`Client::members`] and
-//! [`Client::who`] are for who is here.
+//! A client authenticates with an API key ([`Client::token`]), or with tokens that it fetches as
+//! needed ([`Client::token_from`]), so that a service can run for weeks. [`Client::join`],
+//! [`Client::members`] and [`Client::who`] provide presence, and [`Admin`] manages a cluster.
 //!
-//! It is made of a publisher that keeps order and never places twice, and a subscriber that resumes over nodes and
-//! transports; beside them there is an administrator. The decisions are values: `course`, `progress`, `outbox`; the
-//! rest carries them. The parts have more to choose from, such as many topics on one connection:
+//! `Client` is built on two lower-level types, which follow section 11 of `docs/protocol.md`. A
+//! [`Publisher`] keeps messages in order and never publishes one twice, and a [`Subscriber`] resumes
+//! across nodes and transports. Use them directly for more options, such as many topics on one
+//! connection:
 //!
 //! ```no_run
 //! use fanfare_client::{
@@ -29,16 +30,16 @@
 //!
 //! let publisher = Publisher::start(Machine::real(), nodes.clone(), PublishOptions::default());
 //! let draft = Draft::new("orders".parse()?, "application/json".parse()?, r#"{"id": 1}"#);
-//! println!("placed at {:?}", publisher.publish(draft).await?.position);
+//! println!("published at {:?}", publisher.publish(draft).await?.position);
 //!
-//! // What an earlier run kept, if there was one: it wins over `from`.
-//! let kept = match std::fs::read_to_string("orders.seen") {
+//! // The progress that an earlier run saved takes precedence over `from`.
+//! let saved = match std::fs::read_to_string("orders.seen") {
 //!     Err(why) if why.kind() == std::io::ErrorKind::NotFound => String::new(),
-//!     kept => kept?,
+//!     saved => saved?,
 //! };
 //! let options = SubscribeOptions {
 //!     from: Since::Earliest,
-//!     progress: kept.parse()?,
+//!     progress: saved.parse()?,
 //!     ..SubscribeOptions::new(vec!["orders".parse()?])
 //! };
 //! let mut subscriber = Subscriber::new(Machine::real(), nodes, options);
@@ -49,32 +50,32 @@
 //!         Event::Attached(_) | Event::TopicEnded(_) | Event::Resuming { .. } => {}
 //!     }
 //!     subscriber.processed();
-//!     // Whole or not at all, wherever the program is killed.
+//!     // Renaming replaces the file atomically, even if the program is killed.
 //!     std::fs::write("orders.new", subscriber.progress().to_string())?;
 //!     std::fs::rename("orders.new", "orders.seen")?;
 //! }
 //! # }
 //! ```
 //!
-//! Structs that are `#[non_exhaustive]`, such as `Survey`, get new members with new releases. The others keep
-//! those they have.
+//! Structs that are `#[non_exhaustive]`, such as `Survey`, may gain fields in new releases. The
+//! fields of other structs do not change.
 
 mod admin;
-mod asking;
 mod chain;
 mod client;
 mod closing;
-mod course;
 mod credential;
+mod deprecated;
 mod endpoint;
 mod error;
 mod everywhere;
+mod failover;
+mod fallback;
 mod http;
 mod item;
-mod ladder;
-mod lanes;
 mod line;
 mod machine;
+mod operations;
 mod ops;
 mod outbox;
 mod page;
@@ -85,37 +86,39 @@ mod presence;
 pub mod probe;
 mod progress;
 mod publisher;
+mod reconnect;
+mod requester;
 mod segment;
 mod sending;
+mod server_error;
 mod socket;
 mod stamp;
 mod subscriber;
 mod subscription;
 mod survey;
-mod tally;
+mod task_status;
 mod token_request;
 mod tokens;
-mod told;
 mod transport;
-mod trouble;
-mod way;
+mod windows;
 
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod vectors_tests;
 
-/// Its examples are tested.
+/// Runs the examples in the README as doc tests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
 
 pub use admin::Admin;
 pub use client::{Client, IntoPublish, Publish, PublishManyError, Subscribe, Write, Writer};
-pub use course::{Course, Next, back_off};
+#[expect(deprecated, reason = "the former names stay available")]
+pub use deprecated::{Course, OpsAnswer, Patience, Said, Told};
 pub use endpoint::{Address, BadEndpoint, Endpoints};
 pub use error::Error;
-pub use everywhere::{Everywhere, Said};
+pub use everywhere::{Everywhere, NodeResult};
 pub use fanfare_core::code::{Advice, Code, Outcome};
 pub use fanfare_core::gap::{BadSince, Since, TrimmedBy};
 pub use fanfare_core::id::{Generation, NodeId, ReplicaId, ShardId, Term};
@@ -140,7 +143,7 @@ pub use fanfare_protocol::secret::Secret;
 pub use fanfare_protocol::spelling::{AnswerKind, Named, Spelled};
 pub use fanfare_rpc::client::Overviews;
 pub use fanfare_rpc::keys::{KeyRow, MadeKey, NewKey};
-/// The first name of [`RepairRequest`].
+/// The former name of [`RepairRequest`].
 pub use fanfare_rpc::public::RepairRequest as RepairWish;
 pub use fanfare_rpc::public::{Changed, ClusterChange, Repair, RepairRequest, Sample, Upgraded};
 pub use fanfare_rpc::received::{
@@ -154,17 +157,18 @@ pub use fanfare_rpc::topics::{TopicInfo, TopicRow};
 pub use item::{Delivery, Item, distance};
 pub use line::Via;
 pub use machine::{FixedToken, Machine, Tokens};
-pub use ops::{Begun, Made, OpsAnswer, ask_ops, begin_cluster, init_cluster};
-pub use outbox::{Patience, PublishError};
+pub use ops::{Begun, Made, OpsResponse, ask_ops, begin_cluster, init_cluster};
+pub use outbox::{PublishError, PublishTimeouts};
 pub use page::{Page, ReadPage};
 pub use payload::Payload;
 pub use pending::Pending;
 pub use presence::{Change, Join, Member, MemberPage, Members, Visit, Who, member_data};
 pub use progress::{BadProgress, Mark, Progress};
 pub use publisher::{PublishOptions, Publisher};
+pub use reconnect::{Next, ReconnectPolicy, back_off};
 pub use segment::segment;
+pub use server_error::{AdminError, Ending, ServerError, Status};
 pub use subscriber::{Event, Stopped, SubscribeOptions, Subscriber};
 pub use subscription::Subscription;
 pub use token_request::{TokenReason, TokenRequest};
-pub use told::{AdminError, Ending, Status, Told};
 pub use transport::{Attached, BadTransport, TopicEnd, Transport};

@@ -1,4 +1,5 @@
-//! A publisher's way to a node: a stream of drafts and answers, or one request after the other.
+//! A publisher's connection to a node: a stream of drafts and responses, or a series of HTTP
+//! requests.
 
 use std::time::Duration;
 
@@ -14,16 +15,16 @@ use crate::http::Http;
 use crate::machine::{Machine, NO_HEADER};
 use crate::outbox::Sent;
 use crate::sending::Uploaded;
+use crate::server_error::Ending;
 use crate::socket;
-use crate::told::Ending;
 
 /// How long a node may take to accept a publish stream.
-const OPEN: Duration = Duration::from_secs(15);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How drafts travel.
+/// The protocol over which a [`Publisher`](crate::Publisher) sends drafts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Via {
-    /// One publish stream, many drafts in flight.
+    /// One gRPC stream, with many drafts in flight.
     Grpc,
     /// One HTTP request at a time. Drafts that queue up meanwhile are sent together as a batch.
     Http,
@@ -31,7 +32,7 @@ pub enum Via {
     Ws,
 }
 
-/// The way to a node.
+/// The state of a publisher's connection.
 pub(crate) enum Line {
     Down {
         /// When to connect.
@@ -39,12 +40,12 @@ pub(crate) enum Line {
     },
     Opening(BoxFuture<'static, Result<Self, Ending>>),
     Stream {
-        /// `None`: half-closed, on the way to another node.
+        /// `None` once the stream is half-closed, before moving to another node.
         drafts: Option<mpsc::Sender<StreamDraft>>,
-        answers: AnswerSource,
+        responses: ResponseSource,
     },
     Http {
-        /// `None` while it is at work.
+        /// `None` while a request is in flight.
         http: Option<Http>,
         /// The value of each request's `authorization` header.
         header: Option<String>,
@@ -52,29 +53,29 @@ pub(crate) enum Line {
     },
 }
 
-/// What a line tells.
-pub(crate) enum News {
+/// An event of a publisher's connection.
+pub(crate) enum LineEvent {
     Open(Line),
     Sent(u64, Sent),
     Uploaded(Uploaded),
     Refreshed(Refreshed),
 }
 
-/// When drafts go over HTTP, since no WebSocket gets through.
+/// Decides when to publish over HTTP because WebSockets are blocked.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Detour {
-    /// Whether there is one at all.
+pub(crate) struct HttpFallback {
+    /// Whether the fallback is enabled.
     allowed: bool,
-    /// WebSockets in a row that were cut before they were open.
+    /// The number of consecutive WebSockets that were cut during their handshake.
     cuts: u32,
     until: Option<Duration>,
 }
 
-impl Detour {
-    /// Before so many cuts a node that restarts is the likelier reason.
-    const CUTS: u32 = 3;
-    /// Then a WebSocket is tried again.
-    const LASTS: Duration = Duration::from_secs(60);
+impl HttpFallback {
+    /// With fewer cuts than this, a restarting node is the more likely cause.
+    const MAX_CUTS: u32 = 3;
+    /// After this time, a WebSocket is tried again.
+    const DURATION: Duration = Duration::from_secs(60);
 
     pub(crate) fn allowed() -> Self {
         Self {
@@ -87,60 +88,61 @@ impl Detour {
         self.cuts = 0;
     }
 
-    /// A WebSocket could not be opened. True: take the detour.
+    /// Records that a WebSocket could not be opened. Returns whether to fall back to HTTP.
     pub(crate) fn on_end(&mut self, ending: &Ending, now: Duration) -> bool {
         let blocked = match ending {
             Ending::NotConnected(_) => false,
             Ending::Cut(_) => {
                 self.cuts += 1;
-                self.cuts >= Self::CUTS
+                self.cuts >= Self::MAX_CUTS
             }
-            // If it was no proxy, HTTP is told the same.
-            Ending::Told(told) => told.is_of_transport(),
+            // If the refusal came from a node and not a proxy, HTTP gets the same one.
+            Ending::Told(error) => error.may_be_transport_block(),
         };
         if self.allowed && blocked {
-            self.until = Some(now.saturating_add(Self::LASTS));
+            self.until = Some(now.saturating_add(Self::DURATION));
         }
         self.allowed && blocked
     }
 
-    /// True while drafts take it.
+    /// Returns whether the fallback is active.
     pub(crate) fn lasts(&self, now: Duration) -> bool {
         self.until.is_some_and(|until| now < until)
     }
 
-    /// True once, when it is time for a WebSocket.
+    /// Returns true once, when it is time to try a WebSocket again.
     pub(crate) fn is_over(&mut self, now: Duration) -> bool {
         self.until.take_if(|until| *until <= now).is_some()
     }
 }
 
-/// Where a stream's answers come from.
-pub(crate) enum AnswerSource {
+/// The receiving half of a publish stream.
+pub(crate) enum ResponseSource {
     Grpc(Box<Answers>),
-    Ws(Box<socket::Answers>),
+    Ws(Box<socket::Responses>),
 }
 
-impl AnswerSource {
-    /// What became of the next draft, or the end. Safe to cancel.
-    async fn next(&mut self) -> Result<News, Ending> {
+impl ResponseSource {
+    /// Returns the next response, or an error when the stream ends. Cancel safe.
+    async fn next(&mut self) -> Result<LineEvent, Ending> {
         match self {
-            Self::Grpc(answers) => match answers.next().await? {
-                Some((id, result)) => {
-                    Ok(News::Sent(id, result.map(Into::into).map_err(Into::into)))
-                }
+            Self::Grpc(responses) => match responses.next().await? {
+                Some((id, result)) => Ok(LineEvent::Sent(
+                    id,
+                    result.map(Into::into).map_err(Into::into),
+                )),
                 None => Err(Ending::Cut("the publish stream ended".to_owned())),
             },
-            Self::Ws(answers) => Ok(match answers.next().await? {
-                socket::Response::Sent(id, sent) => News::Sent(id, sent),
-                socket::Response::Refreshed(response) => News::Refreshed(response),
+            Self::Ws(responses) => Ok(match responses.next().await? {
+                socket::Response::Sent(id, sent) => LineEvent::Sent(id, sent),
+                socket::Response::Refreshed(response) => LineEvent::Refreshed(response),
             }),
         }
     }
 }
 
 impl Line {
-    /// Opens a line with room for so many drafts.
+    /// Opens a connection with room for `window` drafts.
     pub(crate) async fn open(
         machine: Machine,
         via: Via,
@@ -149,7 +151,7 @@ impl Line {
         window: usize,
     ) -> Result<Self, Ending> {
         let (drafts, rx) = mpsc::channel(window);
-        let answers = match via {
+        let responses = match via {
             Via::Http => {
                 return Ok(Self::Http {
                     header,
@@ -158,8 +160,8 @@ impl Line {
                 });
             }
             Via::Ws => {
-                let answers = socket::open(&machine, &address, header.as_deref(), rx).await?;
-                AnswerSource::Ws(Box::new(answers))
+                let responses = socket::open(&machine, &address, header.as_deref(), rx).await?;
+                ResponseSource::Ws(Box::new(responses))
             }
             Via::Grpc => {
                 let bad = |why: &str| Ending::NotConnected(why.to_owned());
@@ -169,38 +171,38 @@ impl Line {
                     let client_of = client.authorized(&text);
                     client = client_of.ok_or_else(|| bad(NO_HEADER))?;
                 }
-                let opened = within(&*machine.clock, OPEN, client.publish_stream(rx)).await;
-                let answers =
+                let opened = within(&*machine.clock, OPEN_TIMEOUT, client.publish_stream(rx)).await;
+                let responses =
                     opened.ok_or_else(|| bad(&format!("{address}: no answer in time")))?;
-                let answers = answers.map_err(|error| match error.into() {
+                let responses = responses.map_err(|error| match error.into() {
                     Ending::NotConnected(why) => Ending::NotConnected(format!("{address}: {why}")),
                     other @ (Ending::Cut(_) | Ending::Told(_)) => other,
                 })?;
-                AnswerSource::Grpc(Box::new(answers))
+                ResponseSource::Grpc(Box::new(responses))
             }
         };
         Ok(Self::Stream {
             drafts: Some(drafts),
-            answers,
+            responses,
         })
     }
 
-    /// The WebSocket, if the line is one.
-    pub(crate) fn socket(&self) -> Option<&socket::Answers> {
+    /// Returns the WebSocket, if the connection is one.
+    pub(crate) fn socket(&self) -> Option<&socket::Responses> {
         match self {
             Self::Stream {
-                answers: AnswerSource::Ws(socket),
+                responses: ResponseSource::Ws(socket),
                 ..
             } => Some(socket),
             Self::Stream { .. } | Self::Http { .. } | Self::Opening(_) | Self::Down { .. } => None,
         }
     }
 
-    /// What happens next, or the end. Safe to cancel.
-    pub(crate) async fn next(&mut self) -> Result<News, Ending> {
+    /// Returns the next event, or an error when the connection ends. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Result<LineEvent, Ending> {
         match self {
-            Self::Opening(opening) => opening.await.map(News::Open),
-            Self::Stream { answers, .. } => answers.next().await,
+            Self::Opening(opening) => opening.await.map(LineEvent::Open),
+            Self::Stream { responses, .. } => responses.next().await,
             Self::Http { http, work, .. } => {
                 let Some(running) = work.as_mut() else {
                     return std::future::pending().await;
@@ -208,7 +210,7 @@ impl Line {
                 let (uploaded, idle) = running.await;
                 *work = None;
                 *http = Some(idle);
-                Ok(News::Uploaded(uploaded))
+                Ok(LineEvent::Uploaded(uploaded))
             }
             Self::Down { .. } => std::future::pending().await,
         }

@@ -1,4 +1,5 @@
-//! What a client takes from its machine and its user: clock, chance, connector, tasks, credentials.
+//! The environment of a client: its clock, random number generator, connector, tasks and
+//! credentials.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,22 +16,27 @@ use tokio_util::task::TaskTracker;
 
 use crate::token_request::{TokenReason, TokenRequest};
 
-/// Where credentials come from. The client keeps a token until it is about to expire or a node refuses it.
+/// A source of credentials. The client keeps a token until it is about to expire or a node refuses
+/// it.
 pub trait Tokens: Send + Sync + 'static {
-    /// A JWT or API key; `None`: none. `renew` is true if a node did not take the last one.
+    /// Returns a JWT or an API key, or `None` for no credentials. `renew` is true if a node refused
+    /// the last token.
     fn token(&self, renew: bool) -> BoxFuture<'static, Option<Secret>>;
 
-    /// A node took the last one. When it is refused later, a new one may be on its way, and worth waiting for.
+    /// Called when a node has accepted the last token. If that token is refused later, it has
+    /// probably expired, so a new one is worth waiting for.
     fn taken(&self) {}
 
-    /// The successor of `last`, which a node has refused, or which ends soon. By default it is that of [`token`](Self::token).
+    /// Returns the replacement for `last`, which a node has refused or which expires soon. The
+    /// default calls [`token`](Self::token).
     fn after(&self, last: &Secret, refused: bool) -> BoxFuture<'static, Option<Secret>> {
         let _ = last;
         self.token(refused)
     }
 
-    /// The method that publishers and subscribers call. Implement it to see the topics that the token should grant. By
-    /// default it calls [`after`](Self::after) if there is a `last` token, and otherwise [`token`](Self::token).
+    /// Returns a token for a request. This is the method that publishers and subscribers call;
+    /// implement it to see the topics that the token should grant. The default calls
+    /// [`after`](Self::after) if there is a `last` token, and otherwise [`token`](Self::token).
     fn for_request(
         &self,
         request: &TokenRequest,
@@ -43,14 +49,15 @@ pub trait Tokens: Send + Sync + 'static {
         }
     }
 
-    /// How long the client keeps asking if a token that was valid is refused, and this source returns it again. `None`,
-    /// the default, means without end. Zero means that the token never changes, so the client asks only once.
+    /// Returns how long the client keeps asking if a once valid token is refused and this source
+    /// returns it again. The default, `None`, means no limit. Zero means that the token never
+    /// changes, so the client asks only once.
     fn retry_limit(&self) -> Option<Duration> {
         None
     }
 }
 
-/// No credentials, or always the same.
+/// A token that never changes, or no credentials at all.
 #[derive(Clone, Debug, Default)]
 pub struct FixedToken(pub Option<Secret>);
 
@@ -64,19 +71,20 @@ impl Tokens for FixedToken {
     }
 }
 
-/// A client's surroundings. A clone is the same.
+/// The environment of a client, which tests and simulations can replace. Clones share all parts.
 #[derive(Clone)]
 pub struct Machine {
     pub clock: Arc<dyn Clock>,
     pub chance: Arc<dyn Rng>,
     pub connector: Arc<dyn Connector>,
-    /// Connections and publishers run on it; wait for it to see them end.
+    /// Tracks the tasks of connections and publishers. Wait on it to know when they have ended.
     pub tasks: TaskTracker,
     pub tokens: Arc<dyn Tokens>,
 }
 
 impl Machine {
-    /// The real machine, without credentials. Over TLS it believes whom the machine believes.
+    /// Returns the real environment, without credentials. TLS connections trust the system's root
+    /// certificates.
     pub fn real() -> Self {
         Self {
             clock: Arc::new(RealClock::new()),
@@ -87,8 +95,7 @@ impl Machine {
         }
     }
 
-    /// The same, which believes over TLS those nodes alone that one of these authorities has signed for:
-    /// certificates in PEM.
+    /// Makes TLS connections trust only these certificate authorities, given in PEM.
     pub fn trusting(self, authorities: &str) -> Result<Self, BadCertificate> {
         let connector = TlsConnector::trusting(Arc::clone(&self.connector), authorities)?;
         Ok(Self {
@@ -97,8 +104,8 @@ impl Machine {
         })
     }
 
-    /// A random UUID (RFC 9562, version 4).
-    pub(crate) fn draw_uuid(&self) -> String {
+    /// Returns a random UUID (RFC 9562, version 4).
+    pub(crate) fn random_uuid(&self) -> String {
         let bits = self.chance.next_u128();
         let bits = bits & !(0xf << 76) & !(0x3 << 62) | (0x4 << 76) | (0x2 << 62);
         let hex = format!("{bits:032x}");
@@ -112,18 +119,19 @@ impl Machine {
         parts.join("-")
     }
 
-    /// A client of a gRPC endpoint, as it is dialled, without a credential; `None` if that is not an address.
+    /// Returns a gRPC client without credentials, or `None` if the dial string is invalid.
     pub(crate) fn grpc(&self, address: &str) -> Option<PublicClient> {
         let (connector, tasks) = (self.connector.clone(), self.tasks.clone());
         let mut settings = ClientSettings::default();
-        // The default suits nodes in one network. A client's TLS handshake may take several slow round trips.
+        // The default suits nodes in one network. A client's TLS handshake may take several slow
+        // round trips.
         if address.starts_with("h2s://") {
             settings.connect_timeout = Duration::from_secs(5);
         }
         PublicClient::connect(address, connector, tasks, settings)
     }
 
-    /// A request that shows the credential, if there is one.
+    /// Adds the `authorization` header to a request, if there is a credential.
     pub(crate) async fn authorized(&self, request: request::Builder) -> request::Builder {
         match self.authorization().await {
             Some(text) => request.header(header::AUTHORIZATION, text),
@@ -131,27 +139,27 @@ impl Machine {
         }
     }
 
-    /// The value of an `authorization` header.
+    /// Returns the value of the `authorization` header.
     pub(crate) async fn authorization(&self) -> Option<String> {
         Some(bearer(&self.tokens.token(false).await?))
     }
 }
 
-/// Why nothing can be shown yet.
+/// The error text while there is no token yet.
 pub(crate) const NO_TOKEN: &str = "the function that fetches the token has not returned one";
-/// Why a credential cannot be shown.
+/// The error text for a token that cannot be sent.
 pub(crate) const NO_HEADER: &str = "the token has characters that a header cannot have";
 
-/// How a credential is shown in a header.
+/// Formats a credential as the value of an `authorization` header.
 pub(crate) fn bearer(token: &Secret) -> String {
     format!("Bearer {}", token.expose().trim())
 }
 
-/// Work that goes on whenever its owner is asked for something. Owners are shared between threads, and a bare future
-/// cannot be: nobody ever waits for this lock.
+/// A stored future that its owner polls across calls. The mutex only makes the owner `Sync`, and is
+/// never contended.
 pub(crate) type Work<T> = Mutex<BoxFuture<'static, T>>;
 
-/// Until `at`, or for ever.
+/// Sleeps until `at`, or forever if it is `None`.
 pub(crate) async fn sleep(clock: &dyn Clock, at: Option<Duration>) {
     match at {
         Some(at) => clock.sleep_until(at).await,

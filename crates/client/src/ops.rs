@@ -1,5 +1,4 @@
-//! What is asked of a node's operator's endpoint: what a `GET` says, such as its readiness, and the one act
-//! that makes a cluster.
+//! Requests to a node's ops endpoint: `GET` routes such as readiness, and cluster creation.
 
 use std::time::Duration;
 
@@ -11,31 +10,33 @@ use http_body_util::Full;
 use crate::endpoint::Address;
 use crate::http::Http;
 use crate::machine::Machine;
-use crate::told::{AdminError, Ending, Told};
+use crate::server_error::{AdminError, Ending, ServerError};
 
-/// How long making a cluster may take.
-const INIT: Duration = Duration::from_secs(60);
+/// The timeout for creating a cluster.
+const INIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What an operator's endpoint answered.
+/// A response of the ops endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OpsAnswer {
+pub struct OpsResponse {
     /// The HTTP status.
     pub status: u16,
-    /// The body, without white space at its ends.
+    /// The body, with surrounding white space trimmed.
     pub text: String,
 }
 
-/// Asks the operator's endpoint `ops` for `path` (`/healthz`, `/readyz`, `/metrics`), for at most `limit`.
-/// Any status is an answer; errors are `Unreachable` and `NoAnswer`. The machine's credential is the node's
-/// `ops.token`, if it has one.
+/// Sends a `GET` for `path` (`/healthz`, `/readyz` or `/metrics`) to an ops endpoint, with the
+/// timeout `limit`.
+///
+/// Every HTTP status is returned as `Ok`, so the only errors are `Unreachable` and `NoAnswer`. If
+/// the node has an `ops.token`, that must be the machine's credential.
 pub async fn ask_ops(
     machine: &Machine,
     ops: &Address,
     path: &str,
     limit: Duration,
-) -> Result<OpsAnswer, AdminError> {
+) -> Result<OpsResponse, AdminError> {
     let response = ask(machine, ops, Request::get(path), limit).await?;
-    Ok(OpsAnswer {
+    Ok(OpsResponse {
         status: response.status().as_u16(),
         text: String::from_utf8_lossy(response.body()).trim().to_owned(),
     })
@@ -57,30 +58,30 @@ async fn ask(
     Ok(answered?)
 }
 
-/// A cluster that was made.
+/// A newly created cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Made {
-    /// Its identity.
+    /// The cluster's id.
     pub cluster: String,
     pub shards: u64,
-    /// The whole answer, as JSON.
+    /// The whole response, as JSON.
     pub answer: String,
 }
 
-/// What asking for a cluster came to.
+/// The result of [`begin_cluster`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Begun {
     Made(Made),
-    /// The node is a member of one already, and refused.
+    /// The node refused, because it is already a member of a cluster.
     There {
-        /// Its identity.
+        /// The id of that cluster.
         cluster: String,
-        told: Box<Told>,
+        told: Box<ServerError>,
     },
 }
 
-/// Makes the cluster of the seeds of the node whose operator's endpoint is `ops`. One that is there is a
-/// refusal.
+/// Creates a cluster from the seeds of the node whose ops endpoint is `ops`. Fails if the node is
+/// already a member of one.
 pub async fn init_cluster(
     machine: &Machine,
     ops: &Address,
@@ -92,17 +93,18 @@ pub async fn init_cluster(
     }
 }
 
-/// The same, and which one is there if the node is a member already.
+/// Like [`init_cluster`], but returns the id of the existing cluster if the node is already a
+/// member.
 pub async fn begin_cluster(
     machine: &Machine,
     ops: &Address,
     shards: u32,
 ) -> Result<Begun, AdminError> {
     let request = Request::post(format!("/cluster/init?shards={shards}"));
-    let response = ask(machine, ops, request, INIT).await?;
+    let response = ask(machine, ops, request, INIT_TIMEOUT).await?;
     let (status, body) = (response.status().as_u16(), response.into_body());
     if status != 200 {
-        let mut told = Told::of_http(status, &body);
+        let mut told = ServerError::from_http(status, &body);
         if Problem::read(&body).is_err() {
             told.problem.detail = String::from_utf8_lossy(&body).trim().to_owned();
         }
@@ -133,7 +135,7 @@ mod tests {
     use crate::testing::{FakeEdge, answer, machine, nowhere};
 
     #[tokio::test]
-    async fn what_the_door_says_is_told_whatever_its_status() {
+    async fn an_ops_response_is_returned_whatever_its_status() {
         let node = FakeEdge::start(|_| answer(503, "not ready: draining\n")).await;
         let ops = Address::read(&format!("http://{}", node.address)).unwrap();
         let limit = Duration::from_secs(60);
@@ -162,7 +164,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn why_a_cluster_is_not_made_is_told() {
+    async fn a_failed_cluster_creation_reports_its_cause() {
         let edge =
             FakeEdge::start(|_| answer(409, r#"{"code":"not_ready","detail":"n2 is silent"}"#))
                 .await;

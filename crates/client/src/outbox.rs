@@ -1,6 +1,5 @@
-//! The drafts of one publish stream and what becomes of them: which is sent next, with which age,
-//! which is sent again, when it is given up (protocol section 11, rule 4). A value; time and chance
-//! are arguments.
+//! Decides which draft is sent next, with which key age, and when a draft is retried or fails
+//! (protocol section 11, rule 4). Time and randomness are arguments.
 
 mod failure;
 mod steering;
@@ -14,26 +13,28 @@ use fanfare_core::name::TopicName;
 use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::spelling::Named;
 
-use crate::course::{OFFLINE_RETRY, back_off};
-use crate::lanes::Lanes;
-use crate::told::{Ending, Told};
+use crate::reconnect::{OFFLINE_RETRY, back_off};
+use crate::server_error::{Ending, ServerError};
+use crate::windows::TopicWindows;
 
 pub use failure::PublishError;
 pub(crate) use failure::{earlier_failed, too_large};
 
-/// How long a publisher tries.
+/// How long a [`Publisher`](crate::Publisher) retries a draft.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
-    /// With an unknown draft, since it was first sent: at most half the dedup window. Default: 60 s.
+pub struct PublishTimeouts {
+    /// The limit for a draft whose outcome is unknown, from its first attempt. Keep it at most half
+    /// the deduplication window. The default is 60 s.
     pub unknown: Duration,
-    /// With a draft that was never placed for reasons that may pass, since it was taken or another of its
-    /// topic was acked. What a node that is `rate_limited` asks to wait does not count. Default: 30 s.
+    /// The limit for a draft that keeps failing temporarily and is known not to be published. It
+    /// counts from the submission, or from the last ack in the draft's topic, and excludes delays
+    /// that a node requests with `rate_limited`. The default is 30 s.
     pub refused: Duration,
-    /// What the server may take for one sending, 1–30 s. Default: 5 s.
+    /// How long a node may take for one attempt, from 1 s to 30 s. The default is 5 s.
     pub sending: Duration,
 }
 
-impl Default for Patience {
+impl Default for PublishTimeouts {
     fn default() -> Self {
         Self {
             unknown: Duration::from_secs(60),
@@ -43,135 +44,136 @@ impl Default for Patience {
     }
 }
 
-/// Ten years.
-const ENDLESS: Duration = Duration::from_secs(315_360_000);
-/// Beyond the server's time for a sending, its answer may take so long on its way.
+/// Ten years, which stands for no timeout.
+const NO_TIMEOUT: Duration = Duration::from_secs(315_360_000);
+/// The time allowed for the network, in addition to the node's time for one attempt.
 pub(crate) const GRACE: Duration = Duration::from_secs(5);
 
-/// What one sending came to. Of one that was cut nobody knows whether the draft was placed.
+/// The result of one attempt. If it was cut, the draft may or may not have been published.
 pub(crate) type Sent = Result<Acked, Ending>;
 
-/// What a draft came to.
+/// The final outcome of a draft.
 pub(crate) type Report = Result<Acked, PublishError>;
 
 #[derive(Debug)]
 struct Row {
     draft: Draft,
-    /// How old the key was when the draft was taken, as its application says.
+    /// The age of the key at submission, as given by the application.
     age_ms: u64,
     taken: Duration,
-    /// Since when it may be placed: its key is as old.
+    /// The first attempt that may have published the draft. The key's age counts from then.
     first_sent: Option<Duration>,
     was_sent: bool,
-    /// A sending may have placed it.
+    /// An attempt may have published the draft.
     unknown: bool,
-    /// A fixed token was refused for it once, which may have been a node that was behind.
+    /// A fixed token was refused once. The draft gets one retry, since that node may have been
+    /// behind.
     renewed: bool,
-    /// It waits for a new token.
+    /// The draft waits for a new token.
     held: bool,
-    /// It must not be sent again, for this reason.
-    cancelled: Option<Box<Told>>,
+    /// The draft must not be sent again, and fails with this error instead.
+    cancelled: Option<Box<ServerError>>,
     tries: u32,
-    /// When it is to be sent (waiting), or was sent (in flight).
+    /// When the draft is due if it is waiting, or when it was sent if it is in flight.
     at: Duration,
-    /// Why its last sending came to nothing.
+    /// Why the last attempt failed.
     last: Option<Ending>,
 }
 
-/// A draft that leaves now.
+/// A draft to send now.
 #[derive(Debug)]
 pub(crate) struct Due {
     pub(crate) id: u64,
     pub(crate) draft: Draft,
-    /// Others of its topic are on their way, and it may not overtake them.
+    /// Earlier drafts of its topic are in flight, and it must not overtake them.
     pub(crate) in_order: bool,
 }
 
 impl Row {
-    /// What to report without another sending.
+    /// Returns the outcome to report if there is no further attempt.
     fn give_up(self) -> Report {
         let why = match &self.last {
-            Some(Ending::Told(told)) => told.to_string(),
+            Some(Ending::Told(error)) => error.to_string(),
             Some(Ending::NotConnected(why) | Ending::Cut(why)) => why.clone(),
             None => "no answer in time".to_owned(),
         };
         Err(match (self.unknown, self.last) {
             (true, _) => PublishError::Unknown(why),
-            (false, Some(Ending::Told(told))) => PublishError::refused(*told),
+            (false, Some(Ending::Told(error))) => PublishError::refused(*error),
             (false, _) => PublishError::Unreachable(why),
         })
     }
 }
 
-/// Drafts in the order they were taken. Each has a number, ascending.
+/// The drafts without an outcome, numbered in the order of their submission.
 #[derive(Debug)]
 pub(crate) struct Outbox {
-    patience: Patience,
+    timeouts: PublishTimeouts,
     insists: bool,
-    /// Before it no patience was needed.
+    /// When the timeouts were last turned on. None of them starts earlier.
     began: Duration,
-    /// When the last draft was acked, if they are sent one at a time.
+    /// When the last draft was acked over HTTP, where only one request is in flight.
     turn_at: Duration,
     next: u64,
     waiting: BTreeMap<u64, Row>,
     in_flight: BTreeMap<u64, Row>,
-    lanes: Lanes,
-    /// Sendings after the first ones.
+    windows: TopicWindows,
+    /// The number of retries.
     pub(crate) sent_again: u64,
-    /// Drafts that were placed behind a later one of their topic: a node of an older release does not keep
-    /// those back that are behind one it refuses.
+    /// The number of drafts that were stored after a later one of their topic. An older node does
+    /// not hold back the drafts behind one that it refuses.
     pub(crate) overtaken: u64,
 }
 
 impl Outbox {
-    pub(crate) fn new(patience: Patience) -> Self {
+    pub(crate) fn new(timeouts: PublishTimeouts) -> Self {
         Self {
-            patience,
+            timeouts,
             insists: false,
             began: Duration::ZERO,
             turn_at: Duration::ZERO,
             next: 1,
             waiting: BTreeMap::new(),
             in_flight: BTreeMap::new(),
-            lanes: Lanes::default(),
+            windows: TopicWindows::default(),
             sent_again: 0,
             overtaken: 0,
         }
     }
 
-    /// Whether nothing is given up for having taken long. When that ends, patience begins.
+    /// Turns the timeouts off, or on again, in which case they start at `now`.
     pub(crate) fn insist(&mut self, insists: bool, now: Duration) {
         if std::mem::replace(&mut self.insists, insists) && !insists {
             self.began = now;
         }
     }
 
-    /// When trying ends with a draft.
+    /// Returns the deadline of a draft.
     fn limit(&self, row: &Row) -> Duration {
         if self.insists {
-            return row.taken.saturating_add(ENDLESS);
+            return row.taken.saturating_add(NO_TIMEOUT);
         }
-        let Patience {
+        let PublishTimeouts {
             unknown, refused, ..
-        } = self.patience;
+        } = self.timeouts;
         match row.first_sent.filter(|_| row.unknown) {
             Some(first) => first.max(self.began).saturating_add(unknown),
             None => {
                 let turn_at = self.turn_at * u32::from(!row.was_sent);
                 let taken = row.taken.max(self.began).max(turn_at);
-                let since = self.lanes.patient_since(&row.draft.topic, taken);
+                let since = self.windows.timeout_start(&row.draft.topic, taken);
                 since.saturating_add(refused)
             }
         }
     }
 
-    /// There will be no other sending.
+    /// Fails a draft without another attempt.
     fn end(&mut self, row: Row) -> Report {
-        self.lanes.pop(&row.draft.topic);
+        self.windows.pop(&row.draft.topic);
         row.give_up()
     }
 
-    /// Drafts without a report.
+    /// Returns the number of drafts without an outcome.
     pub(crate) fn len(&self) -> usize {
         self.waiting.len() + self.in_flight.len()
     }
@@ -188,7 +190,7 @@ impl Outbox {
         !self.in_flight.is_empty()
     }
 
-    /// Takes a draft; its number.
+    /// Adds a draft, and returns its id.
     pub(crate) fn push(&mut self, draft: Draft, now: Duration) -> u64 {
         let id = self.next;
         self.next += 1;
@@ -206,18 +208,19 @@ impl Outbox {
             at: now,
             last: None,
         };
-        self.lanes.push(&row.draft.topic);
+        self.windows.push(&row.draft.topic);
         self.waiting.insert(id, row);
         id
     }
 
-    /// The next draft to send now: in the first order, and of one topic none before an earlier one
-    /// that waits to be sent again.
+    /// Returns the next draft to send, in the order of submission. A draft never overtakes an
+    /// earlier one of its topic that waits for a retry.
     pub(crate) fn next_due(&mut self, now: Duration) -> Option<Due> {
         self.next_due_if(now, |_| true)
     }
 
-    /// Like [`next_due`](Self::next_due), but leaves the draft in place unless `accept` returns true.
+    /// Like [`next_due`](Self::next_due), but leaves the draft in place unless `accept` returns
+    /// true.
     pub(crate) fn next_due_if(
         &mut self,
         now: Duration,
@@ -229,7 +232,7 @@ impl Outbox {
             if held.contains(&row.draft.topic) {
                 continue;
             }
-            if row.at <= now && !row.held && self.lanes.has_room(&row.draft.topic) {
+            if row.at <= now && !row.held && self.windows.has_room(&row.draft.topic) {
                 due = accept(&row.draft).then_some(*id);
                 break;
             }
@@ -240,14 +243,15 @@ impl Outbox {
         self.sent_again += u64::from(std::mem::replace(&mut row.was_sent, true));
         let first = *row.first_sent.get_or_insert(now);
         if row.draft.key.is_some() {
-            // An application's own key ages from its first use on, wherever that was.
+            // A key from the application has been aging since its first use, which may have been
+            // elsewhere.
             let from = if row.age_ms > 0 { row.taken } else { first };
             let since = u64::try_from(now.saturating_sub(from).as_millis()).unwrap_or(u64::MAX);
             row.draft.key_age_ms = row.age_ms.saturating_add(since);
         }
         row.at = now;
         let draft = row.draft.clone();
-        let in_order = self.lanes.on_sent(&draft.topic);
+        let in_order = self.windows.on_sent(&draft.topic);
         self.in_flight.insert(id, row);
         Some(Due {
             id,
@@ -256,7 +260,7 @@ impl Outbox {
         })
     }
 
-    /// A sending came to this. The report, if there will be no other sending.
+    /// Records the result of an attempt. Returns the outcome if there will be no retry.
     pub(crate) fn on_sent(
         &mut self,
         id: u64,
@@ -266,12 +270,12 @@ impl Outbox {
     ) -> Option<Report> {
         let mut row = self.in_flight.remove(&id)?;
         let topic = row.draft.topic.clone();
-        self.lanes.on_back(&topic);
+        self.windows.on_back(&topic);
         let ending = match sent {
             Ok(acked) => {
-                let overtaken = self.lanes.on_acked(now, (id, row.unknown), &acked);
+                let overtaken = self.windows.on_acked(now, (id, row.unknown), &acked);
                 self.overtaken += u64::from(overtaken);
-                self.lanes.pop(&topic);
+                self.windows.pop(&topic);
                 return Some(Ok(acked));
             }
             Err(ending) => ending,
@@ -279,7 +283,7 @@ impl Outbox {
         let (mut asked, mut limited) = (Duration::ZERO, false);
         let again = match &ending {
             Ending::NotConnected(_) => {
-                // What never left does not make its key older.
+                // An attempt that was never sent does not age the key.
                 if !row.unknown {
                     row.first_sent = None;
                 }
@@ -289,22 +293,23 @@ impl Outbox {
                 row.unknown = true;
                 row.draft.key.is_some()
             }
-            Ending::Told(told) => {
-                asked = told.retry_after();
-                limited = told.problem.code == Named::Known(Code::RateLimited);
-                let expired = told.problem.code == Named::Known(Code::IdempotencyExpired);
-                let unknown = told.problem.publish_outcome() == Outcome::Unknown;
+            Ending::Told(error) => {
+                asked = error.retry_after();
+                limited = error.problem.code == Named::Known(Code::RateLimited);
+                let expired = error.problem.code == Named::Known(Code::IdempotencyExpired);
+                let unknown = error.problem.publish_outcome() == Outcome::Unknown;
                 row.unknown |= expired || unknown;
-                // It is placed nowhere, so its key is as new as it was. How old its application's is goes on.
+                // The draft is not stored anywhere, so its key is still unused. An age given by the
+                // application keeps counting.
                 if !row.unknown && row.age_ms == 0 {
                     row.first_sent = None;
                 }
-                match told.advice() {
+                match error.advice() {
                     _ if unknown => row.draft.key.is_some(),
                     Advice::RetryLater | Advice::RetrySameKey | Advice::Reroute => {
                         !row.unknown || row.draft.key.is_some()
                     }
-                    // Its credentials may have ended since the stream was opened.
+                    // The credentials may have expired since the stream was opened.
                     Advice::Reauthenticate => {
                         let first = !std::mem::replace(&mut row.renewed, true);
                         first && (!row.unknown || row.draft.key.is_some())
@@ -321,31 +326,31 @@ impl Outbox {
         if !again {
             return Some(self.end(row));
         }
-        if let Some(told) = row.cancelled.take() {
-            row.last = Some(Ending::Told(told));
+        if let Some(error) = row.cancelled.take() {
+            row.last = Some(Ending::Told(error));
             return Some(self.end(row));
         }
         let mut before = self.waiting.range(..id).map(|(_, row)| row);
         row.at = now;
         let mut excused = Duration::ZERO;
-        // Behind another one it fails for that one's sake.
+        // A draft behind a failed one only failed because of it, so it needs no backoff of its own.
         if !before.any(|row| row.draft.topic == topic) {
             let rest = back_off(row.tries, chance).min(longest);
             row.at = now.saturating_add(rest).saturating_add(asked);
             row.tries = row.tries.saturating_add(1);
             excused = asked * u32::from(limited);
         }
-        self.lanes.on_failure(&topic, excused);
+        self.windows.on_failure(&topic, excused);
         self.waiting.insert(id, row);
         None
     }
 
-    /// The stream is gone: what was in flight is unknown, and due again at once, when another is
-    /// open. Reports those that cannot be sent again.
+    /// Records that the stream has broken. The drafts in flight become unknown, and are due as soon
+    /// as another stream is open. Returns the outcomes of those that cannot be retried.
     pub(crate) fn on_broken(&mut self, why: &str, now: Duration) -> Vec<(u64, Report)> {
         let mut reports = Vec::new();
         for (id, mut row) in std::mem::take(&mut self.in_flight) {
-            self.lanes.on_back(&row.draft.topic);
+            self.windows.on_back(&row.draft.topic);
             row.unknown = true;
             row.last = Some(Ending::Cut(why.to_owned()));
             row.tries = row.tries.saturating_add(1);
@@ -359,21 +364,21 @@ impl Outbox {
         reports
     }
 
-    /// No node can be reached, or none takes us: what waits hears of it.
+    /// Records, for all waiting drafts, why no node could be reached or accepted the connection.
     pub(crate) fn on_unreachable(&mut self, ending: &Ending) {
         for row in self.waiting.values_mut().filter(|row| !row.unknown) {
             row.last = Some(ending.clone());
         }
     }
 
-    /// There will be no stream: everything is reported.
+    /// Fails all waiting drafts, because there will be no connection.
     pub(crate) fn give_up(&mut self, ending: &Ending) -> Vec<(u64, Report)> {
         self.on_unreachable(ending);
         let rows = std::mem::take(&mut self.waiting).into_iter();
         rows.map(|(id, row)| (id, self.end(row))).collect()
     }
 
-    /// Reports what has waited too long, and the drafts behind it in its topic.
+    /// Fails the drafts that have timed out, and those behind them in their topics.
     pub(crate) fn expire(&mut self, now: Duration) -> Vec<(u64, Report)> {
         let over = self.waiting.iter().filter(|(_, row)| now > self.limit(row));
         let over: Vec<u64> = over.map(|(id, _)| *id).collect();
@@ -391,42 +396,42 @@ impl Outbox {
                 reports.push((id, report));
             }
         }
-        for (topic, (first, told)) in holes {
+        for (topic, (first, refusal)) in holes {
             let is_behind = |id: u64, row: &Row| id > first && row.draft.topic == topic;
-            reports.extend(self.cancel_rows(is_behind, &told));
+            reports.extend(self.cancel_rows(is_behind, &refusal));
         }
         reports.sort_by_key(|(id, _)| *id);
         reports
     }
 
-    /// True if an answer is overdue: the stream is as good as broken.
+    /// Returns whether a response is overdue, in which case the stream counts as broken.
     pub(crate) fn is_overdue(&self, now: Duration) -> bool {
-        let allowed = self.patience.sending.saturating_add(GRACE);
+        let allowed = self.timeouts.sending.saturating_add(GRACE);
         let mut rows = self.in_flight.values();
         rows.any(|row| now > row.at.saturating_add(allowed))
     }
 
-    /// When to look again; `None`: when something comes.
+    /// Returns the next deadline, if there is one.
     pub(crate) fn wake_at(&self) -> Option<Duration> {
         const TICK: Duration = Duration::from_millis(1);
-        let allowed = self.patience.sending.saturating_add(GRACE);
+        let allowed = self.timeouts.sending.saturating_add(GRACE);
         let overdue = self
             .in_flight
             .values()
             .map(|row| row.at.saturating_add(allowed));
         let waiting = self.waiting.values();
         let ends = waiting.map(|row| self.limit(row));
-        // A limit is over once it has passed.
+        // A deadline expires only once the time is past it.
         overdue.chain(ends).min().map(|at| at.saturating_add(TICK))
     }
 
-    /// When `next_due` gives the next draft: of each topic the first one decides. One without room waits for
-    /// an answer.
+    /// Returns when `next_due` will have a draft. Only the first draft of each topic counts, and a
+    /// topic with a full window waits for a response.
     pub(crate) fn due_at(&self) -> Option<Duration> {
         let mut seen: BTreeSet<&TopicName> = BTreeSet::new();
         let rows = self.waiting.values();
         let first = rows.filter(|row| seen.insert(&row.draft.topic));
-        let due = first.filter(|row| !row.held && self.lanes.has_room(&row.draft.topic));
+        let due = first.filter(|row| !row.held && self.windows.has_room(&row.draft.topic));
         due.map(|row| row.at).min()
     }
 }

@@ -1,4 +1,4 @@
-//! Messages that are there already, a page at a time, without a subscription.
+//! Reads a topic's history one page at a time, without a subscription.
 
 use std::future::IntoFuture;
 
@@ -15,29 +15,31 @@ use crate::endpoint::Address;
 use crate::error::Error;
 use crate::http::Http;
 use crate::item::{Delivery, Item};
-use crate::told::Ending;
+use crate::requester::Requester;
+use crate::server_error::Ending;
 use crate::transport::malformed;
-use crate::way::Way;
 
-/// Most messages of a page.
-const MOST: u32 = 1_000;
+/// The maximum number of messages in a page.
+const MAX_PAGE_SIZE: u32 = 1_000;
 
-/// A stretch of a topic's history.
+/// A page of a topic's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Page {
-    /// Messages in order, and gaps in the place of those that are no longer kept.
+    /// The messages in order, with gaps in place of those that are no longer retained.
     pub items: Vec<Item>,
-    /// The topic's last message.
+    /// The position of the topic's last message.
     pub head: Position,
-    /// There are older ones: ask for those before the first of these.
+    /// Whether there are older messages. To read them, pass the position of the first item to
+    /// [`ReadPage::before`].
     pub more: bool,
 }
 
-/// A page to be read; awaiting it reads it.
+/// A builder for a history request, returned by [`Client::page`](crate::Client::page). Await it to
+/// read the page.
 #[must_use = "a page is read when this is awaited"]
 pub struct ReadPage {
-    way: Way,
+    requester: Requester,
     topic: Result<TopicName, Error>,
     last: u32,
     before: Option<Position>,
@@ -45,9 +47,9 @@ pub struct ReadPage {
 }
 
 impl ReadPage {
-    pub(crate) fn new(way: Way, topic: Result<TopicName, Error>) -> Self {
+    pub(crate) fn new(requester: Requester, topic: Result<TopicName, Error>) -> Self {
         Self {
-            way,
+            requester,
             topic,
             last: 50,
             before: None,
@@ -55,31 +57,32 @@ impl ReadPage {
         }
     }
 
-    /// At most so many messages, 1 to 1,000. Default: 50.
+    /// Sets the maximum number of messages, from 1 to 1,000. The default is 50.
     pub fn last(mut self, count: u32) -> Self {
         self.last = count;
         self
     }
 
-    /// Only messages before this position.
+    /// Reads only messages before this position.
     pub fn before(mut self, position: Position) -> Self {
         self.before = Some(position);
         self
     }
 
-    /// Only from a node that knows the topic up to here, such as to what you have just published.
+    /// Reads only from a node that has the topic up to this position. Use it to read your own
+    /// write.
     pub fn at_least(mut self, position: Position) -> Self {
         self.at_least = Some(position);
         self
     }
 
-    /// From where, and how many messages at most. Offsets have no holes.
-    fn stretch(&self) -> (Since, u32) {
+    /// Returns the start and the length of the page. This relies on offsets being consecutive.
+    fn range(&self) -> (Since, u32) {
         let Some(before) = self.before else {
             return (Since::Last(self.last), self.last);
         };
         let older = before.offset.before().0;
-        let count = u32::try_from(older).unwrap_or(MOST).min(self.last);
+        let count = u32::try_from(older).unwrap_or(MAX_PAGE_SIZE).min(self.last);
         let from = Position {
             epoch: before.epoch,
             offset: Offset(older - u64::from(count)),
@@ -88,28 +91,28 @@ impl ReadPage {
     }
 
     async fn read(self) -> Result<Page, Error> {
-        if !(1..=MOST).contains(&self.last) {
+        if !(1..=MAX_PAGE_SIZE).contains(&self.last) {
             return Err(Error::invalid("last", "a page has 1 to 1,000 messages"));
         }
         let (page, topic) = (&self, &self.topic.clone()?);
-        let edges = &self.way.endpoints.edges;
+        let edges = &self.requester.endpoints.edges;
         if edges.is_empty() {
             let why = "pages are read over HTTP, but there is no HTTP address";
             return Err(Error::Unreachable(why.to_owned()));
         }
         let ask = |address, token| page.ask(address, topic, token);
-        self.way.ask(topic, edges, ask).await
+        self.requester.ask(topic, edges, ask).await
     }
 
-    /// Asks one node, again while there is more.
+    /// Reads the page from one node, in as many polls as it takes.
     async fn ask(
         &self,
         address: Address,
         topic: &TopicName,
         token: Option<String>,
     ) -> Result<Page, Ending> {
-        let mut http = Http::new(self.way.machine.clone(), address);
-        let (mut since, count) = self.stretch();
+        let mut http = Http::new(self.requester.machine.clone(), address);
+        let (mut since, count) = self.range();
         let mut page = Page {
             items: Vec::new(),
             head: Position::NONE,
@@ -119,12 +122,15 @@ impl ReadPage {
         loop {
             let mut path = b"/v1/poll?topic=".to_vec();
             put_encoded(&mut path, topic.as_str());
-            // Without a message to read there is a head to learn.
+            // Even an empty page needs a request, to learn the head.
             path.extend(format!("&from={since}&limit={}", left.max(1)).bytes());
             if let Some(position) = self.at_least {
                 path.extend(format!("&min_position={position}").bytes());
             }
-            let body = self.way.get(&mut http, &path, token.as_deref()).await?;
+            let body = self
+                .requester
+                .get(&mut http, &path, token.as_deref())
+                .await?;
             let body = PollBody::read(&body).map_err(malformed)?;
             if let Some(row) = body.topics.first() {
                 page.head = row.head;
@@ -134,7 +140,7 @@ impl ReadPage {
                     Received::Message(received) => {
                         let position = received.message.position;
                         if left == 0 || self.before.is_some_and(|before| position >= before) {
-                            return Ok(page.whole(count, left));
+                            return Ok(page.finish(count, left));
                         }
                         left -= 1;
                         page.items
@@ -145,7 +151,7 @@ impl ReadPage {
                 }
             }
             if !body.more || left == 0 {
-                return Ok(page.whole(count, left));
+                return Ok(page.finish(count, left));
             }
             if let Some(last) = page.items.last() {
                 since = Since::After(last.position());
@@ -155,8 +161,9 @@ impl ReadPage {
 }
 
 impl Page {
-    /// Says whether there are older messages: not before a gap, nor where fewer came than were asked for.
-    fn whole(mut self, count: u32, left: u32) -> Self {
+    /// Sets `more`. There are no older messages before a gap, or if fewer arrived than were
+    /// requested.
+    fn finish(mut self, count: u32, left: u32) -> Self {
         self.more = match self.items.first() {
             Some(Item::Message(first)) => left == 0 && count > 0 && first.position.offset.0 > 1,
             Some(Item::Gap(_)) | None => false,

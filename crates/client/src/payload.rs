@@ -1,4 +1,4 @@
-//! What a message carries: text, JSON or bytes, with the type that tells its readers which.
+//! The payload of a message: text, JSON or bytes, with its content type.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::error::Error;
 
-/// The payload of a message. Text, bytes and JSON values are payloads as they are:
+/// The payload of a message. Text, bytes and JSON values convert into one, as in
 /// `client.publish("news", "hello")`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Payload {
@@ -18,7 +18,7 @@ pub struct Payload {
 }
 
 impl Payload {
-    /// Bytes of a media type, such as `image/png`.
+    /// Creates a payload with a media type, such as `image/png`.
     pub fn new(content_type: &str, bytes: impl Into<Bytes>) -> Result<Self, Error> {
         Ok(Self {
             content_type: content_type.parse()?,
@@ -26,7 +26,7 @@ impl Payload {
         })
     }
 
-    /// Anything that serde writes, as JSON.
+    /// Serializes a value as JSON.
     pub fn json(value: &impl Serialize) -> Result<Self, Error> {
         let json = serde_json::to_vec(value).map_err(|why| Error::invalid("data", &why))?;
         Ok(Self::known(ContentType::JSON, json))
@@ -34,14 +34,14 @@ impl Payload {
 
     fn known(content_type: &str, bytes: impl Into<Bytes>) -> Self {
         Self {
-            // The names of core are types.
+            // The constants of `ContentType` always parse.
             content_type: content_type.parse().unwrap_or_default(),
             bytes: bytes.into(),
         }
     }
 }
 
-/// How each kind of value becomes bytes, and of which type they are.
+/// Implements `From` for each type, given its content type and its conversion to bytes.
 macro_rules! payloads {
     ($($kind:ty, $content_type:expr, $bytes:expr;)*) => {$(
         impl From<$kind> for Payload {
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_json_and_no_type_is_told() {
+    fn invalid_json_and_content_types_are_errors() {
         let keys = std::collections::BTreeMap::from([(vec![1], 2)]);
         assert_eq!(Payload::json(&keys).unwrap_err().code(), "invalid_argument");
         let bad = Payload::new("png", "").unwrap_err();

@@ -1,5 +1,5 @@
-//! A draft that was taken: the half that receives its outcome, the half that reports it, and the failures that nobody
-//! received.
+//! The two halves of a submitted draft, which send and receive its outcome, and the failures that
+//! were never received.
 
 use std::sync::Arc;
 
@@ -8,27 +8,32 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::chain::{Chain, Chains};
+use crate::operations::{Operations, Ticket};
 use crate::outbox::{PublishError, Report};
-use crate::tally::{Tally, Ticket};
 
-/// `flush` reports one failure. More are kept only because a writer may still report some of them itself.
-const MOST_UNHEARD: usize = 1_000;
+/// `flush` reports one failure. More are kept only because a writer may still report some of them
+/// itself.
+const MAX_UNOBSERVED: usize = 1_000;
 
 /// The drafts of a publisher that have no outcome.
 #[derive(Debug, Default)]
 pub(crate) struct Drafts {
-    pub(crate) open: Arc<Tally>,
+    pub(crate) open: Arc<Operations>,
     pub(crate) chains: Chains,
-    /// The first failure of each chain that nobody received.
-    unheard: Mutex<Vec<(PublishError, Arc<Chain>)>>,
+    /// The first unobserved failure of each chain.
+    unobserved: Mutex<Vec<(PublishError, Arc<Chain>)>>,
 }
 
 impl Drafts {
-    /// A draft is taken.
-    pub(crate) fn take(self: &Arc<Self>, key: Option<Key>, chain: Arc<Chain>) -> (Teller, Pending) {
-        let (tell, report) = oneshot::channel();
-        let teller = Teller {
-            report: Some(tell),
+    /// Registers a draft, and returns its two halves.
+    pub(crate) fn take(
+        self: &Arc<Self>,
+        key: Option<Key>,
+        chain: Arc<Chain>,
+    ) -> (Reporter, Pending) {
+        let (finish, report) = oneshot::channel();
+        let reporter = Reporter {
+            report: Some(finish),
             drafts: self.clone(),
             may_be_sent: false,
             _open: [chain.open.begin(), self.open.begin()],
@@ -40,27 +45,27 @@ impl Drafts {
             drafts: self.clone(),
             chain,
         };
-        (teller, pending)
+        (reporter, pending)
     }
 
-    /// The first failure that nobody received since this was last called.
-    pub(crate) fn take_unheard(&self) -> Option<PublishError> {
-        let mut unheard = std::mem::take(&mut *self.unheard.lock()).into_iter();
-        let (error, chain) = unheard.find(|(_, chain)| !is_reported_by_writer(chain))?;
+    /// Returns the first unobserved failure since the last call.
+    pub(crate) fn take_unobserved(&self) -> Option<PublishError> {
+        let mut unobserved = std::mem::take(&mut *self.unobserved.lock()).into_iter();
+        let (error, chain) = unobserved.find(|(_, chain)| !is_reported_by_writer(chain))?;
         chain.on_seen();
         Some(error)
     }
 
-    fn on_unheard(&self, report: Report, chain: &Arc<Chain>) {
+    fn on_unobserved(&self, report: Report, chain: &Arc<Chain>) {
         let Err(error) = report else {
             return;
         };
-        let mut unheard = self.unheard.lock();
-        unheard.retain(|(_, chain)| !is_reported_by_writer(chain));
+        let mut unobserved = self.unobserved.lock();
+        unobserved.retain(|(_, chain)| !is_reported_by_writer(chain));
         let is_covered =
             |(_, other): &(_, Arc<Chain>)| !other.is_strict || Arc::ptr_eq(other, chain);
-        if unheard.len() < MOST_UNHEARD && !unheard.iter().any(is_covered) {
-            unheard.push((error, chain.clone()));
+        if unobserved.len() < MAX_UNOBSERVED && !unobserved.iter().any(is_covered) {
+            unobserved.push((error, chain.clone()));
         }
     }
 }
@@ -69,7 +74,7 @@ fn is_reported_by_writer(chain: &Chain) -> bool {
     chain.is_strict && chain.is_seen()
 }
 
-/// A draft that was taken.
+/// A handle to the outcome of a submitted message.
 pub struct Pending {
     report: oneshot::Receiver<Report>,
     key: Option<Key>,
@@ -78,23 +83,23 @@ pub struct Pending {
 }
 
 impl Pending {
-    /// What became of it; to be asked until it is told, and not again. Safe to cancel.
+    /// Waits for the outcome. Do not call this again after it has returned. Cancel safe.
     pub async fn outcome(&mut self) -> Result<fanfare_protocol::json::ack::Acked, PublishError> {
         let report = (&mut self.report).await.unwrap_or(Err(PublishError::Ended));
         report.inspect_err(|_| self.chain.on_seen())
     }
 
-    /// The key that it was sent with: it tells this draft from all others, before it has a position, too.
+    /// Returns the idempotency key, which identifies the message even before it has a position.
     pub fn key(&self) -> Option<&Key> {
         self.key.as_ref()
     }
 
-    /// True if [`outcome`](Self::outcome) would not wait.
+    /// Returns whether [`outcome`](Self::outcome) would not wait.
     pub(crate) fn is_settled(&self) -> bool {
         !self.report.is_empty()
     }
 
-    /// True if its failure stops the later messages of its topic.
+    /// Returns whether its failure stops the later messages of its topic.
     pub(crate) fn is_chain_broken(&self) -> bool {
         self.chain.failure().is_some()
     }
@@ -102,16 +107,17 @@ impl Pending {
 
 impl Drop for Pending {
     fn drop(&mut self) {
-        // Closed first: what is told from here on is told to nobody, and its teller sees that.
+        // Closing first makes any later send fail, so that the sender records the failure as
+        // unobserved.
         self.report.close();
         if let Ok(report) = self.report.try_recv() {
-            self.drafts.on_unheard(report, &self.chain);
+            self.drafts.on_unobserved(report, &self.chain);
         }
     }
 }
 
 /// Reports the outcome of a draft. If it is dropped before that, the draft fails.
-pub(crate) struct Teller {
+pub(crate) struct Reporter {
     report: Option<oneshot::Sender<Report>>,
     drafts: Arc<Drafts>,
     pub(crate) chain: Arc<Chain>,
@@ -120,13 +126,14 @@ pub(crate) struct Teller {
     _open: [Ticket; 2],
 }
 
-impl Teller {
-    /// `leaves_hole`: a failure is not the message's own fault, so the later ones of its topic must fail, too.
-    pub(crate) fn tell(mut self, report: Report, leaves_hole: bool) {
+impl Reporter {
+    /// Reports the outcome. `leaves_hole` means that a failure is not the message's own fault, so
+    /// the later ones of its topic must fail, too.
+    pub(crate) fn finish(mut self, report: Report, leaves_hole: bool) {
         self.send(report, leaves_hole);
     }
 
-    /// The task that held the draft has stopped.
+    /// Fails the draft because the task that held it has stopped.
     pub(crate) fn abandon(&mut self, why: &str) {
         let why = format!("the task that publishes has stopped: {why}");
         let error = match self.may_be_sent {
@@ -146,12 +153,12 @@ impl Teller {
             self.chain.on_broken(error);
         }
         if let Err(report) = sender.send(report) {
-            self.drafts.on_unheard(report, &self.chain);
+            self.drafts.on_unobserved(report, &self.chain);
         }
     }
 }
 
-impl Drop for Teller {
+impl Drop for Reporter {
     fn drop(&mut self) {
         if self.report.is_some() {
             self.abandon("its runtime was shut down");
@@ -164,26 +171,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_failure_that_nobody_hears_is_kept() {
+    fn the_first_unobserved_failure_is_kept() {
         let drafts = Arc::<Drafts>::default();
         let take = || drafts.take(None, Arc::default());
         let unknown = |why: &str| Err(PublishError::Unknown(why.to_owned()));
         let (heard, mut hears) = take();
-        heard.tell(unknown("heard"), true);
+        heard.finish(unknown("heard"), true);
         let told = futures_util::FutureExt::now_or_never(hears.outcome());
         assert_eq!(told, Some(unknown("heard")));
         drop(hears);
-        assert_eq!(drafts.take_unheard(), None);
+        assert_eq!(drafts.take_unobserved(), None);
 
-        // Told before and after the other half is gone.
+        // One failure is sent before its receiver is dropped, and one after.
         let (first, dropped) = take();
-        first.tell(unknown("first"), true);
+        first.finish(unknown("first"), true);
         drop(dropped);
         let (second, dropped) = take();
         drop(dropped);
-        second.tell(unknown("second"), true);
+        second.finish(unknown("second"), true);
         assert_eq!(drafts.open.len(), 0);
-        assert_eq!(drafts.take_unheard(), unknown("first").err());
-        assert_eq!(drafts.take_unheard(), None);
+        assert_eq!(drafts.take_unobserved(), unknown("first").err());
+        assert_eq!(drafts.take_unobserved(), None);
     }
 }

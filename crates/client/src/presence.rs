@@ -1,4 +1,5 @@
-//! Who is here (docs/presence.md): to join a topic (`visit`), to follow its members (`members`), and to ask once (`who`).
+//! Presence (docs/presence.md): joining a topic (`visit`), watching its members (`members`), and
+//! querying them once (`who`).
 
 mod member;
 mod members;

@@ -1,6 +1,7 @@
-//! The routes of an edge as answers, bytes and times, for whoever looks at what lies between here
-//! and there: nothing is resumed or retried, and every end says what was heard. What to think of it
-//! is the caller's.
+//! Raw requests to a node, for diagnosing the network and the proxies in between.
+//!
+//! A probe returns responses, bytes and timings. It never retries or resumes, and leaves the
+//! interpretation to the caller.
 
 mod live;
 
@@ -23,26 +24,26 @@ use crate::machine::Machine;
 
 pub use live::{Flow, Live, Shut, Waited};
 
-/// Most bytes of an answer that is read whole.
+/// The maximum size of a response that is read into memory.
 const MAX_BODY: usize = 4 << 20;
 
-/// Where to look: the URL of an edge, or of a proxy before it.
+/// The URL of a node, or of a proxy in front of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// What a connector is asked for: `HOST:PORT`, after `https://` if TLS is spoken there.
+    /// The string for the connector: `HOST:PORT`, prefixed with `https://` for TLS.
     address: String,
-    /// As it was typed, for the header `Host`.
+    /// The host as it was written, for the `Host` header.
     host: String,
-    /// What stands before `/v1/…`.
+    /// The path prefix before `/v1/…`.
     base: String,
 }
 
-/// Why a text is no URL to look at.
+/// The error for a string that is not a valid [`Target`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadTarget {
     #[error("`{0}` is not a URL: write `http://HOST:PORT` or `https://HOST:PORT`")]
     Scheme(String),
-    /// The way of one transport alone.
+    /// A `wss://` URL, which names only one transport.
     #[error("`{0}`: write `https://` instead of `wss://`, since every transport is tried")]
     Tls(String),
     #[error("`{0}`: only `https://HOST:PORT` and a path, without a query or user")]
@@ -50,7 +51,7 @@ pub enum BadTarget {
 }
 
 impl Target {
-    /// Reads `http://HOST[:PORT][/PATH]`, or `https://`.
+    /// Parses `http://HOST[:PORT][/PATH]`, or the same with `https://`.
     pub fn read(url: &str) -> Result<Self, BadTarget> {
         let (scheme, rest) = url
             .trim()
@@ -79,42 +80,42 @@ impl Target {
     }
 }
 
-/// A whole answer and when it came.
+/// A complete response, with its timings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answered {
     pub status: u16,
-    /// True if an edge answered: it names each request.
+    /// Whether a node sent the response, judging by its request id header.
     pub ours: bool,
-    /// What a proxy says of itself in `Server` or `Via`.
+    /// The `Server` or `Via` header of a proxy.
     pub proxy: Option<String>,
     pub body: Bytes,
-    /// From the request to the head of the answer, and to its end.
+    /// The time from the request to the response's head. `whole` is the time to its end.
     pub head: Duration,
     pub whole: Duration,
 }
 
 impl Answered {
-    /// The code and detail of a refusal.
+    /// Returns the code and the detail, if the body is a problem document.
     pub fn refusal(&self) -> Option<(String, String)> {
         let problem = Problem::read(&self.body).ok()?;
         Some((problem.code.as_str().to_owned(), problem.detail))
     }
 }
 
-/// Why there is no answer.
+/// The reason why there was no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Silence {
-    /// No connection.
+    /// The connection could not be established.
     #[error("{0}")]
     NotConnected(String),
-    /// The connection ended before the answer did.
+    /// The connection ended before the response was complete.
     #[error("the connection was cut: {0}")]
     Cut(String),
     #[error("no answer in time")]
     Late,
 }
 
-/// Looks at one target.
+/// Sends diagnostic requests to one [`Target`].
 #[derive(Clone)]
 pub struct Probe {
     machine: Machine,
@@ -122,17 +123,17 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// A probe of `target` with the credentials of `machine`.
+    /// Creates a probe that uses the credentials of `machine`.
     pub fn new(machine: Machine, target: Target) -> Self {
         Self { machine, target }
     }
 
-    /// GET of a path and query below the target, whole, on a connection of its own.
+    /// Sends a `GET` for a path and query on a new connection, and reads the whole response.
     pub async fn get(&self, path: &str, within: Duration) -> Result<Answered, Silence> {
         self.ask(Method::GET, path, Bytes::new(), within).await
     }
 
-    /// Whether something takes connections there, whatever it speaks.
+    /// Returns whether anything accepts TCP connections at the target.
     pub async fn listens(&self, within: Duration) -> bool {
         let address = &self.target.address;
         let plain = address.strip_prefix("https://").unwrap_or(address);
@@ -142,8 +143,8 @@ impl Probe {
         }
     }
 
-    /// Whether the edge answers on the very connection that leaves here; `None`: it does not say. An address
-    /// that is translated on the way looks as a proxy does.
+    /// Returns whether the node sees this connection's own source address, or `None` if it does not
+    /// report that. Address translation looks the same as a proxy.
     pub async fn is_direct(&self, within: Duration) -> Option<bool> {
         let asked = self.send(Method::GET, "/v1/errors/internal", Bytes::new());
         let (response, from) = tokio::select! { biased;
@@ -159,7 +160,7 @@ impl Probe {
         from.map(same)
     }
 
-    /// The certificate that is shown there; `None`: it speaks no TLS, or does not answer.
+    /// Returns the target's certificate, or `None` if it does not use TLS or does not respond.
     pub async fn certificate(&self, within: Duration) -> Option<Shown> {
         shown_at(&self.machine, &self.target.address, within).await
     }
@@ -176,7 +177,7 @@ impl Probe {
         self.ask(Method::POST, &path, body, within).await
     }
 
-    /// A stream of a topic's new messages. It is opened by waiting on it.
+    /// Returns a stream of a topic's new messages. It connects when it is first awaited.
     pub fn stream(&self, flow: Flow, topic: &TopicName, heartbeat: Duration) -> Live {
         live::open(self.clone(), flow, topic, heartbeat)
     }
@@ -200,7 +201,7 @@ impl Probe {
         }
     }
 
-    /// The answer whose head is here, to a request that began then.
+    /// Reads the body of a response to a request that was sent at `began`.
     async fn whole(
         &self,
         response: Response<Incoming>,
@@ -220,7 +221,8 @@ impl Probe {
         })
     }
 
-    /// Sends a request on a connection of its own; the head of the answer, and the connection's near end.
+    /// Sends a request on a new connection. Returns the response's head and the connection's local
+    /// address.
     async fn send(
         &self,
         method: Method,
@@ -244,7 +246,7 @@ impl Probe {
             .await
             .map_err(|e| Silence::Cut(e.to_string()))?;
         self.machine.tasks.spawn(async move {
-            // How it ended is told by the answer.
+            // A connection error surfaces in the response.
             drop(connection.await);
         });
         let answered = sender.send_request(request).await;
@@ -253,7 +255,7 @@ impl Probe {
     }
 }
 
-/// The certificate that is shown at a port for backends.
+/// Returns the certificate of a gRPC endpoint.
 pub async fn certificate_of(machine: &Machine, at: &Address, within: Duration) -> Option<Shown> {
     shown_at(machine, &at.dial_grpc(), within).await
 }
@@ -266,11 +268,11 @@ async fn shown_at(machine: &Machine, address: &str, within: Duration) -> Option<
     }
 }
 
-/// A path that ends with a topic, as a query has it.
+/// Appends a percent-encoded topic to a path and query.
 pub fn with_topic(path: &str, topic: &TopicName) -> String {
     let mut out = path.as_bytes().to_vec();
     put_encoded(&mut out, topic.as_str());
-    // Everything in it is ASCII.
+    // Percent-encoding leaves only ASCII.
     String::from_utf8(out).unwrap_or_default()
 }
 
@@ -289,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_is_a_host_a_port_and_what_stands_before_the_routes() {
+    fn a_target_has_a_host_a_port_and_a_base_path() {
         let parts = |url: &str| {
             let Target {
                 address,

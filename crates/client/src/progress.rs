@@ -1,5 +1,5 @@
-//! What a subscriber has processed: which items are new, and from where to go on (protocol section
-//! 11, rules 2 and 3). A value.
+//! Tracks what a subscriber has processed, to drop duplicates and to resume (protocol section 11,
+//! rules 2 and 3).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,19 +12,21 @@ use fanfare_core::position::Position;
 use fanfare_protocol::json::{Reason, Received};
 
 /// How far a subscriber has processed its topics: the last cursor whose items are all processed,
-/// and each topic's highest processed position since. Its text is a cursor, a line `POSITION TOPIC`
-/// for each topic, and a line such as `earliest TOPIC` for each that no node has answered yet; a
-/// cursor alone is one, too. Keep it, and go on from it in another process.
+/// and the highest processed position of each topic.
+///
+/// Save it with `to_string`, and `parse` it to resume in another process. The text has a cursor, a
+/// line `POSITION TOPIC` for each topic, and a line such as `earliest TOPIC` for each topic that no
+/// node has confirmed yet. A cursor alone is valid, too.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     cursor: Option<String>,
     highest: BTreeMap<TopicName, Position>,
-    /// From where topics are wanted that are not attached yet, if not from their latest.
+    /// The start of each topic that is not attached yet, unless that is `latest`.
     wanted: BTreeMap<TopicName, Since>,
 }
 
 impl Progress {
-    /// Begins after a cursor.
+    /// Creates a progress that resumes after a cursor.
     pub fn after(cursor: impl Into<String>) -> Self {
         Self {
             cursor: Some(cursor.into()),
@@ -32,24 +34,24 @@ impl Progress {
         }
     }
 
-    /// The cursor to present. There is one as soon as a topic is attached.
+    /// Returns the cursor to send to a node. There is one as soon as a topic is attached.
     pub fn cursor(&self) -> Option<&str> {
         self.cursor.as_deref()
     }
 
-    /// The highest processed position of a topic, if any is known.
+    /// Returns the highest processed position of a topic, if it is known.
     pub fn highest(&self, topic: &TopicName) -> Option<Position> {
         self.highest.get(topic).copied()
     }
 
-    /// True if no topic has a place yet: there is nothing to go on from.
+    /// Returns whether no topic has a position yet, so that there is nothing to resume from.
     pub fn is_empty(&self) -> bool {
         self.cursor.is_none() && self.highest.is_empty()
     }
 
-    /// True if it says where the topic goes on.
+    /// Returns whether there is a position for this topic.
     pub fn holds(&self, topic: &TopicName) -> bool {
-        // A cursor that only a newer node can read may hold every topic.
+        // A cursor in a newer format may contain any topic.
         let in_cursor = || match self.readable() {
             Some(cursor) => cursor.get(topic).is_some(),
             None => true,
@@ -57,13 +59,13 @@ impl Progress {
         self.highest.contains_key(topic) || in_cursor()
     }
 
-    /// From where a topic is wanted that is not attached yet, if that was ever said.
+    /// Returns the recorded start of a topic that is not attached yet.
     pub fn wanted(&self, topic: &TopicName) -> Option<Since> {
         self.wanted.get(topic).copied()
     }
 
-    /// True if the application should get the item: a message above the highest processed position,
-    /// and every gap.
+    /// Returns whether to deliver an item: every gap, and each message above the highest processed
+    /// position.
     pub fn is_new(&self, item: &Received) -> bool {
         match item {
             Received::Message(received) => self
@@ -74,23 +76,23 @@ impl Progress {
         }
     }
 
-    /// A topic is wanted from there on, unless it has a place or was wanted before.
+    /// Records the start of a topic, unless it already has a position or a start.
     pub fn on_wanted(&mut self, topic: &TopicName, since: Since) {
-        // What is wanted from the latest has no place before it is attached.
+        // `latest` has no position until the topic is attached.
         let from_before = matches!(since, Since::FIRST | Since::Earliest | Since::Last(_));
         if from_before && !self.holds(topic) {
             self.wanted.entry(topic.clone()).or_insert(since);
         }
     }
 
-    /// From where each topic is wanted if the cursor does not say. `since`: what was asked for topics of which
-    /// nothing is known.
+    /// Returns the start of each topic, which applies if the cursor lacks it. `since` is the
+    /// default for topics without a recorded start.
     pub(crate) fn starts(
         &self,
         topics: &[TopicName],
         fresh: &BTreeSet<TopicName>,
         since: Since,
-        froms: Froms,
+        froms: StartMode,
     ) -> Vec<(TopicName, Since)> {
         let wanted = |topic| self.wanted(topic).unwrap_or(since);
         let reach = |since: &Since| match *since {
@@ -101,17 +103,17 @@ impl Progress {
         };
         let furthest = fresh.iter().map(wanted).max_by_key(reach).unwrap_or(since);
         let start = |topic| match (froms, self.highest(topic)) {
-            (Froms::Each, Some(highest)) => Since::After(highest),
-            (Froms::Each, None) => wanted(topic),
-            (Froms::Fresh, _) if fresh.contains(topic) => wanted(topic),
-            (Froms::Fresh | Froms::One, _) => furthest,
+            (StartMode::Each, Some(highest)) => Since::After(highest),
+            (StartMode::Each, None) => wanted(topic),
+            (StartMode::Fresh, _) if fresh.contains(topic) => wanted(topic),
+            (StartMode::Fresh | StartMode::One, _) => furthest,
         };
         let topics = topics.iter();
         topics.map(|topic| (topic.clone(), start(topic))).collect()
     }
 
-    /// A session of these topics begins: what was processed after the last cursor is in the one that it
-    /// presents, so that it is neither sent again nor told as missed.
+    /// Prepares the cursor for a new session of these topics. Items processed since the last cursor
+    /// are added to it, so that they are neither sent again nor reported as missed.
     pub fn on_session(&mut self, topics: &[TopicName]) {
         let Some(mut cursor) = self.readable() else {
             return;
@@ -127,11 +129,11 @@ impl Progress {
             }
         }
         if behind {
-            self.cursor = Some(spelled(&cursor, topics));
+            self.cursor = Some(format_cursor(&cursor, topics));
         }
     }
 
-    /// The application is done with everything up to this item.
+    /// Records that the application has processed everything up to this item.
     pub fn on_processed(&mut self, mark: &Mark) {
         let Mark {
             topic,
@@ -142,7 +144,8 @@ impl Progress {
         if *lowers || *position > *highest {
             *highest = *position;
         }
-        // Else the next session would begin at a position that others have taken by then.
+        // Otherwise the next session would start at a position that new messages have reused by
+        // then.
         if *lowers
             && let Some(mut cursor) = self.readable()
             && cursor.get(topic).is_some_and(|at| at > *position)
@@ -152,8 +155,9 @@ impl Progress {
         }
     }
 
-    /// A topic is delivered from behind this position on, if nothing is known of it. The cursor holds
-    /// it from now on: over polls a node tells one only after the first items.
+    /// Records that delivery of a topic starts after `at`, unless it already has a position. The
+    /// topic is added to the cursor at once, because polls return a cursor only after the first
+    /// items.
     pub fn on_attached(&mut self, topic: &TopicName, at: Position) {
         self.wanted.remove(topic);
         let at = *self.highest.entry(topic.clone()).or_insert(at);
@@ -161,17 +165,17 @@ impl Progress {
             && cursor.get(topic).is_none()
         {
             cursor.set(topic.hash64(), at);
-            self.cursor = Some(spelled(&cursor, std::slice::from_ref(topic)));
+            self.cursor = Some(format_cursor(&cursor, std::slice::from_ref(topic)));
         }
     }
 
-    /// Everything before this cursor is processed.
+    /// Records that everything before this cursor is processed.
     pub fn on_cursor(&mut self, cursor: String) {
         self.cursor = Some(cursor);
     }
 
-    /// The topic has ended in this session, whose cursors lack it from now on. Who asks for it later goes
-    /// on where it was.
+    /// Records that a topic has ended in this session, whose cursors lack it from now on. Its
+    /// position is kept for a later subscription.
     pub fn on_topic_ended(&mut self, topic: &TopicName) {
         let at = self.readable().and_then(|cursor| cursor.get(topic));
         if let Some(at) = at {
@@ -179,7 +183,7 @@ impl Progress {
         }
     }
 
-    /// The cursor as positions; `None` if only a newer node can read it.
+    /// Returns the parsed cursor, or `None` if it has a newer format.
     fn readable(&self) -> Option<Cursor> {
         match &self.cursor {
             Some(text) => text.parse().ok(),
@@ -188,19 +192,20 @@ impl Progress {
     }
 }
 
-/// What may be said of the starts of several topics.
+/// How a request gives the starts of several topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Froms {
-    /// Of each its own.
+pub(crate) enum StartMode {
+    /// Each topic has its own start.
     Each,
-    /// The same, in a URL: of those in the cursor nothing is said that makes it longer.
+    /// Only topics that the cursor lacks have their own start, which keeps a URL short.
     Fresh,
-    /// One for all, that which reaches back furthest.
+    /// All topics share the start that reaches back furthest.
     One,
 }
 
-impl Froms {
-    /// `shared`: several topics share a URL; `old`: with a node that reads one `from` for all of them.
+impl StartMode {
+    /// `shared` means that several topics share a URL, and `old` that the node accepts only one
+    /// `from` for all of them.
     pub(crate) fn of(shared: bool, old: bool) -> Self {
         match (shared, old) {
             (false, _) => Self::Each,
@@ -210,8 +215,8 @@ impl Froms {
     }
 }
 
-/// A cursor's text. If it is too long for a node, it holds these topics alone.
-fn spelled(cursor: &Cursor, topics: &[TopicName]) -> String {
+/// Formats a cursor. If the text is too long for a node, it keeps only `topics`.
+fn format_cursor(cursor: &Cursor, topics: &[TopicName]) -> String {
     let text = cursor.to_string();
     if text.len() <= Cursor::MAX_TEXT {
         return text;
@@ -225,17 +230,17 @@ fn spelled(cursor: &Cursor, topics: &[TopicName]) -> String {
     only.to_string()
 }
 
-/// What processing an item does to the highest position.
+/// The change that processing an item makes to its topic's highest position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mark {
     topic: TopicName,
     position: Position,
-    /// Only by a gap `position_ahead`.
+    /// True only for a `position_ahead` gap.
     lowers: bool,
 }
 
 impl Mark {
-    /// The mark of an item; `None` for an item of a newer server.
+    /// Returns the mark of an item, or `None` for an item type of a newer server.
     pub fn of(item: &Received) -> Option<Self> {
         match item {
             Received::Message(received) => Some(Self {
@@ -298,7 +303,7 @@ impl FromStr for Progress {
     }
 }
 
-/// A text that is no kept progress.
+/// The error for a string that is not a saved [`Progress`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {0} is not valid: the first line is a cursor, the others are `POSITION TOPIC`")]
 pub struct BadProgress(usize);
@@ -338,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn every_gap_is_handed_on_and_raises_the_position() {
+    fn every_gap_is_delivered_and_raises_the_position() {
         let mut progress = Progress::default();
         take(&mut progress, &message("news", 7, 42));
         let trimmed = gap("news", "trimmed", "7-42", "7-100");
@@ -354,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_says_where_to_go_on_until_something_is_processed() {
+    fn a_confirmation_sets_the_position_until_an_item_is_processed() {
         let (mut progress, news) = (Progress::default(), "news".parse().unwrap());
         progress.on_attached(&news, Position::new(7, 41));
         assert_eq!(progress.highest(&news), Some(Position::new(7, 41)));
@@ -374,13 +379,13 @@ mod tests {
     }
 
     #[test]
-    fn who_was_ahead_goes_on_from_where_the_topic_stands() {
+    fn a_subscriber_that_was_ahead_resumes_from_the_head() {
         let news: TopicName = "news".parse().unwrap();
-        // The cursor of 7-42.
+        // This is the cursor of 7-42.
         let mut progress = Progress::after("AQHOpqnAjq0BJAcqENr2Tw");
         take(&mut progress, &gap("news", "position_ahead", "7-42", "7-9"));
         take(&mut progress, &message("news", 7, 10));
-        // Before the node told a cursor again.
+        // The session ends before the node has sent another cursor.
         progress.on_session(std::slice::from_ref(&news));
         let presented: Cursor = progress.cursor().unwrap().parse().unwrap();
         assert_eq!(presented.get(&news), Some(Position::new(7, 10)));
@@ -428,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_is_read_as_it_is_kept_and_a_bare_cursor_is_progress() {
+    fn saved_progress_and_a_bare_cursor_are_parsed() {
         let mut progress = Progress::after("C42");
         take(&mut progress, &message("news", 7, 43));
         assert_eq!(progress.to_string(), "C42\n7-43 news\n");

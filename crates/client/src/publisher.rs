@@ -1,7 +1,7 @@
-//! A publisher: drafts in, one outcome each, in order on one publish stream, over as many
-//! connections as it takes. Its task runs until it is dropped and all drafts have their outcome.
+//! The low-level publisher. It sends drafts in order, reconnects as needed, and reports one outcome
+//! for each. Its task runs until the publisher is dropped and every draft has an outcome.
 
-mod lane;
+mod task;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,22 +15,24 @@ use tokio::sync::mpsc;
 
 use crate::chain::Chain;
 use crate::endpoint::{Address, Endpoints};
-use crate::line::{Detour, Via};
+use crate::line::{HttpFallback, Via};
 use crate::machine::Machine;
-use crate::outbox::{Patience, PublishError, too_large};
-use crate::pending::{Drafts, Pending, Teller};
+use crate::outbox::{PublishError, PublishTimeouts, too_large};
+use crate::pending::{Drafts, Pending, Reporter};
+use crate::task_status::TaskStatus;
 use crate::tokens::{Interest, Need, Store};
-use crate::trouble::Trouble;
-use lane::Lane;
+use task::PublishTask;
 
-/// What is wanted of a publisher.
+/// The options of a [`Publisher`].
 #[derive(Clone, Debug)]
 pub struct PublishOptions {
     pub via: Via,
-    /// Most drafts without an outcome, 1–1024; then taking stops. Default: 256.
+    /// The maximum number of drafts without an outcome, from 1 to 1,024. Beyond it,
+    /// [`Publisher::submit`] waits. The default is 256.
     pub in_flight: usize,
-    pub patience: Patience,
-    /// A drawn key for each draft that has none, so that it can be sent again. Default: true.
+    pub patience: PublishTimeouts,
+    /// Whether to give a random idempotency key to each draft that has none, so that it can be
+    /// retried safely. The default is true.
     pub keys: bool,
 }
 
@@ -39,47 +41,48 @@ impl Default for PublishOptions {
         Self {
             via: Via::Grpc,
             in_flight: 256,
-            patience: Patience::default(),
+            patience: PublishTimeouts::default(),
             keys: true,
         }
     }
 }
 
-/// A draft on its way to the task.
+/// A draft in the queue to the task.
 pub(crate) struct Job {
     draft: Draft,
-    teller: Teller,
+    reporter: Reporter,
     interest: Interest,
     /// The login during which it was published.
     login: u64,
-    /// Since when its timeout runs.
+    /// When its timeout started.
     pub(crate) submitted: Duration,
 }
 
 impl Job {
-    /// It cannot be queued.
+    /// Fails a draft that cannot be queued.
     pub(crate) fn fail(self, error: PublishError) {
-        self.teller.tell(Err(error), true);
+        self.reporter.finish(Err(error), true);
     }
 }
 
-/// What a publisher shares with its task.
+/// The state that a publisher shares with its task.
 struct Setup {
     machine: Machine,
     endpoints: Endpoints,
     options: PublishOptions,
-    detour: Detour,
+    http_fallback: HttpFallback,
     tokens: Arc<Store>,
-    trouble: Arc<Trouble>,
+    status: Arc<TaskStatus>,
 }
 
 impl Setup {
     fn addresses(&self) -> &[Address] {
-        self.endpoints.speaking(self.options.via == Via::Grpc)
+        self.endpoints.addresses(self.options.via == Via::Grpc)
     }
 }
 
-/// Takes drafts. Dropping it lets what was taken come to its end.
+/// Publishes drafts in order, and retries temporary failures. Drafts that were submitted are still
+/// published after it is dropped.
 pub struct Publisher {
     setup: Arc<Setup>,
     jobs: Mutex<mpsc::Sender<Job>>,
@@ -90,61 +93,67 @@ impl Publisher {
     /// Starts a publisher on the machine's tasks.
     pub fn start(machine: Machine, endpoints: Endpoints, options: PublishOptions) -> Self {
         let tokens = Store::of(&machine);
-        Self::start_with(machine, endpoints, options, Detour::default(), tokens)
+        Self::start_with(machine, endpoints, options, HttpFallback::default(), tokens)
     }
 
     pub(crate) fn start_with(
         machine: Machine,
         endpoints: Endpoints,
         options: PublishOptions,
-        detour: Detour,
+        http_fallback: HttpFallback,
         tokens: Arc<Store>,
     ) -> Self {
         let setup = Arc::new(Setup {
             machine,
             endpoints,
             options,
-            detour,
+            http_fallback,
             tokens,
-            trouble: Arc::default(),
+            status: Arc::default(),
         });
         Self {
-            jobs: Mutex::new(Lane::spawn(&setup)),
+            jobs: Mutex::new(PublishTask::spawn(&setup)),
             setup,
             drafts: Arc::default(),
         }
     }
 
-    /// Whether drafts are sent, once a node has answered, until they are acked, refused, or too old for
-    /// their keys: nothing is given up that may pass. When that ends, patience begins. Meanwhile a draft whose
-    /// outcome is unknown does not stop the later ones of its topic, so check every outcome.
+    /// Turns the timeouts off or on.
+    ///
+    /// While this is set, and once any node has responded, drafts are retried until they are acked,
+    /// permanently refused, or too old for their keys. The timeouts start when it is cleared. In
+    /// this mode a draft with an unknown outcome does not stop the later ones of its topic, so
+    /// check every outcome.
     pub fn insist(&self, insists: bool) {
-        self.setup.trouble.insist(insists);
+        self.setup.status.insist(insists);
     }
 
-    /// Why the last sending was not acked; `None` once one is.
+    /// Returns why the last attempt failed, or `None` if it was acked.
     pub fn trouble(&self) -> Option<String> {
-        self.setup.trouble.why()
+        self.setup.status.why()
     }
 
-    /// Sendings after the first one of a draft. It grows before such a sending leaves, so a draft
-    /// whose whole life saw one number was sent once.
+    /// Returns the number of retries so far. It increases before a retry is sent, so a draft was
+    /// sent only once if this number did not change between its submission and its outcome.
     pub fn sent_again(&self) -> u64 {
-        self.setup.trouble.sent_again.load(Ordering::Acquire)
+        self.setup.status.sent_again.load(Ordering::Acquire)
     }
 
-    /// Drafts that were placed behind a later one of their topic. It stays 0 but with nodes of an older release,
-    /// which do not keep those back that are behind one they refuse.
+    /// Returns the number of drafts that were stored after a later draft of their topic. This stays
+    /// 0 except with older nodes, which do not hold back the drafts behind one that they refuse.
     pub fn overtaken(&self) -> u64 {
-        self.setup.trouble.overtaken.load(Ordering::Acquire)
+        self.setup.status.overtaken.load(Ordering::Acquire)
     }
 
-    /// Hands a draft over, in order. Waits only while too many have no outcome. It fails with `earlier_failed`, once, if
-    /// an earlier draft of the topic timed out and neither its [`Pending`] nor [`flush`](Self::flush) has reported that.
+    /// Queues a draft, in order. Waits only while too many drafts have no outcome.
+    ///
+    /// Fails once with `earlier_failed` if an earlier draft of the topic timed out, and neither its
+    /// [`Pending`] nor [`flush`](Self::flush) has reported that.
     pub async fn submit(&self, draft: Draft) -> Result<Pending, PublishError> {
         let chain = self.drafts.chains.next(&draft.topic)?;
         let (login, now) = (self.setup.tokens.login(), self.setup.machine.clock.now());
-        // Taken once there is room: a draft that waits for it without being polled would keep `close` waiting.
+        // The draft is registered only once there is room. Otherwise a future that waits for room
+        // and is no longer polled would block `close`.
         let room = self.room().await?;
         let (job, pending) = self.take(draft, chain, login, now);
         if let Some(job) = job {
@@ -153,19 +162,19 @@ impl Publisher {
         Ok(pending)
     }
 
-    /// Waits until the task can take a draft. The task is started again if it has panicked, or if the runtime that it ran
-    /// on is gone.
+    /// Waits until the task can accept a draft. The task is restarted if it has panicked, or if the
+    /// runtime that it ran on is gone.
     pub(crate) async fn room(&self) -> Result<mpsc::OwnedPermit<Job>, PublishError> {
         let jobs = {
             let mut jobs = self.jobs.lock();
-            if jobs.is_closed() && !self.setup.trouble.halt.is_cancelled() {
-                *jobs = Lane::spawn(&self.setup);
+            if jobs.is_closed() && !self.setup.status.halt.is_cancelled() {
+                *jobs = PublishTask::spawn(&self.setup);
             }
             jobs.clone()
         };
         jobs.reserve_owned()
             .await
-            .map_err(|_| match self.setup.trouble.halt.is_cancelled() {
+            .map_err(|_| match self.setup.status.halt.is_cancelled() {
                 true => PublishError::Ended,
                 false => {
                     PublishError::Unreachable("the task that publishes has stopped".to_owned())
@@ -173,7 +182,7 @@ impl Publisher {
             })
     }
 
-    /// Counts a draft as taken. There is no job if it has failed already.
+    /// Registers a draft as pending. Returns no job if it has already failed.
     pub(crate) fn take(
         &self,
         mut draft: Draft,
@@ -182,17 +191,17 @@ impl Publisher {
         submitted: Duration,
     ) -> (Option<Job>, Pending) {
         if draft.key.is_none() && self.setup.options.keys {
-            draft.key = Key::new(Bytes::from(self.setup.machine.draw_uuid())).ok();
+            draft.key = Key::new(Bytes::from(self.setup.machine.random_uuid())).ok();
         }
-        let (teller, pending) = self.drafts.take(draft.key.clone(), chain);
+        let (reporter, pending) = self.drafts.take(draft.key.clone(), chain);
         if let Some(refused) = too_large(&draft) {
-            teller.tell(Err(refused), false);
+            reporter.finish(Err(refused), false);
             return (None, pending);
         }
         let job = Job {
             interest: self.setup.tokens.interest(&draft.topic, Need::Request),
             draft,
-            teller,
+            reporter,
             login,
             submitted,
         };
@@ -204,32 +213,34 @@ impl Publisher {
         self.submit(draft).await?.outcome().await
     }
 
-    /// How many drafts have no outcome.
+    /// Returns the number of drafts without an outcome.
     pub fn pending(&self) -> usize {
         self.drafts.open.len()
     }
 
-    /// Waits until every draft taken so far has its outcome. An error is the first failure since the last
-    /// flush of which nobody heard: its [`Pending`] was dropped.
+    /// Waits until every draft submitted so far has an outcome. Returns the first failure since the
+    /// last flush that went unobserved because its [`Pending`] was dropped.
     pub async fn flush(&self) -> Result<(), PublishError> {
         self.drafts.open.earlier().await;
-        self.drafts.take_unheard().map_or(Ok(()), Err)
+        self.drafts.take_unobserved().map_or(Ok(()), Err)
     }
 
-    /// Connects now, if it waits before it does that, and asks for a token again if it waits for one.
+    /// Reconnects now instead of waiting for the backoff, and requests a token again if one is
+    /// missing.
     pub fn retry(&self) {
         self.setup.tokens.retry();
-        self.setup.trouble.hurry.notify_one();
+        self.setup.status.hurry.notify_one();
     }
 
-    /// Gives the drafts so much time for their outcomes and ends. What was sent by then is `Unknown`, what was
-    /// not placed is `Ended`.
+    /// Waits up to `within` for the pending drafts, and then stops. The remaining drafts fail with
+    /// [`PublishError::Unknown`] if they may have been published, and otherwise with
+    /// [`PublishError::Ended`].
     pub async fn close(&self, within: Duration) {
         tokio::select! { biased;
             () = self.drafts.open.earlier() => {}
             () = self.setup.machine.clock.sleep(within) => {}
         }
-        self.setup.trouble.halt.cancel();
+        self.setup.status.halt.cancel();
         self.drafts.open.earlier().await;
     }
 }

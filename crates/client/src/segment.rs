@@ -1,4 +1,4 @@
-//! Puts arbitrary text, such as a user's id, into a topic name safely.
+//! Escapes arbitrary text, such as a user's id, for use in a topic name.
 
 use std::fmt::Display;
 

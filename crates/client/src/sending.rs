@@ -15,8 +15,8 @@ use http_body_util::Full;
 
 use crate::http::Http;
 use crate::machine::Machine;
-use crate::outbox::{GRACE, Patience, Sent};
-use crate::told::{Ending, Status, Told};
+use crate::outbox::{GRACE, PublishTimeouts, Sent};
+use crate::server_error::{Ending, ServerError, Status};
 
 pub(crate) use batch::{BatchLimit, Upload};
 
@@ -28,17 +28,17 @@ pub(crate) enum Uploaded {
     Rejected {
         ids: Vec<u64>,
         bytes: usize,
-        error: Box<Told>,
+        error: Box<ServerError>,
     },
 }
 
 /// Returns the `timeout` parameter, in seconds.
-fn timeout_secs(patience: &Patience) -> u64 {
-    patience.sending.as_secs().clamp(1, 30)
+fn timeout_secs(timeouts: &PublishTimeouts) -> u64 {
+    timeouts.sending.as_secs().clamp(1, 30)
 }
 
-/// Path and query of a draft's publish.
-fn path(draft: &Draft, patience: &Patience) -> String {
+/// Returns the path and query for publishing a single draft.
+fn path(draft: &Draft, timeouts: &PublishTimeouts) -> String {
     let mut out = b"/v1/publish?topic=".to_vec();
     put_encoded(&mut out, draft.topic.as_str());
     let mut put = |name: &str, value: &str| {
@@ -62,22 +62,22 @@ fn path(draft: &Draft, patience: &Patience) -> String {
     if let Some(expect) = draft.expect {
         put("expect", &expect.to_string());
     }
-    put("timeout", &timeout_secs(patience).to_string());
-    // Everything in it is ASCII.
+    put("timeout", &timeout_secs(timeouts).to_string());
+    // Percent-encoding leaves only ASCII.
     String::from_utf8(out).unwrap_or_default()
 }
 
-/// The request of a draft; an error says what HTTP cannot carry.
+/// Builds the request for a single draft. Fails if a value is not valid in a header.
 fn request(
     draft: &Draft,
-    patience: &Patience,
+    timeouts: &PublishTimeouts,
     authorization: Option<&str>,
 ) -> Result<Request<Full<Bytes>>, http::Error> {
     let Content { payload, meta } = &draft.content;
-    let mut request = Request::post(path(draft, patience))
+    let mut request = Request::post(path(draft, timeouts))
         .header(header::CONTENT_TYPE, meta.content_type.as_str());
     if let Some(key) = &draft.key {
-        // In quotes a key may begin with one.
+        // The key is quoted, so that it may itself begin with a quote.
         let mut quoted = vec![b'"'];
         for byte in key.as_bytes() {
             if matches!(byte, b'"' | b'\\') {
@@ -96,10 +96,10 @@ fn request(
 
 fn batch_request(
     body: Vec<u8>,
-    patience: &Patience,
+    timeouts: &PublishTimeouts,
     authorization: Option<&str>,
 ) -> Result<Request<Full<Bytes>>, http::Error> {
-    let path = format!("/v1/publish/batch?timeout={}", timeout_secs(patience));
+    let path = format!("/v1/publish/batch?timeout={}", timeout_secs(timeouts));
     let request = Request::post(path).header(header::CONTENT_TYPE, ndjson::CONTENT_TYPE);
     authorized(request, authorization)?.body(Full::from(body))
 }
@@ -118,25 +118,25 @@ pub(crate) async fn send(
     machine: &Machine,
     http: &mut Http,
     upload: Upload,
-    patience: &Patience,
+    timeouts: &PublishTimeouts,
     authorization: Option<&str>,
 ) -> Uploaded {
     match upload {
         Upload::Single(due) => {
-            let request = request(&due.draft, patience, authorization);
-            let sent = match exchange(machine, http, request, patience).await {
+            let request = request(&due.draft, timeouts, authorization);
+            let sent = match exchange(machine, http, request, timeouts).await {
                 Ok(body) => {
                     Acked::read(&body).map_err(|why| Ending::Cut(format!("not an ack: {why}")))
                 }
-                Err(Ending::Told(told)) => Err(too_large_for_proxy(*told).into()),
+                Err(Ending::Told(refusal)) => Err(too_large_for_proxy(*refusal).into()),
                 Err(ending) => Err(ending),
             };
             Uploaded::Results(vec![(due.id, sent)])
         }
         Upload::Batch { ids, body } => {
             let bytes = body.len();
-            let request = batch_request(body, patience, authorization);
-            let ending = match exchange(machine, http, request, patience).await {
+            let request = batch_request(body, timeouts, authorization);
+            let ending = match exchange(machine, http, request, timeouts).await {
                 Ok(body) => return Uploaded::Results(batch::read_results(&ids, &body)),
                 Err(ending) => ending,
             };
@@ -157,37 +157,38 @@ async fn exchange(
     machine: &Machine,
     http: &mut Http,
     request: Result<Request<Full<Bytes>>, http::Error>,
-    patience: &Patience,
+    timeouts: &PublishTimeouts,
 ) -> Result<Bytes, Ending> {
     let request = request.map_err(|error| {
         let json = br#"{"code":"invalid_argument","outcome":"not_placed","advice":"give_up"}"#;
-        let mut told = Told::of_http(400, json);
-        told.problem.detail = format!("HTTP cannot carry this message: {error}");
-        told
+        let mut refusal = ServerError::from_http(400, json);
+        refusal.problem.detail = format!("HTTP cannot carry this message: {error}");
+        refusal
     })?;
     let response = tokio::select! { biased;
         response = http.ask(request) => response?,
-        () = machine.clock.sleep(patience.sending.saturating_add(GRACE)) => {
+        () = machine.clock.sleep(timeouts.sending.saturating_add(GRACE)) => {
             return Err(Ending::Cut("no answer in time".to_owned()));
         }
     };
     match response.status().as_u16() {
         200 | 202 => Ok(response.into_body()),
-        _ => Err(Told::of_answer(&response, machine.clock.wall_ms()).into()),
+        _ => Err(ServerError::from_response(&response, machine.clock.wall_ms()).into()),
     }
 }
 
-/// A proxy that finds a request too large has not passed it on, and will never do so.
-fn too_large_for_proxy(mut told: Told) -> Told {
-    if matches!(told.status, Status::Http(413 | 414 | 431)) && told.problem.outcome.is_none() {
-        if told.status == Status::Http(413) {
-            told.problem.code = Code::PayloadTooLarge.into();
+/// Marks a proxy's "too large" as final and not published, since the proxy has not forwarded the
+/// request.
+fn too_large_for_proxy(mut error: ServerError) -> ServerError {
+    if matches!(error.status, Status::Http(413 | 414 | 431)) && error.problem.outcome.is_none() {
+        if error.status == Status::Http(413) {
+            error.problem.code = Code::PayloadTooLarge.into();
         }
-        told.problem.advice = Some(Advice::GiveUp.into());
-        told.problem.detail = "a proxy refused the request as too large".to_owned();
-        return told.not_placed();
+        error.problem.advice = Some(Advice::GiveUp.into());
+        error.problem.detail = "a proxy refused the request as too large".to_owned();
+        return error.not_placed();
     }
-    told
+    error
 }
 
 #[cfg(test)]
@@ -200,7 +201,7 @@ mod tests {
         let mut sent = draft("a+b", Some("k\"1"));
         sent.key_age_ms = 1_500;
         sent.expect = Some("7-41".parse().unwrap());
-        let request = request(&sent, &Patience::default(), Some("Bearer x")).unwrap();
+        let request = request(&sent, &PublishTimeouts::default(), Some("Bearer x")).unwrap();
         assert_eq!(
             request.uri(),
             "/v1/publish?topic=a%2Bb&expect=7-41&timeout=5"

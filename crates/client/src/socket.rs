@@ -1,4 +1,4 @@
-//! Drafts over a WebSocket: a task writes them, the answers are heard here. Nothing is subscribed.
+//! Publishing over a WebSocket. A task writes the drafts, and the caller reads the responses.
 
 use fanfare_host::Stream;
 use fanfare_protocol::json::client_frame::ClientFrame;
@@ -14,10 +14,10 @@ use crate::credential::{Refreshed, refreshed};
 use crate::endpoint::Address;
 use crate::machine::Machine;
 use crate::outbox::Sent;
-use crate::told::{Ending, Status, Told};
+use crate::server_error::{Ending, ServerError, Status};
 use crate::transport::{malformed, ws};
 
-/// Most drafts in flight: a node reads no further (protocol section 4).
+/// The maximum number of drafts in flight. A node stops reading beyond it (protocol section 4).
 pub(crate) const WINDOW: usize = 64;
 
 /// A node's response to a draft or to a new token.
@@ -26,34 +26,34 @@ pub(crate) enum Response {
     Refreshed(Refreshed),
 }
 
-/// What a node answers.
-pub(crate) struct Answers {
+/// The reading half of a publishing socket.
+pub(crate) struct Responses {
     frames: SplitStream<WebSocketStream<Stream>>,
-    /// To the half that writes. There is one `refresh` at a time.
+    /// The channel to the writing half. Only one `refresh` is in flight at a time.
     refreshes: mpsc::Sender<ClientFrame<String>>,
     /// When the token of the handshake expires.
     pub(crate) expires_in_ms: Option<u64>,
 }
 
-/// Connects, and writes what comes from `drafts` until there is no more. The socket is closed when
-/// both halves are dropped.
+/// Connects, and writes the drafts from `drafts` until that channel closes. The socket is closed
+/// when both halves are dropped.
 pub(crate) async fn open(
     machine: &Machine,
     address: &Address,
     header: Option<&str>,
     drafts: mpsc::Receiver<StreamDraft>,
-) -> Result<Answers, Ending> {
+) -> Result<Responses, Ending> {
     let (socket, welcome) = ws::publishing(machine, address, header).await?;
     let ordered = ws::keeps_order(&welcome);
     let (refreshes, to_refresh) = mpsc::channel(1);
     let (sink, frames) = socket.split();
     machine.tasks.spawn(async move {
         if let Err(error) = write(sink, drafts, ordered, to_refresh).await {
-            // The half that hears is told of the same.
+            // The reading half gets the same error, and reports it.
             tracing::debug!(%error, "a socket of a publisher broke");
         }
     });
-    Ok(Answers {
+    Ok(Responses {
         frames,
         refreshes,
         expires_in_ms: welcome.expires_in_ms,
@@ -88,16 +88,16 @@ async fn write(
     }
 }
 
-impl Answers {
-    /// Sends a `refresh`. If the half that writes is gone, the socket's end is reported by `next`.
+impl Responses {
+    /// Sends a `refresh`. If the writing half is gone, `next` reports the end of the socket.
     pub(crate) fn refresh(&self, frame: ClientFrame<String>) {
         self.refreshes.try_send(frame).ok();
     }
 
-    /// The next draft's outcome, or the end. Safe to cancel.
+    /// Returns the next response, or an error when the socket ends. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Response, Ending> {
         loop {
-            let Some(frame) = ws::heard(&mut self.frames).await? else {
+            let Some(frame) = ws::read_frame(&mut self.frames).await? else {
                 continue;
             };
             if let Some(response) = refreshed(&frame) {
@@ -106,10 +106,10 @@ impl Answers {
             match frame {
                 ServerFrame::Ack { id, ack } => return Ok(Response::Sent(id, Ok(ack))),
                 ServerFrame::Error { id, problem } => {
-                    let told = Told::new(problem, Status::None);
+                    let error = ServerError::new(problem, Status::None);
                     return match id {
-                        Some(id) => Ok(Response::Sent(id, Err(told.into()))),
-                        None => Err(told.into()),
+                        Some(id) => Ok(Response::Sent(id, Err(error.into()))),
+                        None => Err(error.into()),
                     };
                 }
                 ServerFrame::Disconnect(end) => return Err(end.into()),

@@ -1,5 +1,4 @@
-//! A subscriber: one stream of events over as many sessions as it takes. What was handed out counts
-//! as processed when the next event is asked for, or when the application says so.
+//! The low-level subscriber: one stream of events across any number of sessions.
 
 mod event;
 mod opening;
@@ -13,15 +12,15 @@ use fanfare_core::name::TopicName;
 use fanfare_protocol::json::Received;
 use fanfare_rpc::client::PublicClient;
 
-use crate::course::{Course, Next, wait_before};
 use crate::credential::{Cause, Credential};
 use crate::endpoint::Endpoints;
-use crate::ladder::Ladder;
+use crate::fallback::TransportFallback;
 use crate::machine::{Machine, Work};
 use crate::progress::{Mark, Progress};
+use crate::reconnect::{Next, ReconnectPolicy, wait_before};
+use crate::server_error::Ending;
 use crate::stamp::Stamp;
 use crate::tokens::{Interest, Need, Store};
-use crate::told::Ending;
 use crate::transport::{Attached, Session, SessionEvent, TopicEnd, Transport, URL_LIMIT};
 
 pub use event::{Event, Stopped, SubscribeOptions};
@@ -33,7 +32,10 @@ enum Entry {
     Left(TopicEnd),
 }
 
-/// See [`Event`].
+/// A subscription to one or more topics that resumes across nodes and transports.
+///
+/// An [`Event`] counts as processed when [`next`](Self::next) is called again, or earlier if the
+/// application calls [`processed`](Self::processed).
 pub struct Subscriber {
     machine: Machine,
     endpoints: Endpoints,
@@ -42,53 +44,55 @@ pub struct Subscriber {
     fresh: BTreeSet<TopicName>,
     /// Keeps the topics in the calls of the token function.
     interests: BTreeMap<TopicName, Interest>,
-    /// Topics that were refused, and wait for a token from a later call than `parked_at`.
+    /// Topics that were refused, and wait for a token from a call after `parked_at`.
     parked: BTreeSet<TopicName>,
     parked_at: u64,
-    /// The refusal of the last one that was parked.
+    /// The refusal of the topic that was parked last.
     denial: Option<Ending>,
     progress: Progress,
     queue: VecDeque<Entry>,
-    /// What the application got and may not be done with.
+    /// The item that the application received last, and may still be processing.
     handed: Option<Mark>,
     session: Option<Session>,
-    /// The next session. It is opened on if who waits for an event does something else meanwhile.
+    /// The session that is being opened. It is stored here so that cancelling `next` does not lose
+    /// it.
     opening: Option<Work<Result<Session, Ending>>>,
-    /// Topics of the presented cursor that this session has not answered yet: until then its cursors
-    /// lack them.
-    unanswered: BTreeSet<TopicName>,
+    /// Topics in the presented cursor that this session has not confirmed yet. Until it has, its
+    /// cursors lack them.
+    unconfirmed: BTreeSet<TopicName>,
     heartbeat: Duration,
-    /// When something was heard in this session.
-    heard_at: Duration,
-    course: Course,
+    /// When this session last received anything.
+    received_at: Duration,
+    reconnect: ReconnectPolicy,
     connect_at: Duration,
     began: Duration,
     contacted: bool,
     was_attached: bool,
-    /// What to report at the deadline of the first contact, if there is no time for another attempt.
+    /// What to report at the deadline of the first contact, if there is no time for another
+    /// attempt.
     last_error: Option<Ending>,
     credential: Credential,
-    /// Nothing was heard since somebody wanted it to hurry: the session may be dead.
+    /// Nothing has arrived since the application asked to reconnect, so the session may be dead.
     hurried: bool,
     awake: Stamp,
     url_limit: usize,
-    /// Attempts in a row that a proxy refused.
+    /// The number of consecutive attempts that a proxy refused.
     proxy_refusals: usize,
-    /// This node takes one `from` for all topics of a URL, as those of older releases do.
+    /// The node accepts only one `from` for all topics of a URL, as older releases do.
     one_from: bool,
-    /// Which address and which transport are next, counted on.
+    /// Counters that select the next address and the next transport.
     node: usize,
     turn: usize,
-    /// Takes the place of `turn`, if only the best transport that works is wanted.
-    ladder: Option<Ladder>,
-    /// This session has said something.
-    good: bool,
-    /// Connections to gRPC endpoints, by their place in the list.
+    /// Replaces `turn` if the subscriber should stay on the best transport that works.
+    fallback: Option<TransportFallback>,
+    /// This session has received something.
+    healthy: bool,
+    /// Connections to gRPC endpoints, by their index in the list.
     clients: BTreeMap<usize, PublicClient>,
 }
 
 impl Subscriber {
-    /// A subscriber that has not connected yet.
+    /// Creates a subscriber. It connects at the first call of [`next`](Self::next).
     pub fn new(machine: Machine, endpoints: Endpoints, options: SubscribeOptions) -> Self {
         let tokens = Store::of(&machine);
         Self::with_tokens(machine, endpoints, options, tokens)
@@ -109,7 +113,7 @@ impl Subscriber {
         let fresh = topics.iter().filter(|topic| !progress.holds(topic));
         let fresh = fresh.cloned().collect();
         let transports = options.transports.iter();
-        let lists = transports.map(|one| endpoints.speaking(*one == Transport::Grpc).len());
+        let lists = transports.map(|one| endpoints.addresses(*one == Transport::Grpc).len());
         let addresses = lists.max().unwrap_or(0);
         let interest = |topic: &TopicName| (topic.clone(), tokens.interest(topic, Need::Lasting));
         Self {
@@ -132,9 +136,9 @@ impl Subscriber {
             handed: None,
             session: None,
             opening: None,
-            unanswered: BTreeSet::new(),
-            heard_at: now,
-            course: Course::among(addresses),
+            unconfirmed: BTreeSet::new(),
+            received_at: now,
+            reconnect: ReconnectPolicy::among(addresses),
             connect_at: now,
             began: now,
             contacted: false,
@@ -144,52 +148,54 @@ impl Subscriber {
             one_from: false,
             node: 0,
             turn: 0,
-            ladder: None,
-            good: false,
+            fallback: None,
+            healthy: false,
             clients: BTreeMap::new(),
         }
     }
 
-    /// Keeps to the first of its transports that works, and goes back to the first of all now and then.
+    /// Makes the subscriber stay on the first transport that works, and retry the preferred one
+    /// from time to time.
     #[must_use]
-    pub(crate) fn on_ladder(mut self) -> Self {
-        let (rungs, addresses) = (self.options.transports.len(), self.endpoints.edges.len());
-        self.ladder = Some(Ladder::new(rungs, addresses));
+    pub(crate) fn with_fallback(mut self) -> Self {
+        let (transports, addresses) = (self.options.transports.len(), self.endpoints.edges.len());
+        self.fallback = Some(TransportFallback::new(transports, addresses));
         self
     }
 
-    /// Connects now, if there is no session, and if it is on a lesser transport by the first again.
+    /// Reconnects now if there is no session, or if the session uses a fallback transport.
     pub(crate) fn hurry(&mut self) {
         self.hurry_after(Duration::ZERO);
     }
 
-    /// The same after the machine has slept for so long, which the monotonic clock has not counted.
+    /// Like `hurry`, after the machine was suspended for `slept`, which the monotonic clock has not
+    /// counted.
     fn hurry_after(&mut self, slept: Duration) {
         let now = self.machine.clock.now();
-        let silent = now.saturating_sub(self.heard_at).saturating_add(slept);
+        let silent = now.saturating_sub(self.received_at).saturating_add(slept);
         let is_dead = |session: &Session| silent > session.silence(self.heartbeat, false);
         if self.session.as_ref().is_some_and(is_dead) {
             self.drop_session();
         }
-        // Who asks again and again must not begin anew each time.
+        // Repeated requests must not restart the attempt each time.
         if !std::mem::replace(&mut self.hurried, true) || !slept.is_zero() {
             self.opening = None;
-            self.heard_at = now;
+            self.received_at = now;
             self.session.iter_mut().for_each(Session::ping);
         }
-        self.course.on_hurry(now);
+        self.reconnect.on_hurry(now);
         self.connect_at = self.connect_at.min(now);
-        if let Some(ladder) = &mut self.ladder
-            && ladder.at() > 0
+        if let Some(fallback) = &mut self.fallback
+            && fallback.at() > 0
         {
-            ladder.on_again();
+            fallback.on_again();
             self.drop_session();
         }
     }
 
     fn drop_session(&mut self) {
         self.session = None;
-        self.good = false;
+        self.healthy = false;
         self.credential.on_disconnect();
     }
 
@@ -202,7 +208,7 @@ impl Subscriber {
             return Ok(());
         };
         if self.credential.is_logout(&token) {
-            // These were received for the user who has left. Public ones are received again.
+            // These were received for the user who has logged out. Public ones are received again.
             self.queue.retain(|entry| matches!(entry, Entry::Left(_)));
         }
         let Some(session) = &mut self.session else {
@@ -214,7 +220,7 @@ impl Subscriber {
         Ok(())
     }
 
-    /// The application is done with the last event it got.
+    /// Marks the last event as processed.
     pub fn processed(&mut self) {
         if let Some(mark) = self.handed.take() {
             self.progress.on_processed(&mark);
@@ -226,17 +232,17 @@ impl Subscriber {
         }
     }
 
-    /// What is processed: keep it, to go on from it later.
+    /// Returns what has been processed. Save it to resume later.
     pub fn progress(&self) -> &Progress {
         &self.progress
     }
 
-    /// The cursor after the last item processed of which a node told one.
+    /// Returns the latest cursor whose items are all processed.
     pub fn cursor(&self) -> Option<&str> {
         self.progress.cursor()
     }
 
-    /// The next event. The last one counts as processed. Safe to cancel.
+    /// Marks the last event as processed, and returns the next one. Cancel safe.
     pub async fn next(&mut self) -> Result<Event, Stopped> {
         self.processed();
         let _reading = self.credential.reading();
@@ -252,12 +258,12 @@ impl Subscriber {
                 self.credential.store.retry();
                 self.hurry_after(slept);
             }
-            let heard = match self.session {
-                Some(_) => self.hear().await,
+            let received = match self.session {
+                Some(_) => self.receive().await,
                 None => self.connect().await?.map(|()| None),
             };
-            let event = match heard {
-                Ok(Some(said)) => self.on_said(said)?,
+            let event = match received {
+                Ok(Some(event)) => self.on_event(event)?,
                 Ok(None) => None,
                 Err(ending) => self.on_end(ending)?,
             };
@@ -268,7 +274,7 @@ impl Subscriber {
     }
 
     fn on_cursor(&mut self, cursor: String) {
-        if self.unanswered.is_empty() {
+        if self.unconfirmed.is_empty() {
             self.progress.on_cursor(cursor);
         }
     }
@@ -278,14 +284,14 @@ impl Subscriber {
             match entry {
                 Entry::Cursor(cursor) => self.on_cursor(cursor),
                 Entry::Attached(attached) => {
-                    self.unanswered.remove(&attached.topic);
+                    self.unconfirmed.remove(&attached.topic);
                     self.fresh.remove(&attached.topic);
                     let at = attached.from.unwrap_or(attached.head);
                     self.progress.on_attached(&attached.topic, at);
                     return Some(Event::Attached(attached));
                 }
                 Entry::Left(end) => {
-                    self.unanswered.remove(&end.topic);
+                    self.unconfirmed.remove(&end.topic);
                     self.topics.retain(|topic| *topic != end.topic);
                     self.interests.remove(&end.topic);
                     self.progress.on_topic_ended(&end.topic);
@@ -305,28 +311,28 @@ impl Subscriber {
         None
     }
 
-    /// The next thing said, or the end: of the session, or of our patience with its silence. `None` if something else
-    /// needs attention.
-    async fn hear(&mut self) -> Result<Option<SessionEvent>, Ending> {
+    /// Returns the session's next event, or an error if it has ended or was silent for too long.
+    /// Returns `None` if something else needs attention.
+    async fn receive(&mut self) -> Result<Option<SessionEvent>, Ending> {
         let deadline = self.call_deadline();
         let Some(session) = &mut self.session else {
             return Ok(None);
         };
         let mut silence = session.silence(self.heartbeat, self.hurried);
         let mut again = None;
-        if let Some(ladder) = &self.ladder {
-            again = ladder.again_at();
-            if !self.good {
+        if let Some(fallback) = &self.fallback {
+            again = fallback.again_at();
+            if !self.healthy {
                 silence = silence.min(session.first_silence());
             }
         }
-        let silent = self.heard_at.saturating_add(silence);
+        let silent = self.received_at.saturating_add(silence);
         let times = [again, deadline, Some(self.awake.next_check())];
         let wake = times.into_iter().flatten().fold(silent, Duration::min);
         tokio::select! { biased;
-            said = session.next() => {
-                self.heard_at = self.machine.clock.now();
-                return said.map(Some);
+            event = session.next() => {
+                self.received_at = self.machine.clock.now();
+                return event.map(Some);
             }
             () = self.credential.changed() => return Ok(None),
             () = self.machine.clock.sleep_until(wake) => {}
@@ -339,26 +345,26 @@ impl Subscriber {
             return Err(Ending::Cut("no node responded in time".to_owned()));
         }
         if Some(wake) == again
-            && let Some(ladder) = &mut self.ladder
+            && let Some(fallback) = &mut self.fallback
         {
-            ladder.on_again();
+            fallback.on_again();
             let why = "trying a better transport again";
             return Err(Ending::NotConnected(why.to_owned()));
         }
         Ok(None)
     }
 
-    fn on_said(&mut self, said: SessionEvent) -> Result<Option<Event>, Stopped> {
-        said.inform(&mut self.credential);
+    fn on_event(&mut self, event: SessionEvent) -> Result<Option<Event>, Stopped> {
+        event.inform(&mut self.credential);
         (self.contacted, self.last_error) = (true, None);
-        self.course.on_good(self.heard_at);
-        self.good = true;
+        self.reconnect.on_good(self.received_at);
+        self.healthy = true;
         self.hurried = false;
         self.proxy_refusals = 0;
-        if let Some(ladder) = &mut self.ladder {
-            ladder.on_good(self.heard_at);
+        if let Some(fallback) = &mut self.fallback {
+            fallback.on_good(self.received_at);
         }
-        match said {
+        match event {
             SessionEvent::Alive | SessionEvent::Joined | SessionEvent::Refreshed(_) => {}
             SessionEvent::Welcome { heartbeat, .. } => self.heartbeat = heartbeat,
             SessionEvent::Attached(attached, cursor) => {
@@ -371,19 +377,19 @@ impl Subscriber {
                 self.queue.extend(cursor.map(Entry::Cursor));
             }
             SessionEvent::Left(end) => self.on_left(end),
-            SessionEvent::Refused(told) => return self.on_refused_in_session(told),
+            SessionEvent::Refused(error) => return self.on_refused_in_session(error),
         }
         Ok(None)
     }
 
-    /// A session has ended, or could not be opened.
+    /// Handles a session that has ended or could not be opened.
     fn on_end(&mut self, mut ending: Ending) -> Result<Option<Event>, Stopped> {
-        let good = self.good;
+        let healthy = self.healthy;
         self.drop_session();
         self.hurried = false;
-        // Everything the session said is processed: it was asked for more.
-        if let Ending::Told(told) = &ending
-            && let Some(cursor) = &told.cursor
+        // All items of the session are processed, since the application asked for the next one.
+        if let Ending::Told(error) = &ending
+            && let Some(cursor) = &error.cursor
         {
             self.on_cursor(cursor.clone());
         }
@@ -396,24 +402,24 @@ impl Subscriber {
             return Ok(None);
         }
         if !matches!(ending, Ending::Told(_)) {
-            // Their tasks may have gone with the runtime that they ran on.
+            // The tasks of these clients may have ended with the runtime that they ran on.
             self.clients.clear();
         }
-        if self.is_of_from(&ending) {
+        if self.rejects_separate_froms(&ending) {
             self.one_from = true;
             ending = Ending::Cut(ending.to_string());
         }
-        let tries_another = match &mut self.ladder {
-            Some(ladder) => ladder.on_end(&ending, good),
+        let tries_another = match &mut self.fallback {
+            Some(fallback) => fallback.on_end(&ending, healthy),
             None => self.has_untried_transport(&ending),
         };
         if tries_another {
-            // Another transport may do what this one was refused.
+            // Another transport may be allowed, so the refusal is not final.
             ending = Ending::Cut(ending.to_string());
         }
         let now = self.machine.clock.now();
         let next = self
-            .course
+            .reconnect
             .on_end(&ending, now, self.machine.chance.next_u64());
         let Next::Again {
             mut after,
@@ -425,9 +431,9 @@ impl Subscriber {
         };
         self.node = self.node.wrapping_add(usize::from(elsewhere));
         self.turn = self.turn.wrapping_add(1);
-        // A node that refuses for now is one, and says when to come back.
-        if let Ending::Told(told) = &ending {
-            self.contacted |= told.problem.code.known().is_some();
+        // A temporary refusal by a node counts as the first contact.
+        if let Ending::Told(error) = &ending {
+            self.contacted |= error.problem.code.known().is_some();
         }
         if let Some(deadline) = self.first_contact_deadline().filter(|_| !self.contacted) {
             let Some(shorter) = wait_before(deadline, now, after, &ending) else {
@@ -441,10 +447,10 @@ impl Subscriber {
     }
 }
 
-/// Why there is no other session.
+/// Converts the last error into the reason why the subscriber stops.
 fn stopped(ending: Ending) -> Stopped {
     match ending {
-        Ending::Told(told) => Stopped::Told(told),
+        Ending::Told(error) => Stopped::Told(error),
         Ending::NotConnected(why) | Ending::Cut(why) => Stopped::Unreachable(why),
     }
 }

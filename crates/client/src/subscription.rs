@@ -1,4 +1,4 @@
-//! A subscription: the items of one topic, each once and in order, over as many connections as it takes.
+//! A subscription to one topic, which delivers each item once and in order across reconnects.
 
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
@@ -11,41 +11,43 @@ use crate::item::{Delivery, Item};
 use crate::subscriber::{Event, Subscriber};
 use crate::transport::Attached;
 
-/// What a client tells all its subscriptions and visits.
+/// The signals that a client sends to all its subscriptions and visits.
 #[derive(Clone)]
-pub(crate) struct Word {
+pub(crate) struct ClientSignals {
     pub(crate) closing: Closing,
-    /// Connect now: it changes with each such wish.
+    /// Changes each time the application asks to reconnect now.
     pub(crate) hurry: watch::Receiver<()>,
 }
 
-/// The items of a topic. Nothing is read ahead of the application, but what is on its way: while it does not ask,
-/// messages wait at the nodes, as long as the topic keeps them. Dropping it ends it.
+/// A subscription to one topic. Dropping it unsubscribes.
+///
+/// It does not read ahead, apart from data that is already in transit. Until you call
+/// [`next`](Self::next), messages wait on the nodes, for as long as the topic retains them.
 pub struct Subscription {
     subscriber: Subscriber,
-    word: Word,
+    signals: ClientSignals,
     topic: TopicName,
-    /// When it was first answered.
+    /// The head when the subscription was first confirmed.
     first_head: Position,
     head: Position,
     position: Position,
-    /// Why nothing more comes.
+    /// The error that ended the subscription.
     ended: Option<Error>,
 }
 
 impl Subscription {
-    /// Waits until a node has answered: what is published from then on is delivered.
+    /// Waits until a node has confirmed the subscription. Every later message is then delivered.
     pub(crate) async fn open(
         mut subscriber: Subscriber,
-        mut word: Word,
+        mut signals: ClientSignals,
         topic: TopicName,
     ) -> Result<Self, Error> {
         loop {
-            match event(&mut subscriber, &mut word).await? {
+            match event(&mut subscriber, &mut signals).await? {
                 Event::Attached(Attached { from, head, .. }) => {
                     return Ok(Self {
                         subscriber,
-                        word,
+                        signals,
                         topic,
                         first_head: head,
                         head,
@@ -54,20 +56,20 @@ impl Subscription {
                     });
                 }
                 Event::TopicEnded(end) => return Err(end.into()),
-                // No item comes before the answer.
+                // No item arrives before the confirmation.
                 Event::Message(_) | Event::Gap(_) | Event::Resuming { .. } => {}
             }
         }
     }
 
-    /// The next message or gap. It waits through every outage: an error says that nothing more will come, and
-    /// why. Safe to cancel.
+    /// Returns the next message or gap. It waits through outages, so an error is final. Cancel
+    /// safe.
     pub async fn next(&mut self) -> Result<Item, Error> {
         if let Some(error) = &self.ended {
             return Err(error.clone());
         }
         loop {
-            let item = match event(&mut self.subscriber, &mut self.word).await {
+            let item = match event(&mut self.subscriber, &mut self.signals).await {
                 Ok(Event::Message(received)) => {
                     Item::Message(Delivery::new(received, self.first_head))
                 }
@@ -94,24 +96,24 @@ impl Subscription {
         Err(error)
     }
 
-    /// The topic.
+    /// Returns the topic.
     pub fn topic(&self) -> &TopicName {
         &self.topic
     }
 
-    /// The topic's last message, as far as this subscription knows. With [`distance`](crate::distance) it tells how
-    /// many messages somebody has not seen, without reading them.
+    /// Returns the latest known position of the topic's last message. With
+    /// [`distance`](crate::distance), it gives a user's unread count without reading the messages.
     pub fn head(&self) -> Position {
         self.head
     }
 
-    /// Where it stands: after the last item it handed out. Keep it with what you made of that item, and go on
-    /// later with `Since::After`.
+    /// Returns the position after the last item returned. Save it together with the result of
+    /// processing that item, and resume later with `Since::After`.
     pub fn position(&self) -> Position {
         self.position
     }
 
-    /// The items as a stream, which ends after the first error.
+    /// Converts the subscription into a stream, which ends after the first error.
     pub fn into_stream(self) -> impl Stream<Item = Result<Item, Error>> + Send + Unpin + 'static {
         let next = |mut subscription: Self| async move {
             let item = subscription.next().await?;
@@ -121,13 +123,13 @@ impl Subscription {
     }
 }
 
-/// The next event, or the end that the client wants. Safe to cancel.
-async fn event(subscriber: &mut Subscriber, word: &mut Word) -> Result<Event, Error> {
+/// Returns the next event, or an error once the client is closed. Cancel safe.
+async fn event(subscriber: &mut Subscriber, signals: &mut ClientSignals) -> Result<Event, Error> {
     loop {
         tokio::select! { biased;
-            why = word.closing.closed() => return Err(why),
-            // Who drops the client keeps its subscriptions.
-            Ok(()) = word.hurry.changed() => subscriber.hurry(),
+            why = signals.closing.closed() => return Err(why),
+            // Subscriptions outlive a dropped client, so a closed channel is ignored.
+            Ok(()) = signals.hurry.changed() => subscriber.hurry(),
             event = subscriber.next() => return Ok(event?),
         }
     }

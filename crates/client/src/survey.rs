@@ -1,5 +1,5 @@
-//! The cluster as its nodes see it together: one tells the view, each is asked for what it alone knows, and
-//! those that hang are not waited for.
+//! Combines the views of all nodes. One node provides the cluster view, and each node adds what
+//! only it knows. Nodes that hang are not waited for.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,21 +11,22 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 
 use crate::admin::Admin;
-use crate::told::{AdminError, admin_error};
+use crate::server_error::{AdminError, admin_error};
 
-/// How long a node is waited for that only adds to what others say.
-const NODE: Duration = Duration::from_millis(700);
-/// The same, if the others do not hear it either.
-const SILENT: Duration = Duration::from_millis(100);
+/// The timeout for a node that only adds details to the view.
+const NODE_TIMEOUT: Duration = Duration::from_millis(700);
+/// The timeout for a node that the other nodes do not reach either.
+const UNREACHABLE_NODE_TIMEOUT: Duration = Duration::from_millis(100);
 
 impl Admin {
-    /// The cluster, with the lag that only leaders know asked of each node. What a node does not answer in
-    /// time stays unknown.
+    /// Returns the cluster view with the replication lag, which only leaders know. Details from a
+    /// node that does not respond in time stay unknown.
     pub async fn joined(&self) -> Result<Overview, AdminError> {
         Ok(self.survey().await?.overview)
     }
 
-    /// The same, and what each node that answers says of itself: whether clients should be sent there.
+    /// Like [`joined`](Self::joined), and adds each responding node's report on whether it is ready
+    /// for clients.
     pub async fn survey(&self) -> Result<Survey, AdminError> {
         let mut survey = self.ask(async |client| client.survey().await).await?;
         let mut asked: BTreeSet<NodeId> = BTreeSet::new();
@@ -35,30 +36,32 @@ impl Admin {
             if news.is_empty() {
                 break;
             }
-            for (node, answer) in news {
-                let answer = match answer {
-                    Ok(answer) => answer,
-                    // One that has told of itself is reached, if by another way.
+            for (node, response) in news {
+                let response = match response {
+                    Ok(response) => response,
+                    // This node has already reported, so it is reachable at another address.
                     Err(_) if survey.readiness.contains_key(&node) => continue,
                     Err(why) => {
-                        survey.remarks.extend(unheard(&survey.overview, node, why));
+                        survey
+                            .remarks
+                            .extend(unreachable_remark(&survey.overview, node, why));
                         continue;
                     }
                 };
-                survey.readiness.extend(answer.readiness);
-                survey.remarks.extend(answer.remarks);
-                survey.views.insert(node, answer.overview.version);
-                // A node that starts, or is cut off, has an old view, or hears nobody.
+                survey.readiness.extend(response.readiness);
+                survey.remarks.extend(response.remarks);
+                survey.views.insert(node, response.overview.version);
+                // A node that is starting or partitioned has an old view, or knows no leader.
                 let informed = |metadata: &Option<Metadata>| {
                     metadata.as_ref().is_some_and(|m| m.leader.is_some())
                 };
-                let news = (answer.overview.version, informed(&answer.metadata));
+                let news = (response.overview.version, informed(&response.metadata));
                 if news > (survey.overview.version, informed(&survey.metadata)) {
                     views.push((None, std::mem::take(&mut survey.overview)));
-                    survey.overview = answer.overview.clone();
-                    survey.metadata = answer.metadata;
+                    survey.overview = response.overview.clone();
+                    survey.metadata = response.metadata;
                 }
-                views.push((Some(node), answer.overview));
+                views.push((Some(node), response.overview));
             }
         }
         survey.overview = join(survey.overview, &views);
@@ -72,7 +75,7 @@ impl Admin {
         Ok(survey)
     }
 
-    /// What the nodes say that were not asked yet.
+    /// Queries the nodes that have not been queried yet.
     async fn ask_nodes(
         &self,
         overview: &Overview,
@@ -85,52 +88,60 @@ impl Admin {
         let (mut wanted, mut expected) = (Vec::new(), BTreeSet::new());
         for node in here.filter(|node| asked.insert(node.id)) {
             wanted.push(node.id);
-            if node.alive && !self.is_mute(node.id) {
+            if node.alive && !self.is_unresponsive(node.id) {
                 expected.insert(node.id);
             }
             calls.push(async {
-                let answer = match self.client_of(&node.addresses.grpc).await {
+                let response = match self.client_of(&node.addresses.grpc).await {
                     Some(client) => client.survey().await.map_err(admin_error),
                     None => Err(AdminError::Unreachable("that is not an address".to_owned())),
                 };
-                (node.id, answer)
+                (node.id, response)
             });
         }
-        let mut until = clock.now().saturating_add(NODE);
-        let mut answers = Vec::new();
+        let mut until = clock.now().saturating_add(NODE_TIMEOUT);
+        let mut responses = Vec::new();
         loop {
             if expected.is_empty() {
-                until = until.min(clock.now().saturating_add(SILENT));
+                until = until.min(clock.now().saturating_add(UNREACHABLE_NODE_TIMEOUT));
             }
-            let answer = tokio::select! { biased;
-                answer = calls.next() => answer,
+            let response = tokio::select! { biased;
+                response = calls.next() => response,
                 () = clock.sleep_until(until) => None,
             };
-            let Some((node, answer)) = answer else {
-                self.heard(&wanted, &answers);
-                return answers;
+            let Some((node, response)) = response else {
+                self.record_responses(&wanted, &responses);
+                return responses;
             };
             expected.remove(&node);
-            answers.push((node, answer));
+            responses.push((node, response));
         }
     }
 
-    /// True for a node that did not answer when it was asked last.
-    pub(crate) fn is_mute(&self, node: NodeId) -> bool {
-        self.mute.lock().contains(&node)
+    /// Returns whether a node failed to respond to its last request.
+    pub(crate) fn is_unresponsive(&self, node: NodeId) -> bool {
+        self.unresponsive.lock().contains(&node)
     }
 
-    fn heard(&self, wanted: &[NodeId], answers: &[(NodeId, Result<Survey, AdminError>)]) {
-        let mut mute = self.mute.lock();
-        mute.extend(wanted);
-        for (node, _) in answers.iter().filter(|(_, answer)| answer.is_ok()) {
-            mute.remove(node);
+    fn record_responses(
+        &self,
+        wanted: &[NodeId],
+        responses: &[(NodeId, Result<Survey, AdminError>)],
+    ) {
+        let mut unresponsive = self.unresponsive.lock();
+        unresponsive.extend(wanted);
+        for (node, _) in responses.iter().filter(|(_, response)| response.is_ok()) {
+            unresponsive.remove(node);
         }
     }
 }
 
-/// What is to be said of a node that the others hear, and that told this program why it does not answer it.
-fn unheard(overview: &Overview, node: NodeId, why: AdminError) -> Option<(NodeId, Vec<String>)> {
+/// Returns a remark about a node that the other nodes reach, but whose request from here failed.
+fn unreachable_remark(
+    overview: &Overview,
+    node: NodeId,
+    why: AdminError,
+) -> Option<(NodeId, Vec<String>)> {
     let known = overview.nodes.iter().find(|known| known.id == node)?;
     let address = &known.addresses.grpc;
     let remark = match why {
@@ -139,12 +150,12 @@ fn unheard(overview: &Overview, node: NodeId, why: AdminError) -> Option<(NodeId
                 "the other nodes reach it, but it does not answer this program at {address}: {why}"
             )
         }
-        AdminError::Refused(told) => format!("it refuses this program at {address}: {told}"),
+        AdminError::Refused(error) => format!("it refuses this program at {address}: {error}"),
     };
     known.alive.then(|| (node, vec![remark]))
 }
 
-/// Fills in what one node does not know from the others' views: of a shard its leader knows best.
+/// Fills in missing details from the other nodes' views. For each shard, the leader's view wins.
 fn join(mut base: Overview, views: &[(Option<NodeId>, Overview)]) -> Overview {
     for (at, row) in base.shards.iter_mut().enumerate() {
         let of_leader = |(node, view): &'_ (Option<NodeId>, Overview)| {
@@ -204,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_leaders_know_is_joined_in() {
+    fn the_lag_that_only_leaders_know_is_merged_in() {
         let (base, knows) = (view(1, 1, None, None), view(1, 1, Some(3), None));
         let others = [
             (Some(NodeId(2)), base.clone()),
@@ -216,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_itself_is_believed_and_the_last_one_of_several() {
+    fn the_view_of_the_latest_leader_wins() {
         let before = view(1, 1, Some(0), Some(false));
         let (old, new) = (
             view(1, 1, Some(5), Some(false)),

@@ -1,4 +1,4 @@
-//! What the tests share: drafts, items, and a fake edge that speaks canned bytes.
+//! Shared test helpers: drafts, items, and a fake node with scripted responses.
 
 use std::sync::Arc;
 
@@ -72,16 +72,16 @@ pub(crate) fn gap(topic: &str, reason: &str, from: &str, to: &str) -> Received {
     items.remove(0)
 }
 
-/// Real sockets, a clock on which a minute takes a second and a half, the same chance each time.
+/// Returns a machine with real sockets, seeded randomness, and a clock that runs 40 times as fast.
 pub(crate) fn machine() -> Machine {
     Machine {
         clock: Arc::new(FastClock::new(40)),
-        ..patient()
+        ..real_time()
     }
 }
 
-/// The same with the machine's clock: for stories in which nothing is waited for, however slow the machine is.
-pub(crate) fn patient() -> Machine {
+/// Like `machine`, with the real clock, for tests that must not time out on a slow machine.
+pub(crate) fn real_time() -> Machine {
     Machine {
         chance: Arc::new(SeededRng::new(7)),
         ..Machine::real()
@@ -90,22 +90,22 @@ pub(crate) fn patient() -> Machine {
 
 pub(crate) type Answer = Response<BoxBody<Bytes, std::io::Error>>;
 
-/// An edge that answers requests from a script and keeps what it was asked.
+/// A fake node that responds from a script and records the requests.
 pub(crate) struct FakeEdge {
     pub(crate) address: String,
-    pub(crate) asked: Arc<Mutex<Vec<Asked>>>,
+    pub(crate) asked: Arc<Mutex<Vec<Recorded>>>,
     _accepting: AbortOnDropHandle<()>,
 }
 
-/// A request, as far as the tests look.
+/// The parts of a request that tests check.
 #[derive(Clone, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct Recorded {
     pub(crate) uri: String,
     pub(crate) headers: http::HeaderMap,
     pub(crate) body: Bytes,
 }
 
-impl Asked {
+impl Recorded {
     pub(crate) fn is_batch(&self) -> bool {
         self.uri.starts_with("/v1/publish/batch")
     }
@@ -162,7 +162,7 @@ impl FakeEdge {
 
     /// Like `start`, but `script` is given the whole request, too.
     pub(crate) async fn requests(
-        script: impl Fn(usize, &Asked) -> Answer + Send + Sync + 'static,
+        script: impl Fn(usize, &Recorded) -> Answer + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -177,7 +177,7 @@ impl FakeEdge {
                     let (script, asked) = (script.clone(), asked.clone());
                     async move {
                         let (parts, body) = request.into_parts();
-                        let request = Asked {
+                        let request = Recorded {
                             uri: parts.uri.to_string(),
                             headers: parts.headers,
                             body: body.collect().await?.to_bytes(),
@@ -209,24 +209,24 @@ impl FakeEdge {
         Endpoints::read(&urls, &[]).unwrap()
     }
 
-    pub(crate) fn asked(&self) -> Vec<Asked> {
+    pub(crate) fn asked(&self) -> Vec<Recorded> {
         self.asked.lock().clone()
     }
 }
 
-/// A whole answer.
+/// Returns a complete response.
 pub(crate) fn answer(status: u16, body: &str) -> Answer {
     let body = Full::new(Bytes::from(body.to_owned())).map_err(|never| match never {});
     let body = http_body_util::BodyExt::boxed_unsync(body);
     Response::builder().status(status).body(body).unwrap()
 }
 
-/// A stream of these pieces that is cut then.
+/// Returns a response that streams these chunks and is then cut.
 pub(crate) fn cut_after(pieces: &[&str]) -> Answer {
     stream(pieces, false)
 }
 
-/// A stream of these pieces on which nothing comes then.
+/// Returns a response that streams these chunks and then stays silent.
 pub(crate) fn silent_after(pieces: &[&str]) -> Answer {
     stream(pieces, true)
 }
@@ -251,7 +251,7 @@ fn stream(pieces: &[&str], silent: bool) -> Answer {
     )))
 }
 
-/// An address where nobody listens.
+/// Returns an address on which nothing listens.
 pub(crate) async fn nowhere() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     listener.local_addr().unwrap().to_string()

@@ -1,4 +1,4 @@
-//! What a token function is told: why it is called, and for which topics.
+//! The argument of a token function: the reason for the call, and the topics that are needed.
 
 use fanfare_core::name::TopicName;
 
@@ -6,16 +6,16 @@ use fanfare_core::name::TopicName;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TokenReason {
-    /// It has none yet.
+    /// The client has no token yet.
     First,
-    /// The current one expires soon or has expired, or the application called `refresh_token`.
+    /// The current token expires soon or has expired, or the application called `refresh_token`.
     Expiring,
-    /// A node refused the current one or one of its topics.
+    /// A node refused the current token, or a topic that it does not grant.
     Refused,
 }
 
 impl TokenReason {
-    /// `first`, `expiring` or `refused`, as in the other client libraries.
+    /// Returns `first`, `expiring` or `refused`, as in the other client libraries.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::First => "first",
@@ -30,7 +30,7 @@ impl TokenReason {
 #[non_exhaustive]
 pub struct TokenRequest {
     pub reason: TokenReason,
-    /// The topics that the client subscribes to or has joined, and up to 100 for which a publish, a page or `who` is
-    /// waiting or was refused. Grant only those that the user may access.
+    /// The topics that the client subscribes to or has joined, and up to 100 for which a publish, a
+    /// page or `who` is waiting or was refused. Grant only those that the user may access.
     pub topics: Vec<TopicName>,
 }

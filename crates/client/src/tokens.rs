@@ -1,5 +1,5 @@
-//! The token that all connections of a client share: where it comes from (`Source`), when a new one is fetched and when
-//! the client gives up (`state`), and the task that calls the source (`store`).
+//! The token that all connections of a client share: where it comes from (`Source`), when a new one
+//! is fetched and when the client gives up (`state`), and the task that calls the source (`store`).
 
 mod claims;
 mod state;
@@ -22,10 +22,10 @@ use crate::token_request::TokenRequest;
 pub(crate) use store::{Interest, Store, Usage};
 pub(crate) use topics::Need;
 
-/// How API keys begin. A node accepts them only in headers.
+/// The prefix of API keys. A node accepts them only in headers.
 const API_KEY: &str = "ffk_";
 
-/// What one call of a source returned: a token, none, or the text of an error.
+/// The result of one call of a source: a token, no token, or an error message.
 type Fetched = Result<Option<Secret>, String>;
 
 /// Where tokens come from.
@@ -76,23 +76,25 @@ impl Source {
 pub(crate) struct Token {
     /// `None` for an anonymous client.
     pub(crate) secret: Option<Secret>,
-    /// Grows whenever connections have to send the token again, so not if a call returns the one in use.
+    /// Increases whenever connections must send the token again. It stays the same if a call
+    /// returns the token in use.
     pub(crate) serial: u64,
     /// The number of the call, from 1.
     pub(crate) call: u64,
-    /// How often a user had logged out before.
+    /// The number of logouts before this token.
     pub(crate) login: u64,
     /// The topics that the call named.
     topics: BTreeSet<TopicName>,
 }
 
 impl Token {
-    /// The value of an `authorization` header.
+    /// Returns the value of the `authorization` header.
     pub(crate) fn header(&self) -> Option<String> {
         self.secret.as_ref().map(bearer)
     }
 
-    /// True if an open WebSocket can change from `old` to this token with a `refresh` frame.
+    /// Returns whether an open WebSocket can change from `old` to this token with a `refresh`
+    /// frame.
     pub(crate) fn can_refresh(&self, old: &Self) -> bool {
         let is_jwt = |token: &Self| {
             let secret = token.secret.as_ref();

@@ -1,5 +1,5 @@
-//! Sessions over each transport, thin: they say what they heard and how they ended. When to open
-//! one and what to make of it is the subscriber's, or the visitor's.
+//! One session type for each transport. Sessions only report what they receive and how they end.
+//! The subscriber or the presence task decides when to open one.
 
 pub(crate) mod grpc;
 mod poll;
@@ -29,18 +29,24 @@ use futures_util::future::try_join_all;
 use crate::credential::{Credential, Refreshed, Switch};
 use crate::endpoint::Address;
 use crate::machine::Machine;
+use crate::server_error::{Ending, ServerError, Status};
 use crate::stamp::Stamp;
 use crate::tokens::Token;
-use crate::told::{Ending, Status, Told};
 
-/// How items come.
+/// The transport over which a subscriber receives items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
+    /// A WebSocket.
     Ws,
+    /// Server-sent events.
     Sse,
+    /// Polls that wait for the next message.
     LongPoll,
+    /// Polls that return at once, repeated at an interval.
     Poll,
+    /// A streaming HTTP response of newline-delimited JSON.
     Tail,
+    /// A gRPC stream.
     Grpc,
 }
 
@@ -72,25 +78,25 @@ impl fmt::Display for Transport {
     }
 }
 
-/// A name of no transport.
+/// The error for an unknown transport name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not a transport: use ws, sse, longpoll, poll, tail or grpc")]
 pub struct BadTransport(String);
 
-/// What is wanted of a session.
+/// The parameters of a session.
 #[derive(Clone)]
 pub(crate) struct SessionRequest {
-    /// In order; from where each is wanted if the cursor does not say.
+    /// The topics in order, each with the start that applies if the cursor lacks it.
     pub(crate) topics: Vec<(TopicName, Since)>,
     pub(crate) cursor: Option<String>,
     pub(crate) heartbeat: Duration,
-    /// Topics that no cursor holds yet.
+    /// Topics that are not in any cursor yet.
     pub(crate) fresh: BTreeSet<TopicName>,
     /// The value of an `authorization` header.
     pub(crate) authorization: Option<String>,
     /// Topics are spread over several requests if their URL would be longer than this.
     pub(crate) url_limit: usize,
-    /// The topic to be a member of while it lasts.
+    /// The topic to join for the duration of the session.
     pub(crate) join: Option<Join>,
     /// When the application set the join's data, if its age is to be sent.
     pub(crate) data_set: Option<Stamp>,
@@ -109,17 +115,17 @@ impl SessionRequest {
     }
 }
 
-/// The answer to attaching a topic, on any transport.
+/// A node's confirmation of a subscription to one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attached {
     pub topic: TopicName,
     pub answer: Named<AnswerKind>,
-    /// Absent with `latest`.
+    /// The position after which delivery starts. It is `None` if the answer is `latest`.
     pub from: Option<Position>,
     pub head: Position,
 }
 
-/// A topic that a node ended in a session that goes on.
+/// A topic that a node ended while the session continues.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicEnd {
     pub topic: TopicName,
@@ -127,33 +133,33 @@ pub struct TopicEnd {
     pub detail: String,
 }
 
-/// What a session heard.
+/// An event that a session has received.
 #[derive(Debug)]
 pub(crate) enum SessionEvent {
-    /// A sign of life.
+    /// A heartbeat, or another frame that only shows that the connection is alive.
     Alive,
-    /// The silence before the node's heartbeats, and when the token expires.
+    /// The node's heartbeat interval, and when the token expires.
     Welcome {
         heartbeat: Duration,
         expires_in_ms: Option<u64>,
     },
     Refreshed(Refreshed),
-    /// One topic of a WebSocket was refused, and the others go on. The problem names it.
-    Refused(Box<Told>),
+    /// One topic of a WebSocket was refused, and the others continue. The problem names the topic.
+    Refused(Box<ServerError>),
     Attached(Attached, Option<String>),
     /// Items, and the cursor after the last of them, if there is one.
     Items(Vec<Received>, Option<String>),
     /// A topic that was subscribed to or joined has ended.
     Left(TopicEnd),
-    /// The node has taken the last join.
+    /// The node has accepted the last join.
     Joined,
 }
 
 impl SessionEvent {
-    /// Passes on what this says about the session's token.
+    /// Records what this event shows about the session's token.
     pub(crate) fn inform(&self, credential: &mut Credential) {
         match self {
-            // An event stream says this much before it is refused.
+            // An event stream sends a comment even before a refusal.
             Self::Alive | Self::Refused(_) => {}
             Self::Welcome { expires_in_ms, .. } => credential.on_welcome(*expires_in_ms),
             Self::Refreshed(response) => credential.on_refreshed(response.clone()),
@@ -164,8 +170,8 @@ impl SessionEvent {
     }
 }
 
-/// How long a sign of life may take that was asked for.
-const LIFE: Duration = Duration::from_secs(5);
+/// How long the response to a ping may take.
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An open session.
 pub(crate) enum Session {
@@ -176,13 +182,13 @@ pub(crate) enum Session {
     Split(Box<split::Split>),
 }
 
-/// Where a transport's endpoint is.
+/// The endpoint that a session connects to.
 pub(crate) enum Endpoint {
     Edge(Address),
     Grpc(PublicClient),
 }
 
-/// Opens a session; without a deadline of its own beyond connecting.
+/// Opens a session. Only connecting has a timeout here; the caller limits the rest.
 pub(crate) async fn open(
     machine: &Machine,
     transport: Transport,
@@ -212,7 +218,7 @@ pub(crate) async fn open(
     Ok(Session::Split(Box::new(split)))
 }
 
-/// Opens a session of one request at a time.
+/// Opens a session that makes one HTTP request at a time.
 async fn open_http(
     machine: &Machine,
     transport: Transport,
@@ -230,7 +236,7 @@ async fn open_http(
 }
 
 impl Session {
-    /// The next thing said, or the end. Safe to cancel.
+    /// Returns the next event, or an error when the session ends. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<SessionEvent, Ending> {
         match self {
             Self::Ws(session) => session.next().await,
@@ -253,28 +259,30 @@ impl Session {
         }
     }
 
-    /// Asks for a sign of life. Over HTTP there is no way to, so the next request does.
+    /// Sends a ping. Only a WebSocket has one; over HTTP, the next request checks the connection.
     pub(crate) fn ping(&mut self) {
         if let Self::Ws(session) = self {
             session.ping();
         }
     }
 
-    /// The silence after which the session is dead: twice the heartbeat and 5 s, or what a poll may take. It is 5 s
-    /// if somebody is `waiting`.
+    /// Returns the silence after which the session counts as dead: twice the heartbeat interval
+    /// plus 5 s, or the time that a poll may take. It is 5 s if the application is `waiting` for a
+    /// reconnect.
     pub(crate) fn silence(&self, heartbeat: Duration, waiting: bool) -> Duration {
         match self {
-            _ if waiting => LIFE,
-            Self::Poll(poll) => poll.patience(),
+            _ if waiting => PING_TIMEOUT,
+            Self::Poll(poll) => poll.timeout(),
             Self::Split(split) => split.silence(),
             Self::Ws(_) | Self::Stream(_) | Self::Grpc(_) => {
-                heartbeat.saturating_mul(2).saturating_add(LIFE)
+                heartbeat.saturating_mul(2).saturating_add(PING_TIMEOUT)
             }
         }
     }
 
-    /// The silence at its beginning after which the transport is taken for blocked. A node says `welcome` at once;
-    /// elsewhere it may look for the topic's leader for 5 s first.
+    /// Returns the initial silence after which the transport counts as blocked. A node sends
+    /// `welcome` at once, but on other transports it may first spend 5 s looking for the topic's
+    /// leader.
     pub(crate) fn first_silence(&self) -> Duration {
         match self {
             Self::Ws(_) => Duration::from_secs(5),
@@ -285,7 +293,7 @@ impl Session {
     }
 }
 
-/// What a frame of a stream says to a subscriber.
+/// Converts a frame into a session event.
 fn session_event(frame: ServerFrame) -> Result<SessionEvent, Ending> {
     Ok(match frame {
         ServerFrame::Welcome(welcome) => SessionEvent::Welcome {
@@ -305,7 +313,7 @@ fn session_event(frame: ServerFrame) -> Result<SessionEvent, Ending> {
         ServerFrame::Unsubscribed(end) | ServerFrame::Left(end) => left(end)?,
         ServerFrame::Joined { .. } => SessionEvent::Joined,
         ServerFrame::Error { id: _, problem } => {
-            return Err(Told::new(problem, Status::None).into());
+            return Err(ServerError::new(problem, Status::None).into());
         }
         ServerFrame::Disconnect(end) => return Err(end.into()),
         ServerFrame::Ack { .. }
@@ -316,7 +324,8 @@ fn session_event(frame: ServerFrame) -> Result<SessionEvent, Ending> {
     })
 }
 
-/// A topic's end in a session. One that another session may have again ends this session.
+/// Handles the end of a topic. If the reason is temporary, the whole session ends, so that the next
+/// one subscribes to the topic again.
 fn left(end: Unsubscribed) -> Result<SessionEvent, Ending> {
     let (topic, detail) = (end.topic, end.detail.unwrap_or_default());
     let advice = end.advice.as_ref().and_then(Named::known);
@@ -332,9 +341,10 @@ fn left(end: Unsubscribed) -> Result<SessionEvent, Ending> {
     }
 }
 
-/// The node said what is not of this protocol.
+/// Returns the error for a response that violates the protocol.
 pub(crate) fn malformed(why: impl fmt::Display) -> Ending {
     Ending::Cut(format!(
         "the node sent something that is not part of this protocol: {why}"
     ))
 }
+//// x

@@ -1,4 +1,5 @@
-//! The cases that clients of every language pass (`clients/conformance/vectors`): this one is their model.
+//! Runs the test vectors that all client libraries must pass (`clients/conformance/vectors`). This
+//! library is their reference.
 
 use std::time::Duration;
 
@@ -6,11 +7,11 @@ use fanfare_core::position::Position;
 use fanfare_protocol::json::problem::Problem;
 use serde_json::{Value, json};
 
-use crate::course::{Course, Next, back_off};
-use crate::outbox::{Outbox, Patience, PublishError, Report};
+use crate::outbox::{Outbox, PublishError, PublishTimeouts, Report};
 use crate::progress::{Mark, Progress};
+use crate::reconnect::{Next, ReconnectPolicy, back_off};
+use crate::server_error::{Ending, ServerError, Status};
 use crate::testing::{acked, draft, gap, message};
-use crate::told::{Ending, Status, Told};
 
 macro_rules! vectors {
     ($file:literal) => {
@@ -18,7 +19,7 @@ macro_rules! vectors {
     };
 }
 
-/// The cases of a file; the one that fails is the last named.
+/// Returns the cases of a file. If one fails, it is the last one printed.
 fn each(file: &str, run: impl Fn(&Value)) {
     let cases: Vec<Value> = serde_json::from_str(file).unwrap();
     assert!(!cases.is_empty());
@@ -46,7 +47,7 @@ fn at(step: &Value) -> Duration {
     Duration::from_millis(number(step, "at"))
 }
 
-/// An end, or what came back for a draft.
+/// Parses the end of a connection, or the response to a draft.
 fn ending(of: &Value) -> Ending {
     match of.as_str() {
         Some("cut") => return Ending::Cut("cut".to_owned()),
@@ -56,10 +57,12 @@ fn ending(of: &Value) -> Ending {
     let body = of.to_string();
     let small = |member: &str| u16::try_from(number(of, member)).unwrap();
     match (of.get("http"), of.get("close")) {
-        (Some(_), _) if of.get("code").is_none() => Told::of_http(small("http"), b"<h1>sorry</h1>"),
-        (Some(_), _) => Told::of_http(small("http"), body.as_bytes()),
-        (None, Some(_)) => Told::of_close(small("close"), ""),
-        (None, None) => Told::new(Problem::read(body.as_bytes()).unwrap(), Status::None),
+        (Some(_), _) if of.get("code").is_none() => {
+            ServerError::from_http(small("http"), b"<h1>sorry</h1>")
+        }
+        (Some(_), _) => ServerError::from_http(small("http"), body.as_bytes()),
+        (None, Some(_)) => ServerError::from_close(small("close"), ""),
+        (None, None) => ServerError::new(Problem::read(body.as_bytes()).unwrap(), Status::None),
     }
     .into()
 }
@@ -111,13 +114,14 @@ fn back_offs() {
 #[test]
 fn courses() {
     each(vectors!("course.json"), |case| {
-        let mut course = Course::among(usize::try_from(number(case, "addresses")).unwrap());
+        let mut reconnect =
+            ReconnectPolicy::among(usize::try_from(number(case, "addresses")).unwrap());
         for step in case["steps"].as_array().unwrap() {
             let Some(end) = step.get("end") else {
-                course.on_good(at(step));
+                reconnect.on_good(at(step));
                 continue;
             };
-            let next = match course.on_end(&ending(end), at(step), number(step, "chance")) {
+            let next = match reconnect.on_end(&ending(end), at(step), number(step, "chance")) {
                 Next::GiveUp => json!("give_up"),
                 Next::Again {
                     after,
@@ -149,7 +153,7 @@ fn report(of: Report) -> Value {
     }
 }
 
-/// Reports with the numbers of their drafts.
+/// Converts outcomes, with the ids of their drafts.
 fn reports(of: Vec<(u64, Report)>) -> Value {
     let numbered = of.into_iter().map(|(id, one)| {
         let mut one = report(one);
@@ -162,7 +166,7 @@ fn reports(of: Vec<(u64, Report)>) -> Value {
 #[test]
 fn outboxes() {
     each(vectors!("outbox.json"), |case| {
-        let mut outbox = Outbox::new(Patience::default());
+        let mut outbox = Outbox::new(PublishTimeouts::default());
         for step in case["steps"].as_array().unwrap() {
             let now = at(step);
             if let Some(topics) = step.get("push") {

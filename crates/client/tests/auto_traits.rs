@@ -18,10 +18,10 @@ macro_rules! assert_impl {
 }
 
 assert_impl!([Send + Sync + Unpin + UnwindSafe + RefUnwindSafe]
-    Address, AdminError, Attached, BadEndpoint, BadProgress, BadTransport, Begun, Change, Course,
+    Address, AdminError, Attached, BadEndpoint, BadProgress, BadTransport, Begun, Change, ReconnectPolicy,
     Delivery, Ending, Endpoints, Error, Event, FixedToken, Item, Made, Mark, Member, MemberPage,
-    Next, OpsAnswer, Page, Patience, Payload, Progress, PublishError, PublishOptions, Status,
-    Stopped, SubscribeOptions, Told, TopicEnd, Transport, Via, Visit,
+    Next, OpsResponse, Page, PublishTimeouts, Payload, Progress, PublishError, PublishOptions, Status,
+    Stopped, SubscribeOptions, ServerError, TopicEnd, Transport, Via, Visit,
     probe::Answered, probe::BadTarget, probe::Silence, probe::Target, probe::Waited,
 );
 assert_impl!([Send + Sync + Unpin]

@@ -1,13 +1,13 @@
-//! Programs of others build these structs and take them apart, member by member. Where this file does not
-//! compile, neither do they: a new member goes into a struct that is `#[non_exhaustive]`, such as `Survey`,
-//! `TopicRow` or `SessionInfo`, or into a new one.
+//! Applications construct and destructure these structs field by field. If this file does not
+//! compile, neither do they. Add a new field only to a `#[non_exhaustive]` struct, such as
+//! `Survey`, `TopicRow` or `SessionInfo`, or to a new struct.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fanfare_client::{
     Addresses, Attached, Generation, NodeCounts, NodeId, NodeOverview, NodeState, Overview,
-    Patience, Position, PublishOptions, ReceivedGap, ReplicaId, ReplicaOverview, RuleLayer,
+    Position, PublishOptions, PublishTimeouts, ReceivedGap, ReplicaId, ReplicaOverview, RuleLayer,
     SessionRow, SessionTopic, SessionsAsked, SessionsPage, SessionsWish, ShardOverview, Since,
     StoreState, SubscribeOptions, Term, Toll, TopicEnd, TopicInfo, Transport, Via, Whom,
 };
@@ -156,11 +156,11 @@ fn sessions_and_topics_are_built() {
 }
 
 #[test]
-fn what_is_wanted_is_said_in_full() {
+fn options_are_built_field_by_field() {
     let publish = PublishOptions {
         via: Via::Grpc,
         in_flight: 256,
-        patience: Patience {
+        patience: PublishTimeouts {
             unknown: AGE,
             refused: AGE,
             sending: AGE,
@@ -181,7 +181,7 @@ fn what_is_wanted_is_said_in_full() {
     assert_eq!(subscribe.topics.len(), 1);
 }
 
-/// What a subscriber's events hold is taken apart.
+/// Destructures the structs in a subscriber's events.
 #[test]
 fn events_are_taken_apart() {
     let name = |Attached {

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use fanfare_client::{
-    Draft, Endpoints, FixedToken, Machine, Patience, PublishOptions, Publisher, Secret, Via,
+    Draft, Endpoints, FixedToken, Machine, PublishOptions, PublishTimeouts, Publisher, Secret, Via,
 };
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::process::binary;
@@ -78,9 +78,9 @@ fn a_publisher_that_is_told_to_wait_keeps_its_order_on_every_way() -> Result<()>
             };
             let options = PublishOptions {
                 via,
-                patience: Patience {
+                patience: PublishTimeouts {
                     refused: SOON,
-                    ..Patience::default()
+                    ..PublishTimeouts::default()
                 },
                 ..PublishOptions::default()
             };

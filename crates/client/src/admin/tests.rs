@@ -1,10 +1,10 @@
-//! An administrator who reaches nobody.
+//! Tests of an admin client that reaches no node.
 
 use super::*;
 use crate::testing::{machine, nowhere};
 
 #[tokio::test]
-async fn every_door_is_tried_before_nobody_is_reached() {
+async fn every_address_is_tried_before_a_request_is_unreachable() {
     let urls = [
         format!("http://{}", nowhere().await),
         format!("http://{}", nowhere().await),

@@ -15,9 +15,10 @@ use crate::outbox::{PublishError, earlier_failed};
 use crate::payload::Payload;
 use crate::pending::Pending;
 
-/// A message for [`Client::publish_many`]: a pair of a topic and a payload, or a [`Publish`] with all its options.
+/// A message for [`Client::publish_many`]: a pair of a topic and a payload, or a [`Publish`] with
+/// all its options.
 pub trait IntoPublish {
-    /// The message, as `client` would publish it.
+    /// Converts this into a message that `client` publishes.
     fn into_publish(self, client: &Client) -> Publish;
 }
 
@@ -33,7 +34,7 @@ impl<T: fmt::Display, P: Into<Payload>> IntoPublish for (T, P) {
     }
 }
 
-/// At least one message of [`Client::publish_many`] failed.
+/// The error of [`Client::publish_many`] if at least one message failed.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PublishManyError {
@@ -42,7 +43,7 @@ pub struct PublishManyError {
 }
 
 impl PublishManyError {
-    /// The messages that failed, each with its index.
+    /// Returns the index and the error of each message that failed.
     pub fn failures(&self) -> impl Iterator<Item = (usize, &Error)> {
         let results = self.results.iter().enumerate();
         results.filter_map(|(index, result)| Some((index, result.as_ref().err()?)))
@@ -60,7 +61,7 @@ impl fmt::Display for PublishManyError {
     }
 }
 
-/// A summary, since `unwrap` and `main` would otherwise print thousands of results.
+/// Prints a summary, since `unwrap` and `main` would otherwise print thousands of results.
 impl fmt::Debug for PublishManyError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "PublishManyError({self})")
@@ -74,13 +75,14 @@ impl std::error::Error for PublishManyError {
 }
 
 impl Client {
-    /// Publishes any number of messages to any topics, and returns their acks in order. It waits for room instead of
-    /// failing with `too_many`. In an outage it ends after about one [`patience`](Self::patience).
+    /// Publishes any number of messages to any topics, and returns their acks in order. It waits
+    /// for room instead of failing with `too_many`. In an outage it returns after about one
+    /// [`timeout`](Self::timeout).
     pub async fn publish_many(
         &self,
         messages: impl IntoIterator<Item = impl IntoPublish>,
     ) -> Result<Vec<Acked>, PublishManyError> {
-        let began = self.0.reach.machine.clock.now();
+        let began = self.0.settings.machine.clock.now();
         let mut bulk = Bulk {
             client: self,
             login: self.0.tokens.login(),
@@ -105,7 +107,7 @@ impl Client {
     }
 }
 
-/// One call of `publish_many`.
+/// The state of one `publish_many` call.
 struct Bulk<'a> {
     client: &'a Client,
     login: u64,
@@ -132,18 +134,18 @@ impl Bulk<'_> {
         if let Some(outage) = &self.outage {
             return Err(outage.clone());
         }
-        let submitted = self.client.submit_patiently(draft, series, self.acked_at);
+        let submitted = self.client.submit_when_room(draft, series, self.acked_at);
         submitted.await.inspect_err(|error| {
-            if let Error::Refused(told) = error {
-                let failure = PublishError::Refused(told.clone());
+            if let Error::Refused(refusal) = error {
+                let failure = PublishError::Refused(refusal.clone());
                 series.chain.on_broken(&failure);
             }
         })
     }
 
-    /// Collects the results that are there, or waits for `all`.
+    /// Collects the results that are ready. With `all`, waits for every result.
     async fn collect(&mut self, all: bool) {
-        let reach = &self.client.0.reach;
+        let settings = &self.client.0.settings;
         let is_due = |next: &Result<Pending, Error>| match next {
             Ok(pending) => all || pending.is_settled(),
             Err(_) => true,
@@ -154,8 +156,8 @@ impl Bulk<'_> {
             let result = match next {
                 Ok(mut pending) => {
                     let outcome = pending.outcome().await;
-                    let now = reach.machine.clock.now();
-                    let is_stalled = now.saturating_sub(self.acked_at) >= reach.patience;
+                    let now = settings.machine.clock.now();
+                    let is_stalled = now.saturating_sub(self.acked_at) >= settings.timeout;
                     match &outcome {
                         Ok(_) => self.acked_at = now,
                         Err(error) if is_stalled && pending.is_chain_broken() => {

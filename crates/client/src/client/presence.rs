@@ -1,4 +1,4 @@
-//! What a [`Client`] has for presence.
+//! The presence methods of [`Client`].
 
 use std::fmt;
 
@@ -7,21 +7,22 @@ use crate::error::Error;
 use crate::presence::{Join, Members, Who, members_of};
 
 impl Client {
-    /// Joins a topic. Awaiting it waits until a node has the member, which stays as long as its
-    /// [`Visit`](crate::Visit) does. Each visit has a connection of its own.
+    /// Joins a topic. Awaiting the result waits until a node has registered the member, which stays
+    /// in the topic for as long as the [`Visit`](crate::Visit) lives. Each visit has its own
+    /// connection.
     pub fn join(&self, topic: impl fmt::Display) -> Join {
-        let transports = self.0.reach.transports.clone();
-        Join::new(self.way(), transports, self.word(), read(topic))
+        let transports = self.0.settings.transports.clone();
+        Join::new(self.requester(), transports, self.signals(), read(topic))
     }
 
-    /// Follows who is in a topic, without joining it. It returns once it knows who is here.
+    /// Watches the members of a topic without joining it. Returns once the current list is known.
     pub async fn members(&self, topic: impl fmt::Display) -> Result<Members, Error> {
         let members = members_of(&read(topic)?)?;
         Members::open(self.subscribe(members).await?).await
     }
 
-    /// Asks once who is in a topic: the first 100 members and the counts, if nothing else is said.
+    /// Queries the members of a topic once, by default the first 100 members and the counts.
     pub fn who(&self, topic: impl fmt::Display) -> Who {
-        Who::new(self.way(), read(topic))
+        Who::new(self.requester(), read(topic))
     }
 }

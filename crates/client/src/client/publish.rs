@@ -1,4 +1,4 @@
-//! Publishing with a [`Client`]: the builder of a message, and the queue in front of the publisher.
+//! Publishing with a [`Client`]: the message builder, and the queue in front of the publisher.
 
 use std::fmt;
 use std::future::IntoFuture;
@@ -15,42 +15,43 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Client, READY, read};
+use super::{Client, SUBSCRIBE_WAIT, read};
 use crate::chain::Chain;
 use crate::closing::Closing;
 use crate::error::Error;
-use crate::line::{Detour, Via};
-use crate::outbox::{Patience, PublishError};
+use crate::line::{HttpFallback, Via};
+use crate::operations::Operations;
+use crate::outbox::{PublishError, PublishTimeouts};
 use crate::payload::Payload;
 use crate::pending::Pending;
 use crate::publisher::{Job, PublishOptions, Publisher};
-use crate::tally::Tally;
-use crate::told::Told;
+use crate::server_error::ServerError;
 use crate::transport::Transport;
 
-/// Most messages without an outcome. Who awaits each before the next never has so many.
-pub(super) const MOST: usize = 1_000;
-/// Writers and `publish_many` wait while there are this many, which leaves room for single messages.
-const MOST_PATIENT: usize = MOST / 2;
+/// The maximum number of pending messages. A caller that awaits each ack never reaches it.
+pub(super) const MAX_PENDING: usize = 1_000;
+/// Writers and `publish_many` wait while this many messages are pending, which leaves room for
+/// single messages.
+const MAX_PENDING_BULK: usize = MAX_PENDING / 2;
 
-/// A message that the publisher has not taken yet. A task hands them over, in their order: who has asked for one may
-/// stop waiting, and holds up nobody.
-pub(super) struct Waiting {
+/// A message that the publisher has not accepted yet. A task forwards these in order, so that a
+/// caller that stops polling does not block the others.
+pub(super) struct Queued {
     job: Job,
     /// Dropped when the publisher has the message.
     _taken: oneshot::Sender<()>,
 }
 
-/// What the messages of a writer, or those of one topic in `publish_many`, have in common.
+/// The state shared by the messages of a writer, or by those of one topic in `publish_many`.
 pub(super) struct Series {
     pub(super) chain: Arc<Chain>,
-    /// The login during which it began.
+    /// The login during which the series began.
     pub(super) login: u64,
 }
 
 impl Client {
-    /// Publishes a message: text, bytes, a JSON value or any [`Payload`]. Awaiting it waits until the message is
-    /// safe, and tells where it stands.
+    /// Publishes text, bytes, a JSON value or any other [`Payload`]. Awaiting the result waits
+    /// until the message is committed, and returns its ack.
     pub fn publish(&self, topic: impl fmt::Display, payload: impl Into<Payload>) -> Publish {
         Publish {
             client: self.clone(),
@@ -65,42 +66,44 @@ impl Client {
     }
 
     fn publisher(&self) -> &Arc<Publisher> {
-        let reach = &self.0.reach;
+        let settings = &self.0.settings;
         self.0.publisher.get_or_init(|| {
-            let via = match reach.endpoints.grpc.is_empty() {
+            let via = match settings.endpoints.grpc.is_empty() {
                 false => Via::Grpc,
-                true if reach.transports.contains(&Transport::Ws) => Via::Ws,
+                true if settings.transports.contains(&Transport::Ws) => Via::Ws,
                 true => Via::Http,
             };
             let options = PublishOptions {
                 via,
-                patience: Patience {
-                    refused: reach.patience,
-                    ..Patience::default()
+                patience: PublishTimeouts {
+                    refused: settings.timeout,
+                    ..PublishTimeouts::default()
                 },
                 ..PublishOptions::default()
             };
             Arc::new(Publisher::start_with(
-                reach.machine.clone(),
-                reach.endpoints.clone(),
+                settings.machine.clone(),
+                settings.endpoints.clone(),
                 options,
-                Detour::allowed(),
+                HttpFallback::allowed(),
                 self.0.tokens.clone(),
             ))
         })
     }
 
-    /// The queue to the publisher. Its task is started again if the runtime that it ran on is gone.
-    fn queue(&self) -> mpsc::Sender<Waiting> {
+    /// Returns the queue to the publisher. Its task is restarted if the runtime that it ran on is
+    /// gone.
+    fn queue(&self) -> mpsc::Sender<Queued> {
         let (inner, publisher) = (&self.0, self.publisher());
         let mut queue = inner.queue.lock();
         if let Some(running) = queue.as_ref().filter(|queue| !queue.is_closed()) {
             return running.clone();
         }
-        // Callers check the limit before they add to it, so on several threads they may overshoot a little.
-        let (sender, receiver) = mpsc::channel(2 * MOST);
-        let machine = &inner.reach.machine;
-        machine.tasks.spawn(hand_over(
+        // Callers check the limit before they add a message, so several threads may exceed it a
+        // little.
+        let (sender, receiver) = mpsc::channel(2 * MAX_PENDING);
+        let machine = &inner.settings.machine;
+        machine.tasks.spawn(forward(
             receiver,
             publisher.clone(),
             inner.asked.clone(),
@@ -112,23 +115,23 @@ impl Client {
 
     fn check_open(&self) -> Result<(), Error> {
         let why = self.0.closing.why();
-        why.map_or(Ok(()), |why| Err(why.of_publish()))
+        why.map_or(Ok(()), |why| Err(why.into_not_placed()))
     }
 
     async fn submit(&self, draft: Draft) -> Result<Pending, Error> {
         self.check_open()?;
         let drafts = &self.publisher().drafts;
         let chain = drafts.chains.next(&draft.topic)?;
-        if chain.overflows(drafts.open.len() >= MOST) {
+        if chain.overflows(drafts.open.len() >= MAX_PENDING) {
             return Err(too_many().into());
         }
         let login = self.0.tokens.login();
-        let now = self.0.reach.machine.clock.now();
+        let now = self.0.settings.machine.clock.now();
         Ok(self.enqueue(draft, &Series { chain, login }, now).await)
     }
 
     /// Like `submit`, but waits for room. The message's timeout counts from `since`.
-    pub(super) async fn submit_patiently(
+    pub(super) async fn submit_when_room(
         &self,
         draft: Draft,
         series: &Series,
@@ -136,9 +139,9 @@ impl Client {
     ) -> Result<Pending, Error> {
         self.check_open()?;
         let drafts = &self.publisher().drafts;
-        drafts.open.below(MOST_PATIENT).await;
+        drafts.open.below(MAX_PENDING_BULK).await;
         self.check_open()?;
-        // A failure of a single message that nobody has seen stops a series, too.
+        // An unobserved failure of a single message stops a series, too.
         drafts.chains.next(&draft.topic)?;
         Ok(self.enqueue(draft, series, since).await)
     }
@@ -151,7 +154,7 @@ impl Client {
             return pending;
         };
         let (_taken, is_taken) = oneshot::channel();
-        match self.queue().try_send(Waiting { job, _taken }) {
+        match self.queue().try_send(Queued { job, _taken }) {
             Ok(()) => drop(is_taken.await),
             Err(mpsc::error::TrySendError::Full(waiting)) => waiting.job.fail(too_many()),
             // Dropping the job reports that the runtime is gone.
@@ -163,26 +166,26 @@ impl Client {
 
 fn too_many() -> PublishError {
     let detail = format!(
-        "up to {MOST} messages can wait for their acks: await the earlier ones, or use `stream` or `publish_many`, \
+        "up to {MAX_PENDING} messages can wait for their acks: await the earlier ones, or use `stream` or `publish_many`, \
          which wait for room"
     );
-    PublishError::refused(Told::local("too_many", detail))
+    PublishError::refused(ServerError::local("too_many", detail))
 }
 
-/// Hands messages to the publisher until the client is dropped.
-async fn hand_over(
-    mut queue: mpsc::Receiver<Waiting>,
+/// Forwards messages to the publisher until the client is dropped.
+async fn forward(
+    mut queue: mpsc::Receiver<Queued>,
     publisher: Arc<Publisher>,
-    asked: Arc<Tally>,
+    asked: Arc<Operations>,
     closing: Closing,
     clock: Arc<dyn Clock>,
 ) {
-    while let Some(Waiting { job, _taken }) = queue.recv().await {
-        // Else who subscribes and publishes at once would not receive the own message.
+    while let Some(Queued { job, _taken }) = queue.recv().await {
+        // Otherwise a caller that subscribes and publishes at once could miss its own message.
         tokio::select! { biased;
             () = asked.earlier() => {}
             _ = closing.closed() => {}
-            () = clock.sleep_until(job.submitted.saturating_add(READY)) => {}
+            () = clock.sleep_until(job.submitted.saturating_add(SUBSCRIBE_WAIT)) => {}
         }
         match publisher.room().await {
             Ok(room) => drop(room.send(job)),
@@ -191,7 +194,7 @@ async fn hand_over(
     }
 }
 
-/// A message to be published; awaiting it publishes it.
+/// A builder for a message, returned by [`Client::publish`]. Await it to publish the message.
 #[must_use = "a message is published when this is awaited"]
 pub struct Publish {
     client: Client,
@@ -205,42 +208,44 @@ pub struct Publish {
 }
 
 impl Publish {
-    /// The name of its event, by which pages tell kinds of messages apart.
+    /// Sets the event name, by which subscribers can distinguish kinds of messages.
     pub fn event(mut self, name: impl Into<String>) -> Self {
         self.event = Some(name.into());
         self
     }
 
-    /// A tag; up to 16 of them.
+    /// Adds a tag. A message can have up to 16.
     pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.tags.push((key.into(), value.into()));
         self
     }
 
-    /// A key of your own, such as `order-17`: however often it is used within two minutes, there is one message.
-    /// By default each message has a random one.
+    /// Sets the idempotency key, such as `order-17`. Publishing with the same key again within two
+    /// minutes does not create another message. By default each message gets a random key.
     pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
         self.key = Some(Bytes::copy_from_slice(key.as_ref()));
         self
     }
 
-    /// Only if this is the topic's last message; [`Position::NONE`]: only if there is none.
+    /// Publishes the message only if `head` is the position of the topic's last message. With
+    /// [`Position::NONE`], the topic must have no messages.
     pub fn expect(mut self, head: Position) -> Self {
         self.expect = Some(head);
         self
     }
 
-    /// Whether to wait until the message is safe, or only until a node has it.
+    /// Sets whether to wait until the message is committed, or only until a node has received it.
     pub fn ack(mut self, ack: Ack) -> Self {
         self.ack = ack;
         self
     }
 
-    /// Hands the message over, in order, and does not wait for its outcome: only while 64 others have none. Once this
-    /// was polled the message is on its way, also if it is dropped then.
+    /// Queues the message without waiting for its ack. Messages keep the order of these calls. The
+    /// call waits only while the publisher has no room for more messages in flight. Once the future
+    /// has been polled, the message is published even if the future is dropped.
     ///
-    /// It fails with `earlier_failed`, once, if an earlier message of the topic timed out and nothing has reported that.
-    /// To stream messages that belong together, use [`Client::stream`].
+    /// Fails once with `earlier_failed` if an earlier message of the topic timed out and nothing
+    /// has reported that. To stream messages that belong together, use [`Client::stream`].
     pub async fn submit(self) -> Result<Pending, Error> {
         let client = self.client.clone();
         client.submit(self.draft()?).await

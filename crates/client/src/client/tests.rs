@@ -1,4 +1,4 @@
-//! The client against fake edges, over a fast clock. None of them speaks WebSocket.
+//! Tests of the client against fake nodes, none of which supports WebSockets.
 
 mod holes;
 mod recovery;
@@ -7,7 +7,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use serde_json::{Value, json};
 
-use super::publish::MOST;
+use super::publish::MAX_PENDING;
 use super::*;
 use crate::item::Item;
 use crate::testing::{
@@ -37,7 +37,7 @@ fn event(offset: u64) -> String {
     format!("data: {}\n\n", message(offset))
 }
 
-/// What a proxy says that knows no WebSocket, and what is said of each publish.
+/// Returns the script of a proxy that blocks WebSockets. `publish` responds to other requests.
 fn behind_a_proxy(publish: impl Fn(usize) -> Answer) -> impl Fn(usize, &str) -> Answer {
     move |number, uri| match uri.starts_with("/v1/ws") {
         true => answer(404, "<h1>Not found</h1>"),
@@ -69,7 +69,7 @@ async fn where_no_web_socket_gets_through_messages_go_over_http() {
 }
 
 #[tokio::test]
-async fn a_subscription_begins_with_the_answer_and_goes_on_after_a_cut() {
+async fn a_subscription_begins_when_confirmed_and_resumes_after_a_cut() {
     let edge = FakeEdge::routes(|number, uri| match number {
         _ if uri.starts_with("/v1/ws") => answer(404, "<h1>Not found</h1>"),
         1 => cut_after(&[SUBSCRIBED, &event(41), &event(42)]),
@@ -98,7 +98,7 @@ async fn a_subscription_begins_with_the_answer_and_goes_on_after_a_cut() {
 }
 
 #[tokio::test]
-async fn a_refused_subscription_says_so_at_once_and_for_good() {
+async fn a_refused_subscription_fails_at_once_and_permanently() {
     let edge = FakeEdge::start(|_| refusal("forbidden", "give_up")).await;
     let refused = client(&[&edge]).subscribe("news").await.err().unwrap();
     assert_eq!(
@@ -128,7 +128,7 @@ async fn a_message_waits_for_the_subscription_asked_for_before_it_but_not_for_ev
     })
     .await;
     let client = client(&[&edge]).transports([Transport::Sse]);
-    let clock = client.0.reach.machine.clock.clone();
+    let clock = client.0.settings.machine.clock.clone();
     let began = clock.now();
     let publishing = async {
         for _ in 0..2 {
@@ -139,13 +139,13 @@ async fn a_message_waits_for_the_subscription_asked_for_before_it_but_not_for_ev
         _ = client.subscribe("news").into_future() => panic!("it was never answered"),
         () = publishing => {}
     }
-    assert!(clock.now() - began >= READY);
+    assert!(clock.now() - began >= SUBSCRIBE_WAIT);
     assert_eq!(client.0.asked.len(), 0, "nobody waits for it any more");
     assert!(edge.asked()[0].uri.starts_with("/v1/sse"));
 }
 
 #[tokio::test]
-async fn flush_tells_the_first_failure_that_nobody_awaited() {
+async fn flush_returns_the_first_unobserved_failure() {
     let forbidden = r#"{"code":"forbidden","outcome":"not_placed","advice":"give_up"}"#;
     let edge = FakeEdge::requests(|_, request| {
         request.respond(|text| match text {
@@ -171,7 +171,7 @@ async fn flush_tells_the_first_failure_that_nobody_awaited() {
 }
 
 #[tokio::test]
-async fn closing_tells_how_everything_stands_and_takes_nothing_more() {
+async fn close_settles_pending_messages_and_refuses_new_ones() {
     let edge = FakeEdge::routes(|_, uri| match uri.starts_with("/v1/sse") {
         true => silent_after(&[SUBSCRIBED]),
         false => silent_after(&[r#"{"topic":"#]),
@@ -199,10 +199,10 @@ async fn closing_tells_how_everything_stands_and_takes_nothing_more() {
 }
 
 #[tokio::test]
-async fn a_message_that_is_left_alone_holds_up_no_other_and_no_close() {
+async fn an_unpolled_message_blocks_neither_other_messages_nor_close() {
     let url = format!("http://{}", nowhere().await);
     let client = Client::with(machine(), Endpoints::read(&[url], &[]).unwrap());
-    // More than the publisher takes at a time, each asked for once and never looked at again.
+    // Each message is polled once and then ignored.
     let mut left: Vec<_> = (0..80)
         .map(|_| client.publish("news", "left").submit().boxed())
         .collect();
@@ -214,7 +214,7 @@ async fn a_message_that_is_left_alone_holds_up_no_other_and_no_close() {
     client.close().await.unwrap();
 }
 
-/// A token, and none once that is refused.
+/// Returns one token, and `None` once that is refused.
 struct SignedOut;
 
 impl crate::Tokens for SignedOut {
@@ -225,7 +225,7 @@ impl crate::Tokens for SignedOut {
 }
 
 #[tokio::test]
-async fn who_has_no_credentials_any_more_is_signed_out() {
+async fn a_client_without_credentials_is_signed_out() {
     let expired = "event: $disconnect\ndata: {\"type\":\"disconnect\",\"code\":\"token_expired\",\"advice\":\"reauthenticate\",\"detail\":\"\"}\n\n";
     let edge = FakeEdge::start(move |_| silent_after(&[SUBSCRIBED, expired])).await;
     let mut machine = machine();
@@ -249,7 +249,7 @@ async fn a_thousand_messages_may_wait_and_no_more() {
     let url = format!("http://{}", nowhere().await);
     let client = Client::new(&url).unwrap();
     let publish = |_| client.publish("news", "hi").into_future();
-    let mut waiting: FuturesUnordered<_> = (0..=MOST).map(publish).collect();
+    let mut waiting: FuturesUnordered<_> = (0..=MAX_PENDING).map(publish).collect();
     let refused = waiting.next().await.unwrap().unwrap_err();
     assert_eq!(
         (refused.code(), refused.outcome()),
@@ -258,10 +258,10 @@ async fn a_thousand_messages_may_wait_and_no_more() {
 }
 
 #[tokio::test]
-async fn who_reaches_nobody_is_told_once_patience_is_over() {
+async fn calls_time_out_if_no_node_is_reachable() {
     let url = format!("http://{}", nowhere().await);
     let endpoints = Endpoints::read(&[url], &[]).unwrap();
-    let client = Client::with(machine(), endpoints).patience(Duration::from_secs(3));
+    let client = Client::with(machine(), endpoints).timeout(Duration::from_secs(3));
     let told = [
         client.publish("news", "hi").await.unwrap_err(),
         client.subscribe("news").await.err().unwrap(),
@@ -274,7 +274,7 @@ async fn who_reaches_nobody_is_told_once_patience_is_over() {
 }
 
 #[tokio::test]
-async fn what_is_malformed_is_named_and_never_sent() {
+async fn an_invalid_argument_is_named_and_never_sent() {
     let client = Client::new("http://127.0.0.1:1").unwrap();
     let wrong = [
         client.publish("two words", "hi").await,
@@ -301,7 +301,7 @@ async fn what_is_malformed_is_named_and_never_sent() {
     ));
 }
 
-/// The answer to a poll.
+/// Returns the response to a poll.
 fn page(items: &[String], more: bool) -> Answer {
     let items: Vec<Value> = items.iter().map(|item| item.parse().unwrap()).collect();
     let topics = json!({"news": {"class": "durable", "answer": "recovered", "from": "7-39", "head": "7-43"}});

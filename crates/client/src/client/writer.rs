@@ -1,4 +1,4 @@
-//! A stream of messages to one topic, of which readers get all, or a beginning without the last one.
+//! Streams messages to one topic. Readers get either all of them, or a prefix without the last one.
 
 use std::fmt;
 use std::future::IntoFuture;
@@ -20,7 +20,7 @@ use crate::payload::Payload;
 use crate::pending::Pending;
 
 impl Client {
-    /// Streams messages to a topic, such as the words of a model's response.
+    /// Returns a writer that streams messages to a topic, such as the tokens of an LLM response.
     pub fn stream(&self, topic: impl fmt::Display) -> Writer {
         Writer {
             client: self.clone(),
@@ -35,31 +35,33 @@ impl Client {
     }
 }
 
-/// Writes messages to one topic, in order and without waiting for each ack. After any failure nothing more is sent, and
-/// every later call returns that failure.
+/// Writes messages to one topic, in order and without waiting for each ack. After any failure
+/// nothing more is sent, and every later call returns that failure.
 #[must_use = "a writer does nothing until it is written to"]
 pub struct Writer {
     client: Client,
     topic: String,
     series: Series,
-    /// A failure of a message that was never queued, or the end of the stream.
+    /// The failure of a message that was never queued, or the error for writing after the end.
     failure: Option<Error>,
-    /// The last message may well be refused, because of `expect` or malformed JSON, so the next one has to wait for it.
+    /// The last message may be refused because of `expect` or malformed JSON, so the next one must
+    /// wait for its ack.
     is_conditional: bool,
 }
 
 impl Writer {
-    /// The next message. Awaiting it waits for room, but not for the ack.
+    /// Writes a message. Awaiting the result waits for room, but not for the ack.
     pub fn write(&mut self, payload: impl Into<Payload>) -> Write<'_> {
         Write::new(self, payload.into())
     }
 
-    /// The last message. It is sent only after all earlier ones are acked, and awaiting it waits for its own ack.
+    /// Writes the last message. It is sent only after all earlier ones are acked, and awaiting the
+    /// result waits for its own ack.
     pub fn end(&mut self, payload: impl Into<Payload>) -> Write<'_, Acked> {
         Write::new(self, payload.into())
     }
 
-    /// Waits until all messages so far are acked. Safe to cancel.
+    /// Waits until all messages written so far are acked. Cancel safe.
     pub async fn flush(&mut self) -> Result<(), Error> {
         self.series.chain.open.earlier().await;
         self.check()
@@ -84,8 +86,8 @@ impl Writer {
             let Content { payload, meta } = &draft.content;
             let is_malformed = meta.content_type.is_json() && !is_json(payload);
             self.is_conditional = draft.expect.is_some() || is_malformed;
-            let now = self.client.0.reach.machine.clock.now();
-            self.client.submit_patiently(draft, &self.series, now).await
+            let now = self.client.0.settings.machine.clock.now();
+            self.client.submit_when_room(draft, &self.series, now).await
         };
         let submitted = submitted.await;
         self.failure = submitted.as_ref().err().cloned();
@@ -94,7 +96,7 @@ impl Writer {
     }
 }
 
-/// A message of a [`Writer`]. Awaiting it writes it.
+/// A builder for a message of a [`Writer`]. Await it to write the message.
 #[must_use = "a message is written when this is awaited"]
 pub struct Write<'a, T = ()> {
     writer: &'a mut Writer,

@@ -1,4 +1,4 @@
-//! Tokens of a function, shown to a fake edge that says when they end.
+//! Tests of a token function against a fake node that reports when tokens expire.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::client::Client;
 use crate::endpoint::Endpoints;
-use crate::testing::{machine, patient};
+use crate::testing::{machine, real_time};
 
-/// What the edge answers. The first token is good for four seconds; once the next one has come there is a message for
-/// those who have subscribed.
+/// Returns the node's responses. The first token is valid for four seconds. Once the next one has
+/// arrived, subscribers get a message.
 fn answers(frame: &Value, subscribed: bool) -> Vec<Value> {
     let id = &frame["id"];
     let topic = &frame["topic"];
@@ -50,7 +50,7 @@ fn answers(frame: &Value, subscribed: bool) -> Vec<Value> {
     }
 }
 
-/// An edge, and the tokens it is shown: in a header, or by a frame.
+/// Starts a fake node that records the tokens in headers and frames.
 async fn edge() -> (
     Endpoints,
     mpsc::Receiver<(&'static str, String)>,
@@ -97,11 +97,11 @@ async fn edge() -> (
 }
 
 #[tokio::test]
-async fn one_new_token_is_shown_by_all_open_connections_before_the_old_one_ends() {
+async fn all_connections_switch_to_one_new_token_before_the_old_one_expires() {
     let (endpoints, mut shown, _serving) = edge().await;
     let calls = Arc::new(AtomicUsize::new(0));
     let counted = calls.clone();
-    let client = Client::with(patient(), endpoints).token_from(move || {
+    let client = Client::with(real_time(), endpoints).token_from(move || {
         let call = counted.fetch_add(1, Ordering::Relaxed);
         // The first call fails, and the token of a file ends with a line feed.
         ready(match call {
@@ -111,7 +111,7 @@ async fn one_new_token_is_shown_by_all_open_connections_before_the_old_one_ends(
     });
     let mut news = client.subscribe("news").await.unwrap();
     client.publish("news", "hi").await.unwrap();
-    // The message comes once the new token was taken.
+    // The message arrives once the new token was accepted.
     let item = news.next().await.unwrap();
     assert_eq!(item.to_string(), "7-42 news hi");
     let mut seen = Vec::new();
@@ -134,11 +134,11 @@ async fn one_new_token_is_shown_by_all_open_connections_before_the_old_one_ends(
 }
 
 #[tokio::test]
-async fn who_never_gets_a_token_hears_so_once_patience_is_over() {
+async fn calls_time_out_if_there_is_never_a_token() {
     let (endpoints, _shown, _serving) = edge().await;
     let none = || ready(Err::<String, _>("the login service is down"));
     let client = Client::with(machine(), endpoints)
-        .patience(Duration::from_secs(3))
+        .timeout(Duration::from_secs(3))
         .token_from(none);
     for error in [
         client.subscribe("news").await.err().unwrap(),
@@ -167,9 +167,9 @@ async fn a_function_without_a_token_has_signed_out() {
 }
 
 #[tokio::test]
-async fn who_does_not_want_to_wait_has_the_line_checked() {
+async fn retry_checks_the_connection() {
     let (endpoints, mut shown, _serving) = edge().await;
-    let client = Client::with(patient(), endpoints).token("t1");
+    let client = Client::with(real_time(), endpoints).token("t1");
     let mut news = client.subscribe("news").await.unwrap();
     client.retry();
     let checked = async {

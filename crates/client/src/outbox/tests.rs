@@ -1,21 +1,21 @@
-//! Stories of drafts: sent, lost, sent again, given up.
+//! Tests of how drafts are sent, retried and failed.
 
 use fanfare_core::position::Position;
 
 use fanfare_core::receipt::Refusal;
 
 use super::*;
+use crate::server_error::Status;
 use crate::testing::{acked, draft};
-use crate::told::Status;
 
 const S: Duration = Duration::from_secs(1);
 
 fn outbox() -> Outbox {
-    Outbox::new(Patience::default())
+    Outbox::new(PublishTimeouts::default())
 }
 
 fn refused(code: Code) -> Sent {
-    Err(Told::new(Refusal::of_publish(code, "").into(), Status::None).into())
+    Err(ServerError::new(Refusal::of_publish(code, "").into(), Status::None).into())
 }
 
 fn no_answer() -> Sent {
@@ -96,7 +96,7 @@ fn after_half_the_window_an_unknown_draft_is_reported_unknown() {
 }
 
 #[test]
-fn an_expired_key_leaves_what_its_sendings_did_unknown() {
+fn an_expired_key_leaves_the_outcome_unknown() {
     let mut outbox = outbox();
     let id = outbox.push(draft("news", Some("k")), S);
     outbox.next_due(S).unwrap();
@@ -105,7 +105,7 @@ fn an_expired_key_leaves_what_its_sendings_did_unknown() {
 }
 
 #[test]
-fn a_definite_refusal_is_told_unless_an_earlier_sending_is_unknown() {
+fn a_refusal_is_reported_unless_an_earlier_attempt_is_unknown() {
     let mut outbox = outbox();
     let id = outbox.push(draft("news", Some("k")), S);
     outbox.next_due(S).unwrap();
@@ -121,7 +121,7 @@ fn a_definite_refusal_is_told_unless_an_earlier_sending_is_unknown() {
 }
 
 #[test]
-fn what_may_pass_is_tried_again_even_without_a_key_and_not_for_ever() {
+fn temporary_refusals_are_retried_without_a_key_until_the_timeout() {
     let mut outbox = outbox();
     let id = outbox.push(draft("news", None), S);
     let mut now = S;
@@ -174,7 +174,7 @@ fn a_draft_that_waits_to_be_sent_again_holds_up_its_topic_and_no_other() {
 }
 
 #[test]
-fn what_never_left_is_reported_as_unreachable() {
+fn a_draft_that_was_never_sent_is_unreachable() {
     let mut outbox = outbox();
     outbox.push(draft("news", Some("k")), S);
     outbox.on_unreachable(&Ending::NotConnected("refused".to_owned()));
@@ -186,7 +186,7 @@ fn what_never_left_is_reported_as_unreachable() {
 }
 
 #[test]
-fn an_overdue_answer_is_noticed() {
+fn an_overdue_response_is_noticed() {
     let mut outbox = outbox();
     outbox.push(draft("news", Some("k")), S);
     outbox.next_due(S).unwrap();
@@ -196,7 +196,7 @@ fn an_overdue_answer_is_noticed() {
 }
 
 #[test]
-fn who_insists_gives_up_nothing_that_may_pass() {
+fn insisting_turns_off_the_timeouts() {
     let mut outbox = outbox();
     let ids = [
         outbox.push(draft("a", None), S),
@@ -215,7 +215,7 @@ fn who_insists_gives_up_nothing_that_may_pass() {
         }
         assert!(outbox.expire(now).is_empty());
     }
-    // From now on it has the patience that it was given.
+    // Its timeout starts now.
     outbox.insist(false, now);
     assert!(outbox.expire(now + 30 * S).is_empty());
     let over = outbox.expire(now + 31 * S);
@@ -225,13 +225,13 @@ fn who_insists_gives_up_nothing_that_may_pass() {
 }
 
 #[test]
-fn what_a_node_lets_through_slowly_is_not_given_up() {
+fn rate_limited_drafts_do_not_time_out() {
     let mut outbox = outbox();
     let ids: Vec<u64> = (0..9)
         .map(|_| outbox.push(draft("news", None), S))
         .collect();
     let limited = Refusal::of_publish(Code::RateLimited, "").retry_after(40_000);
-    let limited: Sent = Err(Told::new(limited.into(), Status::None).into());
+    let limited: Sent = Err(ServerError::new(limited.into(), Status::None).into());
     let mut now = S;
     for id in ids {
         assert_eq!(outbox.next_due(now).unwrap().id, id);
@@ -256,7 +256,7 @@ fn the_key_of_a_draft_that_was_placed_nowhere_does_not_grow_old() {
         now = outbox.due_at().unwrap().max(now + 4 * S);
     }
     assert_eq!(outbox.sent_again, 4);
-    // From here on it may be placed.
+    // From here on it may have been published.
     outbox.next_due(now).unwrap();
     assert_eq!(outbox.on_sent(id, no_answer(), now, 0), None);
     assert_eq!(
@@ -277,7 +277,7 @@ fn credentials_that_ended_are_renewed_once_for_a_draft() {
 }
 
 #[test]
-fn what_no_node_takes_is_refused_before_it_is_sent() {
+fn an_oversized_draft_is_refused_before_it_is_sent() {
     let mut large = draft("news", None);
     large.content.payload = vec![b'x'; 65_536].into();
     assert_eq!(too_large(&large), None);

@@ -1,4 +1,4 @@
-//! A member as an application sees it, and the checks of what an application says of one.
+//! The public member type, and the validation of member ids and data.
 
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::{self, MemberData, MemberId};
@@ -7,12 +7,12 @@ use serde::de::DeserializeOwned;
 
 use crate::error::Error;
 
-/// Somebody who is here, with however many connections.
+/// A member of a topic, which may have several connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Member {
     pub id: String,
-    /// What it says of itself, as JSON.
+    /// The member's data, as JSON.
     pub data: Option<String>,
 }
 
@@ -24,14 +24,15 @@ impl Member {
         }
     }
 
-    /// Its data, read from JSON; without any that is `null`. Unless tokens say it, a member can send whatever it likes.
+    /// Deserializes the member's data, or `null` if it has none. Unless the data is set by tokens,
+    /// a member can send anything, so treat it as untrusted.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
         serde_json::from_str(self.data.as_deref().unwrap_or("null"))
             .map_err(|why| Error::invalid("data", &format!("of {:?}: {why}", self.id)))
     }
 }
 
-/// Checks JSON as nodes check a member's data, and takes the white space out.
+/// Validates JSON as nodes validate a member's data, and removes its white space.
 pub fn member_data(json: &str) -> Result<MemberData, Error> {
     fanfare_protocol::presence::member_data(json).map_err(|why| Error::invalid("data", &why.detail))
 }
@@ -44,7 +45,7 @@ pub(super) fn id_of(field: &'static str, id: &str) -> Result<MemberId, Error> {
     id.parse().map_err(|why| Error::invalid(field, &why))
 }
 
-/// The topic that tells who is in this one.
+/// Returns the `$members` topic of a topic.
 pub(crate) fn members_of(topic: &TopicName) -> Result<TopicName, Error> {
     presence::members_of(topic).map_err(|why| Error::invalid("topic", &why.detail))
 }

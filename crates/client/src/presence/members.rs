@@ -1,4 +1,4 @@
-//! Following who is in a topic: a subscription of its `$members` topic, folded.
+//! Watches the members of a topic, through a subscription to its `$members` topic.
 
 use fanfare_core::message::EventName;
 use fanfare_protocol::json::Reason;
@@ -10,14 +10,14 @@ use crate::error::Error;
 use crate::item::{Delivery, Item};
 use crate::subscription::Subscription;
 
-/// Who is in a topic, as of the last call of [`next`](Self::next). Dropping it ends it.
+/// The members of a topic, as of the last call of [`next`](Self::next). Dropping it unsubscribes.
 pub struct Members {
     subscription: Subscription,
     roster: Roster,
 }
 
 impl Members {
-    /// Reads what happened before the subscription began, which is no news.
+    /// Reads the backlog, which builds the list without being reported as changes.
     pub(crate) async fn open(subscription: Subscription) -> Result<Self, Error> {
         let mut head = subscription.head();
         let mut members = Self {
@@ -32,18 +32,17 @@ impl Members {
                         return Ok(members);
                     }
                 }
-                // The head of the beginning may never come.
+                // The head that the subscription began with may never arrive.
                 Item::Gap(gap) if gap.reason == Reason::PositionAhead => head = gap.to,
                 Item::Gap(_) => {}
             }
         }
     }
 
-    /// Waits for the next change, through every outage: an error says that nothing more will come, and why. Safe to
-    /// cancel.
+    /// Waits for the next change. It waits through outages, so an error is final. Cancel safe.
     pub async fn next(&mut self) -> Result<Change, Error> {
         loop {
-            // A list follows every gap.
+            // Gaps can be skipped, because a full list follows each one.
             if let Item::Message(message) = self.subscription.next().await?
                 && let Some(change) = self.fold(&message)?
             {
@@ -56,39 +55,42 @@ impl Members {
         let is_list = match message.event() {
             Some(EventName::MEMBERS) => true,
             Some(EventName::CHANGE) => false,
-            // Of a newer node.
+            // This event is from a newer node.
             Some(_) | None => return Ok(None),
         };
         let said = ReceivedMembers::read(message.bytes()).map_err(|why| message.invalid(&why))?;
         Ok(self.roster.fold(is_list, said))
     }
 
-    /// The members, in the order of their ids.
+    /// Returns the members, sorted by id.
     pub fn here(&self) -> impl ExactSizeIterator<Item = &Member> {
         self.roster.here.values()
     }
 
-    /// The member with this id, if it is among them.
+    /// Returns the member with this id, if it is in the list.
     pub fn get(&self, id: &str) -> Option<&Member> {
         self.roster.here.get(id)
     }
 
-    /// Members and guests. While the list is settling it is the last count known, if there is one.
+    /// Returns the number of members and guests. While the list is settling, this is the last known
+    /// count, if any.
     pub fn count(&self) -> Option<u64> {
         self.roster.counts.map(|counts| counts.count)
     }
 
-    /// How many of [`count`](Self::count) are guests.
+    /// Returns how many of [`count`](Self::count) are guests.
     pub fn guests(&self) -> Option<u64> {
         self.roster.counts.map(|counts| counts.guests)
     }
 
-    /// A new leader is collecting the members, for at most 15 s. Meanwhile nobody leaves.
+    /// Returns whether a new leader is still collecting the members, which takes at most 15 s. No
+    /// member leaves during that time.
     pub fn is_settling(&self) -> bool {
         self.roster.settling
     }
 
-    /// There are too many: [`here`](Self::here) is a sample, and no change says who joined or left.
+    /// Returns whether the topic has too many members to list. [`here`](Self::here) is then a
+    /// sample, and changes do not report who joined or left.
     pub fn is_partial(&self) -> bool {
         self.roster.partial
     }

@@ -1,5 +1,6 @@
-//! Folds the lists and changes of a `$members` topic into who is here (C28). A value. What it reports is the difference to
-//! what was known, so a list after a gap or from a new leader makes nobody leave and join.
+//! Builds the member list from the messages of a `$members` topic (C28). It reports only
+//! differences from the known list, so a full list after a gap or a change of leader causes no
+//! false leaves and joins.
 
 use std::collections::BTreeMap;
 
@@ -8,38 +9,40 @@ use fanfare_protocol::presence::ReceivedMembers;
 
 use super::member::Member;
 
-/// Who came, has other data, or went. All lists are empty if only a count, a flag or the sample has changed.
+/// The members that joined, changed their data, or left. All lists are empty if only a count, a
+/// flag or the sample has changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Change {
     pub joined: Vec<Member>,
     pub updated: Vec<Member>,
-    /// With the data that they had last.
+    /// The members that left, with their last data.
     pub left: Vec<Member>,
-    /// Members have appeared or disappeared of whom nobody can say that they came or went: the list is or was a sample,
-    /// or it has been settling since you began. Draw it anew.
+    /// Whether members have appeared or disappeared that may not really have joined or left,
+    /// because the list is or was a sample, or has been settling since the start. Redraw the whole
+    /// list.
     pub anew: bool,
 }
 
-/// See the module.
+/// The known members of a topic.
 #[derive(Debug, Default)]
 pub(super) struct Roster {
     pub(super) here: BTreeMap<String, Member>,
-    /// The last ones known.
+    /// The last known counts.
     pub(super) counts: Option<Counts>,
     pub(super) settling: bool,
     pub(super) partial: bool,
-    /// `here` goes back to a whole list: who appears has come, and who disappears has gone.
+    /// `here` is based on a complete list, so every difference is a real join or leave.
     exact: bool,
 }
 
 impl Roster {
-    /// Takes a list or a change. `None`: it says nothing new.
+    /// Applies a list or a change. Returns `None` if nothing has changed.
     pub(super) fn fold(&mut self, is_list: bool, said: ReceivedMembers) -> Option<Change> {
         let before = (self.counts, self.settling, self.partial);
         self.settling = said.list.counts.is_none();
         self.counts = said.list.counts.or(self.counts);
-        // What only adds to a sample leaves a sample.
+        // Messages during settling only add members, so a sample stays a sample.
         self.partial = said.list.partial || (self.settling && self.partial);
         let replaces = is_list && !self.settling;
 
@@ -78,7 +81,7 @@ impl Roster {
 mod tests {
     use super::*;
 
-    /// What a message changes, as `+joined ~updated -left`.
+    /// Applies a message, and returns the change as `+joined ~updated -left`.
     fn fold(roster: &mut Roster, json: &str) -> Option<String> {
         let said = ReceivedMembers::read(json.as_bytes()).unwrap();
         let change = roster.fold(json.contains("\"members\""), said)?;
@@ -108,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_says_who_came_and_went_and_a_list_that_repeats_it_says_nothing() {
+    fn a_change_is_reported_and_an_unchanged_list_is_not() {
         let mut roster = of_anna_and_ben();
         assert_eq!(fold(&mut roster, BOTH), None);
         let change = r#"{"count":2,"guests":0,"joined":[{"id":"cem"}],"updated":[{"id":"anna","data":2}],"left":["ben"]}"#;
@@ -127,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn settling_only_adds_and_its_end_tells_who_has_not_come_back() {
+    fn leaves_are_reported_only_when_settling_ends() {
         let mut roster = of_anna_and_ben();
         let empty = r#"{"settling":true,"members":[]}"#;
         assert_eq!(fold(&mut roster, empty).unwrap(), "");
@@ -143,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn who_begins_while_it_settles_is_not_told_that_those_join_who_come_back() {
+    fn returning_members_are_not_joins_for_a_roster_that_starts_while_settling() {
         let mut roster = Roster::default();
         fold(&mut roster, r#"{"settling":true,"members":[]}"#);
         let back = r#"{"settling":true,"updated":[{"id":"anna","data":1}]}"#;
@@ -154,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_joins_or_leaves_by_being_in_a_sample_or_not() {
+    fn changes_of_a_sample_are_not_joins_or_leaves() {
         let mut roster = of_anna_and_ben();
         let sample = r#"{"count":1001,"guests":0,"partial":true,"members":[{"id":"ben"}]}"#;
         assert_eq!(fold(&mut roster, sample).unwrap(), "anew");

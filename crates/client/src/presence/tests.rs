@@ -1,4 +1,4 @@
-//! Joins, lists and questions against fake edges, over a fast clock.
+//! Tests of joins, member lists and queries against fake nodes.
 
 use std::time::Duration;
 
@@ -11,14 +11,14 @@ use hyper_util::server::conn::auto::Builder;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 
-use super::visitor::ending::soon;
-use crate::testing::{FakeEdge, answer, cut_after, machine, patient, silent_after};
+use super::visitor::ending::capped_delay;
+use crate::testing::{FakeEdge, answer, cut_after, machine, real_time, silent_after};
 use crate::{Client, Endpoints, Member, Transport, back_off};
 
 const ALIVE: &str = ":\n\n";
 
 fn over_sse(edges: &[&FakeEdge]) -> Client {
-    Client::with(patient(), FakeEdge::endpoints(edges)).transports([Transport::Sse])
+    Client::with(real_time(), FakeEdge::endpoints(edges)).transports([Transport::Sse])
 }
 
 fn subscribed(head: &str) -> String {
@@ -51,7 +51,7 @@ fn invalid(field: &str) -> String {
 }
 
 #[tokio::test]
-async fn what_happened_before_is_no_news_and_a_gap_makes_nobody_leave_and_join() {
+async fn neither_the_backlog_nor_a_gap_causes_joins_and_leaves() {
     let edge = FakeEdge::start(|_| {
         let ben = json!({"count": 2, "guests": 0, "joined": [{"id": "ben"}]});
         let gap = json!({
@@ -110,14 +110,14 @@ async fn a_visit_leaves_a_node_that_hangs() {
     let client = Client::with(machine(), FakeEdge::endpoints(&[&hanging, &other]));
     let why = match client.transports([Transport::Sse]).join("chat").await {
         Ok(visit) => visit.ended().await,
-        // On a busy machine the fast clock may leave no time for the first answer.
+        // On a busy machine, the fast clock may leave no time for the first response.
         Err(why) => why,
     };
     assert_eq!(why.code(), "forbidden");
 }
 
 #[tokio::test]
-async fn a_stream_that_only_says_to_try_again_has_not_joined() {
+async fn a_stream_that_only_asks_for_a_retry_has_not_joined() {
     let not_ready = json!({"type": "disconnect", "code": "not_ready", "advice": "reroute"});
     let not_ready = format!("event: $disconnect\ndata: {not_ready}\n\n");
     let edge = FakeEdge::start(move |number| match number {
@@ -147,16 +147,16 @@ async fn a_visit_outlives_data_that_is_refused() {
 }
 
 #[test]
-fn a_member_waits_at_most_four_seconds_and_not_as_long_as_all_others() {
-    let waits = (0..40_000).map(|chance| soon(back_off(10, chance), chance));
+fn the_rejoin_delay_is_random_and_at_most_four_seconds() {
+    let waits = (0..40_000).map(|chance| capped_delay(back_off(10, chance), chance));
     let waits: Vec<_> = waits.collect();
     assert_eq!(waits.iter().max(), Some(&Duration::from_secs(4)));
     assert_ne!(waits[20_000], waits[20_001]);
-    assert_eq!(soon(Duration::ZERO, 7), Duration::ZERO);
+    assert_eq!(capped_delay(Duration::ZERO, 7), Duration::ZERO);
 }
 
 #[tokio::test]
-async fn what_no_node_would_take_is_not_sent() {
+async fn invalid_presence_arguments_are_not_sent() {
     let edge = FakeEdge::start(|_| answer(500, "")).await;
     let client = over_sse(&[&edge]);
     let (large, nobody) = ("x".repeat(1_024), [""; 0]);
@@ -209,7 +209,7 @@ async fn an_older_node_is_named_as_such_over_grpc() {
                 .await,
         );
     };
-    let client = Client::with(patient(), Endpoints::read(&[], &[url]).unwrap());
+    let client = Client::with(real_time(), Endpoints::read(&[], &[url]).unwrap());
     let asked = tokio::select! { biased;
         asked = client.who("chat") => asked,
         () = older => panic!("the connection ended first"),
@@ -236,8 +236,8 @@ async fn an_older_node_is_known_by_its_welcome() {
             sockets.push(socket);
         }
     };
-    let client = Client::with(patient(), Endpoints::read(&[url], &[]).unwrap());
-    let asking = async {
+    let client = Client::with(real_time(), Endpoints::read(&[url], &[]).unwrap());
+    let failover = async {
         let codes = [
             client.join("chat").await.err(),
             client.members("chat").await.err(),
@@ -245,7 +245,7 @@ async fn an_older_node_is_known_by_its_welcome() {
         ];
         codes.map(|error| error.unwrap().code().to_owned())
     };
-    let codes = tokio::select! { codes = asking => codes, () = older => unreachable!() };
+    let codes = tokio::select! { codes = failover => codes, () = older => unreachable!() };
     assert_eq!(codes, ["unsupported", "unsupported", "forbidden"]);
 }
 

@@ -1,4 +1,4 @@
-//! A stay in a topic, as the application holds it. The connections are the `visitor`'s, a task of its own.
+//! The application's handle to a membership in a topic. The `visitor` task owns the connections.
 
 use std::fmt;
 use std::future::IntoFuture;
@@ -15,28 +15,29 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::member::{data_of, id_of, members_of};
-use super::visitor::{DataUpdate, Standing, Visitor};
+use super::visitor::{DataUpdate, PresenceTask, VisitState};
 use crate::error::Error;
+use crate::requester::Requester;
+use crate::server_error::ServerError;
 use crate::stamp::Stamp;
-use crate::subscription::Word;
-use crate::told::Told;
+use crate::subscription::ClientSignals;
 use crate::transport::Transport;
-use crate::way::Way;
 
-/// A topic to be joined; awaiting it joins it.
+/// A builder for joining a topic, returned by [`Client::join`](crate::Client::join). Await it to
+/// join.
 #[must_use = "a topic is joined when this is awaited"]
 pub struct Join {
-    way: Way,
+    requester: Requester,
     transports: Vec<Transport>,
-    word: Word,
+    signals: ClientSignals,
     join: Result<presence::Join, Error>,
 }
 
 impl Join {
     pub(crate) fn new(
-        way: Way,
+        requester: Requester,
         transports: Vec<Transport>,
-        word: Word,
+        signals: ClientSignals,
         topic: Result<TopicName, Error>,
     ) -> Self {
         let join = topic.map(|topic| presence::Join {
@@ -47,9 +48,9 @@ impl Join {
             data_age_ms: 0,
         });
         Self {
-            way,
+            requester,
             transports,
-            word,
+            signals,
             join,
         }
     }
@@ -61,7 +62,8 @@ impl Join {
         self
     }
 
-    /// The member's id, on an open node or with an API key. With a token the id is its `sub`. Who has none is a guest.
+    /// Sets the member's id, on a node without authentication or with an API key. With a token, the
+    /// id is its `sub`. A client without an id is a guest.
     pub fn member(self, id: impl fmt::Display) -> Self {
         self.changed(|join| {
             join.member = Some(id_of("member", &id.to_string())?);
@@ -69,7 +71,7 @@ impl Join {
         })
     }
 
-    /// To be counted, and not listed. That does not work over polls.
+    /// Joins as a guest, which is counted but not listed. This does not work over polls.
     pub fn guest(self) -> Self {
         self.changed(|join| {
             join.guest = true;
@@ -77,7 +79,7 @@ impl Join {
         })
     }
 
-    /// What the member says of itself: anything that serde writes as at most 1 KiB of JSON.
+    /// Sets the member's data: any value that serializes to at most 1 KiB of JSON.
     pub fn data(self, data: &(impl Serialize + ?Sized)) -> Self {
         self.changed(|join| {
             join.data = Some(data_of(data)?);
@@ -91,20 +93,20 @@ impl Join {
         let first = DataUpdate {
             number: 1,
             data: join.data.clone(),
-            set: Stamp::of(&*self.way.machine.clock),
+            set: Stamp::of(&*self.requester.machine.clock),
         };
         let (update, updates) = watch::channel(first);
-        let (report, standing) = watch::channel(Standing::default());
+        let (report, state) = watch::channel(VisitState::default());
         let visit = Visit {
             topic: join.topic.clone(),
-            clock: AssertUnwindSafe(self.way.machine.clock.clone()),
+            clock: AssertUnwindSafe(self.requester.machine.clock.clone()),
             update,
-            standing,
+            state,
             leaving: CancellationToken::new(),
         };
-        let tasks = self.way.machine.tasks.clone();
-        let visitor = Visitor::new(self.way, self.transports, join, updates, report);
-        tasks.spawn(visitor.run(self.word, visit.leaving.clone()));
+        let tasks = self.requester.machine.tasks.clone();
+        let visitor = PresenceTask::new(self.requester, self.transports, join, updates, report);
+        tasks.spawn(visitor.run(self.signals, visit.leaving.clone()));
         visit.answer(1).await?;
         Ok(visit)
     }
@@ -119,29 +121,31 @@ impl IntoFuture for Join {
     }
 }
 
-/// A stay in a topic. It joins again after each reconnect, on any node, whether or not you await anything.
+/// A membership in a topic. A background task joins again after each reconnect, on any node.
 ///
-/// Dropping it ends its connection. The member is gone 15 s later, unless it is back by then: so nobody notices a
-/// restart of your program.
+/// Dropping the visit closes its connection. The member is removed 15 s later unless it has joined
+/// again by then, so a restart of your program goes unnoticed.
 #[must_use = "a visit ends when this is dropped"]
 pub struct Visit {
     topic: TopicName,
     /// A visit only reads the clock, so a panic cannot leave that in a broken state.
     clock: AssertUnwindSafe<Arc<dyn Clock>>,
     update: watch::Sender<DataUpdate>,
-    standing: watch::Receiver<Standing>,
+    state: watch::Receiver<VisitState>,
     leaving: CancellationToken,
 }
 
 impl Visit {
-    /// The topic.
+    /// Returns the topic.
     pub fn topic(&self) -> &TopicName {
         &self.topic
     }
 
-    /// Changes the member's data, and waits until a node has it, through every outage. At most two changes a second
-    /// are sent. If it is refused, the visit goes on with the data that it had. Once this was polled the data is on
-    /// its way, also if it is dropped then.
+    /// Changes the member's data, and waits through outages until a node has accepted it.
+    ///
+    /// At most two changes a second are sent. If a change is refused, the visit continues with its
+    /// previous data. Once the future has been polled, the data is sent even if the future is
+    /// dropped.
     pub async fn update(&mut self, data: &(impl Serialize + ?Sized)) -> Result<(), Error> {
         let data = Some(data_of(data)?);
         let number = self.update.borrow().number + 1;
@@ -150,39 +154,39 @@ impl Visit {
         self.answer(number).await
     }
 
-    /// Takes the member out at once, unless it has other connections. Only a WebSocket can say that: over another
-    /// transport, or during an outage, this is the same as dropping the visit.
+    /// Removes the member at once, unless it has other connections. This needs a WebSocket: over
+    /// another transport, or during an outage, it is the same as dropping the visit.
     pub async fn leave(self) {
         self.leaving.cancel();
         self.ended().await;
     }
 
-    /// Waits until the visit cannot go on, and says why: new credentials do not allow it, the user has logged out, or
-    /// the client is closed. Safe to cancel.
+    /// Waits until the visit has ended, and returns the reason: new credentials do not allow it,
+    /// the user has logged out, or the client is closed. Cancel safe.
     pub async fn ended(&self) -> Error {
-        let over = self.until(|standing| standing.ended.is_some()).await;
+        let over = self.until(|state| state.ended.is_some()).await;
         over.ended.unwrap_or_else(runtime_gone)
     }
 
     async fn answer(&self, number: u64) -> Result<(), Error> {
-        let is_over = |standing: &Standing| standing.answered >= number || standing.ended.is_some();
-        let standing = self.until(is_over).await;
-        match standing.answered >= number {
-            true => standing.refused.map_or(Ok(()), Err),
-            false => Err(standing.ended.unwrap_or_else(runtime_gone)),
+        let is_over = |state: &VisitState| state.answered >= number || state.ended.is_some();
+        let state = self.until(is_over).await;
+        match state.answered >= number {
+            true => state.refused.map_or(Ok(()), Err),
+            false => Err(state.ended.unwrap_or_else(runtime_gone)),
         }
     }
 
-    /// How it stands once that is so, or the visitor is gone.
-    async fn until(&self, is_so: impl FnMut(&Standing) -> bool) -> Standing {
-        let mut standing = self.standing.clone();
-        standing.wait_for(is_so).await.ok();
-        standing.borrow().clone()
+    /// Returns the state once it satisfies the predicate, or once the task has ended.
+    async fn until(&self, predicate: impl FnMut(&VisitState) -> bool) -> VisitState {
+        let mut state = self.state.clone();
+        state.wait_for(predicate).await.ok();
+        state.borrow().clone()
     }
 }
 
-/// The visitor's task is gone without having said why.
+/// Returns the error for a task that has ended without reporting a reason.
 fn runtime_gone() -> Error {
     let why = "the runtime on which the topic was joined was shut down: join it again";
-    Error::Refused(Told::local("closed", why).into())
+    Error::Refused(ServerError::local("closed", why).into())
 }

@@ -1,5 +1,5 @@
-//! The task that keeps a member in a topic, over as many sessions as it takes. It is in more of a hurry than a subscriber:
-//! only who is back within 15 s is not seen to leave (C30).
+//! The task that keeps a member in a topic across reconnects. Its timeouts are shorter than a
+//! subscriber's, because others see a member leave unless it is back within 15 s (C30).
 
 pub(super) mod ending;
 
@@ -13,32 +13,35 @@ use fanfare_protocol::spelling::Named;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::course::Course;
 use crate::credential::Credential;
 use crate::error::Error;
-use crate::ladder::Ladder;
+use crate::fallback::TransportFallback;
 use crate::machine::sleep;
 use crate::panics::caught;
+use crate::reconnect::ReconnectPolicy;
+use crate::requester::Requester;
+use crate::server_error::{Ending, ServerError};
 use crate::stamp::Stamp;
 use crate::subscriber::Stopped;
-use crate::subscription::Word;
+use crate::subscription::ClientSignals;
 use crate::tokens::{Interest, Need, Token};
-use crate::told::{Ending, Told};
 use crate::transport::{
     self, Endpoint, Session, SessionEvent, SessionRequest, Transport, URL_LIMIT,
 };
-use crate::way::Way;
 
-/// Between heartbeats, and between polls: the least that nodes allow, so that one that hangs is found out in time.
-const BEAT: Duration = Duration::from_secs(5);
-/// How long a sign of life may be late, and a node may take for a `leave`, or for a join while the grace runs.
-const LATE: Duration = Duration::from_secs(5);
-/// How long a join may take otherwise.
-const OPEN: Duration = Duration::from_secs(15);
-/// Between two changes of data: what a node allows for ever.
-const PACE: Duration = Duration::from_millis(500);
+/// The interval of heartbeats and polls. It is the shortest that nodes allow, so that a node that
+/// hangs is detected in time.
+const HEARTBEAT: Duration = Duration::from_secs(5);
+/// How late a heartbeat may be. It is also the timeout for a `leave`, and for a join during the
+/// grace period.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for a join outside the grace period.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
+/// The minimum interval between updates of the data, which is the sustained rate that a node
+/// allows.
+const UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The data that the application wants. Updates are counted from 1, the join itself.
+/// The data that the application has set. Updates are numbered from 1, which is the join itself.
 #[derive(Clone)]
 pub(super) struct DataUpdate {
     pub(super) number: u64,
@@ -47,126 +50,130 @@ pub(super) struct DataUpdate {
     pub(super) set: Stamp,
 }
 
-/// What the application sees.
+/// The state that the task reports to its `Visit`.
 #[derive(Clone, Default)]
-pub(super) struct Standing {
-    /// The last update that a node has answered, and why it was refused.
+pub(super) struct VisitState {
+    /// The number of the last update that a node has responded to, and the error if it was refused.
     pub(super) answered: u64,
     pub(super) refused: Option<Error>,
     pub(super) ended: Option<Error>,
 }
 
-/// Why a session is over.
-enum Over {
+/// The reason why a session has ended.
+enum SessionEnd {
     Ended(Ending),
-    /// The next one is to begin at once.
+    /// The next session starts at once.
     Replaced,
-    ForGood(Error),
+    Fatal(Error),
 }
 
-impl From<Ending> for Over {
+impl From<Ending> for SessionEnd {
     fn from(ending: Ending) -> Self {
         Self::Ended(ending)
     }
 }
 
-/// See the module.
-pub(super) struct Visitor {
-    way: Way,
+/// The state of the task that keeps a member in a topic.
+pub(super) struct PresenceTask {
+    requester: Requester,
     transports: Vec<Transport>,
-    /// With the data that a node has taken last.
+    /// The join, with the data that a node accepted last.
     join: Join,
     data_set: Stamp,
-    /// The last node refused `data_age_ms`, as those of older releases do.
+    /// The last node refused `data_age_ms`, as older releases do.
     lacks_data_age: bool,
     updates: watch::Receiver<DataUpdate>,
-    standing: watch::Sender<Standing>,
-    /// What was sent and is not answered yet.
+    state: watch::Sender<VisitState>,
+    /// The update that is waiting for a response.
     sent: Option<DataUpdate>,
     sent_at: Duration,
     session: Option<Session>,
     /// This session has joined.
-    good: bool,
-    /// When a session that had joined was last heard.
-    here_at: Option<Duration>,
-    /// When it gives up, until a node has said something.
-    patient_until: Option<Duration>,
+    healthy: bool,
+    /// When a session that had joined last received anything.
+    last_seen_at: Option<Duration>,
+    /// The deadline for the first response of any node.
+    contact_deadline: Option<Duration>,
     credential: Credential,
     interest: Interest,
     /// The login during which the topic was joined.
     login: u64,
     /// A refusal that a newer token may lift, and the call of the token that got it.
     denied: Option<(Ending, u64)>,
-    /// When waiting for a token ends, until the member has joined once.
+    /// The deadline for getting a token. It applies until the first successful join.
     token_deadline: Duration,
     awake: Stamp,
-    course: Course,
-    ladder: Ladder,
-    /// Which address is next, counted on.
+    reconnect: ReconnectPolicy,
+    fallback: TransportFallback,
+    /// A counter that selects the next address.
     node: usize,
 }
 
-impl Visitor {
+impl PresenceTask {
     pub(super) fn new(
-        way: Way,
+        requester: Requester,
         transports: Vec<Transport>,
         join: Join,
         updates: watch::Receiver<DataUpdate>,
-        standing: watch::Sender<Standing>,
+        state: watch::Sender<VisitState>,
     ) -> Self {
         let lists = transports.iter().map(|one| *one == Transport::Grpc);
-        let lists = lists.map(|is_grpc| way.endpoints.speaking(is_grpc).len());
+        let lists = lists.map(|is_grpc| requester.endpoints.addresses(is_grpc).len());
         let addresses = lists.max().unwrap_or(0);
         let data_set = updates.borrow().set;
-        let deadline = way.machine.clock.now().saturating_add(way.patience);
+        let deadline = requester
+            .machine
+            .clock
+            .now()
+            .saturating_add(requester.timeout);
         Self {
-            interest: way.tokens.interest(&join.topic, Need::Lasting),
-            login: way.tokens.login(),
+            interest: requester.tokens.interest(&join.topic, Need::Lasting),
+            login: requester.tokens.login(),
             denied: None,
             token_deadline: deadline,
-            awake: Stamp::of(&*way.machine.clock),
+            awake: Stamp::of(&*requester.machine.clock),
             join,
             data_set,
             lacks_data_age: false,
             updates,
-            standing,
+            state,
             sent: None,
             sent_at: Duration::ZERO,
             session: None,
-            good: false,
-            here_at: None,
-            patient_until: Some(deadline),
-            credential: Credential::new(way.tokens.clone(), way.machine.clock.clone()),
-            course: Course::among(addresses),
-            ladder: Ladder::new(transports.len(), addresses),
+            healthy: false,
+            last_seen_at: None,
+            contact_deadline: Some(deadline),
+            credential: Credential::new(requester.tokens.clone(), requester.machine.clock.clone()),
+            reconnect: ReconnectPolicy::among(addresses),
+            fallback: TransportFallback::new(transports.len(), addresses),
             node: 0,
             transports,
-            way,
+            requester,
         }
     }
 
-    /// Runs until the visit is dropped, leaves, or cannot go on.
-    pub(super) async fn run(mut self, mut word: Word, leaving: CancellationToken) {
-        let standing = self.standing.clone();
-        let (tokens, login) = (self.way.tokens.clone(), self.login);
+    /// Runs until the visit is dropped, leaves, or fails permanently.
+    pub(super) async fn run(mut self, mut signals: ClientSignals, leaving: CancellationToken) {
+        let state = self.state.clone();
+        let (tokens, login) = (self.requester.tokens.clone(), self.login);
         let _reading = self.credential.reading();
         let why = tokio::select! { biased;
             () = leaving.cancelled() => {
                 self.leave().await;
                 Error::Ended
             }
-            () = standing.closed() => return,
-            why = word.closing.closed() => why,
+            () = state.closed() => return,
+            why = signals.closing.closed() => why,
             Ok(_) = tokens.token(|token| token.login != login) => {
                 self.leave().await;
                 logged_out()
             }
-            why = caught(self.stay(&mut word.hurry)) => why.unwrap_or_else(|panic| {
+            why = caught(self.stay(&mut signals.hurry)) => why.unwrap_or_else(|panic| {
                 Error::Unreachable(format!("the task that keeps the member has stopped: {panic}"))
             }),
         };
         self.session = None;
-        standing.send_modify(|standing| standing.ended = Some(why));
+        state.send_modify(|state| state.ended = Some(why));
     }
 
     async fn leave(&mut self) {
@@ -178,101 +185,106 @@ impl Visitor {
             while !matches!(socket.next().await?, SessionEvent::Left(_)) {}
             Ok::<_, Ending>(())
         };
-        // Without an answer the end of the connection takes the member out.
+        // Without a response, the end of the connection removes the member.
         tokio::select! { biased;
             _ = left => {}
-            () = self.way.machine.clock.sleep(LATE) => {}
+            () = self.requester.machine.clock.sleep(SHORT_TIMEOUT) => {}
         }
     }
 
     async fn stay(&mut self, hurry: &mut watch::Receiver<()>) -> Error {
         loop {
-            let Err(over) = self.attend(hurry).await;
+            let Err(over) = self.run_session(hurry).await;
             self.session = None;
             self.credential.on_disconnect();
-            let (good, sent) = (std::mem::take(&mut self.good), self.sent.take());
+            let (healthy, sent) = (std::mem::take(&mut self.healthy), self.sent.take());
             let after = match over {
-                Over::Replaced => continue,
-                Over::ForGood(why) => return why,
-                Over::Ended(ending) => match self.on_end(ending, good, sent) {
+                SessionEnd::Replaced => continue,
+                SessionEnd::Fatal(why) => return why,
+                SessionEnd::Ended(ending) => match self.on_end(ending, healthy, sent) {
                     Ok(after) => after,
                     Err(why) => return why,
                 },
             };
             tokio::select! { biased;
-                () = self.way.machine.clock.sleep(after) => {}
-                Ok(()) = hurry.changed() => self.course.on_hurry(self.way.machine.clock.now()),
-                _ = self.awake.slept(&*self.way.machine.clock) => self.way.tokens.retry(),
+                () = self.requester.machine.clock.sleep(after) => {}
+                Ok(()) = hurry.changed() => self.reconnect.on_hurry(self.requester.machine.clock.now()),
+                _ = self.awake.slept(&*self.requester.machine.clock) => self.requester.tokens.retry(),
             }
         }
     }
 
-    /// One session, from its connection to its end.
-    async fn attend(&mut self, hurry: &mut watch::Receiver<()>) -> Result<Infallible, Over> {
-        let clock = self.way.machine.clock.clone();
-        let token = self.next_token().await.map_err(Over::ForGood)?;
+    /// Runs one session, from connecting to its end.
+    async fn run_session(
+        &mut self,
+        hurry: &mut watch::Receiver<()>,
+    ) -> Result<Infallible, SessionEnd> {
+        let clock = self.requester.machine.clock.clone();
+        let token = self.next_token().await.map_err(SessionEnd::Fatal)?;
         let authorization = token.header();
         self.credential.on_connect(token);
-        // After the grace there is nothing to save, and a slow network is to have its chance.
-        let grace = Duration::from_millis(GRACE_MS).saturating_add(BEAT);
-        let is_pressed = |at: Duration| clock.now() < at.saturating_add(grace);
-        let within = match self.here_at.is_some_and(is_pressed) {
-            true => LATE,
-            false => OPEN,
+        // After the grace period the member is gone anyway, so a slow network gets more time.
+        let grace = Duration::from_millis(GRACE_MS).saturating_add(HEARTBEAT);
+        let is_in_grace = |at: Duration| clock.now() < at.saturating_add(grace);
+        let within = match self.last_seen_at.is_some_and(is_in_grace) {
+            true => SHORT_TIMEOUT,
+            false => JOIN_TIMEOUT,
         };
         let mut silent_at = clock.now().saturating_add(within);
-        silent_at = self.patient_until.map_or(silent_at, |at| at.min(silent_at));
+        silent_at = self
+            .contact_deadline
+            .map_or(silent_at, |at| at.min(silent_at));
         self.session = tokio::select! { biased;
             opened = self.open(authorization) => Some(opened?),
             () = clock.sleep_until(silent_at) => return Err(silence()),
         };
         while let Some(session) = &mut self.session {
             let newer = self.credential.newer();
-            if let Some(token) = newer.map_err(|told| Over::ForGood(Error::Refused(told)))?
+            if let Some(token) = newer.map_err(|error| SessionEnd::Fatal(Error::Refused(error)))?
                 && !session.switch(&mut self.credential, token)
             {
-                return Err(Over::Replaced);
+                return Err(SessionEnd::Replaced);
             }
             let (paced, answered) = (
-                self.sent_at.saturating_add(PACE),
-                self.standing.borrow().answered,
+                self.sent_at.saturating_add(UPDATE_INTERVAL),
+                self.state.borrow().answered,
             );
             tokio::select! { biased;
-                said = session.next() => {
-                    self.on_said(said?)?;
-                    if self.good {
-                        silent_at = clock.now().saturating_add(BEAT + LATE);
+                event = session.next() => {
+                    self.on_event(event?)?;
+                    if self.healthy {
+                        silent_at = clock.now().saturating_add(HEARTBEAT + SHORT_TIMEOUT);
                     }
                 }
-                true = next_update(&mut self.updates, answered, clock.sleep_until(paced)), if self.good && self.sent.is_none() => self.update().await?,
+                true = next_update(&mut self.updates, answered, clock.sleep_until(paced)), if self.healthy && self.sent.is_none() => self.update().await?,
                 Ok(()) = hurry.changed() => {
                     session.ping();
-                    silent_at = silent_at.min(clock.now().saturating_add(LATE));
-                    self.course.on_hurry(clock.now());
+                    silent_at = silent_at.min(clock.now().saturating_add(SHORT_TIMEOUT));
+                    self.reconnect.on_hurry(clock.now());
                 }
                 () = self.credential.changed() => {}
                 slept = self.awake.slept(&*clock) => {
-                    self.course.on_hurry(clock.now());
+                    self.reconnect.on_hurry(clock.now());
                     silent_at = silent_at.saturating_sub(slept);
                 }
                 () = clock.sleep_until(silent_at) => return Err(silence()),
-                () = sleep(&*clock, self.ladder.again_at()) => {
-                    self.ladder.on_again();
-                    return Err(Over::Replaced);
+                () = sleep(&*clock, self.fallback.again_at()) => {
+                    self.fallback.on_again();
+                    return Err(SessionEnd::Replaced);
                 }
             }
         }
-        Err(Over::Replaced)
+        Err(SessionEnd::Replaced)
     }
 
     /// Waits for a token that is worth trying.
     async fn next_token(&mut self) -> Result<Arc<Token>, Error> {
-        let tokens = &self.way.tokens;
+        let tokens = &self.requester.tokens;
         let (denial, call) = self.denied.take().unzip();
-        let deadline = self.here_at.is_none().then_some(self.token_deadline);
+        let deadline = self.last_seen_at.is_none().then_some(self.token_deadline);
         let token = tokio::select! { biased;
             token = tokens.token(|token| token.call > call.unwrap_or(0)) => token.map_err(Error::Refused)?,
-            () = sleep(&*self.way.machine.clock, deadline) => {
+            () = sleep(&*self.requester.machine.clock, deadline) => {
                 return Err(tokens.why_missing(denial.as_ref()).into());
             }
         };
@@ -283,26 +295,27 @@ impl Visitor {
     }
 
     fn transport(&self) -> Transport {
-        let rung = self.transports.get(self.ladder.at());
-        rung.copied().unwrap_or(Transport::Ws)
+        let transport = self.transports.get(self.fallback.at());
+        transport.copied().unwrap_or(Transport::Ws)
     }
 
     fn polls(&self) -> bool {
         matches!(self.transport(), Transport::LongPoll | Transport::Poll)
     }
 
-    async fn open(&mut self, authorization: Option<String>) -> Result<Session, Over> {
+    async fn open(&mut self, authorization: Option<String>) -> Result<Session, SessionEnd> {
         let join = self.next_join();
-        // A repeated join, which every poll is, must not replace data that another device has set since.
+        // A repeated join, which every poll is, must not replace data that another device has set
+        // since.
         let set = self
             .sent
             .as_ref()
             .map_or(self.data_set, |update| update.set);
-        let is_repeated = self.here_at.is_some() || self.polls();
+        let is_repeated = self.last_seen_at.is_some() || self.polls();
         let wanted = SessionRequest {
             topics: Vec::new(),
             cursor: None,
-            heartbeat: BEAT,
+            heartbeat: HEARTBEAT,
             fresh: std::collections::BTreeSet::new(),
             authorization,
             url_limit: URL_LIMIT,
@@ -310,50 +323,50 @@ impl Visitor {
             data_set: (is_repeated && !self.lacks_data_age).then_some(set),
         };
         let mut transport = self.transport();
-        // No message would end a long poll, and a node that hangs would be waited for.
+        // No message would end a long poll, so a node that hangs would go unnoticed for too long.
         if transport == Transport::LongPoll {
             transport = Transport::Poll;
         }
-        let missing = || Over::ForGood(Stopped::NoAddress(transport).into());
-        let (machine, is_grpc) = (&self.way.machine, transport == Transport::Grpc);
-        let list = self.way.endpoints.speaking(is_grpc);
+        let missing = || SessionEnd::Fatal(Stopped::NoAddress(transport).into());
+        let (machine, is_grpc) = (&self.requester.machine, transport == Transport::Grpc);
+        let list = self.requester.endpoints.addresses(is_grpc);
         let address = &list[self.node.checked_rem(list.len()).ok_or_else(missing)?];
         let endpoint = match is_grpc {
             true => Endpoint::Grpc(machine.grpc(&address.dial_grpc()).ok_or_else(missing)?),
             false => Endpoint::Edge(address.clone()),
         };
-        Ok(transport::open(machine, transport, endpoint, wanted, BEAT).await?)
+        Ok(transport::open(machine, transport, endpoint, wanted, HEARTBEAT).await?)
     }
 
-    /// The join that is sent now: with the newest data that no node has refused.
+    /// Returns the join to send now, with the newest data that no node has refused.
     fn next_join(&mut self) -> Join {
         let update = self.updates.borrow().clone();
         let mut join = self.join.clone();
-        if update.number > self.standing.borrow().answered {
+        if update.number > self.state.borrow().answered {
             join.data = update.data.clone();
             self.sent = Some(update);
-            self.sent_at = self.way.machine.clock.now();
+            self.sent_at = self.requester.machine.clock.now();
         }
         join
     }
 
-    /// Sends new data. Only a WebSocket can say more than what its request said.
-    async fn update(&mut self) -> Result<(), Over> {
+    /// Sends new data. Only a WebSocket can do that without a new session.
+    async fn update(&mut self) -> Result<(), SessionEnd> {
         let join = self.next_join();
         match &mut self.session {
             Some(Session::Ws(socket)) => Ok(socket.join(join).await?),
-            Some(_) | None => Err(Over::Replaced),
+            Some(_) | None => Err(SessionEnd::Replaced),
         }
     }
 
-    fn on_said(&mut self, said: SessionEvent) -> Result<(), Over> {
-        let now = self.way.machine.clock.now();
-        said.inform(&mut self.credential);
-        match said {
+    fn on_event(&mut self, event: SessionEvent) -> Result<(), SessionEnd> {
+        let now = self.requester.machine.clock.now();
+        event.inform(&mut self.credential);
+        match event {
             SessionEvent::Joined => {
-                (self.good, self.patient_until) = (true, None);
-                self.course.on_good(now);
-                self.ladder.on_good(now);
+                (self.healthy, self.contact_deadline) = (true, None);
+                self.reconnect.on_good(now);
+                self.fallback.on_good(now);
                 if let Some(update) = self.sent.take() {
                     (self.join.data, self.data_set) = (update.data, update.set);
                     self.answer(update.number, None);
@@ -363,11 +376,11 @@ impl Visitor {
                 if end.code == Some(Named::Known(Code::Forbidden))
                     && self.credential.may_retry(&self.interest) =>
             {
-                let denial = Told::local(Code::Forbidden.as_str(), end.detail);
+                let denial = ServerError::local(Code::Forbidden.as_str(), end.detail);
                 self.denied = Some((denial.into(), self.credential.call()));
-                return Err(Over::Replaced);
+                return Err(SessionEnd::Replaced);
             }
-            SessionEvent::Left(end) => return Err(Over::ForGood(end.into())),
+            SessionEvent::Left(end) => return Err(SessionEnd::Fatal(end.into())),
             SessionEvent::Alive
             | SessionEvent::Welcome { .. }
             | SessionEvent::Refreshed(_)
@@ -375,20 +388,20 @@ impl Visitor {
             | SessionEvent::Attached(..)
             | SessionEvent::Items(..) => {}
         }
-        if self.good {
-            self.here_at = Some(now);
+        if self.healthy {
+            self.last_seen_at = Some(now);
         }
         Ok(())
     }
 
     fn answer(&self, number: u64, refused: Option<Error>) {
-        self.standing.send_modify(|standing| {
-            (standing.answered, standing.refused) = (number, refused);
+        self.state.send_modify(|state| {
+            (state.answered, state.refused) = (number, refused);
         });
     }
 }
 
-/// Waits for an update after this one, and for the pause. False: there will be none.
+/// Waits for the pause, and for an update after `answered`. Returns false if the visit was dropped.
 async fn next_update(
     updates: &mut watch::Receiver<DataUpdate>,
     answered: u64,
@@ -401,10 +414,10 @@ async fn next_update(
         .is_ok()
 }
 
-fn silence() -> Over {
+fn silence() -> SessionEnd {
     Ending::Cut("the node did not answer in time".to_owned()).into()
 }
 
 fn logged_out() -> Error {
-    Error::Refused(Told::logged_out().into())
+    Error::Refused(ServerError::logged_out().into())
 }

@@ -1,4 +1,4 @@
-//! Who is in a topic, asked once: over HTTP, or over gRPC by a client that knows no other address.
+//! Queries the members of a topic once: over HTTP, or over gRPC if there is no HTTP address.
 
 use std::fmt;
 use std::future::IntoFuture;
@@ -16,38 +16,39 @@ use crate::endpoint::Address;
 use crate::error::Error;
 use crate::http::Http;
 use crate::machine::NO_HEADER;
-use crate::told::{Ending, Told};
+use crate::requester::Requester;
+use crate::server_error::{Ending, ServerError};
 use crate::transport::{URL_LIMIT, malformed};
-use crate::way::Way;
 
-/// Members of a topic, in an order that is fixed but not alphabetical.
+/// A page of a topic's members, in a stable order that is not alphabetical.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemberPage {
     pub members: Vec<Member>,
-    /// Members and guests of the whole topic; `None` while it is `settling`.
+    /// The number of members and guests in the whole topic, or `None` while it is `settling`.
     pub count: Option<u64>,
     /// How many of `count` are guests.
     pub guests: Option<u64>,
-    /// A new leader is still collecting the members: who is missing may be here.
+    /// Whether a new leader is still collecting the members, so that some may be missing.
     pub settling: bool,
-    /// The leader has left members out, for want of memory.
+    /// Whether the leader has omitted members because it is low on memory.
     pub partial: bool,
-    /// There are more: ask for those after the last of these.
+    /// Whether there are more members. To read them, pass the last id to [`Who::after`].
     pub more: bool,
 }
 
-/// A question about the members of a topic; awaiting it asks it.
+/// A builder for a member query, returned by [`Client::who`](crate::Client::who). Await it to send
+/// the query.
 #[must_use = "a question is asked when this is awaited"]
 pub struct Who {
-    way: Way,
+    requester: Requester,
     query: Result<MemberQuery, Error>,
 }
 
 impl Who {
-    pub(crate) fn new(way: Way, topic: Result<TopicName, Error>) -> Self {
+    pub(crate) fn new(requester: Requester, topic: Result<TopicName, Error>) -> Self {
         let query = topic.map(MemberQuery::of);
-        Self { way, query }
+        Self { requester, query }
     }
 
     fn changed(mut self, change: impl FnOnce(&mut MemberQuery) -> Result<(), Error>) -> Self {
@@ -57,7 +58,8 @@ impl Who {
         self
     }
 
-    /// At most so many members, up to 1,000; with 0 the counts alone. Default: 100.
+    /// Sets the maximum number of members, up to 1,000. With 0, only the counts are returned. The
+    /// default is 100.
     pub fn limit(self, limit: u32) -> Self {
         self.changed(|query| {
             query.limit = limit;
@@ -65,7 +67,7 @@ impl Who {
         })
     }
 
-    /// The page after the one whose last member has this id.
+    /// Requests the page after the member with this id.
     pub fn after(self, id: impl fmt::Display) -> Self {
         self.changed(|query| {
             query.after = Some(id_of("after", &id.to_string())?);
@@ -73,12 +75,12 @@ impl Who {
         })
     }
 
-    /// Only those of these 1 to 100 ids that are here.
+    /// Requests only those of these 1 to 100 ids that are members.
     pub fn among(self, ids: impl IntoIterator<Item = impl fmt::Display>) -> Self {
         self.changed(|query| {
             let ids = ids.into_iter().map(|id| id_of("member", &id.to_string()));
             query.members = ids.collect::<Result<_, _>>()?;
-            // A node would take no ids for all.
+            // A node would treat an empty list as "all members".
             match query.members.is_empty() {
                 true => Err(Error::invalid("member", "name at least one id")),
                 false => Ok(()),
@@ -87,26 +89,26 @@ impl Who {
     }
 
     async fn ask(self) -> Result<MemberPage, Error> {
-        let (way, query) = (&self.way, &self.query?);
+        let (requester, query) = (&self.requester, &self.query?);
         members_of(&query.topic)?;
         query.check().map_err(|why| {
             let fields = ["limit", "after"].into_iter();
             let mut named = fields.filter(|field| why.field.as_deref() == Some(*field));
             Error::invalid(named.next().unwrap_or("member"), &why.detail)
         })?;
-        let is_grpc = way.endpoints.edges.is_empty();
+        let is_grpc = requester.endpoints.edges.is_empty();
         let ask = |address, token| async move {
-            let answer = match is_grpc {
-                true => over_grpc(way, address, token, query).await,
-                false => over_http(way, address, token, query).await,
+            let response = match is_grpc {
+                true => over_grpc(requester, address, token, query).await,
+                false => over_http(requester, address, token, query).await,
             };
-            answer.map_err(|ending| match is_too_old(&ending) {
-                true => Told::without_presence().into(),
+            response.map_err(|ending| match is_too_old(&ending) {
+                true => ServerError::without_presence().into(),
                 false => ending,
             })
         };
-        let list = way
-            .ask(&query.topic, way.endpoints.speaking(is_grpc), ask)
+        let list = requester
+            .ask(&query.topic, requester.endpoints.addresses(is_grpc), ask)
             .await?;
         Ok(MemberPage {
             members: list.members.into_iter().map(Member::of).collect(),
@@ -119,10 +121,11 @@ impl Who {
     }
 }
 
-/// True if a node knows neither the route nor the call. Of gRPC's `UNIMPLEMENTED` only its words arrive here.
+/// Returns whether a node knows neither the route nor the call. gRPC's `UNIMPLEMENTED` arrives here
+/// only as text.
 fn is_too_old(ending: &Ending) -> bool {
     match ending {
-        Ending::Told(told) => told.problem.code.known() == Some(Code::NoRoute),
+        Ending::Told(error) => error.problem.code.known() == Some(Code::NoRoute),
         Ending::Cut(why) => why.starts_with("Operation is not implemented"),
         Ending::NotConnected(_) => false,
     }
@@ -130,12 +133,12 @@ fn is_too_old(ending: &Ending) -> bool {
 
 /// Sends the query in as many requests as the length of its ids requires.
 async fn over_http(
-    way: &Way,
+    requester: &Requester,
     address: Address,
     token: Option<String>,
     query: &MemberQuery,
 ) -> Result<MemberList, Ending> {
-    let mut http = Http::new(way.machine.clone(), address);
+    let mut http = Http::new(requester.machine.clone(), address);
     let mut list: Option<MemberList> = None;
     let mut parts = vec![query.clone()];
     while let Some(mut part) = parts.pop() {
@@ -147,9 +150,12 @@ async fn over_http(
         let url = request.url("");
         let can_split = part.members.len() > 1;
         if url.len() <= URL_LIMIT || !can_split {
-            match way.get(&mut http, url.as_bytes(), token.as_deref()).await {
+            match requester
+                .get(&mut http, url.as_bytes(), token.as_deref())
+                .await
+            {
                 // A proxy has a lower limit.
-                Err(Ending::Told(told)) if told.is_url_too_long() && can_split => {}
+                Err(Ending::Told(error)) if error.is_url_too_long() && can_split => {}
                 response => {
                     let next = ReceivedMembers::read(&response?).map_err(malformed)?.list;
                     list = Some(merge(list, next));
@@ -186,13 +192,13 @@ fn merge(earlier: Option<MemberList>, next: MemberList) -> MemberList {
 }
 
 async fn over_grpc(
-    way: &Way,
+    requester: &Requester,
     address: Address,
     token: Option<String>,
     query: &MemberQuery,
 ) -> Result<MemberList, Ending> {
     let bad = |why: &str| Ending::NotConnected(why.to_owned());
-    let client = way.machine.grpc(&address.dial_grpc());
+    let client = requester.machine.grpc(&address.dial_grpc());
     let mut client = client.ok_or_else(|| bad("that is not an address"))?;
     if let Some(token) = token {
         client = client.authorized(&token).ok_or_else(|| bad(NO_HEADER))?;

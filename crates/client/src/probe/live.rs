@@ -1,4 +1,4 @@
-//! One stream that is watched: its opening, its bytes, its end.
+//! Observes one stream: how it opens, which bytes arrive, and how it ends.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use tokio_tungstenite::{WebSocketStream, client_async};
 use super::{Answered, Probe, Silence, Target, ours, proxy, with_topic};
 use crate::http::piece;
 
-/// The last bytes that are kept to be searched.
-const KEPT: usize = 64 << 10;
+/// How many of the latest bytes are kept for searching.
+const SEARCH_WINDOW: usize = 64 << 10;
 
-/// Transports whose answer does not end.
+/// A streaming transport.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Flow {
     Ws,
@@ -29,7 +29,7 @@ pub enum Flow {
 }
 
 impl Flow {
-    /// Its name on the command line.
+    /// Returns its name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Ws => "ws",
@@ -39,25 +39,25 @@ impl Flow {
     }
 }
 
-/// Why there is no stream, or none any more.
+/// The reason why a stream could not be opened, or has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Shut {
-    /// No connection, or one that ended before the answer.
+    /// The connection failed, or ended before the response.
     Silence(Silence),
-    /// An answer that is no stream.
+    /// The response was not a stream.
     Answered(Box<Answered>),
-    /// The stream's end, clean or not, and how; without a word of the node before it.
+    /// The stream ended, cleanly or not, without a `disconnect` from the node.
     Cut(String),
-    /// The node ended it and said the code.
+    /// The node ended the stream with this code.
     Told(String),
 }
 
-/// What waiting came to.
+/// The result of waiting on a [`Live`] stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Waited {
-    /// At this time of the clock.
+    /// The data arrived at this time of the machine's clock.
     Heard(Duration),
-    /// It did not come in time; the stream goes on.
+    /// The data did not arrive in time. The stream is still open.
     Late,
     Shut(Shut),
 }
@@ -67,7 +67,7 @@ enum Source {
     Ws(Box<WebSocketStream<Stream>>),
 }
 
-/// A stream, and what a proxy said of itself.
+/// A stream, and the `Server` or `Via` header of a proxy.
 type Opened = (Source, Option<String>);
 
 enum State {
@@ -76,7 +76,7 @@ enum State {
     Shut(Shut),
 }
 
-/// A stream that is opened and read by waiting on it.
+/// A stream that is opened and read while one of its methods is awaited.
 pub struct Live {
     clock: std::sync::Arc<dyn Clock>,
     state: State,
@@ -166,32 +166,32 @@ async fn upgrade(probe: Probe, path: String) -> Result<Opened, Shut> {
 }
 
 impl Live {
-    /// What a proxy said of itself.
+    /// Returns the `Server` or `Via` header of a proxy.
     pub fn proxy(&self) -> Option<&str> {
         self.proxy.as_deref()
     }
 
-    /// When something was heard last, by the clock; at first, when it was opened.
+    /// Returns when data last arrived, or else when the stream was opened, by the machine's clock.
     pub fn heard_at(&self) -> Duration {
         self.heard_at
     }
 
-    /// How many pieces were heard.
+    /// Returns the number of chunks or frames received.
     pub fn heard(&self) -> u64 {
         self.heard
     }
 
-    /// Waits until the first bytes of the answer's body, or first frame, are here.
+    /// Waits for the first bytes of the body, or the first frame.
     pub async fn first(&mut self, deadline: Duration) -> Waited {
         self.until(deadline, |live| live.heard > 0).await
     }
 
-    /// Waits until a text was seen.
+    /// Waits until `text` has been received.
     pub async fn text(&mut self, text: &str, deadline: Duration) -> Waited {
         self.until(deadline, |live| live.seen.contains(text)).await
     }
 
-    /// Waits for the next piece, whatever it is.
+    /// Waits for the next chunk or frame.
     pub async fn more(&mut self, deadline: Duration) -> Waited {
         let before = self.heard;
         self.until(deadline, |live| live.heard > before).await
@@ -217,7 +217,7 @@ impl Live {
         }
     }
 
-    /// Opens it, or reads one piece. Safe to cancel.
+    /// Opens the stream, or reads one chunk. Cancel safe.
     async fn step(&mut self) -> Result<(), Shut> {
         let said = |seen: &str, how: String| match ended_by(seen) {
             Some(code) => Shut::Told(code),
@@ -251,15 +251,17 @@ impl Live {
         self.heard += 1;
         self.heard_at = self.clock.now();
         self.seen.push_str(&String::from_utf8_lossy(&bytes));
-        if self.seen.len() > 2 * KEPT {
-            let from = self.seen.ceil_char_boundary(self.seen.len() - KEPT);
+        if self.seen.len() > 2 * SEARCH_WINDOW {
+            let from = self
+                .seen
+                .ceil_char_boundary(self.seen.len() - SEARCH_WINDOW);
             self.seen.drain(..from);
         }
         Ok(())
     }
 }
 
-/// The code of a `disconnect`, if the last that was heard is one.
+/// Returns the code of the last `disconnect` in the received text.
 fn ended_by(seen: &str) -> Option<String> {
     let (_, last) = seen.rsplit_once("\"type\":\"disconnect\"")?;
     let (_, code) = last.split_once("\"code\":\"")?;
@@ -272,7 +274,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_word_of_a_node_is_told_from_a_cut() {
+    fn a_disconnect_frame_is_distinguished_from_a_cut() {
         let said = "event: $disconnect\ndata: {\"type\":\"disconnect\",\"code\":\"draining\"}\n\n";
         assert_eq!(ended_by(said), Some("draining".to_owned()));
         assert_eq!(

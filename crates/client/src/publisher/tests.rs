@@ -1,4 +1,4 @@
-//! A publisher against a scripted gRPC endpoint and a fake edge.
+//! Tests of a publisher against a scripted gRPC endpoint and a fake HTTP node.
 
 mod batches;
 mod closed;
@@ -17,7 +17,7 @@ use hyper_util::service::TowerToHyperService;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use super::*;
-use crate::testing::{FakeEdge, ack_json, answer, cut_after, draft, machine, nowhere, patient};
+use crate::testing::{FakeEdge, ack_json, answer, cut_after, draft, machine, nowhere, real_time};
 
 /// What a fake node does with the n-th draft it gets.
 type Script = fn(usize, &Draft) -> Act;
@@ -26,7 +26,7 @@ enum Act {
     Place,
     Duplicate,
     Refuse(Code),
-    /// Ends the stream without an answer.
+    /// Ends the stream without a response.
     Break,
 }
 
@@ -178,7 +178,7 @@ fn payloads(drafts: &[Draft]) -> Vec<String> {
 #[tokio::test]
 async fn many_drafts_are_in_flight_and_keep_their_order() {
     let served = node(|_, _| Act::Place).await;
-    let publisher = Publisher::start(patient(), grpc(&[&served]), PublishOptions::default());
+    let publisher = Publisher::start(real_time(), grpc(&[&served]), PublishOptions::default());
     let mut pending = Vec::new();
     for n in 1..=300 {
         pending.push(publisher.submit(numbered(n)).await.unwrap());
@@ -224,7 +224,7 @@ async fn a_broken_stream_is_opened_again_with_the_same_drafts_keys_and_order() {
 }
 
 #[tokio::test]
-async fn an_unknown_outcome_is_asked_for_again_and_a_refusal_is_told() {
+async fn an_unknown_outcome_is_retried_and_a_refusal_is_reported() {
     let served = node(|number, _| match number {
         1 => Act::Refuse(Code::OutcomeUnknown),
         2 => Act::Place,
@@ -268,7 +268,7 @@ async fn a_leaving_nodes_drafts_go_to_the_next_one() {
 }
 
 #[tokio::test]
-async fn where_nobody_listens_a_draft_is_known_not_to_be_sent() {
+async fn a_draft_is_unreachable_if_no_node_listens() {
     let url = format!("http://{}", nowhere().await);
     let endpoints = Endpoints::read(&[], &[url]).unwrap();
     let publisher = Publisher::start(machine(), endpoints, PublishOptions::default());
@@ -334,7 +334,7 @@ async fn over_http_an_unknown_draft_is_repeated_with_the_age_of_its_key() {
     );
 }
 
-/// A token, and another one when that is asked for.
+/// Returns one token, and another one when it is asked to renew.
 struct Renewed;
 
 impl crate::Tokens for Renewed {

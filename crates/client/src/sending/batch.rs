@@ -11,7 +11,7 @@ use fanfare_protocol::limit::Limits;
 use serde_json::Value;
 
 use crate::outbox::{Due, Outbox, Sent};
-use crate::told::{Ending, Status, Told};
+use crate::server_error::{Ending, ServerError, Status};
 
 /// Many proxies accept bodies of up to 1 MB.
 const MAX_BYTES: usize = 900_000;
@@ -48,7 +48,7 @@ impl BatchLimit {
     }
 
     /// Lowers the limit after a batch of `bytes` was rejected as a whole.
-    pub(crate) fn on_rejected(&mut self, bytes: usize, error: &Told) {
+    pub(crate) fn on_rejected(&mut self, bytes: usize, error: &ServerError) {
         match error.status {
             Status::Http(413) => self.lasting = self.bytes().min(bytes) / 2,
             // A proxy may pass on single messages only.
@@ -111,9 +111,10 @@ fn line_length(draft: &Draft) -> usize {
     usize::try_from(draft.cost()).map_or(usize::MAX, |cost| cost.div_ceil(3) * 4)
 }
 
-/// Returns whether a batch was refused for its size or its route, so that smaller requests may pass.
-pub(super) fn is_rejection(error: &Told) -> bool {
-    (error.is_of_transport() && !error.is(Code::Forbidden)) || error.is_url_too_long()
+/// Returns whether a batch was refused for its size or its route, so that smaller requests may
+/// pass.
+pub(super) fn is_rejection(error: &ServerError) -> bool {
+    (error.may_be_transport_block() && !error.is(Code::Forbidden)) || error.is_url_too_long()
 }
 
 /// Returns the result of each draft. The outcome of a draft without a valid line is unknown.
@@ -139,6 +140,6 @@ fn read_line(line: &[u8]) -> Option<(usize, Sent)> {
     let problem = Problem::read(error.to_string().as_bytes()).ok()?;
     let status = error.get("status").and_then(Value::as_u64);
     let status = status.and_then(|status| u16::try_from(status).ok());
-    let error = Told::new(problem, status.map_or(Status::None, Status::Http));
+    let error = ServerError::new(problem, status.map_or(Status::None, Status::Http));
     Some((index, Err(error.into())))
 }

@@ -1,4 +1,4 @@
-//! A publisher over a WebSocket, against an endpoint that answers by a script.
+//! Tests of a publisher over a WebSocket, against a scripted endpoint.
 
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ use super::*;
 use crate::endpoint::Endpoints;
 use crate::line::Via;
 use crate::machine::Machine;
-use crate::outbox::{Patience, PublishError};
+use crate::outbox::{PublishError, PublishTimeouts};
 use crate::publisher::{PublishOptions, Publisher};
-use crate::testing::{ack_json, draft, machine, patient};
+use crate::testing::{ack_json, draft, machine, real_time};
 
 /// What the endpoint does with a draft.
 #[derive(Clone, Copy)]
@@ -27,7 +27,8 @@ enum Act {
     Cut,
 }
 
-/// An edge that takes a connection for each script, and a draft for each act of it; what it got.
+/// Starts a fake node that accepts one connection for each script, and one draft for each of its
+/// actions. It records the drafts.
 async fn edge(scripts: Vec<Vec<Act>>) -> (Endpoints, mpsc::Receiver<Value>, AbortOnDropHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -97,7 +98,7 @@ fn publisher(machine: Machine, endpoints: Endpoints) -> Publisher {
 #[tokio::test]
 async fn drafts_are_acked_and_refused_one_by_one() {
     let (endpoints, mut got, _serving) = edge(vec![vec![Act::Ack, Act::Refuse, Act::Ack]]).await;
-    let publisher = publisher(patient(), endpoints);
+    let publisher = publisher(real_time(), endpoints);
     let mut pending = Vec::new();
     for _ in 0..3 {
         pending.push(publisher.submit(draft("news", None)).await.unwrap());
@@ -132,15 +133,15 @@ async fn after_a_cut_a_draft_is_sent_again_with_its_key() {
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_answer_keeps_nobody_waiting_beyond_their_patience() {
+async fn a_draft_times_out_if_the_node_does_not_respond() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let endpoints = Endpoints::read(&[url], &[]).unwrap();
-    let machine = patient();
+    let machine = real_time();
     let clock = machine.clock.clone();
-    let patience = Patience {
+    let patience = PublishTimeouts {
         refused: Duration::from_millis(100),
-        ..Patience::default()
+        ..PublishTimeouts::default()
     };
     let options = PublishOptions {
         via: Via::Ws,

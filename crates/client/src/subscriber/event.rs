@@ -1,4 +1,4 @@
-//! What a subscriber is asked for, and what it tells the application.
+//! The options of a subscriber, and the events and errors that it returns.
 
 use std::time::Duration;
 
@@ -7,32 +7,34 @@ use fanfare_core::name::TopicName;
 use fanfare_protocol::json::{ReceivedGap, ReceivedMessage};
 
 use crate::progress::Progress;
-use crate::told::{Ending, Told};
+use crate::server_error::{Ending, ServerError};
 use crate::transport::{Attached, TopicEnd, Transport};
 
-/// What is wanted of a subscription.
+/// The options of a [`Subscriber`](crate::Subscriber).
 #[derive(Clone, Debug)]
 pub struct SubscribeOptions {
-    /// At least one, and none twice. Nodes allow 100, or as many as their `edge.max_topics` says.
+    /// One or more distinct topics. Nodes allow 100, unless `edge.max_topics` sets another limit.
     pub topics: Vec<TopicName>,
-    /// For topics that `progress` says nothing of. A position only with one topic.
+    /// Where to start in topics that `progress` does not cover. A position is valid only with a
+    /// single topic.
     pub from: Since,
-    /// What was processed before.
+    /// The saved progress to resume from.
     pub progress: Progress,
-    /// Each connection takes the next of them.
+    /// The transports to use. Each new connection takes the next one in the list.
     pub transports: Vec<Transport>,
-    /// Silence before a node's heartbeat, 5–55 s.
+    /// How long a node may be silent before it sends a heartbeat, from 5 s to 55 s.
     pub heartbeat: Duration,
-    /// The time between short polls.
+    /// The interval between short polls.
     pub poll_every: Duration,
-    /// How long the first contact may take; `None`: for ever. A node that refuses for now is one.
+    /// The timeout for the first response of any node, or `None` for no limit. A temporary refusal
+    /// counts as a response.
     pub first_contact: Option<Duration>,
-    /// Hand out what was handed out before, too, if it comes again: for those who judge a node.
+    /// Whether to deliver duplicates instead of dropping them. This is for tools that test nodes.
     pub repeats: bool,
 }
 
 impl SubscribeOptions {
-    /// Topics from their latest message on, over WebSocket.
+    /// Creates options that subscribe over a WebSocket, starting at the next message of each topic.
     pub fn new(topics: Vec<TopicName>) -> Self {
         Self {
             topics,
@@ -47,34 +49,36 @@ impl SubscribeOptions {
     }
 }
 
-/// What a subscriber tells the application.
+/// An event of a [`Subscriber`](crate::Subscriber).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// How a topic stands in a new session.
+    /// A new session has subscribed to a topic.
     Attached(Attached),
-    /// Each once, in order within its topic.
+    /// A message. Each is delivered once, in order within its topic.
     Message(ReceivedMessage),
-    /// Messages that will never come. A resume may tell one again.
+    /// Messages that will never be delivered. A gap may be repeated after a reconnect.
     Gap(ReceivedGap),
-    /// A node refused or ended one topic, and the others go on. The refusal of the last one is [`Stopped::Told`].
+    /// A node refused or ended one topic, and the others continue. If the last topic is refused,
+    /// the subscriber stops with [`Stopped::Told`].
     TopicEnded(TopicEnd),
-    /// The session ended; another begins after this time.
+    /// The session has ended, and the next one starts after a delay.
     Resuming { why: Ending, after: Duration },
 }
 
-/// Why there will be no more events.
+/// The reason why a [`Subscriber`](crate::Subscriber) has stopped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Stopped {
-    /// Repeating cannot help, or new credentials were refused too: act by the code.
+    /// A retry cannot help, or new credentials were refused as well. The error's code has the
+    /// reason.
     #[error("{0}")]
-    Told(Box<Told>),
-    /// All topics are over.
+    Told(Box<ServerError>),
+    /// All topics have ended.
     #[error("no topics are left")]
     NoTopics,
-    /// No address is known for a transport that was asked for.
+    /// There is no address for one of the requested transports.
     #[error("there is no address for the transport `{0}`")]
     NoAddress(Transport),
-    /// No node was reached for the first time.
+    /// No node responded within [`SubscribeOptions::first_contact`].
     #[error("no node could be reached: {0}")]
     Unreachable(String),
 }

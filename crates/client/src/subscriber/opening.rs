@@ -1,4 +1,5 @@
-//! How a subscriber opens its next session: it waits for the back-off and a token, and then connects.
+//! How a subscriber opens its next session: it waits for the back-off and a token, and then
+//! connects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,28 +9,29 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 
 use super::{Stopped, Subscriber, stopped};
-use crate::ladder::Ladder;
+use crate::fallback::TransportFallback;
 use crate::machine::sleep;
-use crate::progress::Froms;
+use crate::progress::StartMode;
+use crate::server_error::Ending;
 use crate::tokens::Token;
-use crate::told::Ending;
 use crate::transport::{self, Endpoint, Session, SessionRequest, Transport};
 
-/// How long opening a session may take, from the connection to the node's first word.
-const OPEN: Duration = Duration::from_secs(15);
+/// How long opening a session may take, from connecting to the node's first response.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Subscriber {
     pub(super) fn first_contact_deadline(&self) -> Option<Duration> {
         Some(self.began.saturating_add(self.options.first_contact?))
     }
 
-    /// When a client's `subscribe` call ends if no node has responded, even in the middle of an attempt.
+    /// Returns when a client's `subscribe` call fails if no node has responded, even in the middle
+    /// of an attempt.
     pub(super) fn call_deadline(&self) -> Option<Duration> {
-        let applies = self.ladder.is_some() && !self.contacted;
+        let applies = self.fallback.is_some() && !self.contacted;
         self.first_contact_deadline().filter(|_| applies)
     }
 
-    /// Takes one step toward the next session, which may not be open afterwards. Safe to cancel.
+    /// Takes one step toward the next session, which may not be open afterwards. Cancel safe.
     pub(super) async fn connect(&mut self) -> Result<Result<(), Ending>, Stopped> {
         let clock = self.machine.clock.clone();
         let check = self.awake.next_check();
@@ -48,7 +50,7 @@ impl Subscriber {
             () = clock.sleep_until(check) => return Ok(Ok(())),
         };
         self.opening = None;
-        self.heard_at = clock.now();
+        self.received_at = clock.now();
         Ok(opened.map(|session| self.session = Some(session)))
     }
 
@@ -76,21 +78,24 @@ impl Subscriber {
         }
     }
 
-    /// The topics that a session asks for.
+    /// Returns the topics that the next session requests.
     pub(super) fn requested(&self) -> impl Iterator<Item = &TopicName> {
         let topics = self.topics.iter();
         topics.filter(|topic| !self.parked.contains(*topic))
     }
 
-    /// The transport of the current or next session.
+    /// Returns the transport of the current or next session.
     pub(super) fn transport(&self) -> Transport {
         let transports = &self.options.transports;
-        let turn = self.ladder.as_ref().map_or(self.turn, Ladder::at);
+        let turn = self
+            .fallback
+            .as_ref()
+            .map_or(self.turn, TransportFallback::at);
         let at = turn.checked_rem(transports.len()).unwrap_or(0);
         transports.get(at).copied().unwrap_or(Transport::Ws)
     }
 
-    /// Opens the next session: the next transport, at the present address.
+    /// Opens a session over the next transport, at the current address.
     fn open(
         &mut self,
         token: Arc<Token>,
@@ -103,7 +108,7 @@ impl Subscriber {
         let topics: Vec<TopicName> = self.requested().cloned().collect();
         self.progress.on_session(&topics);
         let in_url = !matches!(transport, Transport::Ws | Transport::Grpc);
-        let froms = Froms::of(in_url && topics.len() > 1, self.one_from);
+        let froms = StartMode::of(in_url && topics.len() > 1, self.one_from);
         let since = self.options.from;
         let wanted = SessionRequest {
             topics: self.progress.starts(&topics, &self.fresh, since, froms),
@@ -117,10 +122,10 @@ impl Subscriber {
         };
         self.credential.on_connect(token);
         let held = |topic: &TopicName| wanted.cursor.is_some() && !self.fresh.contains(topic);
-        self.unanswered = topics.into_iter().filter(held).collect();
+        self.unconfirmed = topics.into_iter().filter(held).collect();
         self.heartbeat = self.options.heartbeat;
         let (machine, poll_every) = (self.machine.clone(), self.options.poll_every);
-        let late = machine.clock.now().saturating_add(OPEN);
+        let late = machine.clock.now().saturating_add(OPEN_TIMEOUT);
         let late = self.call_deadline().map_or(late, |at| at.min(late));
         Ok(async move {
             tokio::select! { biased;
@@ -136,7 +141,7 @@ impl Subscriber {
     fn endpoint(&mut self, transport: Transport) -> Result<Endpoint, Stopped> {
         let missing = || Stopped::NoAddress(transport);
         let is_grpc = transport == Transport::Grpc;
-        let list = self.endpoints.speaking(is_grpc);
+        let list = self.endpoints.addresses(is_grpc);
         let at = self.node.checked_rem(list.len()).ok_or_else(missing)?;
         let address = &list[at];
         if !is_grpc {

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::testing::{Answer, FakeEdge, answer, cut_after, patient, silent_after};
+use crate::testing::{Answer, FakeEdge, answer, cut_after, real_time, silent_after};
 
 fn topics_of(uri: &str) -> Vec<&str> {
     let pairs = uri.split(['?', '&']);
@@ -31,7 +31,7 @@ async fn outcome(
         transports: transports.to_vec(),
         ..SubscribeOptions::new(topics.iter().map(|name| name.parse().unwrap()).collect())
     };
-    let mut subscriber = Subscriber::new(patient(), FakeEdge::endpoints(&[edge]), options);
+    let mut subscriber = Subscriber::new(real_time(), FakeEdge::endpoints(&[edge]), options);
     let (mut attached, mut refused) = (BTreeSet::new(), Vec::new());
     while attached.len() + refused.len() < topics.len() {
         match subscriber.next().await.unwrap() {

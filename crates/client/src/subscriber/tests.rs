@@ -1,4 +1,4 @@
-//! A subscriber against a fake edge and a fake socket, over a fast clock.
+//! Tests of a subscriber against fake nodes, with a fast clock.
 
 use fanfare_core::position::Position;
 use fanfare_host::{Listener as _, TcpListener};
@@ -8,7 +8,7 @@ use tokio_tungstenite::tungstenite::Message as WsMessage;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use super::*;
-use crate::testing::{FakeEdge, answer, cut_after, machine, nowhere, patient, silent_after};
+use crate::testing::{FakeEdge, answer, cut_after, machine, nowhere, real_time, silent_after};
 
 fn news() -> TopicName {
     "news".parse().unwrap()
@@ -34,7 +34,7 @@ fn sse(id: &str, offset: u64) -> String {
 const SUBSCRIBED: &str = "retry: 2000\n\nid: C41\nevent: $subscribed\ndata: {\"type\":\"subscribed\",\"topic\":\"news\",\"answer\":\"latest\",\"head\":\"7-41\"}\n\n";
 const DRAINING: &str = "event: $disconnect\ndata: {\"type\":\"disconnect\",\"code\":\"draining\",\"advice\":\"reroute\",\"retry_after_ms\":800}\n\n";
 
-/// Positions of the next messages and gaps.
+/// Returns the positions of the next messages and gaps.
 async fn items(subscriber: &mut Subscriber, count: usize) -> Vec<Position> {
     let mut positions = Vec::new();
     while positions.len() < count {
@@ -111,7 +111,7 @@ async fn half_a_write_is_resumed_from_the_old_cursor_and_what_was_done_is_droppe
 }
 
 #[tokio::test]
-async fn each_poll_begins_where_the_last_one_ended_and_a_gap_is_handed_on() {
+async fn each_poll_continues_from_the_last_and_gaps_are_delivered() {
     let body = |items: &str, more: bool, cursor: &str| {
         format!(
             r#"{{"topics":{{"news":{{"class":"durable","answer":"recovered","from":"7-40","head":"7-43"}}}},"items":[{items}],"more":{more},"cursor":"{cursor}"}}"#
@@ -200,7 +200,7 @@ async fn a_silent_session_is_given_up_after_two_heartbeats_and_five_seconds() {
 }
 
 #[tokio::test]
-async fn a_refusal_that_repeating_cannot_help_is_told() {
+async fn a_permanent_refusal_stops_the_subscriber() {
     let edge = FakeEdge::start(|_| {
         answer(
             403,
@@ -218,7 +218,7 @@ async fn a_refusal_that_repeating_cannot_help_is_told() {
 }
 
 #[tokio::test]
-async fn a_first_contact_that_never_comes_is_told_in_time() {
+async fn the_first_contact_times_out() {
     let options = SubscribeOptions {
         first_contact: Some(Duration::from_secs(5)),
         ..options(&[Transport::Ws, Transport::Sse])
@@ -236,7 +236,7 @@ async fn a_first_contact_that_never_comes_is_told_in_time() {
     assert!(matches!(stopped, Stopped::Unreachable(_)), "{stopped}");
 }
 
-/// A WebSocket edge: each connection gets what `script` says after its hello and subscribes.
+/// Starts a WebSocket node that sends the frames of `script` after the hello and subscribes.
 async fn socket_edge(
     scripts: Vec<Vec<WsMessage>>,
 ) -> (
@@ -284,7 +284,7 @@ async fn socket_edge(
 }
 
 #[tokio::test]
-async fn a_socket_says_hello_subscribes_and_goes_on_from_its_cursor() {
+async fn a_socket_sends_hello_subscribes_and_resumes_from_its_cursor() {
     let text = |json: &str| WsMessage::text(json.to_owned());
     let welcome = text(
         r#"{"type":"welcome","id":1,"session":"s","node":"n1","heartbeat_ms":15000,"limits":{}}"#,
@@ -356,7 +356,7 @@ async fn a_cut_while_topics_are_asked_for_again_forgets_none_of_them() {
             subscriber.next().await.unwrap();
         }
     };
-    // Of each connection two frames: its hello, and a subscribe.
+    // Each connection sends two frames: a hello and a subscribe.
     let hellos = async {
         let mut hellos = Vec::new();
         while hellos.len() < 3 {
@@ -376,7 +376,7 @@ async fn a_cut_while_topics_are_asked_for_again_forgets_none_of_them() {
 }
 
 #[tokio::test]
-async fn a_topic_that_a_node_ends_is_told_and_is_not_asked_for_again() {
+async fn an_ended_topic_is_reported_and_not_requested_again() {
     let text = |json: &str| WsMessage::text(json.to_owned());
     let ended = text(
         r#"{"type":"unsubscribed","topic":"news","code":"topic_not_found","advice":"give_up","detail":"deleted"}"#,
@@ -391,7 +391,7 @@ async fn a_topic_that_a_node_ends_is_told_and_is_not_asked_for_again() {
 }
 
 #[tokio::test]
-async fn who_looks_in_only_now_and_then_is_connected_all_the_same() {
+async fn a_subscriber_connects_even_if_next_keeps_being_cancelled() {
     let body = |items: &str, cursor: &str| {
         let topics = r#"{"news":{"class":"durable","answer":"latest","head":"7-41"}}"#;
         format!(r#"{{"topics":{topics},"items":[{items}],"more":false,"cursor":"{cursor}"}}"#)
@@ -404,9 +404,9 @@ async fn who_looks_in_only_now_and_then_is_connected_all_the_same() {
     })
     .await;
     let endpoints = FakeEdge::endpoints(&[&edge]);
-    let mut subscriber = Subscriber::new(patient(), endpoints, options(&[Transport::LongPoll]));
+    let mut subscriber = Subscriber::new(real_time(), endpoints, options(&[Transport::LongPoll]));
     loop {
-        // Nothing is done in so little time.
+        // This is too short for anything to finish.
         let event = subscriber.next().now_or_never();
         match event.transpose().unwrap() {
             Some(Event::Message(_)) => break,
@@ -443,10 +443,10 @@ async fn each_topic_has_its_own_start_in_a_url_unless_the_node_is_too_old_for_th
 }
 
 #[tokio::test]
-async fn who_is_told_to_hurry_before_a_cut_is_noticed_does_not_wait_after_it() {
+async fn a_retry_just_before_a_cut_skips_the_backoff() {
     let edge = FakeEdge::start(|_| cut_after(&[SUBSCRIBED])).await;
     let endpoints = FakeEdge::endpoints(&[&edge]);
-    let mut subscriber = Subscriber::new(patient(), endpoints, options(&[Transport::Sse]));
+    let mut subscriber = Subscriber::new(real_time(), endpoints, options(&[Transport::Sse]));
     let mut waits = Vec::new();
     while waits.len() < 6 {
         match subscriber.next().await.unwrap() {
@@ -459,7 +459,7 @@ async fn who_is_told_to_hurry_before_a_cut_is_noticed_does_not_wait_after_it() {
 }
 
 #[tokio::test]
-async fn a_dead_line_is_noticed_within_seconds_if_somebody_hurries() {
+async fn a_retry_detects_a_dead_connection_within_seconds() {
     let text = |json: &str| WsMessage::text(json.to_owned());
     let subscribed = r#"{"type":"subscribed","id":2,"topic":"news","class":"durable","answer":"latest","head":"7-41","cursor":"C41"}"#;
     let item = format!(
@@ -468,12 +468,12 @@ async fn a_dead_line_is_noticed_within_seconds_if_somebody_hurries() {
     );
     let scripts = vec![vec![text(subscribed)], vec![text(subscribed), text(&item)]];
     let (endpoints, _heard, _serving) = socket_edge(scripts).await;
-    let machine = patient();
+    let machine = real_time();
     let clock = machine.clock.clone();
     let mut subscriber = Subscriber::new(machine, endpoints, options(&[Transport::Ws]));
     assert!(matches!(subscriber.next().await, Ok(Event::Attached(_))));
     let began = clock.now();
-    // They press the button again and again.
+    // The user keeps pressing the retry button.
     let message = loop {
         subscriber.hurry();
         let waited = clock.now() - began;

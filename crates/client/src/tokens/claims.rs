@@ -1,4 +1,4 @@
-//! What the client reads from a credential without verifying it: whose it is, and how long it lasts.
+//! Reads the subject and the lifetime of a credential, without verifying it.
 
 use std::time::Duration;
 
@@ -39,7 +39,8 @@ impl Claims {
         }
     }
 
-    /// For a token that arrives now, the longest time for which it can be valid, and the time that it probably has left.
+    /// Returns, for a token that arrives now, the longest time for which it can be valid, and the
+    /// time that it probably has left.
     pub(super) fn validity(&self, wall_ms: u64) -> Option<(Duration, Duration)> {
         let expires = self.expires?;
         let by_clock = expires.checked_sub(Duration::from_millis(wall_ms));
@@ -47,8 +48,8 @@ impl Claims {
             return by_clock.map(|left| (left, left));
         };
         let lifetime = expires.checked_sub(issued)?;
-        // The token may come from a cache, which only this machine's clock can tell. That clock may be wrong, so it must
-        // not make every token look almost expired.
+        // The token may come from a cache, which only this machine's clock can tell. That clock may
+        // be wrong, so it must not make every token look almost expired.
         let left = by_clock.map_or(lifetime, |left| left.clamp(lifetime / 10, lifetime));
         Some((lifetime, left))
     }

@@ -1,5 +1,5 @@
-//! Decides when the token source is called, which token is used, and when the client gives up. This is a plain value:
-//! time and randomness are arguments.
+//! Decides when the token source is called, which token is used, and when the client gives up. This
+//! is a plain value: time and randomness are arguments.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,22 +12,24 @@ use fanfare_protocol::secret::Secret;
 use super::claims::{Claims, clean};
 use super::topics::Topics;
 use super::{Fetched, Token};
-use crate::course::back_off;
+use crate::reconnect::back_off;
+use crate::server_error::ServerError;
 use crate::stamp::Stamp;
 use crate::token_request::{TokenReason, TokenRequest};
-use crate::told::Told;
 
 /// A call that takes longer is repeated.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(15);
-/// The time between calls that refusals cause. It outlasts a revocation, which covers its whole second.
+/// The time between calls that refusals cause. It outlasts a revocation, which covers its whole
+/// second.
 const SPACING: Duration = Duration::from_secs(1);
 /// The shortest pause after a call that failed.
-const LEAST_PAUSE: Duration = Duration::from_millis(250);
+const MIN_PAUSE: Duration = Duration::from_millis(250);
 /// The longest pause after a call that brought no usable token.
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// If the source keeps returning an unusable token, it is tried again after this time: a clock may have been wrong.
+const MAX_PAUSE: Duration = Duration::from_secs(5);
+/// If the source keeps returning an unusable token, it is tried again after this time: a clock may
+/// have been wrong.
 const RETRY_SAME: Duration = Duration::from_secs(5);
-/// An older token was not just fetched, so its refusal says nothing about the source.
+/// A token older than this was not just fetched, so its refusal is not held against the source.
 const FRESH: Duration = Duration::from_secs(10);
 /// The client gives up when this many new tokens in a row are refused.
 const STRIKES: u32 = 3;
@@ -41,14 +43,16 @@ struct Current {
     /// When it probably expires, and when the next one is fetched.
     ends_at: Option<Duration>,
     renew_at: Option<Duration>,
-    /// Its refusal would not be a strike: it was accepted, waited for a connection, or was refused before.
+    /// Its refusal would not be a strike: it was accepted, waited for a connection, or was refused
+    /// before.
     excused: bool,
     /// Since when it is known to be refused or expired.
     unusable_since: Option<Duration>,
 }
 
 impl Current {
-    /// Plans the renewal after 75 to 85 % of the remaining time, so that clients do not all ask at once.
+    /// Plans the renewal after 75 to 85 % of the remaining time, so that clients do not all ask at
+    /// once.
     fn plan(&mut self, now: Duration, chance: u64) {
         let left = self.ends_at.unwrap_or(now).saturating_sub(now);
         let share = 750 + u32::try_from(chance % 101).unwrap_or(0);
@@ -57,13 +61,14 @@ impl Current {
     }
 }
 
-/// See the module.
+/// The token state of one client.
 #[derive(Default)]
 pub(super) struct State {
-    /// The source is a token function, for which no token always means that the user has signed out.
+    /// The source is a token function, for which no token always means that the user has signed
+    /// out.
     is_function: bool,
     retry_limit: Option<Duration>,
-    /// There is no client that could sign out, so no token is how a `Tokens` reports that it failed.
+    /// There is no client that could sign out, so `None` from a `Tokens` means that it failed.
     pub(super) is_standalone: bool,
     pub(super) topics: Topics,
     current: Option<Current>,
@@ -92,11 +97,11 @@ pub(super) struct State {
     refused_since: Option<Duration>,
     last_refused_at: Option<Duration>,
     /// The last refusal, until a token is accepted.
-    pub(super) refusal: Option<Box<Told>>,
+    pub(super) refusal: Option<Box<ServerError>>,
     /// Why the last call failed, until one succeeds.
     pub(super) failure: Option<String>,
     /// Why there will be no more tokens.
-    pub(super) ended: Option<Box<Told>>,
+    pub(super) ended: Option<Box<ServerError>>,
 }
 
 impl State {
@@ -109,12 +114,12 @@ impl State {
         }
     }
 
-    /// The newest token, even if it is unusable.
+    /// Returns the newest token, even if it is unusable.
     pub(super) fn newest(&self) -> Option<&Arc<Token>> {
         self.current.as_ref().map(|current| &current.token)
     }
 
-    /// The token for the next connection or request.
+    /// Returns the token for the next connection or request.
     pub(super) fn usable(&self) -> Option<&Arc<Token>> {
         let current = self.current.as_ref()?;
         current.unusable_since.is_none().then_some(&current.token)
@@ -157,7 +162,7 @@ impl State {
         self.ended.is_none() && self.usable().is_none_or(|token| token.call < self.wanted)
     }
 
-    /// When the next call is due, if one is needed.
+    /// Returns when the next call is due, if one is needed.
     pub(super) fn call_at(&self) -> Option<Duration> {
         self.needs_call().then(|| match self.running_since {
             _ if self.urgent => Duration::ZERO,
@@ -189,7 +194,7 @@ impl State {
         self.running_since = None;
     }
 
-    /// A call returned. It may be one that was abandoned.
+    /// Records the result of a call, which may be one that was abandoned.
     pub(super) fn on_result(
         &mut self,
         call: u64,
@@ -210,7 +215,7 @@ impl State {
                 Err("it returned no token".to_owned())
             }
             Ok(None) if self.is_function || self.had_token => {
-                self.ended = Some(Told::signed_out().into());
+                self.ended = Some(ServerError::signed_out().into());
                 return;
             }
             Ok(None) => Ok(None),
@@ -220,7 +225,7 @@ impl State {
         match secret {
             Ok(secret) => self.on_token(call, topics, secret, at, chance),
             Err(why) if self.retry_limit == Some(Duration::ZERO) => {
-                self.ended = Some(Told::illegal_token(why).into());
+                self.ended = Some(ServerError::illegal_token(why).into());
             }
             Err(why) if is_last => self.on_failure(why, at.now, chance),
             Err(_) => {}
@@ -231,8 +236,9 @@ impl State {
         if let Some(secret) = self.newest().and_then(|token| token.secret.as_ref()) {
             why = why.replace(secret.expose(), "…");
         }
-        // The pause stays short, because nothing else tells the client that the network is back.
-        let pause = LEAST_PAUSE + back_off(self.failures.min(1), chance);
+        // The pause stays short, because the client has no other way to learn that the network is
+        // back.
+        let pause = MIN_PAUSE + back_off(self.failures.min(1), chance);
         self.not_before = now.saturating_add(pause);
         self.failures = self.failures.saturating_add(1);
         if self.failures.is_power_of_two() {
@@ -265,7 +271,7 @@ impl State {
             if let Some(subject) = &claims.subject
                 && self.user.get_or_insert_with(|| subject.clone()) != subject
             {
-                self.ended = Some(Told::user_changed().into());
+                self.ended = Some(ServerError::user_changed().into());
                 return;
             }
             if token.secret.is_none() && last.is_some() {
@@ -280,7 +286,8 @@ impl State {
             let mut current = Current {
                 token: Arc::new(token),
                 received: at,
-                // A token that expires on arrival must not make the client fetch tokens in a tight loop.
+                // A token that expires on arrival must not make the client fetch tokens in a tight
+                // loop.
                 lifetime: validity.map(|(most, _)| most.max(SPACING)),
                 ends_at: validity.map(|(_, left)| at.now.saturating_add(left)),
                 renew_at: None,
@@ -296,7 +303,7 @@ impl State {
         }
     }
 
-    /// The source returned the token that the client has already.
+    /// Handles a call that returned the token that the client already has.
     fn on_same(&mut self, mut token: Token, now: Duration, chance: u64) {
         let Some(current) = &mut self.current else {
             return;
@@ -306,9 +313,9 @@ impl State {
             return current.plan(now, chance);
         };
         let refusal = self.refusal.as_ref();
-        // An expiry is certain only if a node confirms what the token says itself.
+        // An expiry is certain only if both the token's claims and a node agree on it.
         let has_expired =
-            current.ends_at.is_some() && refusal.is_some_and(|told| told.is(Code::TokenExpired));
+            current.ends_at.is_some() && refusal.is_some_and(|error| error.is(Code::TokenExpired));
         if !has_expired && now.saturating_sub(since) >= RETRY_SAME {
             token.serial += 1;
             (current.unusable_since, current.lifetime) = (None, None);
@@ -317,7 +324,7 @@ impl State {
         current.token = Arc::new(token);
         let longest = match self.retry_limit {
             Some(_) => SPACING,
-            None => LONGEST_PAUSE,
+            None => MAX_PAUSE,
         };
         let pause = SPACING + back_off(self.failures, chance);
         self.not_before = now.saturating_add(pause.min(longest));
@@ -327,20 +334,20 @@ impl State {
             return;
         };
         let waited = now.saturating_sub(refused_since);
-        // A `Tokens` that has never had a valid token says in this way that it has no other.
+        // If a `Tokens` has never had a valid token, repeating one means that it has no other.
         let has_no_other = !self.is_function && !self.had_accepted;
         if has_no_other || self.retry_limit.is_some_and(|limit| waited >= limit) {
             self.ended.clone_from(&self.refusal);
         }
     }
 
-    /// A node accepted this token.
+    /// Records that a node accepted this token.
     pub(super) fn on_accepted(&mut self, token: &Token) {
         let Some(current) = self.with_serial(token) else {
             return;
         };
         current.excused = true;
-        // A response that was on its way says nothing about a refusal that came since.
+        // A response that was in transit does not cancel a later refusal.
         let is_usable = current.unusable_since.is_none();
         self.had_accepted |= token.secret.is_some();
         if is_usable {
@@ -353,7 +360,7 @@ impl State {
         (self.refusal, self.refused_since) = (None, None);
     }
 
-    /// A node said when this token expires.
+    /// Records the expiry that a node reported for this token.
     pub(super) fn on_expiry(&mut self, token: &Token, left: Duration, now: Duration, chance: u64) {
         if let Some(current) = self.with_serial(token) {
             let planned = current.renew_at;
@@ -364,15 +371,22 @@ impl State {
         }
     }
 
-    /// This token did not reach a node, so it may expire while the client is offline.
+    /// Records that this token did not reach a node, so it may expire while the client is offline.
     pub(super) fn on_unanswered(&mut self, token: &Token) {
         if let Some(current) = self.with_serial(token) {
             current.excused = true;
         }
     }
 
-    /// A node refused this token. `counts` is false if the connection goes on with an older one.
-    pub(super) fn on_refused(&mut self, token: &Token, told: &Told, counts: bool, at: Stamp) {
+    /// Records that a node refused this token. `counts` is false if the connection continues with
+    /// an older one.
+    pub(super) fn on_refused(
+        &mut self,
+        token: &Token,
+        error: &ServerError,
+        counts: bool,
+        at: Stamp,
+    ) {
         let Some(current) = self.with_serial(token) else {
             return;
         };
@@ -382,7 +396,7 @@ impl State {
         let is_news = current.unusable_since.is_none();
         current.unusable_since.get_or_insert(at.now);
         current.excused = true;
-        self.refusal = Some(Box::new(told.clone()));
+        self.refusal = Some(Box::new(error.clone()));
         self.refused_since.get_or_insert(at.now);
         self.reason = Some(TokenReason::Refused);
         if !is_news {
@@ -396,13 +410,13 @@ impl State {
         self.not_before = match self.refusals {
             0 => last.map_or(at.now, |last| last.saturating_add(SPACING)),
             1..=STRIKES => at.now.saturating_add(SPACING),
-            _ => at.now.saturating_add(LONGEST_PAUSE),
+            _ => at.now.saturating_add(MAX_PAUSE),
         };
         self.refusals = self.refusals.saturating_add(1);
     }
 
-    /// A node refused a topic to this token, for an operation that began when `calls` was `since`. Returns whether
-    /// a newer token may help, and if so makes sure that one is fetched.
+    /// Records that a node refused a topic to this token, for an operation that began when `calls`
+    /// was `since`. Returns whether a newer token may help, and if so requests one.
     pub(super) fn on_denied(&mut self, token: &Token, topic: &TopicName, since: u64) -> bool {
         if token.call > since && token.topics.contains(topic) {
             return false;
@@ -417,14 +431,14 @@ impl State {
         true
     }
 
-    /// The application wants a new token now. Returns the number of the first call that will do.
+    /// Requests a new token now. Returns the number of the first call that satisfies the request.
     pub(super) fn on_refresh(&mut self) -> u64 {
         self.want(TokenReason::Expiring);
         self.urgent = true;
         self.wanted
     }
 
-    /// The network may be back: a call that is needed is made at once.
+    /// Makes any needed call at once, because the network may be back.
     pub(super) fn on_retry(&mut self) {
         self.failures = 0;
         // A token that is fetched within the second of a revocation would be one more strike.

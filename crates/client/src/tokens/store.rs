@@ -1,4 +1,5 @@
-//! Shares the token `State` between connections, and runs the task that calls the source while a token is needed.
+//! Shares the token `State` between connections, and runs the task that calls the source while a
+//! token is needed.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -15,18 +16,19 @@ use super::{Fetched, Source, Token};
 use crate::closing::Closing;
 use crate::error::Error;
 use crate::machine::{Machine, NO_TOKEN, sleep};
+use crate::server_error::{Ending, ServerError};
 use crate::stamp::Stamp;
-use crate::told::{Ending, Told};
 
-/// Abandoned calls keep running, since their result may still be useful. Beyond this many, the oldest is dropped.
-const MOST_CALLS: usize = 4;
+/// Abandoned calls keep running, since their result may still be useful. Beyond this many, the
+/// oldest is dropped.
+const MAX_CALLS: usize = 4;
 /// How often `refresh` checks whether the connections use the new token.
 const APPLIED_CHECK: Duration = Duration::from_millis(10);
 
 /// A running call: it returns its number, the topics that it named, and its result.
 type Call = BoxFuture<'static, (u64, Vec<TopicName>, Fetched)>;
 
-/// See the module.
+/// The tokens that the connections of one client share.
 pub(crate) struct Store {
     machine: Machine,
     source: Source,
@@ -34,7 +36,7 @@ pub(crate) struct Store {
     /// The client that ends when there are no more tokens, if this store belongs to one.
     closing: Option<Closing>,
     state: Mutex<State>,
-    /// Wakes those that wait for a token. The task stops when there are none.
+    /// Wakes the callers that wait for a token. The task stops when there are none.
     changed: watch::Sender<()>,
     is_fetching: AtomicBool,
     wake_task: Notify,
@@ -60,7 +62,8 @@ pub(crate) struct Interest {
 }
 
 impl Interest {
-    /// A node refused the topic to this token. Returns true if a newer token may help; it is then being fetched.
+    /// Records that a node refused the topic to this token. Returns whether a newer token may help,
+    /// and if so requests one.
     pub(crate) fn on_denied(&self, token: &Token) -> bool {
         let denied = |state: &mut State| {
             if let Need::Request = self.need {
@@ -93,7 +96,8 @@ impl Drop for Fetching {
 }
 
 impl Store {
-    /// A store of the machine's own tokens, for a publisher or subscriber that is used without a client.
+    /// Creates a store for the machine's own tokens, for a publisher or subscriber without a
+    /// client.
     pub(crate) fn of(machine: &Machine) -> Arc<Self> {
         Self::new(machine, Source::Tokens(machine.tokens.clone()), None)
     }
@@ -123,18 +127,18 @@ impl Store {
         store
     }
 
-    /// True if the token never changes, so that fetching another one cannot help.
+    /// Returns whether the token never changes, so that fetching another one cannot help.
     pub(crate) fn is_fixed(&self) -> bool {
         self.is_fixed
     }
 
-    /// How often a user has logged out.
+    /// Returns the number of logouts so far.
     pub(crate) fn login(&self) -> u64 {
         self.state.lock().newest().map_or(0, |token| token.login)
     }
 
-    /// Why there will be no more tokens.
-    pub(crate) fn ended(&self) -> Option<Box<Told>> {
+    /// Returns why there will be no more tokens, if that is the case.
+    pub(crate) fn ended(&self) -> Option<Box<ServerError>> {
         self.state.lock().ended.clone()
     }
 
@@ -143,33 +147,38 @@ impl Store {
         self.closing.is_none() && !self.is_fixed
     }
 
-    /// Lets a publisher without a client try again with later messages, after its tokens were refused.
+    /// Lets a publisher without a client try again with later messages, after its tokens were
+    /// refused.
     pub(crate) fn reopen(&self) {
         if self.closing.is_none() {
             self.state.lock().reopen();
         }
     }
 
-    /// What is wrong with the tokens at the moment.
+    /// Returns the current problem with the tokens, if any.
     pub(crate) fn error(&self) -> Option<Error> {
         let state = self.state.lock();
-        let failure = || Some(Told::token_failed(state.failure.as_ref()?).into());
-        let told = state.ended.clone().or_else(failure);
-        told.or_else(|| state.refusal.clone()).map(Error::Refused)
+        let failure = || Some(ServerError::token_failed(state.failure.as_ref()?).into());
+        let refusal = state.ended.clone().or_else(failure);
+        refusal
+            .or_else(|| state.refusal.clone())
+            .map(Error::Refused)
     }
 
-    /// The reason to report when an operation has waited for a token in vain, maybe after a topic was refused.
+    /// Returns the error for an operation that timed out waiting for a token, possibly after a
+    /// topic was refused.
     pub(crate) fn why_missing(&self, denial: Option<&Ending>) -> Ending {
         let state = self.state.lock();
         match (&state.failure, &state.refusal, denial) {
             (Some(why), ..) => Ending::NotConnected(format!("{NO_TOKEN}: {why}")),
-            (None, Some(told), _) => Ending::no_token_after(told),
+            (None, Some(error), _) => Ending::no_token_after(error),
             (None, None, Some(denial)) => Ending::no_token_after(denial),
             (None, None, None) => Ending::NotConnected(NO_TOKEN.to_owned()),
         }
     }
 
-    /// Registers a topic. The members of a topic count as the topic itself, which is what tokens grant.
+    /// Registers a topic. The members of a topic count as the topic itself, which is what tokens
+    /// grant.
     pub(crate) fn interest(self: &Arc<Self>, topic: &TopicName, need: Need) -> Interest {
         let topic = topic.joined().unwrap_or_else(|| topic.clone());
         let mut state = self.state.lock();
@@ -190,7 +199,7 @@ impl Store {
         let mut usages = self.usages.lock();
         if usages.len() == usages.capacity() {
             usages.retain(|usage| usage.strong_count() > 0);
-            // Room for as many again keeps these sweeps rare.
+            // Doubling the capacity keeps these sweeps rare.
             let kept = usages.len();
             usages.reserve(kept);
         }
@@ -198,14 +207,14 @@ impl Store {
         usage
     }
 
-    /// Changes the state, and wakes everybody who depends on it.
+    /// Changes the state, and wakes all tasks that depend on it.
     fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let (result, ended) = {
             let mut state = self.state.lock();
             (change(&mut state), state.ended.clone())
         };
-        if let (Some(told), Some(closing)) = (ended, &self.closing) {
-            closing.close(Error::Refused(told));
+        if let (Some(error), Some(closing)) = (ended, &self.closing) {
+            closing.close(Error::Refused(error));
         }
         self.changed.send_replace(());
         self.wake_task.notify_one();
@@ -230,10 +239,10 @@ impl Store {
         self.state.lock().on_unanswered(token);
     }
 
-    /// `counts` is false if the connection goes on with an older token.
-    pub(crate) fn on_refused(&self, token: &Token, told: &Told, counts: bool) {
+    /// Records a refusal. `counts` is false if the connection continues with an older token.
+    pub(crate) fn on_refused(&self, token: &Token, error: &ServerError, counts: bool) {
         let at = Stamp::of(&*self.machine.clock);
-        self.update(|state| state.on_refused(token, told, counts, at));
+        self.update(|state| state.on_refused(token, error, counts, at));
     }
 
     /// Repeats a call that hangs or failed, without further delay.
@@ -241,12 +250,12 @@ impl Store {
         self.update(State::on_retry);
     }
 
-    /// The token to use now, if there is one. Starts fetching the next one if that is due.
-    pub(crate) fn current(self: &Arc<Self>) -> Result<Option<Arc<Token>>, Box<Told>> {
+    /// Returns the token to use now, if there is one. Starts fetching the next one if that is due.
+    pub(crate) fn current(self: &Arc<Self>) -> Result<Option<Arc<Token>>, Box<ServerError>> {
         let (token, needs_call) = {
             let mut state = self.state.lock();
-            if let Some(told) = &state.ended {
-                return Err(told.clone());
+            if let Some(error) = &state.ended {
+                return Err(error.clone());
             }
             if !self.is_fixed {
                 state.on_time(Stamp::of(&*self.machine.clock));
@@ -262,11 +271,11 @@ impl Store {
         Ok(token)
     }
 
-    /// Waits for a usable token that `fits`, and keeps the token renewed meanwhile. Safe to cancel.
+    /// Waits for a usable token that `fits`, and keeps the token renewed meanwhile. Cancel safe.
     pub(crate) async fn token(
         self: &Arc<Self>,
         fits: impl Fn(&Token) -> bool,
-    ) -> Result<Arc<Token>, Box<Told>> {
+    ) -> Result<Arc<Token>, Box<ServerError>> {
         let mut changed = self.changed.subscribe();
         loop {
             if let Some(token) = self.current()?.filter(|token| fits(token)) {
@@ -281,7 +290,7 @@ impl Store {
     }
 
     /// Fetches a new token, and waits until no connection that is being read uses an older one.
-    pub(crate) async fn refresh(self: &Arc<Self>) -> Result<(), Box<Told>> {
+    pub(crate) async fn refresh(self: &Arc<Self>) -> Result<(), Box<ServerError>> {
         if self.is_fixed {
             return Ok(());
         }
@@ -335,7 +344,7 @@ async fn fetch(fetching: Fetching) {
             if std::mem::replace(&mut has_called, true) && store.changed.receiver_count() == 0 {
                 return;
             }
-            if calls.len() == MOST_CALLS {
+            if calls.len() == MAX_CALLS {
                 drop(calls.remove(0));
             }
             calls.push(store.begin_call());
@@ -349,7 +358,7 @@ async fn fetch(fetching: Fetching) {
     }
 }
 
-/// Removes the first call that returns. Safe to cancel.
+/// Removes the first call that returns. Cancel safe.
 async fn first_result(calls: &mut Vec<Call>) -> (u64, Vec<TopicName>, Fetched) {
     if calls.is_empty() {
         return std::future::pending().await;

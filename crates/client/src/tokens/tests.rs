@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::state::State;
 use super::*;
+use crate::server_error::ServerError;
 use crate::stamp::Stamp;
-use crate::told::Told;
 
 const S: Duration = Duration::from_secs(1);
 
@@ -68,7 +68,7 @@ impl Story {
     }
 
     fn refuse(&mut self, code: &str) {
-        let told = Told::of_http(401, json!({ "code": code }).to_string().as_bytes());
+        let told = ServerError::from_http(401, json!({ "code": code }).to_string().as_bytes());
         self.state.on_refused(&self.token(), &told, true, self.at);
     }
 

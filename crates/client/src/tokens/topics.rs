@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use fanfare_core::name::TopicName;
 
 /// A call names at most this many topics of single requests, since a token has room for few more.
-const MOST_REQUESTED: usize = 100;
+const MAX_REQUESTED: usize = 100;
 
 /// How the client needs a topic.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +48,7 @@ impl Topics {
     pub(super) fn on_refused(&mut self, topic: &TopicName) {
         self.refused.retain(|other| other != topic);
         self.refused.push_front(topic.clone());
-        self.refused.truncate(MOST_REQUESTED);
+        self.refused.truncate(MAX_REQUESTED);
     }
 
     /// One user's topics are not sent along when another one logs in.
@@ -56,13 +56,14 @@ impl Topics {
         self.refused.clear();
     }
 
-    /// The topics for the next call. Refused requests that still wait come first, so that each call settles some.
+    /// Returns the topics for the next call. Refused requests that still wait come first, so that
+    /// each call settles some.
     pub(super) fn named(&self) -> BTreeSet<TopicName> {
         let refused = self.refused.iter();
         let blocked = refused.filter(|topic| self.requested.contains_key(*topic));
         let mut named = BTreeSet::new();
         for topic in blocked.chain(self.requested.keys()).chain(&self.refused) {
-            if named.len() == MOST_REQUESTED {
+            if named.len() == MAX_REQUESTED {
                 break;
             }
             named.insert(topic.clone());

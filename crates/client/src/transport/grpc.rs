@@ -10,11 +10,11 @@ use fanfare_rpc::received::{GrpcAnswer, GrpcEvent, GrpcItem, GrpcReason};
 
 use super::{Attached, SessionEvent, SessionRequest};
 use crate::machine::NO_HEADER;
-use crate::told::Ending;
+use crate::server_error::Ending;
 
 pub(crate) struct Grpc {
     events: Events,
-    /// The node has taken a join with the call, and nobody was told yet.
+    /// The node accepted a join with the call, and that has not been reported yet.
     joined: bool,
 }
 
@@ -24,7 +24,7 @@ pub(super) async fn open(client: PublicClient, wanted: SessionRequest) -> Result
         Some(value) => client.authorized(&value).ok_or_else(bad)?,
         None => client,
     };
-    // `at` wins over the cursor in this call, so topics that the cursor may hold go without one.
+    // In this call a start overrides the cursor, so topics that the cursor may contain get none.
     let resumes = wanted.cursor.is_some();
     let start = |(topic, since)| Start {
         since: Some(since).filter(|_| !resumes || wanted.fresh.contains(&topic)),

@@ -1,5 +1,5 @@
-//! Polls as a session: each begins where the last one ended. Long ones follow each other at once,
-//! short ones after a while if there was nothing more.
+//! A session of polls, each of which continues from the last cursor. Long polls follow each other
+//! at once. Short polls pause, unless the response has `more`.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,22 +14,22 @@ use super::{Attached, SessionEvent, SessionRequest, malformed};
 use crate::endpoint::Address;
 use crate::http::Http;
 use crate::machine::{Machine, Work};
-use crate::told::{Ending, Told};
+use crate::server_error::{Ending, ServerError};
 
-/// Safe behind proxies (protocol section 6).
-const WAIT: Duration = Duration::from_secs(25);
-/// What an answer may take beyond the wait asked for.
+/// How long a long poll waits. This is safe behind proxies (protocol section 6).
+const LONG_POLL_WAIT: Duration = Duration::from_secs(25);
+/// How long a response may take beyond the requested wait.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// The connection that is kept, and what came of a request.
-type Answered = (Http, Result<PollBody, Ending>);
+/// The connection to reuse, and the result of its request.
+type PollResult = (Http, Result<PollBody, Ending>);
 
 pub(crate) struct Poll {
     machine: Machine,
-    /// `None` while a request is on its way.
+    /// `None` while a request is in flight.
     http: Option<Http>,
-    /// It goes on if who waits for it does something else meanwhile.
-    asked: Option<Work<Answered>>,
+    /// The request in flight. It is stored here so that cancelling `next` does not lose it.
+    in_flight: Option<Work<PollResult>>,
     wanted: SessionRequest,
     wait: Duration,
     every: Duration,
@@ -37,11 +37,12 @@ pub(crate) struct Poll {
     /// When the next poll is due.
     due: Duration,
     begun: bool,
-    heard: VecDeque<SessionEvent>,
+    events: VecDeque<SessionEvent>,
 }
 
 impl Poll {
-    /// Short polls, with so much time between them; or long ones.
+    /// Creates a session of short polls if `short` gives their interval, and otherwise of long
+    /// polls.
     pub(super) fn new(
         machine: &Machine,
         address: Address,
@@ -50,36 +51,36 @@ impl Poll {
     ) -> Self {
         let (wait, every) = match short {
             Some(every) => (Duration::ZERO, every),
-            None => (WAIT, Duration::ZERO),
+            None => (LONG_POLL_WAIT, Duration::ZERO),
         };
         Self {
             machine: machine.clone(),
             http: Some(Http::new(machine.clone(), address)),
-            asked: None,
+            in_flight: None,
             wait,
             every,
             cursor: wanted.cursor.clone(),
             wanted,
             due: Duration::ZERO,
             begun: false,
-            heard: VecDeque::new(),
+            events: VecDeque::new(),
         }
     }
 
-    /// The longest time without an answer.
-    pub(super) fn patience(&self) -> Duration {
+    /// Returns the longest time that may pass without a response.
+    pub(super) fn timeout(&self) -> Duration {
         self.wait.saturating_add(self.every).saturating_add(GRACE)
     }
 
     pub(super) async fn next(&mut self) -> Result<SessionEvent, Ending> {
-        if let Some(heard) = self.heard.pop_front() {
-            return Ok(heard);
+        if let Some(events) = self.events.pop_front() {
+            return Ok(events);
         }
         self.machine.clock.sleep_until(self.due).await;
         let body = self.ask().await?;
         if !std::mem::replace(&mut self.begun, true) {
             let joined = self.wanted.join.as_ref().map(|_| SessionEvent::Joined);
-            self.heard.extend(joined);
+            self.events.extend(joined);
             for row in body.topics {
                 let attached = Attached {
                     topic: row.topic,
@@ -87,35 +88,36 @@ impl Poll {
                     from: row.from,
                     head: row.head,
                 };
-                self.heard.push_back(SessionEvent::Attached(attached, None));
+                self.events
+                    .push_back(SessionEvent::Attached(attached, None));
             }
         }
         if !body.more {
             self.due = self.machine.clock.now().saturating_add(self.every);
         }
         self.cursor = Some(body.cursor);
-        self.heard
+        self.events
             .push_back(SessionEvent::Items(body.items, self.cursor.clone()));
-        Ok(self.heard.pop_front().unwrap_or(SessionEvent::Alive))
+        Ok(self.events.pop_front().unwrap_or(SessionEvent::Alive))
     }
 
-    /// The answer to the next request. Safe to cancel.
+    /// Returns the response to the next request. Cancel safe.
     async fn ask(&mut self) -> Result<PollBody, Ending> {
         if let Some(http) = self.http.take() {
-            self.asked = Some(Mutex::new(self.request(http)));
+            self.in_flight = Some(Mutex::new(self.request(http)));
         }
-        let Some(asked) = &mut self.asked else {
+        let Some(in_flight) = &mut self.in_flight else {
             return Err(Ending::Cut("the poll is over".to_owned()));
         };
-        let (http, answer) = asked.get_mut().await;
-        self.asked = None;
+        let (http, answer) = in_flight.get_mut().await;
+        self.in_flight = None;
         self.http = Some(http);
         answer
     }
 
-    fn request(&self, mut http: Http) -> BoxFuture<'static, Answered> {
-        // The first response says that the topics are subscribed, and brings a cursor, so that a cut before the first
-        // message loses nothing. It must not wait for a message.
+    fn request(&self, mut http: Http) -> BoxFuture<'static, PollResult> {
+        // The first poll must not wait for a message. Its response confirms the topics and brings a
+        // cursor, so that a disconnect before the first message loses nothing.
         let wait = match self.begun {
             true => self.wait,
             false => Duration::ZERO,
@@ -129,7 +131,7 @@ impl Poll {
                 let response = http.ask(request).await?;
                 match response.status().as_u16() {
                     200 => PollBody::read(response.body()).map_err(malformed),
-                    _ => Err(Told::of_answer(&response, clock.wall_ms()).into()),
+                    _ => Err(ServerError::from_response(&response, clock.wall_ms()).into()),
                 }
             };
             let answer = answer.await;

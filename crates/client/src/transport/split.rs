@@ -10,12 +10,14 @@ use fanfare_protocol::query::put_encoded;
 use futures_util::future::{BoxFuture, FutureExt as _, select_all};
 
 use super::{Session, SessionEvent, SessionRequest};
-use crate::told::Ending;
+use crate::server_error::Ending;
 
-/// What a topic adds to a URL besides its name and start: the names of both parameters, and its share of a cursor.
+/// What a topic adds to a URL besides its name and start: the names of both parameters, and its
+/// share of a cursor.
 const PER_TOPIC: usize = 45;
 
-/// Spreads the topics over requests whose URLs stay within the limit. Each gets its own part of the cursor.
+/// Spreads the topics over requests whose URLs stay within the limit. Each gets its own part of the
+/// cursor.
 pub(super) fn parts(wanted: &SessionRequest) -> Vec<SessionRequest> {
     let mut groups: Vec<Vec<_>> = Vec::new();
     let mut length = 0;
@@ -40,7 +42,7 @@ pub(super) fn parts(wanted: &SessionRequest) -> Vec<SessionRequest> {
                 copy(whole, &mut part, topics.iter().map(|(topic, _)| topic));
                 (!part.is_empty()).then(|| part.to_string())
             }
-            // Only a newer node can read it.
+            // The cursor has a newer format, so it cannot be split.
             Some(Err(_)) | None => wanted.cursor.clone(),
         };
         SessionRequest {
@@ -63,10 +65,10 @@ fn copy<'a>(from: &Cursor, to: &mut Cursor, topics: impl Iterator<Item = &'a Top
 struct Part {
     session: Session,
     wanted: SessionRequest,
-    heard_at: Duration,
+    received_at: Duration,
 }
 
-/// See the module. It ends when any of its requests does.
+/// A session that consists of several HTTP sessions. It ends when any of them does.
 pub(crate) struct Split {
     clock: Arc<dyn Clock>,
     parts: Vec<Part>,
@@ -80,7 +82,7 @@ impl Split {
         wanted: Vec<SessionRequest>,
         sessions: Vec<Session>,
     ) -> Self {
-        let heard_at = clock.now();
+        let received_at = clock.now();
         let mut split = Self {
             clock,
             parts: Vec::new(),
@@ -91,20 +93,20 @@ impl Split {
             split.parts.push(Part {
                 session,
                 wanted,
-                heard_at,
+                received_at,
             });
             split.merge(cursor);
         }
         split
     }
 
-    /// The longest silence of a healthy part.
+    /// Returns the longest silence of a healthy part.
     pub(super) fn silence(&self) -> Duration {
         let silence = |part: &Part| part.session.silence(part.wanted.heartbeat, false);
         self.parts.iter().map(silence).max().unwrap_or_default()
     }
 
-    /// Takes in a cursor of the last part, and returns the cursor of the whole session.
+    /// Merges a cursor of the last part, and returns the cursor of the whole session.
     fn merge(&mut self, cursor: Option<String>) -> Option<String> {
         let cursor = cursor?.parse().ok()?;
         let topics = self.parts.last()?.wanted.topics.iter();
@@ -112,11 +114,12 @@ impl Split {
         Some(self.cursor.to_string())
     }
 
-    /// The next event of any part. The future is boxed because the parts are sessions themselves. Safe to cancel.
+    /// Returns the next event of any part. The future is boxed because the parts are sessions
+    /// themselves. Cancel safe.
     pub(super) fn next(&mut self) -> BoxFuture<'_, Result<SessionEvent, Ending>> {
         async move {
-            // The parts that still speak must not hide one that is dead.
-            let oldest = self.parts.iter().map(|part| part.heard_at).min();
+            // Active parts must not hide one that is dead.
+            let oldest = self.parts.iter().map(|part| part.received_at).min();
             let silent_at = oldest.unwrap_or_default().saturating_add(self.silence());
             let events = self.parts.iter_mut().map(|part| part.session.next().boxed());
             let (event, index) = tokio::select! { biased;
@@ -127,14 +130,14 @@ impl Split {
             };
             // The part goes to the back, so that a busy one cannot starve the others.
             let mut part = self.parts.remove(index);
-            part.heard_at = self.clock.now();
+            part.received_at = self.clock.now();
             self.parts.push(part);
             let mut event = event;
             match &mut event {
                 Ok(SessionEvent::Attached(_, cursor) | SessionEvent::Items(_, cursor)) => {
                     *cursor = self.merge(cursor.take());
                 }
-                Err(Ending::Told(told)) => told.cursor = self.merge(told.cursor.take()),
+                Err(Ending::Told(error)) => error.cursor = self.merge(error.cursor.take()),
                 Ok(_) | Err(Ending::NotConnected(_) | Ending::Cut(_)) => {}
             }
             event

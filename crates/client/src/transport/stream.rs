@@ -1,4 +1,4 @@
-//! An answer that does not end: an event stream, or a tail of lines of JSON.
+//! A session over a streaming response: server-sent events, or a tail of JSON lines.
 
 use std::collections::VecDeque;
 
@@ -12,27 +12,27 @@ use super::{SessionEvent, SessionRequest, malformed, session_event};
 use crate::endpoint::Address;
 use crate::http::{Http, piece};
 use crate::machine::Machine;
-use crate::told::Ending;
+use crate::server_error::Ending;
 
-/// Most bytes of an event: a payload of the largest limit, as JSON.
+/// The maximum size of an event: the largest possible payload, encoded as JSON.
 const MAX_EVENT: usize = 16 << 20;
 
-/// What cuts the body into events.
-enum Cutter {
+/// Splits the body into events.
+enum Framer {
     Events(Parser),
     Lines(Lines),
 }
 
 pub(crate) struct Body {
     body: Incoming,
-    cutter: Cutter,
-    heard: VecDeque<Result<SessionEvent, Ending>>,
-    /// Of an event stream that joins, until that is whole.
+    framer: Framer,
+    events: VecDeque<Result<SessionEvent, Ending>>,
+    /// Set for an event stream that joins a topic, until its first event is complete.
     first: Option<FirstEvent>,
 }
 
-/// Finds the empty line that ends the first event. Until then the stream may turn out to be a refusal, since those
-/// that may pass have the status 200 here.
+/// Finds the empty line that ends the first event. Until then the stream may still be a refusal,
+/// because temporary refusals have status 200 over SSE.
 #[derive(Default)]
 struct FirstEvent {
     after_newline: bool,
@@ -53,19 +53,19 @@ pub(super) async fn open(
     wanted: &SessionRequest,
     tail: bool,
 ) -> Result<Body, Ending> {
-    let (route, cutter) = match tail {
-        true => (Route::Tail, Cutter::Lines(Lines::new(MAX_EVENT))),
-        false => (Route::Sse, Cutter::Events(Parser::new(MAX_EVENT))),
+    let (route, framer) = match tail {
+        true => (Route::Tail, Framer::Lines(Lines::new(MAX_EVENT))),
+        false => (Route::Sse, Framer::Events(Parser::new(MAX_EVENT))),
     };
     let request = url::get(route, wanted, wanted.cursor.as_deref())?;
     let body = Http::new(machine.clone(), address).open(request).await?;
     let joins = wanted.join.is_some();
-    // A join that is refused has no `tail`.
+    // A tail reports a refused join in its status, so an open one has joined.
     let joined = (joins && tail).then_some(Ok(SessionEvent::Joined));
     Ok(Body {
         body,
-        cutter,
-        heard: joined.into_iter().collect(),
+        framer,
+        events: joined.into_iter().collect(),
         first: (joins && !tail).then(FirstEvent::default),
     })
 }
@@ -73,36 +73,36 @@ pub(super) async fn open(
 impl Body {
     pub(super) async fn next(&mut self) -> Result<SessionEvent, Ending> {
         loop {
-            if let Some(heard) = self.heard.pop_front() {
-                return heard;
+            if let Some(events) = self.events.pop_front() {
+                return events;
             }
             let piece = piece(&mut self.body).await?;
-            let heard = &mut self.heard;
-            let cut = match &mut self.cutter {
-                Cutter::Lines(lines) => lines.push(&piece, |line| {
+            let events = &mut self.events;
+            let cut = match &mut self.framer {
+                Framer::Lines(lines) => lines.push(&piece, |line| {
                     let frame = ServerFrame::read(line).map_err(malformed);
-                    heard.push_back(frame.and_then(session_event));
+                    events.push_back(frame.and_then(session_event));
                 }),
-                Cutter::Events(parser) => {
+                Framer::Events(parser) => {
                     let mut items = Vec::new();
                     let cut = parser.push(&piece, &mut items);
-                    heard.extend(items.into_iter().map(said));
+                    events.extend(items.into_iter().map(sse_event));
                     cut
                 }
             };
             cut.map_err(malformed)?;
             let is_first = self.first.take_if(|first| first.ends_in(&piece)).is_some();
-            if is_first && heard.iter().all(Result::is_ok) {
-                heard.push_front(Ok(SessionEvent::Joined));
+            if is_first && events.iter().all(Result::is_ok) {
+                events.push_front(Ok(SessionEvent::Joined));
             }
         }
     }
 }
 
-fn said(item: SseItem) -> Result<SessionEvent, Ending> {
+fn sse_event(item: SseItem) -> Result<SessionEvent, Ending> {
     match item {
         SseItem::Event(event) => session_event(event.into_frame().map_err(malformed)?),
-        // When to come back is decided by advice, not by the stream's `retry`.
+        // The node's advice determines when to reconnect, so `retry` is ignored.
         SseItem::Comment | SseItem::Retry(_) => Ok(SessionEvent::Alive),
     }
 }

@@ -1,4 +1,4 @@
-//! The request of a reading route: path, query, credentials.
+//! Builds the requests for SSE, tail and polls.
 
 use std::time::Duration;
 
@@ -10,12 +10,13 @@ use http_body_util::Full;
 
 use super::{SessionRequest, malformed};
 use crate::machine::NO_HEADER;
-use crate::told::Ending;
+use crate::server_error::Ending;
 
-/// Seconds for which a member stays after a poll: until the next one has failed, and other nodes were asked.
-const STAY: &str = "20";
+/// The number of seconds for which a member stays after a poll. It leaves time for the next poll to
+/// fail, and for trying other nodes.
+const STAY_SECS: &str = "20";
 
-/// What a route has of its own.
+/// A route, with its own parameters.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Route {
     Sse,
@@ -23,7 +24,7 @@ pub(super) enum Route {
     Poll { wait: Duration },
 }
 
-/// Path and query. A cursor wins over `from` at the node, which speaks of topics not in it.
+/// Returns the path and query. The node applies `from` only to topics that the cursor lacks.
 fn path(route: Route, wanted: &SessionRequest, cursor: Option<&str>) -> String {
     let mut out = match route {
         Route::Sse => b"/v1/sse".to_vec(),
@@ -56,10 +57,10 @@ fn path(route: Route, wanted: &SessionRequest, cursor: Option<&str>) -> String {
             put("data_age_ms", &join.data_age_ms.to_string());
         }
         if let Route::Poll { .. } = route {
-            put("stay", STAY);
+            put("stay", STAY_SECS);
         }
     }
-    // Once for all, or once for each in the same order.
+    // `from` appears either once for all topics, or once for each in the same order.
     let mut froms = wanted.topics.iter().map(|(_, since)| since);
     let first = froms.next();
     let same = froms.clone().all(|since| Some(since) == first);
@@ -74,11 +75,11 @@ fn path(route: Route, wanted: &SessionRequest, cursor: Option<&str>) -> String {
     if let Some(cursor) = cursor {
         put("cursor", cursor);
     }
-    // Everything in it is ASCII.
+    // Percent-encoding leaves only ASCII.
     String::from_utf8(out).unwrap_or_default()
 }
 
-/// The request of a route.
+/// Builds the request for a route.
 pub(super) fn get(
     route: Route,
     wanted: &SessionRequest,
@@ -99,7 +100,7 @@ pub(super) fn get(
     Ok(request)
 }
 
-/// The credentials as a header's value, never shown in a log.
+/// Converts the credential into a header value that is never logged.
 pub(super) fn authorization(text: Option<&str>) -> Result<Option<HeaderValue>, Ending> {
     let Some(text) = text else {
         return Ok(None);

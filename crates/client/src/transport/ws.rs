@@ -1,4 +1,5 @@
-//! A WebSocket: hello, then a subscribe for each topic, or a join; the rest is heard.
+//! A session over a WebSocket. It sends `hello`, then a `subscribe` for each topic or a `join`, and
+//! then reads.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -24,28 +25,29 @@ use super::url::authorization;
 use super::{SessionEvent, SessionRequest, malformed, session_event};
 use crate::credential::refreshed;
 use crate::endpoint::Address;
-use crate::http::{AGENT, CONNECT, Http};
+use crate::http::{AGENT, CONNECT_TIMEOUT, Http};
 use crate::machine::Machine;
-use crate::told::{Ending, Status, Told};
+use crate::server_error::{Ending, ServerError, Status};
 
-/// Each socket has one for as long as it lives. By default it is 128 KiB, which a program with thousands of
-/// subscribers would fill with zeros whenever they connect.
+/// Each socket keeps its read buffer for life. The default of 128 KiB is costly to zero for a
+/// program that connects thousands of subscribers.
 const READ_BUFFER: usize = 16 << 10;
 /// The id of the first `subscribe`; `hello` has the one before.
 const FIRST_SUBSCRIBE: u64 = 2;
-/// Of `join` and `leave`, above those of subscriptions. A session has one on its way at a time.
-const VISIT: u64 = 1_000_000;
+/// The id of `join` and `leave` frames, above those of subscriptions. Only one of them is in flight
+/// at a time.
+const JOIN_ID: u64 = 1_000_000;
 
 pub(crate) struct Ws {
     socket: WebSocketStream<Stream>,
-    /// In the order of their `subscribe` frames.
+    /// The topics, in the order of their `subscribe` frames.
     topics: Vec<TopicName>,
     /// Frames that are sent when the socket is next read, and whether the socket has to be flushed.
     unsent: VecDeque<Message>,
     unflushed: bool,
-    /// It does nothing but join, or follow members.
+    /// The session only joins a topic or watches members.
     needs_presence: bool,
-    /// The same, and `welcome` does not offer that.
+    /// The session needs presence, and `welcome` does not offer it.
     lacks_presence: bool,
 }
 
@@ -54,7 +56,7 @@ pub(super) async fn open(
     address: &Address,
     wanted: SessionRequest,
 ) -> Result<Ws, Ending> {
-    let mut socket = shake_hands(machine, address, wanted.authorization.as_deref()).await?;
+    let mut socket = handshake(machine, address, wanted.authorization.as_deref()).await?;
     let needs_presence = wanted.topics.iter().all(|(topic, _)| topic.is_members());
     let topics = wanted
         .topics
@@ -79,44 +81,45 @@ pub(super) async fn open(
     })
 }
 
-/// A socket for publishing, and its `welcome`.
+/// Opens a socket for publishing, and returns it with its `welcome`.
 pub(crate) async fn publishing(
     machine: &Machine,
     address: &Address,
     authorization: Option<&str>,
 ) -> Result<(WebSocketStream<Stream>, Welcome), Ending> {
-    let mut socket = shake_hands(machine, address, authorization).await?;
+    let mut socket = handshake(machine, address, authorization).await?;
     let heartbeat = Duration::from_secs(15);
     let hello = text(&hello(None, heartbeat));
     socket.send(hello).await.map_err(|error| ending(&error))?;
     tokio::select! { biased;
         welcome = welcomed(&mut socket) => Ok((socket, welcome?)),
-        () = machine.clock.sleep(CONNECT) => {
+        () = machine.clock.sleep(CONNECT_TIMEOUT) => {
             Err(Ending::Cut(format!("{address}: no answer to `hello` in time")))
         }
     }
 }
 
-/// True if a node takes drafts that are `in_order`.
+/// Returns whether the node supports `in_order`.
 pub(crate) fn keeps_order(welcome: &Welcome) -> bool {
     welcome.features.iter().any(|one| one == IN_ORDER)
 }
 
 async fn welcomed(socket: &mut WebSocketStream<Stream>) -> Result<Welcome, Ending> {
     loop {
-        match heard(socket).await? {
+        match read_frame(socket).await? {
             Some(ServerFrame::Welcome(welcome)) => return Ok(welcome),
             Some(ServerFrame::Disconnect(end)) => return Err(end.into()),
             Some(ServerFrame::Error { problem, .. }) => {
-                return Err(Told::new(problem, Status::None).into());
+                return Err(ServerError::new(problem, Status::None).into());
             }
             Some(_) | None => {}
         }
     }
 }
 
-/// The handshake is HTTP like any other request, so what refuses it is read whole, however it arrives.
-async fn shake_hands(
+/// Opens a WebSocket. The handshake uses the ordinary HTTP client, so that the body of a refusal is
+/// read completely.
+async fn handshake(
     machine: &Machine,
     address: &Address,
     token: Option<&str>,
@@ -148,7 +151,7 @@ async fn shake_hands(
     };
     let upgraded = tokio::select! { biased;
         opened = opening => opened?,
-        () = machine.clock.sleep(CONNECT) => {
+        () = machine.clock.sleep(CONNECT_TIMEOUT) => {
             return Err(Ending::Cut(format!("{address}: no answer to the handshake in time")));
         }
     };
@@ -159,11 +162,11 @@ async fn shake_hands(
     Ok(WebSocketStream::from_partially_read(stream, read, Role::Client, Some(config)).await)
 }
 
-/// A frame as a message.
+/// Encodes a frame as a text message.
 pub(crate) fn text(frame: &ClientFrame<String>) -> Message {
     let mut out = Vec::new();
     frame.put(&mut out);
-    // What is put is JSON.
+    // Frames are JSON, so they are valid UTF-8.
     Message::text(String::from_utf8(out).unwrap_or_default())
 }
 
@@ -193,7 +196,7 @@ fn first_frames(wanted: SessionRequest) -> impl Iterator<Item = ClientFrame<Stri
         });
     let join = wanted
         .join
-        .map(|join| ClientFrame::Join { id: VISIT, join });
+        .map(|join| ClientFrame::Join { id: JOIN_ID, join });
     std::iter::once(hello).chain(join).chain(subscribes)
 }
 
@@ -207,7 +210,7 @@ impl Ws {
         self.unsent.push_back(text(frame));
     }
 
-    /// Safe to cancel: no frame is lost or sent twice.
+    /// Sends the queued frames. Cancel safe: no frame is lost or sent twice.
     async fn flush_unsent(&mut self) -> Result<(), Error> {
         while !self.unsent.is_empty() {
             std::future::poll_fn(|cx| self.socket.poll_ready_unpin(cx)).await?;
@@ -223,13 +226,13 @@ impl Ws {
         Ok(())
     }
 
-    /// Joins again, with other data.
+    /// Joins again, to change the member's data.
     pub(crate) async fn join(&mut self, join: Join) -> Result<(), Ending> {
-        self.send(ClientFrame::Join { id: VISIT, join }).await
+        self.send(ClientFrame::Join { id: JOIN_ID, join }).await
     }
 
     pub(crate) async fn leave(&mut self, topic: TopicName) -> Result<(), Ending> {
-        self.send(ClientFrame::Leave { id: VISIT, topic }).await
+        self.send(ClientFrame::Leave { id: JOIN_ID, topic }).await
     }
 
     async fn send(&mut self, frame: ClientFrame<String>) -> Result<(), Ending> {
@@ -238,18 +241,19 @@ impl Ws {
     }
 
     pub(crate) async fn next(&mut self) -> Result<SessionEvent, Ending> {
-        match self.hear().await {
-            // Only a refusal decides: a node that is starting offers nothing either, and says to come back.
-            Err(Ending::Told(told)) if self.lacks_presence && told.advice() == Advice::GiveUp => {
-                Err(Told::without_presence().into())
+        match self.receive().await {
+            // Only a final refusal is conclusive: a node that is starting offers no features
+            // either.
+            Err(Ending::Told(error)) if self.lacks_presence && error.advice() == Advice::GiveUp => {
+                Err(ServerError::without_presence().into())
             }
-            heard => heard,
+            result => result,
         }
     }
 
-    async fn hear(&mut self) -> Result<SessionEvent, Ending> {
+    async fn receive(&mut self) -> Result<SessionEvent, Ending> {
         self.flush_unsent().await.map_err(|error| ending(&error))?;
-        let Some(mut frame) = heard(&mut self.socket).await? else {
+        let Some(mut frame) = read_frame(&mut self.socket).await? else {
             return Ok(SessionEvent::Alive);
         };
         if let Some(response) = refreshed(&frame) {
@@ -267,15 +271,15 @@ impl Ws {
                 .find(|(n, _)| Some(*n) == *id)
         {
             problem.topic = Some(topic.clone());
-            let told = Told::new(problem.clone(), Status::None);
-            return Ok(SessionEvent::Refused(Box::new(told)));
+            let refusal = ServerError::new(problem.clone(), Status::None);
+            return Ok(SessionEvent::Refused(Box::new(refusal)));
         }
         session_event(frame)
     }
 }
 
-/// The next frame of a socket; `None`: a sign of life. Safe to cancel.
-pub(crate) async fn heard(
+/// Returns the next frame, or `None` for a WebSocket ping or pong. Cancel safe.
+pub(crate) async fn read_frame(
     socket: &mut (impl futures_util::Stream<Item = Result<Message, Error>> + Unpin),
 ) -> Result<Option<ServerFrame>, Ending> {
     let message = match socket.next().await {
@@ -287,7 +291,9 @@ pub(crate) async fn heard(
         Message::Text(text) => Ok(Some(ServerFrame::read(text.as_bytes()).map_err(malformed)?)),
         Message::Ping(_) | Message::Pong(_) | Message::Frame(_) => Ok(None),
         Message::Binary(_) => Err(malformed("a binary frame")),
-        Message::Close(Some(frame)) => Err(Told::of_close(frame.code.into(), &frame.reason).into()),
+        Message::Close(Some(frame)) => {
+            Err(ServerError::from_close(frame.code.into(), &frame.reason).into())
+        }
         Message::Close(None) => Err(Ending::Cut("closed without a code".to_owned())),
     }
 }

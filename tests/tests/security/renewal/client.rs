@@ -56,7 +56,7 @@ fn client_of(cluster: &Cluster, transport: Transport) -> Result<(Client, watch::
         std::future::ready(Ok::<_, String>(token.unwrap_or_default()))
     };
     let client = Client::with(Machine::real(), endpoints(cluster, transport)?);
-    let client = client.transports([transport]).patience(SOON);
+    let client = client.transports([transport]).timeout(SOON);
     Ok((client.token_with(issue), account))
 }
 

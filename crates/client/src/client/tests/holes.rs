@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::*;
-use crate::testing::{Asked, draft, patient};
+use crate::testing::{Recorded, draft, real_time};
 
 const NO_QUORUM: &str = r#"{"code":"no_quorum","outcome":"not_placed","advice":"retry_later"}"#;
 
@@ -16,12 +16,12 @@ async fn outage() -> (FakeEdge, Client, Arc<AtomicBool>) {
         false => answer(503, NO_QUORUM),
     })
     .await;
-    let client = over_http(patient(), &edge).patience(Duration::from_millis(1_500));
+    let client = over_http(real_time(), &edge).timeout(Duration::from_millis(1_500));
     (edge, client, is_over)
 }
 
 fn was_sent(edge: &FakeEdge, text: &str) -> bool {
-    let has_text = |request: &Asked| request.texts().iter().any(|sent| sent == text);
+    let has_text = |request: &Recorded| request.texts().iter().any(|sent| sent == text);
     edge.asked().iter().any(has_text)
 }
 
@@ -31,7 +31,7 @@ async fn settled(client: &Client) {
 }
 
 #[tokio::test]
-async fn a_failure_that_nobody_saw_stops_the_next_message_of_its_topic_once() {
+async fn an_unobserved_failure_stops_the_next_message_of_its_topic_once() {
     let (edge, client, is_over) = outage().await;
     // The future is dropped after its first poll, as by a timeout or a `select!`.
     assert!(
@@ -61,7 +61,7 @@ async fn a_message_whose_connection_a_proxy_refuses_stops_the_next_one() {
         via: crate::Via::Ws,
         ..crate::PublishOptions::default()
     };
-    let publisher = Publisher::start(patient(), FakeEdge::endpoints(&[&edge]), options);
+    let publisher = Publisher::start(real_time(), FakeEdge::endpoints(&[&edge]), options);
     drop(publisher.submit(draft("news", None)).await.unwrap());
     publisher.drafts.open.earlier().await;
 
@@ -87,7 +87,7 @@ async fn a_writer_sends_nothing_after_a_failure() {
 async fn a_message_that_is_too_large_fails_alone_but_ends_a_stream() {
     let (edge, client, is_over) = outage().await;
     is_over.store(true, Ordering::SeqCst);
-    let client = client.patience(Duration::from_secs(60));
+    let client = client.timeout(Duration::from_secs(60));
     let large = "x".repeat(70_000);
     let messages = [("news", "a"), ("news", &large), ("a b", "c"), ("news", "d")];
     let failed = client.publish_many(messages).await.unwrap_err();
@@ -119,7 +119,7 @@ async fn in_an_outage_publish_many_does_not_try_every_message() {
 #[tokio::test]
 async fn the_413_of_a_proxy_is_final_and_not_placed() {
     let edge = FakeEdge::start(|_| answer(413, "<h1>Too large</h1>")).await;
-    let client = over_http(patient(), &edge);
+    let client = over_http(real_time(), &edge);
     let error = client.publish("news", "hi").await.unwrap_err();
     assert_eq!(
         (error.code(), error.outcome()),

@@ -1,4 +1,4 @@
-//! A client goes on after what its own program or machine does to it.
+//! Tests that a client recovers from faults of its own program or machine.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -6,7 +6,7 @@ use fanfare_host::{Clock, Connector, RealClock, Stream};
 use tokio::runtime::Builder;
 
 use super::*;
-use crate::testing::patient;
+use crate::testing::real_time;
 
 async fn acking() -> FakeEdge {
     FakeEdge::start(|_| answer(200, &ack_json("news", 45))).await
@@ -16,7 +16,7 @@ async fn acking() -> FakeEdge {
 async fn a_token_function_that_panics_and_then_hangs_is_called_again() {
     let edge = acking().await;
     let calls = AtomicUsize::new(0);
-    let client = over_http(machine(), &edge).patience(Duration::from_secs(3_600));
+    let client = over_http(machine(), &edge).timeout(Duration::from_secs(3_600));
     let client = client.token_from(move || match calls.fetch_add(1, Ordering::SeqCst) {
         0 => panic!("no session"),
         1 => std::future::pending().boxed(),
@@ -32,7 +32,7 @@ async fn waiting_messages_and_open_streams_fail_at_logout() {
     let token = Arc::new(Mutex::new("anna"));
     let shared = token.clone();
     let url = format!("http://{}", nowhere().await);
-    let offline = Client::with(patient(), Endpoints::read(&[url], &[]).unwrap());
+    let offline = Client::with(real_time(), Endpoints::read(&[url], &[]).unwrap());
     let client = offline
         .token_from(move || std::future::ready(Ok::<_, String>((*shared.lock()).to_owned())));
     client.refresh_token().await.unwrap();
@@ -53,7 +53,7 @@ async fn waiting_messages_and_open_streams_fail_at_logout() {
 #[tokio::test]
 async fn a_key_is_trimmed_and_an_illegal_one_is_refused_without_being_repeated() {
     let edge = acking().await;
-    let client = over_http(patient(), &edge);
+    let client = over_http(real_time(), &edge);
     client
         .clone()
         .token("key\r\n")
@@ -85,7 +85,7 @@ async fn nodes_are_reached_under_a_path() {
 #[tokio::test]
 async fn a_client_outlives_the_runtime_that_first_used_it() {
     let edge = acking().await;
-    let client = over_http(patient(), &edge)
+    let client = over_http(real_time(), &edge)
         .token_from(|| std::future::ready(Ok::<_, String>("t1".to_owned())));
     let program = move || {
         let runtime = || Builder::new_current_thread().enable_all().build().unwrap();
@@ -118,7 +118,7 @@ impl Connector for Faulty {
 #[tokio::test]
 async fn a_panic_in_the_background_fails_its_message_with_the_cause() {
     let edge = acking().await;
-    let mut machine = patient();
+    let mut machine = real_time();
     machine.connector = Arc::new(Faulty(AtomicUsize::new(0), machine.connector));
     let client = over_http(machine, &edge);
     let error = client.publish("news", "hi").await.unwrap_err();
@@ -126,7 +126,7 @@ async fn a_panic_in_the_background_fails_its_message_with_the_cause() {
     client.publish("news", "hi").await.unwrap();
 }
 
-/// The clock of a laptop: only its wall time goes on during sleep.
+/// A laptop's clock: only the wall time advances during sleep.
 struct Laptop {
     real: RealClock,
     slept_ms: AtomicU64,
@@ -157,7 +157,7 @@ async fn after_sleep_a_connection_is_replaced_without_waiting_for_its_heartbeat(
         real: RealClock::new(),
         slept_ms: AtomicU64::new(0),
     });
-    let mut machine = patient();
+    let mut machine = real_time();
     machine.clock = clock.clone();
     // Without the sleep, the dead connection would be kept for two hours.
     let client = over_http(machine, &edge).heartbeat(Duration::from_secs(3_600));
@@ -170,6 +170,9 @@ async fn after_sleep_a_connection_is_replaced_without_waiting_for_its_heartbeat(
 #[tokio::test]
 async fn a_page_whose_url_is_too_long_is_not_repeated() {
     let edge = FakeEdge::start(|_| answer(414, "<h1>Too long</h1>")).await;
-    let error = over_http(patient(), &edge).page("news").await.unwrap_err();
+    let error = over_http(real_time(), &edge)
+        .page("news")
+        .await
+        .unwrap_err();
     assert_eq!((error.code(), edge.asked().len()), ("http_414", 1));
 }

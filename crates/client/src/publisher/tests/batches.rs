@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::testing::Asked;
+use crate::testing::Recorded;
 
 /// Returns its token only once it is released, so that drafts queue up until then.
 struct Withheld(CancellationToken);
@@ -23,7 +23,7 @@ async fn publish_all(edge: &FakeEdge, texts: &[String]) -> Vec<Result<Acked, Pub
         via: Via::Http,
         ..PublishOptions::default()
     };
-    let (mut machine, release) = (patient(), CancellationToken::new());
+    let (mut machine, release) = (real_time(), CancellationToken::new());
     machine.tokens = Arc::new(Withheld(release.clone()));
     let publisher = Publisher::start(machine, FakeEdge::endpoints(&[edge]), options);
     let mut pending = Vec::new();
@@ -46,7 +46,7 @@ fn texts(count: usize, length: usize) -> Vec<String> {
 }
 
 /// Returns the texts of the requests that `filter` accepts, in the order in which they arrived.
-fn received(edge: &FakeEdge, filter: impl Fn(&Asked) -> bool) -> Vec<String> {
+fn received(edge: &FakeEdge, filter: impl Fn(&Recorded) -> bool) -> Vec<String> {
     let requests = edge.asked().into_iter().filter(filter);
     requests.flat_map(|request| request.texts()).collect()
 }
@@ -66,13 +66,13 @@ async fn a_batch_stays_below_a_megabyte() {
     let outcomes = publish_all(&edge, &texts(40, 60_000)).await;
     assert!(outcomes.iter().all(Result::is_ok));
     let requests = edge.asked();
-    assert!(requests.iter().any(Asked::is_batch));
+    assert!(requests.iter().any(Recorded::is_batch));
     assert!(requests.iter().all(|one| one.body.len() < 1_000_000));
 }
 
 #[tokio::test]
 async fn a_batch_is_split_after_a_413_and_only_the_oversized_message_fails() {
-    let fits = |request: &Asked| request.body.len() <= 2_000;
+    let fits = |request: &Recorded| request.body.len() <= 2_000;
     let edge = FakeEdge::requests(move |_, request| match fits(request) {
         true => request.ack_all(),
         false => answer(413, "<h1>Too large</h1>"),
@@ -100,7 +100,7 @@ async fn messages_go_one_by_one_through_a_proxy_that_refuses_batches() {
     let sent = texts(20, 2);
     assert!(publish_all(&edge, &sent).await.iter().all(Result::is_ok));
     assert_eq!(received(&edge, |request| !request.is_batch()), sent);
-    assert!(edge.asked().iter().any(Asked::is_batch));
+    assert!(edge.asked().iter().any(Recorded::is_batch));
 }
 
 #[tokio::test]
@@ -118,9 +118,9 @@ async fn lines_without_a_response_are_sent_again_in_order_and_with_their_keys() 
     assert!(outcomes.iter().all(Result::is_ok));
 
     let requests = edge.asked();
-    let cut = requests.iter().position(Asked::is_batch).unwrap();
+    let cut = requests.iter().position(Recorded::is_batch).unwrap();
     let (batch, later) = (&requests[cut], &requests[cut + 1..]);
-    let repeated: Vec<String> = later.iter().flat_map(Asked::texts).collect();
+    let repeated: Vec<String> = later.iter().flat_map(Recorded::texts).collect();
     assert!(repeated.starts_with(&batch.texts()[1..]), "{repeated:?}");
     let key = batch.lines()[1]["key"].to_string();
     assert_eq!(later[0].headers["idempotency-key"], key);

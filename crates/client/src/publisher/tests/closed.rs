@@ -1,4 +1,4 @@
-//! The gRPC services that a publisher does not use: they refuse everything.
+//! Stubs for the gRPC services that a publisher does not use. They refuse everything.
 
 use fanfare_core::id::ShardId;
 use fanfare_core::name::{TopicName, TopicPattern};

@@ -1,4 +1,4 @@
-//! A question that changes nothing, asked of one node after the other until there is an answer.
+//! Sends a read-only request to one node after another, until one responds or the timeout expires.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,29 +8,30 @@ use fanfare_core::name::TopicName;
 use http::Request;
 use http_body_util::Full;
 
-use crate::course::{Course, Next, wait_before};
 use crate::credential::{Cause, Credential};
 use crate::endpoint::{Address, Endpoints};
 use crate::error::Error;
 use crate::http::Http;
 use crate::machine::Machine;
+use crate::reconnect::{Next, ReconnectPolicy, wait_before};
+use crate::server_error::{Ending, ServerError};
 use crate::tokens::{Need, Store};
-use crate::told::{Ending, Told};
 use crate::transport::malformed;
 
-/// How long one node may take for its answer, beside the connection.
-const ANSWER: Duration = Duration::from_secs(10);
+/// The timeout for one attempt.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Who is asked, and for how long.
-pub(crate) struct Way {
+/// The addresses, tokens and timeout for a client's single requests.
+pub(crate) struct Requester {
     pub(crate) machine: Machine,
     pub(crate) endpoints: Endpoints,
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
     pub(crate) tokens: Arc<Store>,
 }
 
-impl Way {
-    /// `ask` is given one of the `addresses`, and the value of an `authorization` header.
+impl Requester {
+    /// Retries `ask` until it succeeds or fails permanently. It receives one of the `addresses`,
+    /// and the value of the `authorization` header.
     pub(crate) async fn ask<T, F: Future<Output = Result<T, Ending>>>(
         &self,
         topic: &TopicName,
@@ -38,8 +39,8 @@ impl Way {
         ask: impl Fn(Address, Option<String>) -> F,
     ) -> Result<T, Error> {
         let machine = &self.machine;
-        let limit = machine.clock.now().saturating_add(self.patience);
-        let mut course = Course::among(addresses.len());
+        let limit = machine.clock.now().saturating_add(self.timeout);
+        let mut reconnect = ReconnectPolicy::among(addresses.len());
         let mut credential = Credential::new(self.tokens.clone(), machine.clock.clone());
         let interest = self.tokens.interest(topic, Need::Request);
         // The refusal that a newer token may lift, and the call of the token that got it.
@@ -62,12 +63,16 @@ impl Way {
             };
             let header = token.header();
             credential.on_connect(token);
-            let late = machine.clock.now().saturating_add(ANSWER).min(limit);
+            let late = machine
+                .clock
+                .now()
+                .saturating_add(ATTEMPT_TIMEOUT)
+                .min(limit);
             let ending = tokio::select! { biased;
-                answer = ask(address.clone(), header) => match answer {
-                    Ok(answer) => {
+                response = ask(address.clone(), header) => match response {
+                    Ok(response) => {
                         credential.on_accepted();
-                        return Ok(answer);
+                        return Ok(response);
                     }
                     Err(ending) => ending,
                 },
@@ -84,13 +89,14 @@ impl Way {
                 }
                 Cause::Denied => return Err(ending.into()),
                 // The same URL would be too long again.
-                Cause::Other if matches!(&ending, Ending::Told(told) if told.is_url_too_long()) => {
+                Cause::Other if matches!(&ending, Ending::Told(error) if error.is_url_too_long()) =>
+                {
                     return Err(ending.into());
                 }
                 Cause::Other => {}
             }
             let now = machine.clock.now();
-            let next = course.on_end(&ending, now, machine.chance.next_u64());
+            let next = reconnect.on_end(&ending, now, machine.chance.next_u64());
             let Next::Again {
                 after, elsewhere, ..
             } = next
@@ -106,7 +112,7 @@ impl Way {
         }
     }
 
-    /// The body of the answer to a `GET`, if that is a success.
+    /// Sends a `GET`, and returns the body of a successful response.
     pub(crate) async fn get(
         &self,
         http: &mut Http,
@@ -121,7 +127,7 @@ impl Way {
         let response = http.ask(request).await?;
         match response.status() {
             http::StatusCode::OK => Ok(response.into_body()),
-            _ => Err(Told::of_answer(&response, self.machine.clock.wall_ms()).into()),
+            _ => Err(ServerError::from_response(&response, self.machine.clock.wall_ms()).into()),
         }
     }
 }

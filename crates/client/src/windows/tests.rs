@@ -1,4 +1,5 @@
-//! Publishers at nodes that refuse, lose and break off at random: what is placed is in order.
+//! Checks that drafts are stored in order when a node refuses them, loses them and disconnects at
+//! random.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,19 +11,19 @@ use fanfare_core::receipt::Refusal;
 use fanfare_host::{Rng as _, SeededRng};
 
 use super::*;
-use crate::outbox::{Due, Outbox, Patience, PublishError, Report, Sent};
+use crate::outbox::{Due, Outbox, PublishError, PublishTimeouts, Report, Sent};
+use crate::server_error::{ServerError, Status};
 use crate::testing::{acked, draft};
-use crate::told::{Status, Told};
 
 const TOPICS: [&str; 2] = ["chat", "news"];
 const DRAFTS: u64 = 60;
 const WINDOW: usize = 24;
 
-/// A node with one stream, and all that it has placed.
+/// A node with one stream, and the drafts that it has stored.
 struct Node {
-    /// It keeps those back that are behind one it refuses.
+    /// Whether it holds back the drafts behind one that it refuses.
     orders: bool,
-    /// Of a hundred drafts it refuses so many.
+    /// The percentage of drafts that it refuses.
     refuses: u64,
     holds: Holds<TopicName>,
     judged: u64,
@@ -74,18 +75,18 @@ impl Node {
                 refusal
             }
         };
-        Err(Told::new(refusal.into(), Status::None).into())
+        Err(ServerError::new(refusal.into(), Status::None).into())
     }
 }
 
-/// What came of it.
+/// The result of a run.
 struct Story {
     node: Node,
     reports: BTreeMap<u64, Report>,
     overtaken: u64,
 }
 
-/// A publisher and its node until every draft has its report.
+/// Runs a publisher and its node until every draft has an outcome.
 fn run(seed: u64, orders: bool, refuses: u64, insists: bool) -> Story {
     let chance = SeededRng::new(seed);
     let mut node = Node {
@@ -95,7 +96,7 @@ fn run(seed: u64, orders: bool, refuses: u64, insists: bool) -> Story {
         judged: 0,
         log: Vec::new(),
     };
-    let mut outbox = Outbox::new(Patience::default());
+    let mut outbox = Outbox::new(PublishTimeouts::default());
     outbox.insist(insists, Duration::ZERO);
     let (mut up, mut down) = (VecDeque::<Due>::new(), VecDeque::new());
     let mut reports = BTreeMap::new();
@@ -129,7 +130,7 @@ fn run(seed: u64, orders: bool, refuses: u64, insists: bool) -> Story {
                 }
             }
             98 => {
-                // The stream breaks; some of what the node has not read it reads yet.
+                // The stream breaks, and the node still processes some of the unread drafts.
                 let read = usize::try_from(chance.below(8)).unwrap();
                 for due in up.drain(..).take(read) {
                     node.judge(&due, &chance).ok();
@@ -150,7 +151,7 @@ fn run(seed: u64, orders: bool, refuses: u64, insists: bool) -> Story {
     }
 }
 
-/// What was placed of a topic, by the numbers of the drafts, from 1.
+/// Returns the stored drafts of a topic, by their ids, which start at 1.
 fn placed(node: &Node, topic: &str) -> Vec<u64> {
     let of_topic = node.log.iter().filter(|row| row.0.as_str() == topic);
     let number = |key: &Key| {
@@ -164,7 +165,7 @@ fn placed(node: &Node, topic: &str) -> Vec<u64> {
 }
 
 #[test]
-fn whatever_is_refused_between_all_is_placed_once_and_in_order() {
+fn drafts_are_stored_once_and_in_order_despite_refusals() {
     for seed in 0..400 {
         let told = run(seed, true, 5 + seed % 60, true);
         assert!(told.reports.values().all(Result::is_ok), "seed {seed}");
@@ -178,7 +179,7 @@ fn whatever_is_refused_between_all_is_placed_once_and_in_order() {
 }
 
 #[test]
-fn who_gives_up_says_which_are_missing_and_the_others_are_in_order() {
+fn failed_drafts_are_reported_and_the_others_stay_in_order() {
     let mut missing = 0;
     for seed in 0..400 {
         let told = run(seed, true, 90, false);

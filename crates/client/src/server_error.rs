@@ -1,5 +1,5 @@
-//! What a node said when it refused or ended something, the same for every transport, and the
-//! advice to follow if it gave none that this version knows (protocol section 11, rule 1).
+//! The errors that a server sends, in one form for all transports, and the advice to follow if an
+//! error has none that this version knows (protocol section 11, rule 1).
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -14,33 +14,34 @@ use http::{HeaderMap, Response, header};
 
 use crate::machine::NO_TOKEN;
 
-/// The longest wait that is asked for and kept: a client that does nothing for hours is taken for dead.
-const LONGEST: Duration = Duration::from_secs(300);
-/// The code of what a cluster is too old for. No node says it.
+/// The cap on a requested delay. A client that is idle for hours would look dead.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
+/// The code for a feature that the cluster is too old for. Only the library creates it.
 const UNSUPPORTED: &str = "unsupported";
 
-/// Why a connection, session or request came to its end.
+/// The reason why a connection, session or request has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// There was no connection: nothing was sent.
+    /// The connection could not be established, so nothing was sent.
     NotConnected(String),
-    /// It was cut or fell silent, without a word.
+    /// The connection broke or timed out without an error from the server.
     Cut(String),
-    /// A node said why.
-    Told(Box<Told>),
+    /// The server sent an error.
+    Told(Box<ServerError>),
 }
 
-/// A node's word.
+/// An error from a node or a proxy. The library also uses it for its own refusals, such as
+/// `too_many`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct ServerError {
     pub problem: Problem,
-    /// The number that came with it.
+    /// The HTTP status or WebSocket close code that came with the error.
     pub status: Status,
-    /// Where the session stood after the last item sent.
+    /// The session's cursor after the last item that was sent.
     pub cursor: Option<String>,
 }
 
-/// The number of an answer or a close.
+/// An HTTP status or a WebSocket close code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
     Http(u16),
@@ -48,8 +49,7 @@ pub enum Status {
     None,
 }
 
-impl Told {
-    /// A problem that came with a number.
+impl ServerError {
     pub(crate) fn new(problem: Problem, status: Status) -> Self {
         Self {
             problem,
@@ -58,17 +58,17 @@ impl Told {
         }
     }
 
-    /// An answer that is no success, of a node or of what stands before it: that has no problem as its
-    /// body, and may say in a header when to ask again.
-    pub(crate) fn of_answer(response: &Response<impl AsRef<[u8]>>, wall_ms: u64) -> Self {
-        let mut told = Self::of_http(response.status().as_u16(), response.body().as_ref());
+    /// Converts an unsuccessful response. One from a proxy has no problem document, but may have a
+    /// `Retry-After` header.
+    pub(crate) fn from_response(response: &Response<impl AsRef<[u8]>>, wall_ms: u64) -> Self {
+        let mut error = Self::from_http(response.status().as_u16(), response.body().as_ref());
         let asked = || retry_after_ms(response.headers(), wall_ms);
-        told.problem.retry_after_ms = told.problem.retry_after_ms.or_else(asked);
-        told
+        error.problem.retry_after_ms = error.problem.retry_after_ms.or_else(asked);
+        error
     }
 
-    /// An answer with a status and maybe a problem as its body.
-    pub(crate) fn of_http(status: u16, body: &[u8]) -> Self {
+    /// Converts an HTTP status, and a body that may be a problem document.
+    pub(crate) fn from_http(status: u16, body: &[u8]) -> Self {
         let problem = Problem::read(body).unwrap_or_else(|_| Problem {
             detail: brief(body),
             ..bare(format!("http_{status}"))
@@ -76,8 +76,8 @@ impl Told {
         Self::new(problem, Status::Http(status))
     }
 
-    /// A close without a word before it; the reason is the code's name.
-    pub(crate) fn of_close(status: u16, reason: &str) -> Self {
+    /// Converts a WebSocket close without a preceding `disconnect`. Its reason is the error code.
+    pub(crate) fn from_close(status: u16, reason: &str) -> Self {
         let code = match reason {
             "" => format!("close_{status}"),
             code => code.to_owned(),
@@ -85,7 +85,7 @@ impl Told {
         Self::new(bare(code), Status::Close(status))
     }
 
-    /// In the place of what an older cluster says to a join, or to a question about members.
+    /// Returns the error that replaces an older cluster's response to a join or a member query.
     pub(crate) fn without_presence() -> Self {
         let detail = "this cluster has no presence: upgrade all its nodes, then run `fanfare cluster upgrade`";
         let problem = Problem {
@@ -96,7 +96,7 @@ impl Told {
         Self::new(problem, Status::None)
     }
 
-    /// A final refusal that the library makes itself.
+    /// Returns a final refusal that the library makes itself.
     pub(crate) fn local(code: &str, detail: impl Into<String>) -> Self {
         let problem = Problem {
             advice: Some(Advice::GiveUp.into()),
@@ -106,7 +106,7 @@ impl Told {
         Self::new(problem, Status::None)
     }
 
-    /// The same refusal for a message that was not published because of it.
+    /// Marks this error as the reason why a message was not published.
     pub(crate) fn not_placed(mut self) -> Self {
         self.problem.outcome = Some(Outcome::NotPlaced.into());
         self
@@ -117,7 +117,7 @@ impl Told {
         Self::local("signed_out", detail)
     }
 
-    /// Ends what a user had begun before logging out of a client that goes on.
+    /// Returns the error for operations of a user who has logged out, while the client continues.
     pub(crate) fn logged_out() -> Self {
         Self::local("signed_out", "the user has logged out")
     }
@@ -132,36 +132,37 @@ impl Told {
     }
 
     pub(crate) fn illegal_token(why: String) -> Self {
-        let mut told = Self::local(Code::InvalidArgument.as_str(), why);
-        told.problem.field = Some("token".to_owned());
-        told
+        let mut error = Self::local(Code::InvalidArgument.as_str(), why);
+        error.problem.field = Some("token".to_owned());
+        error
     }
 
     pub(crate) fn is(&self, code: Code) -> bool {
         self.problem.code.known() == Some(code)
     }
 
-    /// True if a parameter or frame member with this name was refused.
+    /// Returns whether a parameter or frame member with this name was refused.
     pub(crate) fn is_invalid(&self, field: &str) -> bool {
         self.is(Code::InvalidArgument) && self.problem.field.as_deref() == Some(field)
     }
 
     /// True for a final HTTP status without a node's problem document, as a proxy sends it.
-    pub(crate) fn is_of_proxy(&self) -> bool {
-        self.is_of_transport() && self.problem.code.as_str().starts_with("http_")
+    pub(crate) fn is_from_proxy(&self) -> bool {
+        self.may_be_transport_block() && self.problem.code.as_str().starts_with("http_")
     }
 
-    /// True if the URL or the headers of the request were too long.
+    /// Returns whether the URL or the headers of the request were too long.
     pub(crate) fn is_url_too_long(&self) -> bool {
         matches!(self.status, Status::Http(414 | 431))
     }
 
-    /// True if it is [`without_presence`](Self::without_presence).
+    /// Returns whether this is [`without_presence`](Self::without_presence).
     pub(crate) fn is_without_presence(&self) -> bool {
         self.problem.code.as_str() == UNSUPPORTED
     }
 
-    /// What to do: as the node advised, else as the code is known to, else by the number.
+    /// Returns what to do next: the node's advice if it is known, else the advice for the error
+    /// code, else that for the status.
     pub fn advice(&self) -> Advice {
         let problem = &self.problem;
         if let Some(advice) = problem.advice.as_ref().and_then(Named::known) {
@@ -172,7 +173,7 @@ impl Told {
             return code.advice(outcome.unwrap_or(Outcome::None));
         }
         match self.status {
-            // Too slow, too early, too many: what proxies and CDNs say of this moment.
+            // Proxies and CDNs use these for temporary conditions.
             Status::Http(408 | 425 | 429) => Advice::RetryLater,
             // A request can be split, and a token can get smaller.
             Status::Http(414 | 431) => Advice::RetryLater,
@@ -187,18 +188,19 @@ impl Told {
         }
     }
 
-    /// True if this may be the word of a proxy that does not know the transport, and another one may pass.
-    pub(crate) fn is_of_transport(&self) -> bool {
+    /// Returns whether this may come from a proxy that blocks the transport, so that another
+    /// transport may work.
+    pub(crate) fn may_be_transport_block(&self) -> bool {
         matches!(self.status, Status::Http(_)) && self.advice() == Advice::GiveUp
     }
 
-    /// The time to wait that was asked for, at most five minutes.
+    /// Returns the delay that the server requested, capped at five minutes.
     pub fn retry_after(&self) -> Duration {
-        Duration::from_millis(self.problem.retry_after_ms.unwrap_or(0)).min(LONGEST)
+        Duration::from_millis(self.problem.retry_after_ms.unwrap_or(0)).min(MAX_RETRY_AFTER)
     }
 }
 
-/// What somebody else says in a line of text; pages are left out.
+/// Returns the body if it is a short line of plain text. HTML pages are omitted.
 fn brief(body: &[u8]) -> String {
     let text = str::from_utf8(body).unwrap_or_default().trim();
     let plain = text.len() <= 120 && !text.contains('<');
@@ -206,7 +208,8 @@ fn brief(body: &[u8]) -> String {
     text.chars().filter(|_| shown).collect()
 }
 
-/// `Retry-After`: whole seconds, or a date, by the clock of who says it if that is told.
+/// Parses `Retry-After`, which has seconds or a date. A date is compared with the response's `Date`
+/// header if there is one.
 fn retry_after_ms(headers: &HeaderMap, wall_ms: u64) -> Option<u64> {
     let text = |name| headers.get(name)?.to_str().ok().map(str::trim);
     let date_ms = |text: &str| {
@@ -222,7 +225,7 @@ fn retry_after_ms(headers: &HeaderMap, wall_ms: u64) -> Option<u64> {
     date_ms(asked).map(|at| at.saturating_sub(now))
 }
 
-impl fmt::Display for Told {
+impl fmt::Display for ServerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Problem { code, detail, .. } = &self.problem;
         match (detail.as_str(), code.known()) {
@@ -234,14 +237,15 @@ impl fmt::Display for Told {
 }
 
 impl Ending {
-    /// The reason for a timeout while waiting for a token to replace a refused one. It is not the refusal itself, which
+    /// Returns the error for a timeout while waiting to replace a refused token. The refusal itself
     /// would look permanent.
     pub(crate) fn no_token_after(refusal: &dyn fmt::Display) -> Self {
         Self::NotConnected(format!("{NO_TOKEN}: the last one was refused: {refusal}"))
     }
 
-    /// True if this machine has no network or no DNS, so that an attempt costs the nodes nothing. Connectors report
-    /// errors as text, so these are the words of the standard library and the operating systems.
+    /// Returns whether this machine has no network or no DNS, so that an attempt costs the nodes
+    /// nothing. Connectors report errors as text, so this matches the messages of the standard
+    /// library and the operating systems.
     pub(crate) fn is_local(&self) -> bool {
         const LOCAL: [&str; 5] = [
             "network is unreachable",
@@ -263,14 +267,14 @@ impl fmt::Display for Ending {
         match self {
             Self::NotConnected(why) => write!(f, "not connected: {why}"),
             Self::Cut(why) => f.write_str(why),
-            Self::Told(told) => fmt::Display::fmt(told, f),
+            Self::Told(error) => fmt::Display::fmt(error, f),
         }
     }
 }
 
-impl From<Told> for Ending {
-    fn from(told: Told) -> Self {
-        Self::Told(Box::new(told))
+impl From<ServerError> for Ending {
+    fn from(error: ServerError) -> Self {
+        Self::Told(Box::new(error))
     }
 }
 
@@ -280,11 +284,11 @@ impl From<Disconnect> for Ending {
             advice: end.advice,
             detail: end.detail,
             retry_after_ms: end.retry_after_ms,
-            ..bare_of(end.code)
+            ..problem_with_code(end.code)
         };
-        let mut told = Told::new(problem, Status::None);
-        told.cursor = end.cursor;
-        told.into()
+        let mut error = ServerError::new(problem, Status::None);
+        error.cursor = end.cursor;
+        error.into()
     }
 }
 
@@ -301,16 +305,17 @@ impl From<GrpcDisconnect> for Ending {
     }
 }
 
-/// Why an administrative call was not done.
+/// The error of an admin request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
-    /// A node refused: act by the code.
+    /// A node refused the request; the error's code has the reason.
     #[error("{0}")]
-    Refused(Box<Told>),
-    /// No node could be asked.
+    Refused(Box<ServerError>),
+    /// No node could be reached.
     #[error("no node could be reached: {0}")]
     Unreachable(String),
-    /// A node was asked and did not answer: a change may be made or not.
+    /// A node received the request and did not respond, so a change may or may not have been
+    /// applied.
     #[error("no answer, so it may or may not have been done: {0}")]
     NoAnswer(String),
 }
@@ -320,7 +325,7 @@ impl From<Ending> for AdminError {
         match ending {
             Ending::NotConnected(why) => Self::Unreachable(why),
             Ending::Cut(why) => Self::NoAnswer(why),
-            Ending::Told(told) => Self::Refused(told),
+            Ending::Told(error) => Self::Refused(error),
         }
     }
 }
@@ -332,16 +337,18 @@ pub(crate) fn admin_error(error: CallError) -> AdminError {
 impl From<CallError> for Ending {
     fn from(error: CallError) -> Self {
         match error {
-            CallError::Refused(refusal) => Told::new(refusal.into(), Status::None).into(),
-            CallError::Other(other) => Told::new(strange(other), Status::None).into(),
+            CallError::Refused(refusal) => ServerError::new(refusal.into(), Status::None).into(),
+            CallError::Other(other) => {
+                ServerError::new(unknown_problem(other), Status::None).into()
+            }
             CallError::NotSent(why) => Self::NotConnected(why),
             CallError::NoAnswer(why) => Self::Cut(why),
         }
     }
 }
 
-/// A refusal by a code of a newer node.
-fn strange(other: OtherRefusal) -> Problem {
+/// Converts a refusal with a code that only newer nodes know.
+fn unknown_problem(other: OtherRefusal) -> Problem {
     Problem {
         outcome: other.outcome.map(Into::into),
         advice: other.advice.map(Into::into),
@@ -351,12 +358,12 @@ fn strange(other: OtherRefusal) -> Problem {
     }
 }
 
-/// A problem that is a code and nothing else.
+/// Returns a problem that has only a code.
 fn bare(code: impl AsRef<str>) -> Problem {
-    bare_of(Named::read(code.as_ref()))
+    problem_with_code(Named::read(code.as_ref()))
 }
 
-fn bare_of(code: Named<Code>) -> Problem {
+fn problem_with_code(code: Named<Code>) -> Problem {
     Problem {
         code,
         outcome: None,
@@ -375,18 +382,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_of_somebody_else_is_passed_on_and_a_page_is_not() {
-        let told = |body: &str| Told::of_http(400, body.as_bytes()).to_string();
-        let tls = told("this port speaks TLS: write https://\r\n");
+    fn a_plain_text_body_is_shown_and_an_html_page_is_not() {
+        let error = |body: &str| ServerError::from_http(400, body.as_bytes()).to_string();
+        let tls = error("this port speaks TLS: write https://\r\n");
         assert_eq!(tls, "http_400: this port speaks TLS: write https://");
         for page in ["<html>no</html>", "\u{1b}[2J", &"x".repeat(200), ""] {
-            assert_eq!(told(page), "http_400");
+            assert_eq!(error(page), "http_400");
         }
     }
 
     #[test]
-    fn advice_is_the_nodes_then_the_codes_then_the_numbers() {
-        let http = |status, body: &str| Told::of_http(status, body.as_bytes()).advice();
+    fn advice_comes_from_the_node_then_the_code_then_the_status() {
+        let http = |status, body: &str| ServerError::from_http(status, body.as_bytes()).advice();
         let eclipse = r#"{"code":"eclipse","advice":"reroute"}"#;
         assert_eq!(http(400, eclipse), Advice::Reroute);
         let dance = r#"{"code":"no_quorum","advice":"dance"}"#;
@@ -394,17 +401,20 @@ mod tests {
         assert_eq!(http(418, r#"{"code":"teapot"}"#), Advice::GiveUp);
         assert_eq!(http(404, "<html>"), Advice::GiveUp);
         assert_eq!(http(502, "bad gateway"), Advice::RetryLater);
-        let close = |status| Told::of_close(status, "").advice();
+        let close = |status| ServerError::from_close(status, "").advice();
         assert_eq!(close(1006), Advice::RetryLater);
         assert_eq!(close(4199), Advice::Reroute);
         assert_eq!(close(4555), Advice::Reauthenticate);
         assert_eq!(close(4999), Advice::GiveUp);
-        assert_eq!(Told::of_close(4999, "draining").advice(), Advice::Reroute);
+        assert_eq!(
+            ServerError::from_close(4999, "draining").advice(),
+            Advice::Reroute
+        );
     }
 
     #[test]
-    fn what_a_proxy_says_of_this_moment_is_not_for_ever() {
-        let advice = |status| Told::of_http(status, b"<h1>sorry</h1>").advice();
+    fn temporary_statuses_of_a_proxy_are_retried() {
+        let advice = |status| ServerError::from_http(status, b"<h1>sorry</h1>").advice();
         for status in [408, 414, 425, 429, 431, 500, 502, 503, 504] {
             assert_eq!(advice(status), Advice::RetryLater, "{status}");
         }
@@ -414,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_is_read_from_the_header_if_the_body_says_none() {
+    fn the_retry_delay_comes_from_the_header_if_the_body_has_none() {
         let asked = |headers: &[(&str, &str)], body: &str| {
             let mut response = Response::builder().status(429);
             for (name, value) in headers {
@@ -422,7 +432,7 @@ mod tests {
             }
             let response = response.body(body.to_owned()).unwrap();
             // 2026-03-01T10:15:30Z.
-            Told::of_answer(&response, 1_772_360_130_000)
+            ServerError::from_response(&response, 1_772_360_130_000)
                 .retry_after()
                 .as_millis()
         };
@@ -450,8 +460,8 @@ mod tests {
     }
 
     #[test]
-    fn a_word_is_shown_with_its_meaning() {
-        let told = Told::of_http(401, br#"{"code":"token_expired"}"#);
-        assert_eq!(told.to_string(), "token_expired: The token has expired");
+    fn an_error_without_a_detail_shows_the_title_of_its_code() {
+        let error = ServerError::from_http(401, br#"{"code":"token_expired"}"#);
+        assert_eq!(error.to_string(), "token_expired: The token has expired");
     }
 }

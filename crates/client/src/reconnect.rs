@@ -1,32 +1,35 @@
-//! When and where to connect again: back-off, the next address, new credentials, or giving up
-//! (protocol section 11, rule 1). A value; time and chance are arguments.
+//! Decides when and where to reconnect: after a backoff, at the next address, with new credentials,
+//! or not at all (protocol section 11, rule 1). Time and randomness are arguments.
 
 use std::time::Duration;
 
 use fanfare_core::code::Advice;
 
-use crate::told::{Ending, Told};
+use crate::server_error::{Ending, ServerError};
 
-/// A session that lasted so long begins the count anew.
-const GOOD: Duration = Duration::from_secs(30);
-const LONGEST: Duration = Duration::from_secs(30);
-/// For so long a wish to hurry holds: until a dead session was found out, and an attempt after it.
-const HURRY: Duration = Duration::from_secs(10);
-const FIRST: Duration = Duration::from_millis(500);
+/// A session that lasts this long resets the backoff.
+const HEALTHY_AFTER: Duration = Duration::from_secs(30);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// How long a request to reconnect stays in effect: long enough to detect a dead session and make
+/// one attempt.
+const HURRY_WINDOW: Duration = Duration::from_secs(10);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 /// The time that the last attempt before a deadline gets.
 const LAST_ATTEMPT: Duration = Duration::from_millis(500);
-/// While this machine has no network, an attempt loads no node, and the next one follows after at most this time.
+/// The longest delay while this machine has no network, since attempts then put no load on any
+/// node.
 pub(crate) const OFFLINE_RETRY: Duration = Duration::from_secs(1);
 
-/// A random time below min(30 s, 0.5 s × 2^`tries`). `chance` is 64 random bits.
+/// Returns a random delay of up to min(30 s, 0.5 s × 2^`tries`). `chance` is 64 random bits.
 pub fn back_off(tries: u32, chance: u64) -> Duration {
     let factor = 1_u32.checked_shl(tries.min(31)).unwrap_or(u32::MAX);
-    let bound = FIRST.saturating_mul(factor).min(LONGEST);
+    let bound = INITIAL_BACKOFF.saturating_mul(factor).min(MAX_BACKOFF);
     let bound_ms = u64::try_from(bound.as_millis()).unwrap_or(u64::MAX);
     Duration::from_millis(chance % (bound_ms + 1))
 }
 
-/// Shortens the wait after `ending` so that a last attempt fits in before the deadline. `None` if none does.
+/// Shortens the delay after `ending` so that a last attempt fits before the deadline. Returns
+/// `None` if no attempt fits.
 pub(crate) fn wait_before(
     deadline: Duration,
     now: Duration,
@@ -34,7 +37,7 @@ pub(crate) fn wait_before(
     ending: &Ending,
 ) -> Option<Duration> {
     let asked = match ending {
-        Ending::Told(told) => told.retry_after(),
+        Ending::Told(error) => error.retry_after(),
         Ending::NotConnected(_) | Ending::Cut(_) => Duration::ZERO,
     };
     let left = deadline.saturating_sub(now);
@@ -45,37 +48,37 @@ pub(crate) fn wait_before(
     (after < left).then_some(after)
 }
 
-/// What to do after an end.
+/// What to do after a connection has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Connect again.
+    /// Reconnect after a delay.
     Again {
         after: Duration,
-        /// To the next known address.
+        /// Whether to use the next known address.
         elsewhere: bool,
-        /// With new credentials.
+        /// Whether to fetch new credentials first.
         renew: bool,
     },
-    /// Tell the application.
+    /// Report the error to the application.
     GiveUp,
 }
 
-/// How a client fares with one purpose: a subscription, a publish stream.
+/// The reconnect state of one subscription or publish stream.
 #[derive(Clone, Debug, Default)]
-pub struct Course {
+pub struct ReconnectPolicy {
     tries: u32,
-    good_since: Option<Duration>,
+    healthy_since: Option<Duration>,
     rerouted: bool,
     renewed: bool,
-    /// How many addresses are known, and how many in a row could not be reached.
+    /// The number of known addresses, and of consecutive ones that were unreachable.
     addresses: usize,
     unreached: usize,
-    /// Somebody does not want to wait: an end before then is followed by another attempt at once.
+    /// The application asked to reconnect: a failure before this time is retried without delay.
     hurried: Option<Duration>,
 }
 
-impl Course {
-    /// The course of a client that knows so many addresses: it waits once it has tried all of them.
+impl ReconnectPolicy {
+    /// Creates a policy for this number of addresses. It backs off only after trying all of them.
     pub fn among(addresses: usize) -> Self {
         Self {
             addresses,
@@ -83,22 +86,23 @@ impl Course {
         }
     }
 
-    /// The node has answered: from now on the session is good.
+    /// Records that the node has responded, so that the session counts as healthy.
     pub fn on_good(&mut self, now: Duration) {
-        self.good_since.get_or_insert(now);
+        self.healthy_since.get_or_insert(now);
         self.renewed = false;
     }
 
-    /// Somebody does not want to wait. What seems to be connected may be dead, and an unsteady network cuts again.
+    /// Records a request to reconnect now. It stays in effect for a while, because a connection
+    /// that looks open may be dead, and an unstable network may fail again.
     pub(crate) fn on_hurry(&mut self, now: Duration) {
-        self.hurried = Some(now.saturating_add(HURRY));
+        self.hurried = Some(now.saturating_add(HURRY_WINDOW));
         self.tries = 0;
     }
 
-    /// An attempt or a session ended.
+    /// Returns what to do after an attempt has failed or a session has ended.
     pub fn on_end(&mut self, ending: &Ending, now: Duration, chance: u64) -> Next {
         let hurried = self.hurried.take().is_some_and(|until| now <= until);
-        // A node that says when to come again means everybody.
+        // A delay that a node requests applies to every client.
         let hurried = hurried && !matches!(ending, Ending::Told(_));
         match self.after_end(ending, now, chance) {
             Next::Again {
@@ -114,10 +118,10 @@ impl Course {
 
     fn after_end(&mut self, ending: &Ending, now: Duration, chance: u64) -> Next {
         let lasted = self
-            .good_since
+            .healthy_since
             .take()
             .map(|since| now.saturating_sub(since));
-        if lasted.is_some_and(|lasted| lasted >= GOOD) {
+        if lasted.is_some_and(|lasted| lasted >= HEALTHY_AFTER) {
             *self = Self::among(self.addresses);
         }
         self.unreached = match ending {
@@ -125,7 +129,8 @@ impl Course {
             Ending::Cut(_) | Ending::Told(_) => 0,
         };
         match ending {
-            // Another one may be alive: whoever waited longer after each would hardly find it.
+            // Another node may be up, and a growing delay after each address would make it slow to
+            // find.
             Ending::NotConnected(_) if self.unreached < self.addresses => Next::Again {
                 after: Duration::ZERO,
                 elsewhere: true,
@@ -139,24 +144,24 @@ impl Course {
                     renew: false,
                 }
             }
-            // A node that does not answer may be gone, so the next one is asked.
+            // A node that does not respond may be down, so the next one is tried.
             Ending::NotConnected(_) | Ending::Cut(_) => {
                 self.unreached = 0;
                 self.again(Duration::ZERO, true, chance)
             }
-            Ending::Told(told) => self.after_word(told, chance),
+            Ending::Told(error) => self.after_error(error, chance),
         }
     }
 
-    fn after_word(&mut self, told: &Told, chance: u64) -> Next {
-        match told.advice() {
+    fn after_error(&mut self, error: &ServerError, chance: u64) -> Next {
+        match error.advice() {
             Advice::GiveUp => Next::GiveUp,
             Advice::Reauthenticate if self.renewed => Next::GiveUp,
             Advice::Reauthenticate => {
                 self.renewed = true;
-                // The node is healthy, so this does not add to the back-off.
+                // The node is healthy, so this does not increase the backoff.
                 Next::Again {
-                    after: back_off(0, chance).saturating_add(told.retry_after()),
+                    after: back_off(0, chance).saturating_add(error.retry_after()),
                     elsewhere: false,
                     renew: true,
                 }
@@ -169,9 +174,9 @@ impl Course {
                     renew: false,
                 }
             }
-            Advice::Reroute => self.again(told.retry_after(), true, chance),
+            Advice::Reroute => self.again(error.retry_after(), true, chance),
             Advice::RetryLater | Advice::RetrySameKey => {
-                self.again(told.retry_after(), false, chance)
+                self.again(error.retry_after(), false, chance)
             }
         }
     }
@@ -194,7 +199,7 @@ mod tests {
     const S: Duration = Duration::from_secs(1);
 
     fn told(json: &str) -> Ending {
-        Told::of_http(503, json.as_bytes()).into()
+        ServerError::from_http(503, json.as_bytes()).into()
     }
 
     fn cut() -> Ending {
@@ -221,40 +226,40 @@ mod tests {
 
     #[test]
     fn each_cut_waits_longer_until_half_a_minute_was_good() {
-        let mut course = Course::default();
+        let mut reconnect = ReconnectPolicy::default();
         let chance = 500;
-        assert_eq!(waits(course.on_end(&cut(), S, chance)), S / 2);
-        course.on_good(2 * S);
-        assert_eq!(course.tries, 1);
-        course.on_end(&cut(), 31 * S, chance);
-        assert_eq!(course.tries, 2, "29 s were not enough");
-        course.on_good(40 * S);
-        course.on_end(&cut(), 70 * S, chance);
-        assert_eq!(course.tries, 1, "30 s begin anew");
+        assert_eq!(waits(reconnect.on_end(&cut(), S, chance)), S / 2);
+        reconnect.on_good(2 * S);
+        assert_eq!(reconnect.tries, 1);
+        reconnect.on_end(&cut(), 31 * S, chance);
+        assert_eq!(reconnect.tries, 2, "29 s were not enough");
+        reconnect.on_good(40 * S);
+        reconnect.on_end(&cut(), 70 * S, chance);
+        assert_eq!(reconnect.tries, 1, "30 s begin anew");
     }
 
     #[test]
     fn all_known_addresses_are_tried_before_it_waits() {
-        let mut course = Course::among(3);
+        let mut reconnect = ReconnectPolicy::among(3);
         let refused = Ending::NotConnected("refused".to_owned());
-        let mut ends = || waits(course.on_end(&refused, S, 500));
+        let mut ends = || waits(reconnect.on_end(&refused, S, 500));
         let rounds: Vec<_> = (0..6).map(|_| ends()).collect();
         let none = Duration::ZERO;
         assert_eq!(rounds, [none, none, S / 2, none, none, S / 2]);
-        assert_eq!(course.tries, 2, "one for each round");
+        assert_eq!(reconnect.tries, 2, "one for each round");
     }
 
     #[test]
     fn a_node_that_leaves_sends_us_elsewhere_at_once_but_only_once() {
         let draining = told(r#"{"code":"draining","advice":"reroute","retry_after_ms":800}"#);
-        let mut course = Course::default();
+        let mut reconnect = ReconnectPolicy::default();
         let at_once = Next::Again {
             after: Duration::ZERO,
             elsewhere: true,
             renew: false,
         };
-        assert_eq!(course.on_end(&draining, S, 77), at_once);
-        let later = course.on_end(&draining, 2 * S, 77);
+        assert_eq!(reconnect.on_end(&draining, S, 77), at_once);
+        let later = reconnect.on_end(&draining, 2 * S, 77);
         assert_eq!(
             later,
             Next::Again {
@@ -266,10 +271,10 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_asks_to_wait_is_added() {
+    fn the_delay_that_a_node_requests_is_added() {
         let busy = told(r#"{"code":"overloaded","retry_after_ms":1500}"#);
-        let mut course = Course::default();
-        let next = course.on_end(&busy, S, 100);
+        let mut reconnect = ReconnectPolicy::default();
+        let next = reconnect.on_end(&busy, S, 100);
         assert_eq!(
             next,
             Next::Again {
@@ -281,17 +286,17 @@ mod tests {
     }
 
     #[test]
-    fn credentials_are_renewed_once_and_then_the_application_is_told() {
+    fn credentials_are_renewed_once_before_giving_up() {
         let expired = told(r#"{"code":"token_expired"}"#);
-        let mut course = Course::default();
+        let mut reconnect = ReconnectPolicy::default();
         assert!(matches!(
-            course.on_end(&expired, S, 0),
+            reconnect.on_end(&expired, S, 0),
             Next::Again { renew: true, .. }
         ));
-        assert_eq!(course.on_end(&expired, S, 0), Next::GiveUp);
-        course.on_good(S);
+        assert_eq!(reconnect.on_end(&expired, S, 0), Next::GiveUp);
+        reconnect.on_good(S);
         assert!(matches!(
-            course.on_end(&expired, 2 * S, 0),
+            reconnect.on_end(&expired, 2 * S, 0),
             Next::Again { renew: true, .. }
         ));
     }
@@ -309,21 +314,21 @@ mod tests {
     #[test]
     fn without_a_network_it_tries_every_second() {
         let offline = Ending::NotConnected("n1:80: Network is unreachable (os error 101)".into());
-        let mut course = Course::among(1);
+        let mut reconnect = ReconnectPolicy::among(1);
         for chance in 0..100 {
-            let after = waits(course.on_end(&offline, S, chance * 7_919));
+            let after = waits(reconnect.on_end(&offline, S, chance * 7_919));
             assert!(S / 2 < after && after <= S, "{after:?}");
         }
     }
 
     #[test]
-    fn what_repeating_cannot_help_is_told() {
-        let mut course = Course::default();
+    fn a_permanent_refusal_is_not_retried() {
+        let mut reconnect = ReconnectPolicy::default();
         assert_eq!(
-            course.on_end(&told(r#"{"code":"forbidden"}"#), S, 0),
+            reconnect.on_end(&told(r#"{"code":"forbidden"}"#), S, 0),
             Next::GiveUp
         );
-        let close = Ending::from(Told::of_close(4_700, ""));
-        assert_eq!(course.on_end(&close, S, 0), Next::GiveUp);
+        let close = Ending::from(ServerError::from_close(4_700, ""));
+        assert_eq!(reconnect.on_end(&close, S, 0), Next::GiveUp);
     }
 }

@@ -1,5 +1,5 @@
-//! What the owner of a publisher sees while drafts wait: why there are no acks. And what it may ask for:
-//! that nothing is given up which may pass, that it hurries, that it ends.
+//! The state that a publisher shares with its task: the last error and the counters, and the
+//! requests to turn off timeouts, to reconnect, and to stop.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -9,31 +9,31 @@ use tokio_util::sync::CancellationToken;
 
 use crate::outbox::Outbox;
 
-/// Shared by a publisher and its task.
+/// The status and controls of a publisher's task.
 #[derive(Debug, Default)]
-pub(crate) struct Trouble {
-    /// Sendings after the first one of a draft.
+pub(crate) struct TaskStatus {
+    /// The number of retries.
     pub(crate) sent_again: AtomicU64,
-    /// Drafts behind later ones of their topic.
+    /// The number of drafts that were stored after a later one of their topic.
     pub(crate) overtaken: AtomicU64,
     insists: AtomicBool,
-    /// A node has answered, whatever it said.
+    /// A node has responded, with an ack or an error.
     met: AtomicBool,
     why: Mutex<Option<String>>,
-    /// Connect now.
+    /// Asks the task to reconnect now.
     pub(crate) hurry: Notify,
-    /// There is no more time.
+    /// Asks the task to fail the remaining drafts and stop.
     pub(crate) halt: CancellationToken,
 }
 
-impl Trouble {
-    /// Takes over what the outbox counts.
+impl TaskStatus {
+    /// Copies the counters of the outbox.
     pub(crate) fn count(&self, outbox: &Outbox) {
         self.sent_again.store(outbox.sent_again, Ordering::Release);
         self.overtaken.store(outbox.overtaken, Ordering::Release);
     }
 
-    /// Why the last sending was no success; `None` once one is.
+    /// Returns why the last attempt failed, or `None` if it was acked.
     pub(crate) fn why(&self) -> Option<String> {
         self.why.lock().clone()
     }
@@ -43,9 +43,9 @@ impl Trouble {
         *self.why.lock() = None;
     }
 
-    /// A sending failed. `told`: by the word of a node.
-    pub(crate) fn on_failure(&self, why: String, told: bool) {
-        self.met.fetch_or(told, Ordering::Relaxed);
+    /// Records a failed attempt. `is_from_server` means that the server sent the error.
+    pub(crate) fn on_failure(&self, why: String, is_from_server: bool) {
+        self.met.fetch_or(is_from_server, Ordering::Relaxed);
         *self.why.lock() = Some(why);
     }
 
@@ -53,8 +53,8 @@ impl Trouble {
         self.insists.store(insists, Ordering::Relaxed);
     }
 
-    /// True if drafts are sent until something definite is heard of them. Who was never met may not be
-    /// there at all.
+    /// Returns whether the timeouts are off. They stay on until a node has responded, since the
+    /// address may be wrong.
     pub(crate) fn insists(&self) -> bool {
         self.insists.load(Ordering::Relaxed) && self.met.load(Ordering::Relaxed)
     }

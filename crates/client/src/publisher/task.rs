@@ -1,4 +1,5 @@
-//! The task of a publisher: it moves drafts from the queue through the outbox onto a line, and reports their outcomes.
+//! The task of a publisher. It moves drafts from the queue through the outbox to the connection,
+//! and reports their outcomes.
 
 mod connection;
 mod results;
@@ -13,50 +14,51 @@ use futures_util::future::FutureExt as _;
 use tokio::sync::mpsc;
 
 use super::{Job, Setup};
-use crate::course::Course;
 use crate::credential::{Credential, Reading};
-use crate::line::{Detour, Line, News, Via};
+use crate::line::{HttpFallback, Line, LineEvent, Via};
 use crate::machine::sleep;
 use crate::outbox::{Outbox, PublishError, earlier_failed};
 use crate::panics::caught;
-use crate::pending::Teller;
+use crate::pending::Reporter;
+use crate::reconnect::ReconnectPolicy;
 use crate::sending::{self, BatchLimit, Upload};
+use crate::server_error::{Ending, ServerError};
 use crate::socket;
 use crate::stamp::Stamp;
 use crate::tokens::Interest;
-use crate::told::{Ending, Told};
 
-/// While nodes respond, a draft that has spent its time in the queue still gets this long for one attempt.
+/// While nodes respond, a draft that has used up its timeout in the queue still gets this long for
+/// one attempt.
 const ONE_ATTEMPT: Duration = Duration::from_secs(1);
 
-/// What belongs to a draft in the outbox.
+/// The task's own data about a draft in the outbox.
 struct Waiter {
-    teller: Teller,
+    reporter: Reporter,
     topic: TopicName,
     interest: Interest,
     login: u64,
 }
 
-pub(super) struct Lane {
+pub(super) struct PublishTask {
     setup: Arc<Setup>,
     window: usize,
     outbox: Outbox,
     waiters: BTreeMap<u64, Waiter>,
-    course: Course,
+    reconnect: ReconnectPolicy,
     line: Line,
     node: usize,
-    detour: Detour,
+    http_fallback: HttpFallback,
     batch_limit: BatchLimit,
     credential: Credential,
     reading: Option<Reading>,
-    /// The login of all drafts that may still be sent, and that of the line's token.
+    /// The login of all drafts that may still be sent, and that of the connection's token.
     login: u64,
     line_login: u64,
-    /// A whole connection was refused to the token of this call, so the next one needs a newer token.
+    /// The token of this call was denied a whole connection, so the next one needs a newer token.
     denied_call: u64,
-    /// It would connect, but has no token.
+    /// A connection is due, but there is no token for it.
     awaits_token: bool,
-    /// Nothing is sent, because the line is about to change its token.
+    /// Nothing is sent, because the connection is about to change its token.
     is_paused: bool,
     /// When the response to a `refresh` is overdue.
     refresh_due: Option<Duration>,
@@ -66,7 +68,7 @@ pub(super) struct Lane {
     awake: Stamp,
 }
 
-impl Lane {
+impl PublishTask {
     /// Starts the task, and returns its queue.
     pub(super) fn spawn(setup: &Arc<Setup>) -> mpsc::Sender<Job> {
         let (machine, options) = (&setup.machine, &setup.options);
@@ -74,17 +76,17 @@ impl Lane {
             Via::Ws => socket::WINDOW,
             Via::Grpc | Via::Http => 1_024,
         };
-        let lane = Self {
+        let task = Self {
             setup: setup.clone(),
             window: options.in_flight.clamp(1, most),
             outbox: Outbox::new(options.patience),
             waiters: BTreeMap::new(),
-            course: Course::among(setup.addresses().len()),
+            reconnect: ReconnectPolicy::among(setup.addresses().len()),
             line: Line::Down {
                 at: machine.clock.now(),
             },
             node: 0,
-            detour: setup.detour.clone(),
+            http_fallback: setup.http_fallback.clone(),
             batch_limit: BatchLimit::default(),
             credential: Credential::new(setup.tokens.clone(), machine.clock.clone()),
             reading: None,
@@ -99,7 +101,7 @@ impl Lane {
             awake: Stamp::of(&*machine.clock),
         };
         let (jobs, queue) = mpsc::channel(1);
-        machine.tasks.spawn(lane.run(queue));
+        machine.tasks.spawn(task.run(queue));
         jobs
     }
 
@@ -108,7 +110,7 @@ impl Lane {
     }
 
     async fn run(mut self, mut jobs: mpsc::Receiver<Job>) {
-        let halt = self.setup.trouble.halt.clone();
+        let halt = self.setup.status.halt.clone();
         let served = tokio::select! { biased;
             served = caught(self.serve(&mut jobs)) => served,
             () = halt.cancelled() => return self.halt(&mut jobs),
@@ -116,15 +118,15 @@ impl Lane {
         if let Err(panic) = served {
             jobs.close();
             for waiter in self.waiters.values_mut() {
-                waiter.teller.abandon(&panic);
+                waiter.reporter.abandon(&panic);
             }
             while let Ok(mut job) = jobs.try_recv() {
-                job.teller.abandon(&panic);
+                job.reporter.abandon(&panic);
             }
         }
     }
 
-    /// There is no more time: tells everybody how their drafts stand.
+    /// Fails all remaining drafts, because the publisher was closed.
     fn halt(&mut self, jobs: &mut mpsc::Receiver<Job>) {
         let why = "the publisher was closed before an answer came";
         let mut reports = self.outbox.on_broken(why, self.now());
@@ -140,7 +142,7 @@ impl Lane {
         }
         jobs.close();
         while let Ok(job) = jobs.try_recv() {
-            job.teller.tell(Err(PublishError::Ended), false);
+            job.reporter.finish(Err(PublishError::Ended), false);
         }
     }
 
@@ -153,7 +155,7 @@ impl Lane {
             if let Some(slept) = self.awake.advance(clock) {
                 self.on_slept(slept);
             }
-            self.outbox.insist(setup.trouble.insists(), now);
+            self.outbox.insist(setup.status.insists(), now);
             self.explain_missing_token();
             let expired = self.outbox.expire(now);
             self.report(expired, true);
@@ -167,18 +169,19 @@ impl Lane {
             let watch = self.token_watch();
             tokio::select! { biased;
                 news = self.line.next() => match news {
-                    Ok(News::Open(line)) => self.on_open(line),
-                    Ok(News::Sent(id, sent)) => self.on_sent(id, sent),
-                    Ok(News::Uploaded(uploaded)) => self.on_uploaded(uploaded),
-                    Ok(News::Refreshed(response)) => self.on_refreshed(response),
+                    Ok(LineEvent::Open(line)) => self.on_open(line),
+                    Ok(LineEvent::Sent(id, sent)) => self.on_sent(id, sent),
+                    Ok(LineEvent::Uploaded(uploaded)) => self.on_uploaded(uploaded),
+                    Ok(LineEvent::Refreshed(response)) => self.on_refreshed(response),
                     Err(ending) => self.on_over(&ending),
                 },
                 job = jobs.recv(), if room => match job {
                     Some(job) => self.admit(job),
                     None => open = false,
                 },
-                // Whoever connects already hears of it if that fails.
-                () = setup.trouble.hurry.notified(), if !opening => self.hurry(),
+                // An attempt to connect is not interrupted. The notification stays pending until it
+                // has ended.
+                () = setup.status.hurry.notified(), if !opening => self.hurry(),
                 () = watch.wait(&self.credential) => {}
                 () = sleep(clock, wake) => {}
             }
@@ -187,13 +190,13 @@ impl Lane {
 
     /// Moves a draft from the queue into the outbox.
     fn admit(&mut self, job: Job) {
-        let mut teller = job.teller;
-        if let Some(failure) = teller.chain.failure() {
+        let mut reporter = job.reporter;
+        if let Some(failure) = reporter.chain.failure() {
             let refused = PublishError::Refused(earlier_failed(failure));
-            return teller.tell(Err(refused), true);
+            return reporter.finish(Err(refused), true);
         }
         if job.login < self.login {
-            return teller.tell(Err(PublishError::refused(Told::logged_out())), false);
+            return reporter.finish(Err(PublishError::refused(ServerError::logged_out())), false);
         }
         // Time in the queue counts toward the timeout, unless the queue was moving.
         let now = self.now();
@@ -207,9 +210,9 @@ impl Lane {
                 .saturating_sub(ONE_ATTEMPT);
             taken = taken.max(now.saturating_sub(used));
         }
-        teller.may_be_sent = true;
+        reporter.may_be_sent = true;
         let waiter = Waiter {
-            teller,
+            reporter,
             topic: job.draft.topic.clone(),
             interest: job.interest,
             login: job.login,
@@ -230,7 +233,7 @@ impl Lane {
         if self.outbox.is_empty() {
             self.batch_limit.on_idle();
         }
-        if matches!(self.line, Line::Http { work: None, .. }) && self.detour.is_over(now) {
+        if matches!(self.line, Line::Http { work: None, .. }) && self.http_fallback.is_over(now) {
             self.go_down(now);
         }
         self.is_paused = !self.follow_token(now);
@@ -244,18 +247,18 @@ impl Lane {
     }
 
     fn send_due(&mut self, now: Duration) {
-        let (trouble, patience) = (&self.setup.trouble, self.setup.options.patience);
+        let (status, patience) = (&self.setup.status, self.setup.options.patience);
         match &mut self.line {
             Line::Down { .. } | Line::Opening(_) | Line::Stream { drafts: None, .. } => {}
             Line::Stream {
                 drafts: Some(drafts),
                 ..
             } => {
-                // The channel has room for all that may be in flight.
+                // The channel has room for every draft that may be in flight.
                 while let Ok(room) = drafts.try_reserve()
                     && let Some(due) = self.outbox.next_due(now)
                 {
-                    trouble.count(&self.outbox);
+                    status.count(&self.outbox);
                     room.send(StreamDraft {
                         seq: due.id,
                         draft: due.draft,
@@ -272,7 +275,7 @@ impl Lane {
                     *http = Some(idle);
                     return;
                 };
-                trouble.count(&self.outbox);
+                status.count(&self.outbox);
                 let (machine, header) = (self.setup.machine.clone(), header.clone());
                 let request = async move {
                     let header = header.as_deref();
@@ -287,7 +290,7 @@ impl Lane {
     fn wake_at(&self) -> Option<Duration> {
         let next = match &self.line {
             Line::Down { at } => (self.outbox.has_waiting() && !self.awaits_token).then_some(*at),
-            // One that only answers takes nothing.
+            // A half-closed stream accepts no more drafts.
             Line::Opening(_) | Line::Stream { drafts: None, .. } => None,
             _ if self.is_paused => self.refresh_due,
             Line::Stream { .. } => self.outbox.due_at(),

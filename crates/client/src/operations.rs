@@ -1,4 +1,5 @@
-//! What has begun and is not over, in the order in which it began: whoever comes later can wait for it.
+//! Tracks operations in progress in the order in which they began, so that a caller can wait for
+//! the earlier ones.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,11 +7,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// A clone of its `Arc` is the same tally. Who begins something says how much there may be.
+/// A set of operations in progress. It has no limit of its own; its users enforce one.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct Operations {
     open: Mutex<Open>,
-    one_is_over: Notify,
+    finished: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -19,35 +20,35 @@ struct Open {
     numbers: BTreeSet<u64>,
 }
 
-/// Something is over when this is dropped.
+/// Marks an operation as finished when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Ticket {
-    tally: Arc<Tally>,
+    operations: Arc<Operations>,
     number: u64,
 }
 
-impl Tally {
-    /// Something begins.
+impl Operations {
+    /// Registers a new operation.
     pub(crate) fn begin(self: &Arc<Self>) -> Ticket {
         let mut open = self.open.lock();
         let number = open.next;
         open.next += 1;
         open.numbers.insert(number);
         Ticket {
-            tally: self.clone(),
+            operations: self.clone(),
             number,
         }
     }
 
-    /// How much is not over.
+    /// Returns the number of operations in progress.
     pub(crate) fn len(&self) -> usize {
         self.open.lock().numbers.len()
     }
 
-    /// Waits until fewer than `most` are not over. Safe to cancel.
+    /// Waits until fewer than `most` operations are in progress. Cancel safe.
     pub(crate) async fn below(&self, most: usize) {
         loop {
-            let over = self.one_is_over.notified();
+            let over = self.finished.notified();
             if self.len() < most {
                 return;
             }
@@ -55,12 +56,12 @@ impl Tally {
         }
     }
 
-    /// Until all that has begun before is over. Safe to cancel.
+    /// Waits until all operations that began earlier have finished. Cancel safe.
     pub(crate) async fn earlier(&self) {
         let next = self.open.lock().next;
         loop {
-            // It hears of everything from here on, before it is polled, too.
-            let over = self.one_is_over.notified();
+            // This future receives notifications from its creation on, even before it is polled.
+            let over = self.finished.notified();
             let first = self.open.lock().numbers.first().copied();
             if first.is_none_or(|first| first >= next) {
                 return;
@@ -72,8 +73,8 @@ impl Tally {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        self.tally.open.lock().numbers.remove(&self.number);
-        self.tally.one_is_over.notify_waiters();
+        self.operations.open.lock().numbers.remove(&self.number);
+        self.operations.finished.notify_waiters();
     }
 }
 
@@ -84,18 +85,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_waits_for_what_began_before_and_not_for_what_came_later() {
-        let tally = Arc::<Tally>::default();
-        let (first, second) = (tally.begin(), tally.begin());
-        let mut waiting = std::pin::pin!(tally.earlier());
+    fn a_waiter_waits_only_for_earlier_operations() {
+        let operations = Arc::<Operations>::default();
+        let (first, second) = (operations.begin(), operations.begin());
+        let mut waiting = std::pin::pin!(operations.earlier());
         assert!(waiting.as_mut().now_or_never().is_none());
-        let later = tally.begin();
+        let later = operations.begin();
         drop(first);
         assert!(waiting.as_mut().now_or_never().is_none());
         drop(second);
         assert!(waiting.as_mut().now_or_never().is_some());
-        assert_eq!(tally.len(), 1);
+        assert_eq!(operations.len(), 1);
         drop(later);
-        assert!(tally.earlier().now_or_never().is_some());
+        assert!(operations.earlier().now_or_never().is_some());
     }
 }

@@ -1,25 +1,25 @@
-//! How a publisher's task opens and replaces its line, and moves it to a new token.
+//! How a publisher's task opens and replaces its connection, and switches it to a new token.
 
 use std::time::Duration;
 
 use futures_util::future::FutureExt as _;
 
-use super::Lane;
-use crate::course::Next;
+use super::PublishTask;
 use crate::credential::{Cause, Credential, Refreshed, Switch};
-use crate::line::{AnswerSource, Line, Via};
+use crate::line::{Line, ResponseSource, Via};
+use crate::reconnect::Next;
+use crate::server_error::{Ending, ServerError};
 use crate::tokens::Token;
-use crate::told::{Ending, Told};
 
-/// How long the response to a `refresh` may take before the line counts as dead.
-const REFRESH: Duration = Duration::from_secs(10);
-/// After so long a sleep, the node has closed the line.
-const DEADLY_SLEEP: Duration = Duration::from_secs(35);
+/// How long the response to a `refresh` may take before the connection counts as dead.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(10);
+/// After the machine has slept this long, the node has closed the connection.
+const MAX_SLEEP: Duration = Duration::from_secs(35);
 
 /// Which change of the token wakes the task.
 pub(super) enum TokenWatch {
     Nothing,
-    /// One that the open line should change to.
+    /// A token that the open connection should switch to.
     Newer,
     /// A logout after `login`, or a token from a call after `call`.
     Unconnected {
@@ -41,7 +41,7 @@ impl TokenWatch {
     }
 }
 
-impl Lane {
+impl PublishTask {
     pub(super) fn token_watch(&self) -> TokenWatch {
         let login = self.login;
         let has_waiting = self.outbox.has_waiting();
@@ -65,7 +65,7 @@ impl Lane {
         }
     }
 
-    /// Gives the drafts that wait for a token the reason to fail with.
+    /// Records why there is no token, as the error for drafts that time out waiting for one.
     pub(super) fn explain_missing_token(&mut self) {
         if !self.awaits_token {
             return;
@@ -78,7 +78,7 @@ impl Lane {
             Ok(_) | Err(_) => tokens.why_missing(None),
         };
         self.outbox.on_unreachable(&why);
-        self.setup.trouble.on_failure(why.to_string(), false);
+        self.setup.status.on_failure(why.to_string(), false);
         self.unreachable = Some(why);
     }
 
@@ -87,25 +87,27 @@ impl Lane {
         if login > self.login {
             self.login = login;
             let is_older = |id: &u64| self.waiters.get(id).is_some_and(|one| one.login < login);
-            let reports = self.outbox.cancel(is_older, &Told::logged_out());
+            let reports = self.outbox.cancel(is_older, &ServerError::logged_out());
             self.report(reports, false);
         }
     }
 
-    /// There will be no more tokens.
-    fn on_no_tokens(&mut self, told: &Told) {
-        let reports = self.outbox.cancel(|_| true, told);
+    /// Fails all drafts, because there will be no more tokens.
+    fn on_no_tokens(&mut self, error: &ServerError) {
+        let reports = self.outbox.cancel(|_| true, error);
         self.report(reports, false);
         self.setup.tokens.reopen();
     }
 
-    /// Moves the line to the newest token. Returns whether drafts may be sent on it now. The token changes only while
-    /// nothing is in flight: otherwise a draft could pass with the new token behind one that the old token lacked.
+    /// Switches the connection to the newest token, and returns whether drafts may be sent now.
+    ///
+    /// The token changes only while nothing is in flight. Otherwise a draft could succeed with the
+    /// new token, and overtake one that was refused with the old token.
     pub(super) fn follow_token(&mut self, now: Duration) -> bool {
         let tokens = self.setup.tokens.clone();
         let ended = tokens.ended();
-        if let Some(told) = &ended {
-            self.on_no_tokens(told);
+        if let Some(error) = &ended {
+            self.on_no_tokens(error);
         }
         if tokens.is_fixed() {
             return true;
@@ -142,7 +144,7 @@ impl Lane {
             (Switch::Nothing, _) => self.outbox.release(),
             (Switch::Refresh(frame), Some(socket)) => {
                 socket.refresh(*frame);
-                self.refresh_due = Some(now.saturating_add(REFRESH));
+                self.refresh_due = Some(now.saturating_add(REFRESH_TIMEOUT));
                 return false;
             }
             (Switch::Refresh(_) | Switch::Reconnect, _) => self.go_down(now),
@@ -158,13 +160,13 @@ impl Lane {
         self.credential.on_refreshed(response);
     }
 
-    /// Opens a line to the present address, if there is a token for it.
+    /// Connects to the current address, if there is a token.
     pub(super) fn connect(&mut self, now: Duration) {
         let setup = self.setup.clone();
         let token = match setup.tokens.current() {
             Ok(Some(token)) if token.call > self.denied_call => token,
             Ok(_) => return self.awaits_token = true,
-            Err(told) => return self.on_no_tokens(&told),
+            Err(error) => return self.on_no_tokens(&error),
         };
         self.on_login(token.login);
         (self.denied_call, self.line_login) = (0, token.login);
@@ -173,7 +175,7 @@ impl Lane {
         let Some(address) = list.get(at).cloned() else {
             return self.on_over(&Ending::NotConnected("there is no address".to_owned()));
         };
-        let via = match self.detour.lasts(now) {
+        let via = match self.http_fallback.lasts(now) {
             true => Via::Http,
             false => setup.options.via,
         };
@@ -184,12 +186,12 @@ impl Lane {
     }
 
     pub(super) fn on_open(&mut self, line: Line) {
-        if let Line::Stream { answers, .. } = &line {
+        if let Line::Stream { responses, .. } = &line {
             self.unreachable = None;
             self.reading = Some(self.credential.reading());
-            self.course.on_good(self.now());
-            if let AnswerSource::Ws(socket) = answers {
-                self.detour.on_open();
+            self.reconnect.on_good(self.now());
+            if let ResponseSource::Ws(socket) = responses {
+                self.http_fallback.on_open();
                 self.credential.on_welcome(socket.expires_in_ms);
             }
         }
@@ -197,23 +199,23 @@ impl Lane {
         self.line = line;
     }
 
-    /// Drops the line. The next one is opened no earlier than `at`.
+    /// Drops the connection. The next one is opened no earlier than `at`.
     pub(super) fn go_down(&mut self, at: Duration) {
         self.line = Line::Down { at };
         (self.reading, self.refresh_due) = (None, None);
         self.credential.on_disconnect();
     }
 
-    /// To the next address, at once: each draft has its own back-off.
+    /// Moves to the next address without delay, since each draft has its own backoff.
     pub(super) fn move_on(&mut self, now: Duration) {
         self.node = self.node.wrapping_add(1);
         self.go_down(now);
     }
 
-    /// The network may be back.
+    /// Ends all backoffs, because the network may be back.
     pub(super) fn hurry(&mut self) {
         let now = self.now();
-        self.course.on_hurry(now);
+        self.reconnect.on_hurry(now);
         self.outbox.hurry(now);
         if let Line::Down { at } = &mut self.line {
             *at = now;
@@ -223,23 +225,23 @@ impl Lane {
     pub(super) fn on_slept(&mut self, slept: Duration) {
         self.setup.tokens.retry();
         self.hurry();
-        if slept >= DEADLY_SLEEP && !matches!(self.line, Line::Down { .. }) {
+        if slept >= MAX_SLEEP && !matches!(self.line, Line::Down { .. }) {
             self.on_over(&Ending::Cut("this machine was asleep".to_owned()));
         }
     }
 
-    /// The line is gone, or there was none to be had.
+    /// Handles a connection that has ended or could not be opened.
     pub(super) fn on_over(&mut self, ending: &Ending) {
         let now = self.now();
         let opened = !matches!(self.line, Line::Opening(_));
         self.go_down(now);
         let cause = self.credential.on_error(ending);
         let is_socket = self.setup.options.via == Via::Ws;
-        if !opened && is_socket && cause == Cause::Other && self.detour.on_end(ending, now) {
+        if !opened && is_socket && cause == Cause::Other && self.http_fallback.on_end(ending, now) {
             return;
         }
-        let told = matches!(ending, Ending::Told(_));
-        self.setup.trouble.on_failure(ending.to_string(), told);
+        let error = matches!(ending, Ending::Told(_));
+        self.setup.status.on_failure(ending.to_string(), error);
         self.unreachable = Some(ending.clone());
         let reports = self.outbox.on_broken(&ending.to_string(), now);
         self.report(reports, false);
@@ -255,7 +257,8 @@ impl Lane {
         }
     }
 
-    /// The whole connection was refused for lack of rights. Returns whether a newer token may help the oldest draft.
+    /// Handles a connection that was refused for lack of permissions. Returns whether a newer token
+    /// may help the oldest draft.
     fn awaits_newer_token(&mut self) -> bool {
         let oldest = self.waiters.values().next();
         let may_retry = oldest.is_some_and(|oldest| self.credential.may_retry(&oldest.interest));
@@ -270,7 +273,7 @@ impl Lane {
         let chance = self.setup.machine.chance.next_u64();
         let Next::Again {
             after, elsewhere, ..
-        } = self.course.on_end(ending, now, chance)
+        } = self.reconnect.on_end(ending, now, chance)
         else {
             return false;
         };

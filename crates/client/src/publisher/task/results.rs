@@ -4,23 +4,23 @@ use std::sync::Arc;
 
 use fanfare_core::code::Advice;
 
-use super::{Lane, Waiter};
+use super::{PublishTask, Waiter};
 use crate::credential::Cause;
 use crate::line::Line;
 use crate::outbox::{PublishError, Report, Sent, earlier_failed};
 use crate::sending::Uploaded;
-use crate::told::Ending;
+use crate::server_error::Ending;
 
 /// What a response means for the connection that it came on.
 struct LineChange {
-    /// The node wants a new token.
+    /// The node requires a new token.
     renews: bool,
-    /// The node wants the client to go to another one.
+    /// The node asks the client to use another node.
     reroutes: bool,
     is_broken: bool,
 }
 
-impl Lane {
+impl PublishTask {
     /// Handles a response on a publish stream.
     pub(super) fn on_sent(&mut self, id: u64, sent: Sent) {
         let change = self.settle(id, sent);
@@ -70,14 +70,14 @@ impl Lane {
 
     /// Records the result of one attempt, and reports the draft's outcome if that is final.
     fn settle(&mut self, id: u64, sent: Sent) -> LineChange {
-        let (now, trouble) = (self.now(), self.setup.trouble.clone());
+        let (now, status) = (self.now(), self.setup.status.clone());
         let (mut advice, mut cause) = (None, Cause::Other);
         self.unreachable = None;
         match &sent {
             Ok(_) => {
                 self.acked_at = now;
-                self.course.on_good(now);
-                trouble.on_ack();
+                self.reconnect.on_good(now);
+                status.on_ack();
                 self.credential.on_accepted();
                 if let Line::Http { .. } = self.line {
                     self.outbox.on_turn(now);
@@ -86,13 +86,13 @@ impl Lane {
             Err(ending) => {
                 cause = self.credential.on_error(ending);
                 match ending {
-                    Ending::Told(told) => {
-                        advice = Some(told.advice());
-                        trouble.on_failure(told.to_string(), true);
+                    Ending::Told(error) => {
+                        advice = Some(error.advice());
+                        status.on_failure(error.to_string(), true);
                     }
                     Ending::NotConnected(why) | Ending::Cut(why) => {
                         self.unreachable = Some(ending.clone());
-                        trouble.on_failure(why.clone(), false);
+                        status.on_failure(why.clone(), false);
                     }
                 }
             }
@@ -104,14 +104,14 @@ impl Lane {
             Cause::Other => false,
         };
         let report = match sent {
-            Err(Ending::Told(told)) if awaits_token => self.outbox.hold(id, told, now),
-            Err(Ending::Told(told)) if cause == Cause::Denied => self.outbox.refuse(id, told),
+            Err(Ending::Told(error)) if awaits_token => self.outbox.hold(id, error, now),
+            Err(Ending::Told(error)) if cause == Cause::Denied => self.outbox.refuse(id, error),
             sent => {
                 let chance = self.setup.machine.chance.next_u64();
                 self.outbox.on_sent(id, sent, now, chance)
             }
         };
-        trouble.count(&self.outbox);
+        status.count(&self.outbox);
         let renews = cause != Cause::Denied && advice == Some(Advice::Reauthenticate);
         self.report(report.map(|report| (id, report)), false);
         LineChange {
@@ -128,37 +128,41 @@ impl Lane {
         timed_out: bool,
     ) {
         for (id, report) in reports {
-            let Some(Waiter { teller, topic, .. }) = self.waiters.remove(&id) else {
+            let Some(Waiter {
+                reporter, topic, ..
+            }) = self.waiters.remove(&id)
+            else {
                 continue;
             };
             let Err(error) = &report else {
-                teller.tell(report, false);
+                reporter.finish(report, false);
                 continue;
             };
             let is_unknown = matches!(error, PublishError::Unknown(_));
-            // A proxy's refusal says nothing about the message, and the next one may get through.
-            let is_of_proxy = matches!(error, PublishError::Refused(told) if told.is_of_proxy());
+            // A proxy's refusal is unrelated to the message, so the next one might get through.
+            let is_from_proxy =
+                matches!(error, PublishError::Refused(refusal) if refusal.is_from_proxy());
             // A publisher that tries again with a later token would publish behind this draft.
-            let is_of_token = self.setup.tokens.can_reopen()
-                && matches!(error, PublishError::Refused(told) if told.advice() == Advice::Reauthenticate);
-            let leaves_hole = is_of_token
-                || ((timed_out || is_unknown || is_of_proxy) && !self.setup.trouble.insists());
+            let is_token_error = self.setup.tokens.can_reopen()
+                && matches!(error, PublishError::Refused(refusal) if refusal.advice() == Advice::Reauthenticate);
+            let leaves_hole = is_token_error
+                || ((timed_out || is_unknown || is_from_proxy) && !self.setup.status.insists());
             let follows = |other: &u64| {
                 let waiter = self.waiters.get(other).filter(|_| *other > id);
                 waiter.is_some_and(|waiter| match leaves_hole {
                     true => waiter.topic == topic,
-                    false => Arc::ptr_eq(&waiter.teller.chain, &teller.chain),
+                    false => Arc::ptr_eq(&waiter.reporter.chain, &reporter.chain),
                 })
             };
-            let followers = match leaves_hole || teller.chain.is_strict {
+            let followers = match leaves_hole || reporter.chain.is_strict {
                 true => self.outbox.cancel(follows, &earlier_failed(error)),
                 false => Vec::new(),
             };
-            let is_follower = error.is_earlier_failed() && !teller.chain.is_strict;
-            teller.tell(report, leaves_hole || is_follower);
+            let is_follower = error.is_earlier_failed() && !reporter.chain.is_strict;
+            reporter.finish(report, leaves_hole || is_follower);
             for (id, report) in followers {
                 if let Some(waiter) = self.waiters.remove(&id) {
-                    waiter.teller.tell(report, true);
+                    waiter.reporter.finish(report, true);
                 }
             }
         }
