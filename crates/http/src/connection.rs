@@ -1,5 +1,6 @@
 //! The state of an accepted connection: its client's address, its activity and its timeouts.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -27,6 +28,8 @@ pub(crate) struct Connection {
     /// their first request.
     started: Notify,
     http2: AtomicBool,
+    /// Set once the fast path has sent a response.
+    http1: AtomicBool,
     /// Number of open HTTP/2 streams.
     streams: AtomicUsize,
     /// Monotonic time of the last activity, in milliseconds.
@@ -46,16 +49,25 @@ impl Connection {
             context: Arc::clone(context),
             started: Notify::new(),
             http2: AtomicBool::new(false),
+            http1: AtomicBool::new(false),
             streams: AtomicUsize::new(0),
             idle_since: AtomicU64::new(millis(context.clock.now())),
         }
     }
 
-    pub(crate) fn on_http2_preface(&self) {
+    /// Marks the connection as HTTP/2. Fails if it has already carried an HTTP/1.1 request: hyper
+    /// did not see that one, and would let a client change the protocol behind a proxy's back.
+    pub(crate) fn on_http2_preface(&self) -> io::Result<()> {
+        if self.http1.load(Ordering::Relaxed) {
+            let why = "HTTP/2 preface after an HTTP/1.1 request";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+        }
         self.http2.store(true, Ordering::Relaxed);
         self.on_request();
+        Ok(())
     }
 
+    /// Cancels the header timeout.
     pub(crate) fn on_request(&self) {
         self.started.notify_one();
     }
@@ -120,6 +132,7 @@ impl Connection {
 
     /// Restarts the idle timeout after a response on the fast path.
     pub(crate) fn on_fast_path_response(&self) {
+        self.http1.store(true, Ordering::Relaxed);
         let now = millis(self.context.clock.now());
         self.idle_since.store(now, Ordering::Relaxed);
     }
@@ -201,7 +214,7 @@ mod tests {
         let (clock, context) = manual_context();
         let from = ([127, 0, 0, 1], 1).into();
         let connection = Arc::new(Connection::new(from, &Arc::new(context), true));
-        connection.on_http2_preface();
+        connection.on_http2_preface().unwrap();
         let stream = connection.open_stream();
         let mut shutdown_due = std::pin::pin!(connection.shutdown_due(IDLE));
         for _ in 0..3 {

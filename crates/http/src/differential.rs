@@ -133,7 +133,7 @@ async fn respond(
     let mut response = Response::new(match path {
         "/empty" | "/204" | "/304" => Body::empty(),
         "/large" => Body::from("x".repeat(20_000)),
-        "/stream" | "/sized-stream" => stream(vec![Ok("more than nine"), Ok(""), Ok("end")]),
+        "/stream" => stream(vec![Ok("more than nine"), Ok(""), Ok("end")]),
         "/empty-stream" => stream(Vec::new()),
         "/failing-stream" => stream(vec![Ok("start"), Err(io::ErrorKind::Other.into())]),
         _ => Body::from("hello"),
@@ -147,7 +147,6 @@ async fn respond(
     let headers = response.headers_mut();
     match path {
         "/sized" => headers.insert(CONTENT_LENGTH, 5.into()),
-        "/sized-stream" => headers.insert(CONTENT_LENGTH, 17.into()),
         // axum adds this header to every empty response.
         "/204" | "/304" => headers.insert(CONTENT_LENGTH, 0.into()),
         "/close" => headers.insert(CONNECTION, HeaderValue::from_static("close")),

@@ -117,7 +117,7 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
             }
         };
         polls.take_shortcut(&input, &mut response);
-        let is_last = context.stop.is_cancelled();
+        let is_last = context.stop.is_cancelled() || response::closes_connection(&response);
         let writing = response::write(&mut stream, response, context.clock.wall_ms(), is_last);
         let written = tokio::select! { biased;
             written = writing => written,

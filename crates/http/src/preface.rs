@@ -16,11 +16,11 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const DECIDED: usize = usize::MAX;
 
 /// Wraps a stream so that it first yields `buffered`, and calls `on_preface` if its input starts
-/// with the HTTP/2 preface.
+/// with the HTTP/2 preface. An error from `on_preface` fails the read.
 pub(crate) fn detect_preface(
     stream: &Stream,
     buffered: Bytes,
-    on_preface: impl Fn() + Send + Sync + 'static,
+    on_preface: impl Fn() -> io::Result<()> + Send + Sync + 'static,
 ) -> Stream {
     Stream::new(Arc::new(PrefaceDetector {
         inner: Arc::clone(stream.socket()),
@@ -40,7 +40,7 @@ struct PrefaceDetector<F> {
     on_preface: F,
 }
 
-impl<F: Fn() + Send + Sync + 'static> PrefaceDetector<F> {
+impl<F: Fn() -> io::Result<()> + Send + Sync + 'static> PrefaceDetector<F> {
     fn read_buffered(&self, buf: &mut [u8]) -> usize {
         let mut buffered = self.buffered.lock();
         let count = buffered.len().min(buf.len());
@@ -50,10 +50,10 @@ impl<F: Fn() + Send + Sync + 'static> PrefaceDetector<F> {
         count
     }
 
-    fn inspect(&self, read: &[u8]) {
+    fn inspect(&self, read: &[u8]) -> io::Result<()> {
         let seen = self.seen.load(Ordering::Relaxed);
         let Some(remaining) = PREFACE.get(seen..).filter(|_| !read.is_empty()) else {
-            return;
+            return Ok(());
         };
         let count = read.len().min(remaining.len());
         let complete = count == remaining.len();
@@ -65,12 +65,13 @@ impl<F: Fn() + Send + Sync + 'static> PrefaceDetector<F> {
         };
         self.seen.store(seen, Ordering::Relaxed);
         if matches && complete {
-            (self.on_preface)();
+            (self.on_preface)()?;
         }
+        Ok(())
     }
 }
 
-impl<F: Fn() + Send + Sync + 'static> Socket for PrefaceDetector<F> {
+impl<F: Fn() -> io::Result<()> + Send + Sync + 'static> Socket for PrefaceDetector<F> {
     fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.has_buffered.load(Ordering::Relaxed) {
             return Poll::Ready(Ok(()));
@@ -83,7 +84,7 @@ impl<F: Fn() + Send + Sync + 'static> Socket for PrefaceDetector<F> {
             true => self.read_buffered(buf),
             false => self.inner.try_read(buf)?,
         };
-        self.inspect(&buf[..read]);
+        self.inspect(&buf[..read])?;
         Ok(read)
     }
 

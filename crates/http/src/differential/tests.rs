@@ -18,7 +18,6 @@ const PATHS: &[&str] = &[
     "/large",
     "/sized",
     "/stream",
-    "/sized-stream",
     "/empty-stream",
     "/failing-stream",
     "/close",

@@ -1,4 +1,5 @@
-//! Writes HTTP/1.1 responses the way hyper does.
+//! Writes HTTP/1.1 responses the way hyper does, except that a body of unknown size is always
+//! chunked, even if the service has set `Content-Length`.
 
 use std::io::{self, Write as _};
 use std::time::{Duration, SystemTime};
@@ -69,6 +70,13 @@ pub(super) async fn write(
     }
     stream.write_all(&out).await?;
     Ok(is_single_write.then_some(out))
+}
+
+/// Returns true if the service has set `Connection: close`.
+pub(super) fn closes_connection(response: &Response<Body>) -> bool {
+    let values = response.headers().get_all(CONNECTION).iter();
+    let mut options = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    options.any(|option| option.trim_ascii().eq_ignore_ascii_case(b"close"))
 }
 
 /// Returns the head of a response that takes over the socket. Unless it is an upgrade, it is
