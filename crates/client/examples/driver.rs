@@ -15,6 +15,7 @@ use fanfare_client::{
     Ack, Acked, Client, Delivery, Endpoints, Error, Item, Machine, Payload, Position, Publish,
     Since, Subscription, TokenRequest, Transport,
 };
+use fanfare_host::{Clock as _, RealClock};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -282,17 +283,15 @@ async fn subscribe(
     since: Since,
     persists: Option<Duration>,
 ) -> Result<Subscription, Error> {
+    // The clock is read directly: on a busy machine a timer can fire after the call has timed out.
+    let clock = RealClock::new();
     loop {
-        let mut attempt = client.subscribe(&topic).since(since).into_future();
-        let Some(timeout) = persists else {
-            return attempt.await;
-        };
-        tokio::select! { biased;
-            () = sleep(timeout * 9 / 10) => {}
-            result = &mut attempt => return result,
-        }
-        if let Ok(subscription) = attempt.await {
-            return Ok(subscription);
+        let began = clock.now();
+        let result = client.subscribe(&topic).since(since).await;
+        let has_timed_out =
+            |timeout: Duration| clock.now().saturating_sub(began) >= timeout * 9 / 10;
+        if result.is_ok() || !persists.is_some_and(has_timed_out) {
+            return result;
         }
     }
 }
