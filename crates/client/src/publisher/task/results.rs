@@ -139,12 +139,17 @@ impl PublishTask {
                 continue;
             };
             let is_unknown = matches!(error, PublishError::Unknown(_));
+            let refusal = match error {
+                PublishError::Refused(refusal) => Some(refusal),
+                PublishError::Unreachable(_) | PublishError::Unknown(_) | PublishError::Ended => {
+                    None
+                }
+            };
             // A proxy's refusal is unrelated to the message, so the next one might get through.
-            let is_from_proxy =
-                matches!(error, PublishError::Refused(refusal) if refusal.is_from_proxy());
+            let is_from_proxy = refusal.is_some_and(|refusal| refusal.is_from_proxy());
             // A publisher that tries again with a later token would publish behind this draft.
             let is_token_error = self.setup.tokens.can_reopen()
-                && matches!(error, PublishError::Refused(refusal) if refusal.advice() == Advice::Reauthenticate);
+                && refusal.is_some_and(|refusal| refusal.advice() == Advice::Reauthenticate);
             let leaves_hole = is_token_error
                 || ((timed_out || is_unknown || is_from_proxy) && !self.setup.status.insists());
             let follows = |other: &u64| {
