@@ -2,12 +2,18 @@
 //! how much it touched.
 
 use std::fmt::Display;
+use std::sync::Arc;
 
 use fanfare_core::code::{Code, Outcome};
 use fanfare_core::grant::Rights;
 use fanfare_core::receipt::Refusal;
 use fanfare_host::escape_controls;
 use fanfare_rpc::public::Caller;
+
+use crate::auth::client::Client;
+
+/// Checks that a gRPC caller may use the admin services, and identifies it for the audit log.
+pub type AdminGate = Arc<dyn Fn(&Caller) -> Result<Operator, Refusal> + Send + Sync>;
 
 /// A caller who may change the cluster, as far as the node knows.
 #[derive(Clone, Debug, Default)]
@@ -22,7 +28,18 @@ pub struct Operator {
 }
 
 impl Operator {
-    pub(crate) fn new(caller: &Caller, rights: Rights) -> Self {
+    /// Identifies the client of an HTTP request.
+    pub fn from_client(client: &Client, rights: Rights, request_id: String) -> Self {
+        Self {
+            address: client.address.map(|address| address.to_string()),
+            agent: client.agent.as_deref().map(str::to_owned),
+            rights,
+            request_id,
+        }
+    }
+
+    /// Identifies a gRPC caller.
+    pub fn from_caller(caller: &Caller, rights: Rights) -> Self {
         Self {
             address: caller.remote.map(|remote| remote.to_string()),
             agent: caller.agent.clone(),

@@ -1,5 +1,9 @@
-//! Who asks: where a credential may stand in a request, and what it allows. Whatever is allowed only
-//! because the node is still open is counted and named here.
+//! Authentication and authorization: what a credential allows, and whether it still does.
+//!
+//! Requests that succeed only because of `insecure_open` are counted and logged here.
+
+pub(crate) mod client;
+pub mod token;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,33 +16,31 @@ use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::View;
 use fanfare_host::{Clock, Seldom, escape_controls};
-use fanfare_protocol::header;
-use fanfare_protocol::secret::Secret;
-use http::{HeaderMap, HeaderValue, Method, header as names};
 use tokio::sync::watch;
 
-use crate::client::Client;
 use crate::config::{AuthConfig, EdgeDeps, Tokens};
 use crate::metrics::Metrics;
 use crate::presence::check_level;
-use crate::token::{self, BadToken, Keys};
+pub use client::Client;
+use token::{BadToken, Keys};
 
-/// Who asks, as far as the node needs to know.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Bearer {
-    pub(crate) rights: Rights,
-    pub(crate) client: Client,
+/// An authenticated (or anonymous) client and what it may do.
+#[derive(Clone, Debug)]
+pub struct Principal {
+    pub rights: Rights,
+    pub client: Client,
+    verified_with: CredentialsVersion,
 }
 
-/// By what credentials were judged: API keys, revocations, and the keys of tokens.
-#[derive(Clone)]
-pub(crate) struct Seen {
+/// Identifies the API keys, revocations and signing keys that were in force at some moment.
+#[derive(Clone, Debug)]
+struct CredentialsVersion {
     version: u64,
     keys: Option<Arc<Keys>>,
 }
 
-/// Tells credentials apart, and says what each allows.
-pub(crate) struct Access {
+/// Verifies credentials and checks rights.
+pub struct Access {
     tokens: Option<Tokens>,
     anonymous: Arc<Grants>,
     /// What everybody may do, open or not.
@@ -75,17 +77,17 @@ impl Access {
     }
 
     /// True if the cookie counts. It comes with requests unasked, so a node without a key overlooks it.
-    pub(crate) fn reads_cookies(&self) -> bool {
+    pub fn reads_cookies(&self) -> bool {
         self.tokens.is_some()
     }
 
     /// What a credential allows (as the header `Authorization` has it), or the lack of one. Bad ones are
     /// refused even where none are needed; without a key to check tokens with, all of them are bad.
-    pub(crate) fn rights(&self, credential: Option<&Secret>) -> Result<Rights, Refusal> {
+    fn rights(&self, credential: Option<&str>) -> Result<Rights, Refusal> {
         let Some(credential) = credential else {
             return Ok(Rights::anonymous(self.anonymous.clone()));
         };
-        if let Some(digest) = token::key_digest(credential.expose()) {
+        if let Some(digest) = token::key_digest(credential) {
             return self.rights_of_key(digest);
         }
         let Some(tokens) = &self.tokens else {
@@ -95,12 +97,7 @@ impl Access {
             ));
         };
         let keys = tokens.keys.borrow().clone();
-        let read = token::read(
-            credential.expose(),
-            &keys,
-            &tokens.rules,
-            self.clock.wall_ms(),
-        );
+        let read = token::read(credential, &keys, &tokens.rules, self.clock.wall_ms());
         let rights = read.map_err(|why| {
             if let BadToken::UnknownKey { key, .. } = &why
                 && let Some(wait) = time_until_known(tokens, &keys, key)
@@ -119,8 +116,8 @@ impl Access {
     }
 
     /// The same of a token that came in another place than the header.
-    pub(crate) fn rights_of_token(&self, token: &Secret) -> Result<Rights, Refusal> {
-        no_api_key(token, "token")?;
+    pub(crate) fn rights_of_token(&self, token: &str) -> Result<Rights, Refusal> {
+        reject_api_key(token, "token")?;
         self.rights(Some(token))
     }
 
@@ -145,30 +142,39 @@ impl Access {
         Ok(rights.and(&self.public))
     }
 
-    /// By what credentials are judged now.
-    pub(crate) fn seen(&self) -> Seen {
-        Seen {
-            version: self.view.borrow().credentials.version,
-            keys: self
-                .tokens
-                .as_ref()
-                .map(|tokens| tokens.keys.borrow().clone()),
-        }
+    /// Verifies a credential with the keys that are known now. While a missing key is being
+    /// fetched, the refusal asks the client to retry.
+    pub fn authenticate(
+        &self,
+        credential: Option<&str>,
+        client: Client,
+    ) -> Result<Principal, Refusal> {
+        // The version is read first, so that a change during verification counts as a later one.
+        let keys = self.tokens.as_ref();
+        let keys = keys.map(|tokens| tokens.keys.borrow().clone());
+        let version = self.view.borrow().credentials.version;
+        Ok(Principal {
+            rights: self.rights(credential)?,
+            client,
+            verified_with: CredentialsVersion { version, keys },
+        })
     }
 
-    /// True if they are still judged so.
-    pub(crate) fn is_unchanged(&self, seen: &Seen) -> bool {
+    /// Refuses to reuse a principal unless verifying its credential again would give the same
+    /// result: it has not expired, and no key or revocation has changed since.
+    pub fn check_reusable(&self, principal: &Principal) -> Result<(), Refusal> {
+        let CredentialsVersion { version, keys } = &principal.verified_with;
         let same = |(now, then): (&Tokens, &Arc<Keys>)| Arc::ptr_eq(&now.keys.borrow(), then);
-        self.view.borrow().credentials.version == seen.version
-            && self
-                .tokens
-                .as_ref()
-                .zip(seen.keys.as_ref())
-                .is_none_or(same)
+        let same_keys = self.tokens.as_ref().zip(keys.as_ref()).is_none_or(same);
+        if !same_keys || self.view.borrow().credentials.version != *version {
+            let why = "the credential must be verified again";
+            return Err(Refusal::new(Code::Unauthenticated, why));
+        }
+        self.check_still(&principal.rights)
     }
 
     /// Refuses rights that have ended: by time, by a revocation, or because the key that signed them was withdrawn.
-    pub(crate) fn check_still(&self, rights: &Rights) -> Result<(), Refusal> {
+    pub fn check_still(&self, rights: &Rights) -> Result<(), Refusal> {
         let wall_ms = self.clock.wall_ms();
         self.view.borrow().credentials.check(rights, wall_ms)?;
         match (rights.signed_by, &self.tokens) {
@@ -197,14 +203,19 @@ impl Access {
         (self.view.borrow().level >= AUTHORS).then(|| Arc::clone(subject))
     }
 
-    /// Whether who asks may hold a session on a topic.
-    pub(crate) fn may_subscribe(&self, bearer: &Bearer, topic: &TopicName) -> Result<(), Refusal> {
-        self.check(&bearer.rights, &bearer.client, Act::Subscribe, topic)
+    /// Checks that a principal may perform `act` on a topic now.
+    pub(crate) fn authorize(
+        &self,
+        principal: &Principal,
+        act: Act,
+        topic: &TopicName,
+    ) -> Result<(), Refusal> {
+        self.check(&principal.rights, &principal.client, act, topic)
     }
 
-    /// Whether who asks may poll a topic.
-    pub(crate) fn may_read(&self, bearer: &Bearer, topic: &TopicName) -> Result<(), Refusal> {
-        self.check(&bearer.rights, &bearer.client, Act::Read, topic)
+    /// Returns true if a client without a credential may poll the topic.
+    pub fn is_public(&self, topic: &TopicName) -> bool {
+        self.anonymous.may(Act::Read, topic)
     }
 
     /// Whether somebody may use a topic so, now.
@@ -229,7 +240,7 @@ impl Access {
 
     /// Completes once these rights have ended, with the refusal. The wall clock may jump, and somebody may
     /// take them back, so they are looked at each second.
-    pub(crate) async fn ended(&self, rights: &Rights) -> Refusal {
+    pub async fn ended(&self, rights: &Rights) -> Refusal {
         loop {
             if let Err(over) = self.check_still(rights) {
                 return over;
@@ -242,8 +253,8 @@ impl Access {
     }
 
     /// Whether somebody may use the admin services, now.
-    pub(crate) fn check_admin(&self, bearer: &Bearer) -> Result<(), Refusal> {
-        let Bearer { rights, client } = bearer;
+    pub fn check_admin(&self, principal: &Principal) -> Result<(), Refusal> {
+        let Principal { rights, client, .. } = principal;
         self.check_still(rights)?;
         rights.check_admin()?;
         if rights.grants.ends_for_admins() {
@@ -315,52 +326,12 @@ impl Withdrawals {
 }
 
 /// Refuses an API key where browsers, proxies and logs would see it.
-fn no_api_key(credential: &Secret, field: &str) -> Result<(), Refusal> {
-    match token::key_digest(credential.expose()) {
+pub fn reject_api_key(credential: &str, field: &str) -> Result<(), Refusal> {
+    match token::key_digest(credential) {
         None => Ok(()),
         Some(_) => {
             let why = "an API key must be sent in the header `Authorization`, nowhere else";
             Err(Refusal::new(Code::InvalidArgument, why).field(field))
         }
     }
-}
-
-/// Finds the one credential of an HTTP request. `token` is the query's, where the route takes one.
-/// The cookie counts on GET alone, only without the others, and only with `trusted`: an `Origin`
-/// that is allowed, or none and a request that is not from another site.
-pub(crate) fn presented(
-    method: &Method,
-    headers: &HeaderMap,
-    token: Option<Secret>,
-    trusted: bool,
-) -> Result<Option<Secret>, Refusal> {
-    let mut shown = headers.get_all(names::AUTHORIZATION).iter();
-    let (first, second) = (shown.next(), shown.next());
-    let twice = |field| {
-        let why = "send one credential, in one place";
-        Err(Refusal::new(Code::InvalidArgument, why).field(field))
-    };
-    if second.is_some() {
-        return twice("Authorization");
-    }
-    if let Some(token) = &token {
-        no_api_key(token, "token")?;
-    }
-    let first = first.map(|value| header::bearer(value.as_bytes()));
-    if let Some(credential) = first.transpose()?.flatten() {
-        return match token {
-            Some(_) => twice("token"),
-            None => Ok(Some(credential)),
-        };
-    }
-    if token.is_some() || method != Method::GET || !trusted {
-        return Ok(token);
-    }
-    let cookies = headers.get_all(names::COOKIE).iter();
-    let cookies: Vec<_> = cookies.map(HeaderValue::as_bytes).collect();
-    let token = header::cookie_token(&cookies);
-    if let Some(token) = &token {
-        no_api_key(token, "Cookie")?;
-    }
-    Ok(token)
 }

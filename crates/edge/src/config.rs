@@ -8,10 +8,8 @@ use fanfare_core::grant::Grants;
 use fanfare_core::id::NodeId;
 use fanfare_core::name::TopicPattern;
 use fanfare_core::pause::Backlog;
-use fanfare_core::readiness::Reason;
 use fanfare_core::view::View;
 use fanfare_host::{Clock, Rng, Tasks};
-use fanfare_protocol::secret::Secret;
 use fanfare_rpc::peer::Peers;
 use fanfare_rpc::public::Reply;
 use futures_util::future::BoxFuture;
@@ -19,23 +17,15 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::audit::Operator;
+use crate::auth::token::{Issuer, Keys, TokenRules};
 use crate::limits::{Network, Pressure, Rate};
 use crate::metrics::Metrics;
-use crate::token::{Issuer, Keys, TokenRules};
 
 /// Settings of an edge. The defaults are those of the papers.
 #[derive(Clone, Debug)]
 pub struct EdgeConfig {
-    /// Which pages of browsers may talk to this edge.
-    pub origins: Origins,
-    /// Which `Host` a request may name.
-    pub hosts: Hosts,
     /// Who may do what.
     pub auth: AuthConfig,
-    /// `max-age` of polls of topics that everybody may read, 1–60 s; `None`: no shared caching.
-    pub public_polls: Option<u8>,
-    /// Prefixed to the paths in `Link`, without a `/` at its end; mostly empty.
-    pub base_path: String,
     /// Requests of one address; `None`: as many as it likes.
     pub requests: Option<Rate>,
     /// Peers whose `X-Forwarded-For` is believed. While there are none, loopback and private
@@ -49,11 +39,7 @@ pub struct EdgeConfig {
 impl Default for EdgeConfig {
     fn default() -> Self {
         Self {
-            origins: Origins::SameHost,
-            hosts: Hosts::Any,
             auth: AuthConfig::default(),
-            public_polls: None,
-            base_path: String::new(),
             requests: Some(Rate {
                 per_second: 200,
                 burst: 400,
@@ -64,27 +50,6 @@ impl Default for EdgeConfig {
             presence: PresenceConfig::default(),
         }
     }
-}
-
-/// Which `Origin` is allowed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Origins {
-    /// The origin whose host and port are those of the request.
-    SameHost,
-    /// The same host name and loopback hosts, on any port (`fanfare dev`).
-    Loopback,
-    /// The same host, and these: `SCHEME://HOST[:PORT]`, in lower case. A `*` stands for subdomains.
-    Listed(Vec<String>),
-    /// Every page, which then cannot send cookies.
-    Any,
-}
-
-/// Which `Host` is allowed: a guard against DNS rebinding.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Hosts {
-    Any,
-    /// `localhost`, loopback addresses, and these hosts, without ports, in lower case. A `*` stands for subdomains.
-    Listed(Vec<String>),
 }
 
 /// Who may do what, and how it is proven.
@@ -133,18 +98,14 @@ pub struct Tokens {
 impl AuthConfig {
     /// Has newer keys fetched if a token was signed with one that is not known; `None`: it is known, or
     /// there is nowhere to fetch any from.
-    pub(crate) fn newer_keys(&self, credential: Option<&Secret>) -> Option<BoxFuture<'static, ()>> {
+    pub(crate) fn fetch_missing_key(
+        &self,
+        credential: Option<&str>,
+    ) -> Option<BoxFuture<'static, ()>> {
         let Tokens { keys, issuer, .. } = self.tokens.as_ref()?;
         let (issuer, token) = (issuer.as_ref()?, credential?);
-        let lacks = keys.borrow().lacks(token.expose());
+        let lacks = keys.borrow().lacks(token);
         lacks.map(|key| issuer.ask(&key))
-    }
-
-    /// The same, and waits for them.
-    pub(crate) async fn await_key(&self, credential: Option<&Secret>) {
-        if let Some(fetched) = self.newer_keys(credential) {
-            fetched.await;
-        }
     }
 }
 
@@ -208,7 +169,7 @@ impl SessionLimits {
     /// Default of `topics`.
     pub const DEFAULT_TOPICS: usize = 100;
     /// Largest `topics`.
-    pub const MAX_TOPICS: usize = fanfare_protocol::limit::MAX_TOPICS;
+    pub const MAX_TOPICS: usize = 1_000;
 
     /// Most bytes of a request head or of a `hello` frame, where a session may have this many topics. With the default,
     /// there is room for a token of 16 KiB, a cursor of 4 KiB and 12 KiB of names and headers.
@@ -253,9 +214,6 @@ impl Default for PresenceConfig {
     }
 }
 
-/// Why clients should not be sent to this node, if so.
-pub type Ready = Arc<dyn Fn() -> Result<(), Reason> + Send + Sync>;
-
 /// What a node lends its edge.
 #[derive(Clone)]
 pub struct EdgeDeps {
@@ -269,7 +227,6 @@ pub struct EdgeDeps {
     /// Cancelled when the node stops: what is left ends at once.
     pub stop: CancellationToken,
     pub metrics: Arc<Metrics>,
-    pub ready: Ready,
     /// How long requests may have lain here unread.
     pub backlog: Arc<Backlog>,
     /// Whether the node is short of memory.

@@ -1,87 +1,78 @@
-//! The public endpoint of a node: HTTP routes, publishing, sessions and their transports. It knows a
-//! topic's leader and readers; replicas and raft it does not know.
+//! Everything that a node does for its clients, independent of the protocol that they speak.
+//!
+//! A protocol adapter parses a request, calls [`Edge::authenticate`], and then one of
+//! [`Edge::subscribe`], [`Edge::fetch`], [`Edge::publish`] and [`Edge::members`]. It receives plain
+//! values and encodes them itself. The edge knows which nodes lead or replicate a topic, but
+//! nothing about raft.
 
-mod answers;
 mod audit;
-mod auth;
-mod batch;
-mod client;
+pub mod auth;
 pub mod config;
-mod cors;
 pub mod directory;
-mod grpc_gate;
-mod grpc_publish;
-mod http;
+pub mod fetch;
 pub mod limits;
 mod metrics;
 mod presence;
-mod problem;
 pub mod publish;
-mod publishers;
-mod reading;
 mod relay;
-mod routes;
-mod scripts;
-mod session;
-mod sessions;
-mod single;
+pub mod session;
 mod state;
-#[cfg(test)]
-mod testing;
-pub mod token;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 pub mod topics;
-mod transport;
-mod waits;
 
-pub use audit::Operator;
-pub use http::{Missing, Shortcut, early};
+#[cfg(test)]
+mod tests;
+
+pub use audit::{AdminGate, Operator};
+pub use auth::token;
 pub use metrics::{Metrics, Refusals};
-pub use sessions::Roster;
+pub use relay::{EdgeRun, Encoder};
+pub use session::Roster;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::middleware;
-use fanfare_core::receipt::Refusal;
-use fanfare_rpc::public;
+use fanfare_core::code::Code;
+use fanfare_core::grant::Act;
+use fanfare_core::message::Draft;
+use fanfare_core::presence::{MemberList, MemberQuery, members_of};
+use fanfare_core::receipt::{Receipt, Refusal};
+use fanfare_rpc::public::TopicAdmin;
 use tokio::sync::watch;
 
-use auth::Access;
+use auth::{Access, Client, Principal};
 use config::{EdgeConfig, EdgeDeps};
-use cors::Strangers;
 use directory::Directory;
-use grpc_publish::GrpcPublisher;
-use http::call::Front;
-use limits::Limiter;
+use fetch::{FetchRequest, FetchResult, PollSnapshot};
+use limits::{Admission, Limiter};
 use presence::Presence;
-use publish::Publisher;
-use sessions::Sessions;
-use state::EdgeState;
+use publish::publishers::PublisherId;
+use publish::{PublishStream, Publisher};
+use session::registry::Sessions;
+use session::{Session, SubscribeRequest, Wire};
+use state::{EdgeState, OnDrain};
 use topics::{RuleKeeper, Topics};
-use transport::grpc::GrpcReader;
 
-/// How often a leaving edge looks whether its sessions are gone.
-const DRAIN_LOOK: Duration = Duration::from_millis(20);
+/// How often a draining edge checks whether its sessions have ended.
+const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Why there is no edge: the node ends.
+/// An error that prevents the edge, and with it the node, from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
     #[error("a part of the edge failed to start")]
     Actor(#[from] ractor::SpawnErr),
 }
 
-/// Refuses a caller that may not use an admin service, and says who the others are.
-pub type AdminGate = Arc<dyn Fn(&public::Caller) -> Result<Operator, Refusal> + Send + Sync>;
-
-/// A node's public endpoint. Everything it runs is on the tracker it was given.
+/// A handle to the client-facing services of a node. Clones share the same edge.
+#[derive(Clone)]
 pub struct Edge {
-    front: Front,
+    sessions: Sessions,
     drain: watch::Sender<Option<Duration>>,
 }
 
 impl Edge {
-    /// Starts the dispatcher, the relays and the sessions' supervisor. No socket is opened: requests come
-    /// through [`router`](Self::router) and the gRPC services.
+    /// Starts the edge's background tasks on `deps.tracker`. This opens no socket.
     pub async fn build(config: EdgeConfig, deps: EdgeDeps) -> Result<Self, BuildError> {
         let (drain, draining) = watch::channel(None);
         let directory = Arc::new(Directory::new(&deps));
@@ -102,99 +93,150 @@ impl Edge {
             publisher,
             access,
             limiter,
-            strangers: Strangers::default(),
             draining,
         });
-        let sessions = Sessions::start(state.clone()).await?;
-        let front = Front { state, sessions };
-        Ok(Self { front, drain })
+        let sessions = Sessions::start(state).await?;
+        Ok(Self { sessions, drain })
     }
 
-    /// The routes of the edge listener, every path of it.
-    pub fn router(&self) -> axum::Router {
-        axum::Router::new()
-            .fallback(http::serve)
-            .with_state(self.front.clone())
+    /// Verifies a token or API key. A client without one gets the anonymous grants.
+    ///
+    /// If the token was signed with an unknown key, this first waits for the issuer's current keys.
+    /// [`Access::authenticate`] does not wait.
+    pub async fn authenticate(
+        &self,
+        credential: Option<&str>,
+        client: Client,
+    ) -> Result<Principal, Refusal> {
+        if let Some(fetched) = self.config().auth.fetch_missing_key(credential) {
+            fetched.await;
+        }
+        self.access().authenticate(credential, client)
     }
 
-    /// Paths of a mode (`dev`), guarded and with the headers of every answer.
-    pub fn pages(&self, pages: axum::Router) -> axum::Router {
-        pages.layer(middleware::from_fn_with_state(
-            self.front.clone(),
-            http::page,
-        ))
+    /// Opens a session that delivers the requested topics to `wire`.
+    ///
+    /// The transport must keep calling [`Session::poll_pump`]. Dropping the session ends it.
+    pub async fn subscribe<W: Wire>(
+        &self,
+        principal: Principal,
+        request: SubscribeRequest,
+        wire: W,
+    ) -> Result<Session<W>, Refusal> {
+        session::subscribe(&self.sessions, principal, request, wire).await
     }
 
-    /// Who leads and who reads, as this edge knows.
-    pub fn directory(&self) -> &Arc<Directory> {
-        &self.front.state.directory
+    /// Reserves a session for [`Mode::Interactive`](session::Mode::Interactive), so that a
+    /// transport can refuse a client before it completes its handshake.
+    pub fn admit(&self, client: &Client, subject: Option<&Arc<str>>) -> Result<Admission, Refusal> {
+        self.sessions.admit(client, subject)
     }
 
-    /// Publishing without a transport, for the node itself.
-    pub fn publisher(&self) -> &Publisher {
-        &self.front.state.publisher
+    /// Reads one page of messages, and waits for the first one if the request allows it.
+    pub async fn fetch(
+        &self,
+        principal: &Principal,
+        request: &FetchRequest<'_>,
+    ) -> Result<Arc<FetchResult>, Refusal> {
+        fetch::fetch(&self.sessions, principal, request).await
     }
 
-    /// Sessions that are open here.
-    pub fn sessions(&self) -> usize {
-        self.front.sessions.count()
+    /// Returns a cheap way to check whether a fetch that found nothing would still find nothing.
+    ///
+    /// Returns `None` if the result cannot be reused, or if this node cannot check it on its own.
+    pub fn snapshot(
+        &self,
+        principal: &Principal,
+        request: &FetchRequest<'_>,
+        result: &FetchResult,
+    ) -> Option<PollSnapshot> {
+        PollSnapshot::new(self.state(), principal, request, result)
     }
 
-    /// The list of sessions, for operators.
-    pub fn roster(&self) -> Roster {
-        Roster(self.front.sessions.clone())
+    /// Publishes one message and waits at most `timeout` for its receipt.
+    pub async fn publish(
+        &self,
+        principal: &Principal,
+        draft: Draft,
+        timeout: Duration,
+    ) -> Result<Receipt, Refusal> {
+        let stream = self.publish_stream(principal);
+        stream.publish(&principal.rights, draft, timeout).await
     }
 
-    /// `fanfare.v1.Publisher`.
-    pub fn grpc_publisher(&self) -> Arc<dyn public::Publisher> {
-        let state = self.front.state.clone();
-        Arc::new(GrpcPublisher { state })
+    /// Opens a stream whose messages are published in order (C3).
+    pub fn publish_stream(&self, principal: &Principal) -> PublishStream {
+        self.publisher().stream().of(PublisherId::of(principal))
     }
 
-    /// `fanfare.v1.Subscriber`.
-    pub fn grpc_subscriber(&self) -> Arc<dyn public::Subscriber> {
-        let sessions = self.front.sessions.clone();
-        Arc::new(GrpcReader { sessions })
+    /// Lists the members of a topic.
+    pub async fn members(
+        &self,
+        principal: &Principal,
+        query: MemberQuery,
+    ) -> Result<MemberList, Refusal> {
+        let state = self.state();
+        presence::check_level(&state.deps.view.borrow(), Code::NoRoute)?;
+        query.check()?;
+        let members = members_of(&query.topic)?;
+        let access = &state.access;
+        access.authorize(principal, Act::Presence, &query.topic)?;
+        let listing = self.sessions.reading().members(&members, query);
+        let rights = &principal.rights;
+        state.guarded(rights, OnDrain::Continue, listing).await
     }
 
-    /// `fanfare.v1.History`.
-    pub fn grpc_history(&self) -> Arc<dyn public::History> {
-        let sessions = self.front.sessions.clone();
-        Arc::new(GrpcReader { sessions })
+    /// Returns the `fanfare.v1.TopicAdmin` service for callers that pass `gate`.
+    pub fn topic_admin(&self, gate: AdminGate, rules: Arc<dyn RuleKeeper>) -> Arc<dyn TopicAdmin> {
+        let state = self.sessions.state.clone();
+        Arc::new(Topics { state, gate, rules })
     }
 
-    /// `fanfare.v1.Presence`.
-    pub fn grpc_presence(&self) -> Arc<dyn public::Presence> {
-        let sessions = self.front.sessions.clone();
-        Arc::new(GrpcReader { sessions })
-    }
-
-    /// Whether a gRPC caller may use a service at all.
-    pub fn grpc_gate(&self) -> public::Gate {
-        let state = self.front.state.clone();
-        Arc::new(move |caller, purpose| grpc_gate::check(&state, caller, purpose))
-    }
-
-    /// Who may call the node's own admin services: those with the grant `admin`.
-    pub fn admin_gate(&self) -> AdminGate {
-        let state = self.front.state.clone();
-        Arc::new(move |caller| topics::admit_admin(&state, caller))
-    }
-
-    /// `fanfare.v1.TopicAdmin`; the keeper proposes rules.
-    pub fn topic_admin(&self, rules: Arc<dyn RuleKeeper>) -> Arc<dyn public::TopicAdmin> {
-        let state = self.front.state.clone();
-        Arc::new(Topics { state, rules })
-    }
-
-    /// Leaves: new publishes and sessions are sent elsewhere at once, sessions are told within
-    /// `spread`. Completes once nothing is in flight; the caller brings the deadline.
+    /// Refuses new publishes and sessions, and disconnects existing sessions at random times within
+    /// `spread`. Completes once nothing is in flight, so the caller must apply its own deadline.
     pub async fn drain(&self, spread: Duration) {
         self.drain.send_replace(Some(spread));
-        let clock = &self.front.state.deps.clock;
         while self.sessions() > 0 {
-            clock.sleep(DRAIN_LOOK).await;
+            self.deps().clock.sleep(DRAIN_CHECK_INTERVAL).await;
         }
         self.publisher().idle().await;
+    }
+
+    /// Returns the number of open sessions.
+    pub fn sessions(&self) -> usize {
+        self.sessions.count()
+    }
+
+    /// Returns the operator's view of the open sessions.
+    pub fn roster(&self) -> Roster {
+        Roster(self.sessions.clone())
+    }
+
+    pub fn config(&self) -> &EdgeConfig {
+        &self.state().config
+    }
+
+    pub fn deps(&self) -> &EdgeDeps {
+        &self.state().deps
+    }
+
+    pub fn access(&self) -> &Access {
+        &self.state().access
+    }
+
+    pub fn limiter(&self) -> &Limiter {
+        &self.state().limiter
+    }
+
+    pub fn directory(&self) -> &Arc<Directory> {
+        &self.state().directory
+    }
+
+    pub fn publisher(&self) -> &Publisher {
+        &self.state().publisher
+    }
+
+    fn state(&self) -> &EdgeState {
+        &self.sessions.state
     }
 }

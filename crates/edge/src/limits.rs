@@ -1,6 +1,7 @@
 //! How much one client may take, and who is one. An address is the peer's, or, behind proxies that are
 //! trusted, the one they name.
 
+pub(crate) mod admission;
 mod buckets;
 mod connections;
 mod places;
@@ -15,11 +16,11 @@ use fanfare_core::code::Code;
 use fanfare_core::network::host;
 pub use fanfare_core::network::{BadNetwork, Network};
 use fanfare_core::receipt::Refusal;
-use http::{HeaderMap, HeaderName};
 use parking_lot::Mutex;
 
-use crate::client::Client;
+use crate::auth::client::Client;
 
+pub use admission::Admission;
 use buckets::Buckets;
 pub use buckets::Rate;
 pub use connections::{Connections, Kept};
@@ -27,8 +28,6 @@ pub(crate) use places::{Full, Place, Places};
 pub use pressure::Pressure;
 pub(crate) use pressure::no_memory;
 pub(crate) use subjects::{Subjects, counted};
-
-const FORWARDED: HeaderName = HeaderName::from_static("x-forwarded-for");
 
 /// An address as proxies write it: some add the port.
 fn named_address(text: &str) -> Option<IpAddr> {
@@ -40,7 +39,7 @@ fn named_address(text: &str) -> Option<IpAddr> {
 }
 
 /// The limit of requests by address.
-pub(crate) struct Limiter {
+pub struct Limiter {
     rate: Option<Rate>,
     proxies: Vec<Network>,
     buckets: Mutex<Buckets<u128>>,
@@ -63,7 +62,7 @@ impl Limiter {
     }
 
     /// Counts a request; `rate_limited` if there were too many.
-    pub(crate) fn admit(&self, now: Duration, client: &Client) -> Result<(), Refusal> {
+    pub fn admit(&self, now: Duration, client: &Client) -> Result<(), Refusal> {
         let (Some(rate), Some(address)) = (self.rate, client.alone()) else {
             return Ok(());
         };
@@ -84,30 +83,33 @@ impl Limiter {
 
     /// Whose request it is. While no proxy is named, a private peer may be one that nobody named,
     /// and stands for many: it has no limit.
-    pub(crate) fn client(&self, peer: Option<IpAddr>, headers: &HeaderMap) -> Client {
-        let address = peer.map(|peer| self.address(peer, headers));
+    pub fn client(
+        &self,
+        peer: Option<IpAddr>,
+        forwarded_for: &[&str],
+        user_agent: Option<&[u8]>,
+    ) -> Client {
+        let address = peer.map(|peer| self.address(peer, forwarded_for));
         let shared = self.proxies.is_empty() && address.is_some_and(is_private);
-        if shared && headers.contains_key(FORWARDED) && !self.warned.swap(true, Ordering::Relaxed) {
+        if shared && !forwarded_for.is_empty() && !self.warned.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 peer = ?address,
                 "requests seem to come through a proxy: add it to `edge.trusted_proxies`. Until then they are \
                  not limited by address"
             );
         }
-        Client::new(address, shared, headers)
+        Client::new(address, shared, user_agent)
     }
 
     /// The peer's, or, behind proxies that are trusted, the one they name.
-    fn address(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
+    fn address(&self, peer: IpAddr, forwarded_for: &[&str]) -> IpAddr {
         let trusted = |address: IpAddr| self.proxies.iter().any(|network| network.holds(address));
         if !trusted(peer) {
             return peer;
         }
-        let forwarded = headers.get_all(FORWARDED);
-        let named = forwarded.iter().filter_map(|value| value.to_str().ok());
-        let named: Vec<&str> = named.flat_map(|value| value.split(',')).collect();
+        let named = forwarded_for.iter().flat_map(|value| value.split(','));
         let mut first = peer;
-        for text in named.iter().rev() {
+        for text in named.rev() {
             match named_address(text.trim()) {
                 Some(address) if trusted(address) => first = address,
                 Some(address) => return address,
@@ -150,7 +152,7 @@ mod tests {
         };
         let limiter = Limiter::new(Some(rate), Vec::new());
         let take = |address: &str| {
-            let client = Client::new(Some(ip(address)), false, &HeaderMap::new());
+            let client = Client::new(Some(ip(address)), false, None);
             limiter.admit(Duration::ZERO, &client).is_ok()
         };
         assert!(take("192.0.2.1") && take("192.0.2.2"));
@@ -162,13 +164,11 @@ mod tests {
 
     #[test]
     fn only_named_proxies_are_believed() {
-        let mut headers = HeaderMap::new();
         let forwarded = "198.51.100.9, 203.0.113.7, 10.0.0.2";
-        headers.insert("x-forwarded-for", forwarded.parse().unwrap());
         let client = |proxies: &[&str], peer: &str| {
             let proxies = proxies.iter().map(|text| text.parse().unwrap()).collect();
             Limiter::new(Some(RATE), proxies)
-                .client(Some(ip(peer)), &headers)
+                .client(Some(ip(peer)), &[forwarded], None)
                 .alone()
         };
         assert_eq!(client(&[], "192.0.2.1"), Some(ip("192.0.2.1")));
@@ -179,20 +179,21 @@ mod tests {
         );
         assert_eq!(client(&["10.0.0.0/8"], "10.0.0.1"), Some(ip("203.0.113.7")));
         assert_eq!(client(&["10.0.0.0/8"], "192.0.2.1"), Some(ip("192.0.2.1")));
-        headers.insert("x-forwarded-for", "203.0.113.7, nonsense".parse().unwrap());
+        let forwarded = "203.0.113.7, nonsense";
         let limiter = Limiter::new(Some(RATE), vec!["10.0.0.0/8".parse().unwrap()]);
         assert_eq!(
-            limiter.client(Some(ip("10.0.0.1")), &headers).address,
+            limiter
+                .client(Some(ip("10.0.0.1")), &[forwarded], None)
+                .address,
             Some(ip("10.0.0.1"))
         );
     }
 
     #[test]
     fn a_client_in_the_network_of_the_proxies_is_itself() {
-        let mut headers = HeaderMap::new();
-        headers.insert("x-forwarded-for", "10.0.0.9, 10.0.0.2".parse().unwrap());
+        let forwarded = "10.0.0.9, 10.0.0.2";
         let limiter = Limiter::new(Some(RATE), vec!["10.0.0.0/8".parse().unwrap()]);
-        let client = limiter.client(Some(ip("10.0.0.1")), &headers);
+        let client = limiter.client(Some(ip("10.0.0.1")), &[forwarded], None);
         assert_eq!(client.alone(), Some(ip("10.0.0.9")));
     }
 

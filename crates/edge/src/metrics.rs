@@ -79,7 +79,7 @@ impl Default for Refusals {
 
 impl Refusals {
     /// One more.
-    pub(crate) fn note(&self, code: Code) {
+    pub fn note(&self, code: Code) {
         let known = Code::ALL.iter().position(|one| *one == code);
         if let Some(count) = known.and_then(|at| self.0.get(at)) {
             count.inc();

@@ -1,9 +1,8 @@
-//! Who is here by the connections of this node: sessions and polls hold their [`Visits`], `core::presence::Local` adds them
+//! Who is here by the connections of this node: sessions and polls hold their [`Memberships`], `core::presence::Local` adds them
 //! up, and `link` says it to the leaders. Questions about members are in `list`.
 
 mod link;
-pub(crate) mod list;
-mod visits;
+mod memberships;
 
 use std::sync::Arc;
 
@@ -17,7 +16,7 @@ use tokio::sync::watch;
 
 use crate::config::{EdgeDeps, PresenceConfig};
 
-pub(crate) use visits::Visits;
+pub(crate) use memberships::Memberships;
 
 /// See the module.
 pub(crate) struct Presence {

@@ -1,8 +1,9 @@
 //! Publishing as every endpoint uses it: streams of drafts go in, each ends in an ack or a refusal.
 //! What is checked before a draft goes its way is here; the way itself is the dispatcher's.
 
+mod budget;
 mod dispatcher;
-mod room;
+pub(crate) mod publishers;
 mod under_way;
 
 use std::future::Future;
@@ -29,19 +30,19 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use crate::auth::Access;
-use crate::client::Client;
+use crate::auth::client::Client;
 use crate::config::{EdgeDeps, PublishLimits};
 use crate::directory::{Directory, no_shards};
 use crate::limits::{Pressure, Subjects};
 use crate::metrics::Metrics;
-use crate::publishers::{Publishers, Sent, Who};
+use budget::ByteBudget;
+pub use budget::BytePermit;
 use dispatcher::{Inbox, Input};
-pub use room::Room;
-use room::Rooms;
+use publishers::{PublisherId, Publishers, Sent};
 use under_way::UnderWay;
 
 /// Bytes of the largest payload while no view says another.
-pub(crate) const USUAL_PAYLOAD: u64 = 64 << 10;
+const USUAL_PAYLOAD: u64 = 64 << 10;
 
 /// Where drafts go. Cheap to clone.
 #[derive(Clone)]
@@ -56,7 +57,7 @@ struct Shared {
     directory: Arc<Directory>,
     draining: watch::Receiver<Option<Duration>>,
     limits: PublishLimits,
-    rooms: Rooms,
+    budget: ByteBudget,
     inbox: Arc<Inbox>,
     streams: AtomicU64,
     metrics: Arc<Metrics>,
@@ -86,7 +87,7 @@ impl Publisher {
             directory,
             draining,
             subjects: Subjects::new(limits.per_subject, limits.bytes_per_subject),
-            rooms: Rooms::new(limits.bytes),
+            budget: ByteBudget::new(limits.bytes),
             limits,
             inbox,
             streams: AtomicU64::new(1),
@@ -124,18 +125,18 @@ impl Publisher {
     }
 
     /// Who published here lately, and how much.
-    pub(crate) fn loud(&self) -> Vec<(Who, Pace)> {
+    pub(crate) fn loud(&self) -> Vec<(PublisherId, Pace)> {
         self.shared.publishers.loud(self.shared.clock.now())
     }
 
     /// Bytes of drafts that are in flight here.
     pub fn bytes_in_flight(&self) -> usize {
-        self.shared.rooms.taken()
+        self.shared.budget.taken()
     }
 
     /// Completes once nothing is in flight. Meant for a node that takes nothing any more.
-    pub(crate) async fn idle(&self) {
-        self.shared.rooms.empty().await;
+    pub async fn idle(&self) {
+        self.shared.budget.empty().await;
     }
 }
 
@@ -193,7 +194,7 @@ impl Opened {
 impl PublishStream {
     /// The same stream, whose next drafts are counted as this publisher's.
     #[must_use]
-    pub(crate) fn again(&self, who: Who) -> Self {
+    pub(crate) fn again(&self, who: PublisherId) -> Self {
         let again = Self {
             opened: self.opened.clone(),
             shared: self.shared.clone(),
@@ -205,7 +206,7 @@ impl PublishStream {
 
     /// The same, whose drafts are counted as this publisher's.
     #[must_use]
-    pub(crate) fn of(mut self, who: Who) -> Self {
+    pub(crate) fn of(mut self, who: PublisherId) -> Self {
         let now = self.shared.clock.now();
         self.client = who.client.clone();
         self.sent = Some(self.shared.publishers.sent_by(now, who));
@@ -214,24 +215,24 @@ impl PublishStream {
 
     /// Waits for room for a draft that takes so many bytes ([`Draft::cost`]): at most
     /// `room_wait`, then `overloaded`. Await one before the next, so that the order is yours.
-    pub async fn room(&self, cost: u64) -> Result<Room, Refusal> {
+    pub async fn room(&self, cost: u64) -> Result<BytePermit, Refusal> {
         let why = "this node has too many bytes of unacknowledged messages";
-        let room = self.waited(self.shared.rooms.take(cost), why).await?;
+        let room = self.waited(self.shared.budget.take(cost), why).await?;
         room.ok_or_else(|| Refusal::of_publish(Code::Draining, "this node is stopping"))
     }
 
     /// The same among the drafts of the topic's shard, for what is about to be submitted.
-    pub async fn enter(&self, topic: &TopicName, room: &mut Room) -> Result<(), Refusal> {
+    pub async fn enter(&self, topic: &TopicName, room: &mut BytePermit) -> Result<(), Refusal> {
         let Some(shard) = self.shared.directory.shard_of(topic) else {
             return Ok(());
         };
         let why = "too many bytes of unacknowledged messages for this topic's shard on this node";
-        let rooms = &self.shared.rooms;
-        let refusal = match self.waited(rooms.enter(shard, room), why).await {
+        let budget = &self.shared.budget;
+        let refusal = match self.waited(budget.enter(shard, room), why).await {
             Ok(true) => return Ok(()),
             Ok(false) => self.overloaded(why),
             Err(refusal) => {
-                rooms.stands(shard);
+                budget.stands(shard);
                 refusal
             }
         };
@@ -239,8 +240,8 @@ impl PublishStream {
     }
 
     /// The same for one of many drafts. `in_order`: it is refused if the one before it of its topic was,
-    /// for something that may pass. [`follow`](Self::follow) then submits it.
-    pub async fn turn(&self, draft: &Draft, in_order: bool) -> Result<Room, Refusal> {
+    /// for something that may pass. [`submit`](Self::submit) then submits it.
+    pub async fn turn(&self, draft: &Draft, in_order: bool) -> Result<BytePermit, Refusal> {
         let topic = &draft.topic;
         self.opened.turns.fetch_add(1, Ordering::Relaxed);
         let turn = self.opened.turn(draft, in_order);
@@ -258,7 +259,7 @@ impl PublishStream {
     }
 
     /// Waits, as long, for more room for the same draft.
-    pub async fn more(&self, room: &mut Room, bytes: u64) -> Result<(), Refusal> {
+    pub async fn more(&self, room: &mut BytePermit, bytes: u64) -> Result<(), Refusal> {
         room.merge(self.room(bytes).await?);
         Ok(())
     }
@@ -287,10 +288,10 @@ impl PublishStream {
     /// answers are awaited. Checks the rights, the topic and the payload's size. A draft with ack
     /// `none` is answered at once. `timeout` is the publisher's deadline from now on. `in_order`: see
     /// [`turn`](Self::turn).
-    pub fn follow(
+    pub fn submit(
         &self,
         rights: &Rights,
-        room: Room,
+        room: BytePermit,
         mut draft: Draft,
         timeout: Duration,
         in_order: bool,
@@ -367,7 +368,7 @@ impl PublishStream {
     ) -> Result<Receipt, Refusal> {
         let mut room = self.room(draft.cost()).await?;
         self.enter(&draft.topic, &mut room).await?;
-        self.follow(rights, room, draft, timeout, false).await
+        self.submit(rights, room, draft, timeout, false).await
     }
 
     fn check(&self, rights: &Rights, draft: &Draft, now: Duration) -> Result<ShardId, Refusal> {
@@ -432,7 +433,7 @@ enum State {
 
 impl Published {
     /// The end, if it is known already.
-    pub(crate) fn known(&mut self) -> Option<Result<Receipt, Refusal>> {
+    pub fn known(&mut self) -> Option<Result<Receipt, Refusal>> {
         match &mut self.0 {
             State::Ready(result) => result.take(),
             State::Waiting(..) => None,
@@ -440,7 +441,7 @@ impl Published {
     }
 
     /// An end that was refused before it began.
-    pub(crate) fn refused(refusal: Refusal) -> Self {
+    pub fn refused(refusal: Refusal) -> Self {
         Self(State::Ready(Some(Err(refusal))))
     }
 }

@@ -6,6 +6,9 @@ mod attach;
 mod link;
 mod members;
 mod on;
+pub(crate) mod reading;
+#[cfg(test)]
+mod recovery_tests;
 mod rounds;
 mod row;
 mod run;
@@ -26,13 +29,14 @@ use fanfare_core::relay::LINGER;
 use parking_lot::Mutex;
 use ractor::ActorRef;
 
-use crate::reading::Reading;
 use crate::state::EdgeState;
+use reading::Reading;
 
 pub(crate) use actor::supervise;
 pub(crate) use members::{LiveReader, Place};
 pub(crate) use row::{Lease, Relay, not_found};
-pub(crate) use run::{Block, EdgeRun};
+pub(crate) use run::Block;
+pub use run::{EdgeRun, Encoder};
 
 use attach::Attacher;
 use link::Link;
@@ -123,7 +127,7 @@ impl Relays {
     }
 
     /// Number of relays.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn count(&self) -> usize {
         self.workers
             .iter()
@@ -132,7 +136,7 @@ impl Relays {
     }
 
     /// Number of the subscriptions of a topic.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn readers(self: &Arc<Self>, topic: &str) -> usize {
         let relay = self.lease(&topic.parse().unwrap());
         let members = relay.members_of(relay.worker());
@@ -140,7 +144,7 @@ impl Relays {
     }
 
     /// Number of attachments on all links.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn attachments(&self) -> usize {
         self.attacher.attachments()
     }

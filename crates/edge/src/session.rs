@@ -1,18 +1,34 @@
-//! One session: delivery (behind a small lock, on the path of every message) and control (an actor without a task of its own while it is idle).
+//! Sessions: long-lived subscriptions of one client.
+//!
+//! A session has two halves. Delivery is on the path of every message, and runs under a small lock
+//! in whichever task has something to send. Control is an actor that handles [`Command`]s and has
+//! no task while it is idle. Both send to the transport through its [`Wire`].
 
-pub(crate) mod actor;
+mod actor;
 pub(crate) mod attach;
-pub(crate) mod body;
-pub(crate) mod common;
+mod command;
+mod common;
 pub(crate) mod delivery;
-pub(crate) mod fetch;
+mod event;
+mod handle;
 mod held;
 mod locked;
 mod mailbox;
-pub(crate) mod messages;
-pub(crate) mod queue;
+mod messages;
+mod opening;
+pub(crate) mod pager;
+pub(crate) mod registry;
 pub(crate) mod sink;
-pub(crate) mod wire;
+mod stats;
+mod subscribe;
+mod wire;
 
-#[cfg(test)]
-pub(crate) mod fake_cluster;
+pub use attach::TopicStart;
+pub use command::{BadCommand, Command, Hello};
+pub use delivery::Pumped;
+pub use event::{Event, Welcome};
+pub use handle::{Session, SessionHandle};
+pub use registry::Roster;
+pub(crate) use subscribe::subscribe;
+pub use subscribe::{Mode, Precedence, SubscribeRequest};
+pub use wire::{Flush, Target, Wire};

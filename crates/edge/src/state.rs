@@ -1,70 +1,78 @@
-//! What all endpoints of an edge share, sessions apart: settings, the node's loans, directory,
-//! publisher, and whether the node is leaving.
+//! The state that all requests and sessions of an edge share.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_protocol::limit::Limits;
+use fanfare_core::code::Code;
+use fanfare_core::grant::Rights;
+use fanfare_core::receipt::Refusal;
 use tokio::sync::watch;
 
 use crate::auth::Access;
 use crate::config::{EdgeConfig, EdgeDeps};
-use crate::cors::Strangers;
 use crate::directory::Directory;
 use crate::limits::Limiter;
 use crate::presence::Presence;
 use crate::publish::Publisher;
 
-/// Shared by all requests and sessions of an edge.
 pub(crate) struct EdgeState {
     pub(crate) config: EdgeConfig,
     pub(crate) deps: EdgeDeps,
     pub(crate) directory: Arc<Directory>,
     pub(crate) publisher: Publisher,
-    /// Who is here by its connections.
     pub(crate) presence: Arc<Presence>,
-    /// Who may do what.
     pub(crate) access: Arc<Access>,
-    /// Counts requests by address.
     pub(crate) limiter: Limiter,
-    pub(crate) strangers: Strangers,
-    /// Becomes `Some` once, when the node begins to leave: sessions are told within this, spread over it.
+    /// Becomes `Some` when the node begins to drain. Sessions are disconnected within that time.
     pub(crate) draining: watch::Receiver<Option<Duration>>,
 }
 
-impl EdgeConfig {
-    /// What clients may send, where a payload has at most so many bytes.
-    pub(crate) fn limits(&self, payload: u64) -> Limits {
-        let Self {
-            publish, sessions, ..
-        } = self;
-        Limits {
-            payload: usize::try_from(payload).unwrap_or(usize::MAX),
-            topics: sessions.topics,
-            frame: sessions.ws_frame,
-            in_flight: sessions.ws_in_flight,
-            batch_lines: publish.batch_lines,
-            batch_bytes: publish.batch_bytes,
-        }
-    }
+/// What a waiting request does when the node begins to drain.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnDrain {
+    /// Short requests are served for as long as the node runs.
+    Continue,
+    /// Sessions and long polls are sent to another node.
+    Refuse,
 }
 
 impl EdgeState {
-    /// True once the node takes no new sessions or publishes.
+    /// Returns true once the node accepts no new sessions or publishes.
     pub(crate) fn is_draining(&self) -> bool {
         self.draining.borrow().is_some()
     }
 
-    /// What clients may send, as the view and the settings say.
-    pub(crate) fn limits(&self) -> Limits {
-        self.config.limits(self.publisher.payload_limit())
-    }
-
-    /// This node's name, as the view has it; its number if the view does not know it (yet).
+    /// Returns this node's name, or its id while the view does not contain the node.
     pub(crate) fn node_name(&self) -> String {
         let view = self.deps.view.borrow();
         view.nodes
             .get(&self.deps.node)
             .map_or_else(|| self.deps.node.to_string(), |node| node.name.clone())
     }
+
+    /// Waits for `work`, unless the credentials expire or are revoked first, or the node stops.
+    /// Work that is ready at once sets no timer.
+    pub(crate) async fn guarded<T>(
+        &self,
+        rights: &Rights,
+        on_drain: OnDrain,
+        work: impl Future<Output = Result<T, Refusal>>,
+    ) -> Result<T, Refusal> {
+        let draining = async {
+            let mut draining = self.draining.clone();
+            draining.wait_for(Option::is_some).await.is_ok()
+        };
+        tokio::select! {
+            biased;
+            done = work => done,
+            refusal = self.access.ended(rights) => Err(refusal),
+            () = self.deps.stop.cancelled() => Err(leaving().retry_after(500)),
+            true = draining, if on_drain == OnDrain::Refuse => Err(leaving().retry_after(500)),
+        }
+    }
+}
+
+/// Returns the refusal that sends a client of a draining node to another node.
+pub(crate) fn leaving() -> Refusal {
+    Refusal::new(Code::Draining, "this node is leaving: try another one")
 }

@@ -20,9 +20,8 @@ use fanfare_rpc::topics::{TopicCommand, TopicRow};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, try_join_all};
 
-use crate::audit::Operator;
+use crate::audit::{AdminGate, Operator};
 use crate::directory::no_shards;
-use crate::grpc_publish::known;
 use crate::state::EdgeState;
 
 /// How long a command looks for a leader that takes it.
@@ -50,12 +49,13 @@ pub trait RuleKeeper: Send + Sync + 'static {
 #[derive(Clone)]
 pub(crate) struct Topics {
     pub(crate) state: Arc<EdgeState>,
+    pub(crate) gate: AdminGate,
     pub(crate) rules: Arc<dyn RuleKeeper>,
 }
 
 impl Topics {
     fn admit(&self, caller: &Caller) -> Result<Operator, Refusal> {
-        admit_admin(&self.state, caller)
+        (self.gate)(caller)
     }
 
     /// Refuses rules that make no sense, and what no shard could hold (`name`: the topic's), by the nodes'
@@ -205,13 +205,6 @@ impl Topics {
         rows.pop()
             .ok_or_else(|| Refusal::new(Code::TopicNotFound, "no such topic"))
     }
-}
-
-/// Refuses callers of admin services without the grant `admin`.
-pub(crate) fn admit_admin(state: &EdgeState, caller: &Caller) -> Result<Operator, Refusal> {
-    let bearer = known(state, caller)?;
-    state.access.check_admin(&bearer)?;
-    Ok(Operator::new(caller, bearer.rights))
 }
 
 fn no_leader() -> Refusal {

@@ -36,9 +36,6 @@ pub const MAX_TOPICS: usize = 1_000;
 /// Most bytes of an `items` frame's JSON, unless it holds one item: WebSocket libraries take so much
 /// without being told.
 pub const FRAME_BYTES: usize = 8 << 10;
-/// Most bytes of a poll's messages with all that describes them, unless there is one: a page must fit into the
-/// 4 MiB that gRPC clients take.
-pub const POLL_BYTES: usize = 1 << 20;
 /// Most levels of lists and objects in a JSON payload. Readers of many languages give up somewhere above,
 /// and then on all that is sent with it.
 pub const JSON_DEPTH: usize = 100;

@@ -12,8 +12,9 @@ use crate::json::{
     Malformed, Members, Wrong, depth_exceeded, mend_halves, put_minified, put_plain, read_string,
 };
 
-/// Most levels of a member's data. It stands deep in lists, and must not make them too deep for any reader.
-const DEPTH: usize = 32;
+/// The deepest nesting in a member's data. The data is embedded in member lists, which every
+/// client's JSON parser must be able to read.
+pub const MAX_DATA_DEPTH: usize = 32;
 
 /// Checks what a member says of itself, and takes the white space out. It goes into the lists of everybody, so it must be JSON
 /// that every reader takes.
@@ -27,10 +28,10 @@ pub fn member_data(json: &str) -> Result<MemberData, Refusal> {
         )
     })?;
     // The text is what is stored. The parsed value can be shallower, because a repeated key replaces the earlier one.
-    if depth_exceeded(&whole, DEPTH).is_some() {
+    if depth_exceeded(&whole, MAX_DATA_DEPTH).is_some() {
         return Err(refused(
             "data",
-            format_args!("can have at most {DEPTH} levels"),
+            format_args!("can have at most {MAX_DATA_DEPTH} levels"),
         ));
     }
     let mut compact = Vec::with_capacity(whole.len());

@@ -1,6 +1,7 @@
 //! Query strings (protocol section 2): of each route what it knows, in range, and nothing twice.
 //! Nothing is clamped; what is wrong is named by its parameter.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use fanfare_core::code::Code;
@@ -10,6 +11,7 @@ use fanfare_core::message::{Ack, EventName, Tags};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Epoch, Position};
 use fanfare_core::receipt::Refusal;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::field::{
     clip, publish_topic, read_ack, read_cursor, read_expectation, reader_topic, refused,
@@ -435,39 +437,29 @@ fn pairs(query: &str) -> impl Iterator<Item = Result<(String, String), Refusal>>
     })
 }
 
-/// Decodes `%XX` and `+`; `None` if it is not percent-encoded UTF-8.
+/// Decodes `%XX` and `+`. Returns `None` if `text` is not percent-encoded UTF-8.
 pub(crate) fn decode(text: &str) -> Option<String> {
-    let hex = |byte: u8| {
-        char::from(byte)
-            .to_digit(16)
-            .and_then(|d| u8::try_from(d).ok())
-    };
-    let mut out = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        out.push(match byte {
-            b'%' => hex(bytes.next()?)? << 4 | hex(bytes.next()?)?,
-            b'+' => b' ',
-            _ => byte,
-        });
+    // `percent_decode_str` passes a malformed escape through, but the protocol refuses it.
+    let is_hex = |digits: &str| digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let mut escapes = text.split('%').skip(1);
+    if !escapes.all(|rest| rest.get(..2).is_some_and(is_hex)) {
+        return None;
     }
-    String::from_utf8(out).ok()
+    let text = text.replace('+', " ");
+    match percent_decode_str(&text).decode_utf8().ok()? {
+        Cow::Owned(decoded) => Some(decoded),
+        Cow::Borrowed(_) => Some(text),
+    }
 }
 
-/// Appends `text` percent-encoded: all but letters, digits, `-`, `.`, `_`, `~`.
+/// Appends `text` with everything but letters, digits, `-`, `.`, `_` and `~` percent-encoded.
 pub fn put_encoded(out: &mut Vec<u8>, text: &str) {
-    const HEX: &[u8; 16] = b"0123456789ABCDEF";
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(byte);
-        } else {
-            out.extend_from_slice(&[
-                b'%',
-                HEX[usize::from(byte >> 4)],
-                HEX[usize::from(byte & 15)],
-            ]);
-        }
-    }
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'.')
+        .remove(b'_')
+        .remove(b'~');
+    out.extend(utf8_percent_encode(text, RESERVED).flat_map(str::bytes));
 }
 
 /// The refusal of a name that is none of `known`.

@@ -17,7 +17,11 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("cluster", &["core", "host", "consensus", "rpc"]),
     ("broker", &["core", "host", "consensus", "rpc"]),
     ("http", &["host"]),
-    ("edge", &["core", "host", "http", "protocol", "rpc"]),
+    ("edge", &["core", "host", "rpc"]),
+    (
+        "gateway",
+        &["core", "host", "http", "protocol", "rpc", "edge"],
+    ),
     ("client", &["core", "host", "protocol", "rpc"]),
     ("checker", &["core"]),
     (
@@ -30,6 +34,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "broker",
             "http",
             "edge",
+            "gateway",
             "rpc",
         ],
     ),
@@ -49,7 +54,7 @@ const WRAPPERS: &[(&str, &[&str])] = &[
     ("tonic-types", &["rpc"]),
     ("prost", &["rpc"]),
     ("prost-types", &["rpc"]),
-    ("axum", &["http", "edge", "server"]),
+    ("axum", &["http", "gateway", "server"]),
     ("ractor", &["broker", "edge", "server"]),
     ("jsonwebtoken", &["edge"]),
     ("rustls", &["host"]),
@@ -235,6 +240,17 @@ fn the_protocol_of_core_and_checker_is_free_of_runtimes() {
         assert!(
             !banned.contains(&dependency.as_str()),
             "core must not import {dependency}"
+        );
+    }
+}
+
+#[test]
+fn the_edge_is_free_of_http_libraries() {
+    for dependency in dependencies("edge") {
+        let banned = ["axum", "http", "hyper", "tower", "tokio-tungstenite"];
+        assert!(
+            !banned.iter().any(|name| dependency.starts_with(name)),
+            "edge must not import {dependency}"
         );
     }
 }

@@ -26,12 +26,7 @@ impl Rate {
 
     /// Takes so many of what `spent` says is left, or says how long to wait. What is larger than the burst
     /// is taken after a rest, and paid for later.
-    pub(crate) fn take(
-        self,
-        spent: &mut Duration,
-        now: Duration,
-        count: u32,
-    ) -> Result<(), Duration> {
+    pub fn take(self, spent: &mut Duration, now: Duration, count: u32) -> Result<(), Duration> {
         let burst = self.takes(self.burst.max(1));
         let (since, cost) = ((*spent).max(now), self.takes(count));
         let over = since + cost.min(burst);

@@ -20,7 +20,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::room::Room;
+use super::budget::BytePermit;
 use super::under_way::UnderWay;
 use crate::config::EdgeDeps;
 use crate::directory::Directory;
@@ -51,7 +51,7 @@ pub(super) enum Input {
         shard: ShardId,
         draft: Box<Draft>,
         deadline: Duration,
-        room: Room,
+        room: BytePermit,
         reply: Option<Reply>,
         /// It may not overtake the one before it of its topic.
         in_order: bool,
@@ -66,7 +66,7 @@ pub(super) enum Input {
         node: NodeId,
         link: u64,
     },
-    Found {
+    FetchResult {
         shard: ShardId,
         leader: Option<Redirect>,
     },
@@ -173,7 +173,7 @@ struct Waiter {
     since: Duration,
     sending: Sending,
     /// Given back with the answer.
-    _room: Room,
+    _room: BytePermit,
     reply: Option<Reply>,
 }
 
@@ -235,7 +235,7 @@ impl Dispatcher {
                     self.lose(node);
                 }
             }
-            Input::Found { shard, leader } => {
+            Input::FetchResult { shard, leader } => {
                 if let Some(node) = leader.and_then(|found| found.leader) {
                     self.give_up_silent(now, node);
                 }
@@ -306,7 +306,7 @@ impl Dispatcher {
         let tasks = self.deps.tracker.apart();
         tasks.spawn_for(async move { directory.seek(shard).await }, move |leader| {
             let leader = leader.unwrap_or(None);
-            inbox.put(Input::Found { shard, leader });
+            inbox.put(Input::FetchResult { shard, leader });
         });
     }
 

@@ -43,7 +43,7 @@ fn submit_for(stream: &PublishStream, draft: Draft, time: Duration) -> Published
     let room = futures_util::FutureExt::now_or_never(room)
         .unwrap()
         .unwrap();
-    stream.follow(&open(), room, draft, time, false)
+    stream.submit(&open(), room, draft, time, false)
 }
 
 fn offset(result: Result<Receipt, Refusal>) -> u64 {
@@ -292,7 +292,7 @@ async fn what_is_refused_before_it_goes_its_way_never_reaches_a_leader() {
         ..draft("x", None)
     };
     let ends = stream
-        .follow(&open(), room().await.unwrap(), system, SECONDS(1), false)
+        .submit(&open(), room().await.unwrap(), system, SECONDS(1), false)
         .await;
     assert_eq!(code(ends), (Code::InvalidTopic, Outcome::NotPlaced));
     let nobody = Rights {
@@ -300,7 +300,7 @@ async fn what_is_refused_before_it_goes_its_way_never_reaches_a_leader() {
         ..Rights::default()
     };
     let ends = stream
-        .follow(
+        .submit(
             &nobody,
             room().await.unwrap(),
             draft("x", None),
@@ -390,7 +390,7 @@ async fn nothing_overtakes_a_draft_that_is_refused_for_a_moment() {
         let draft = draft(text, None);
         match stream.turn(&draft, in_order).await {
             Ok(room) => {
-                let published = stream.follow(&open(), room, draft, SECONDS(5), in_order);
+                let published = stream.submit(&open(), room, draft, SECONDS(5), in_order);
                 published.await
             }
             Err(refusal) => Err(refusal),
@@ -437,7 +437,7 @@ async fn what_is_placed_at_once_overtakes_nothing() {
 
     let in_order = async |text: &str, in_order| {
         let room = stream.turn(&live(text), in_order).await.unwrap();
-        let followed = stream.follow(&open(), room, live(text), SECONDS(5), in_order);
+        let followed = stream.submit(&open(), room, live(text), SECONDS(5), in_order);
         followed.await
     };
     let full = Refusal::of_publish(Code::Overloaded, "full");

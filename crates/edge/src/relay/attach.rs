@@ -42,7 +42,7 @@ impl Attacher {
         self.links.lock().values().cloned().collect()
     }
 
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub(super) fn attachments(&self) -> usize {
         self.links().iter().map(|link| link.attachments()).sum()
     }

@@ -96,7 +96,7 @@ impl Link {
         self.state.lock().over
     }
 
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub(super) fn attachments(&self) -> usize {
         self.state.lock().following.count()
     }

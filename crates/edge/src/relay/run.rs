@@ -1,29 +1,43 @@
-//! A run as an edge keeps it: the messages, and for each wire format that was asked for their
-//! encoded form, made once and shared by all sessions.
+//! A run of messages with its encodings. Each format is encoded once, when the first session needs
+//! it, and is then shared by all sessions.
 
+use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
 use fanfare_core::link::Run;
 use fanfare_core::name::TopicName;
-use fanfare_core::rule::Html;
-use fanfare_protocol::run::{Carrier, EncodedRun, Format};
-use fanfare_rpc::items;
 
-/// Formats of text, by [`Carrier`], and then HTML as topics whose rule is `verbatim` show it.
-const FORMATS: usize = 5;
-const VERBATIM: usize = FORMATS - 1;
-
-/// What tails are made of here.
+/// An element of a relay's tail.
 pub(crate) type Block = fanfare_core::relay::Block<Arc<EdgeRun>>;
 
-/// Messages of one topic, at least one, contiguous.
+/// A wire format for runs. Encoders that compare equal share one cache slot in each run.
+///
+/// A run keeps every encoding that was requested, so an encoder must have only a few values, and
+/// must not contain anything that is specific to one session.
+pub trait Encoder: Copy + Eq + Send + Sync + 'static {
+    /// The encoded run. It should record where each message begins, because a session may need
+    /// only some of them.
+    type Output: Send + Sync + 'static;
+
+    fn encode(self, topic: &TopicName, run: &Run) -> Self::Output;
+}
+
+/// One or more consecutive messages of one topic.
 #[derive(Debug)]
-pub(crate) struct EdgeRun {
+pub struct EdgeRun {
     topic: TopicName,
     run: Run,
-    /// By format, and whether they are for sessions of several topics, of one, or of one in chunks.
-    forms: [[OnceLock<Box<EncodedRun>>; 3]; FORMATS],
-    grpc: OnceLock<items::EncodedRun>,
+    /// An append-only list, so that reading needs no lock and unused formats need no memory.
+    encodings: NextSlot,
+}
+
+type NextSlot = OnceLock<Box<Slot<dyn Any + Send + Sync>>>;
+
+#[derive(Debug)]
+struct Slot<T: ?Sized> {
+    next: NextSlot,
+    /// An encoder and its output.
+    entry: T,
 }
 
 impl EdgeRun {
@@ -31,36 +45,66 @@ impl EdgeRun {
         Self {
             topic,
             run,
-            forms: Default::default(),
-            grpc: OnceLock::new(),
+            encodings: OnceLock::new(),
         }
     }
 
-    /// The messages themselves.
-    pub(crate) fn run(&self) -> &Run {
+    /// Returns the messages.
+    pub fn run(&self) -> &Run {
         &self.run
     }
 
-    /// Bytes it takes of the tails' budget: the messages, and about as much for encoded forms.
+    /// Returns the bytes that this run counts against the budget of tails: the size of the
+    /// messages, and as much again for their encodings.
     pub(crate) fn cost(&self) -> u64 {
         self.run.cost().saturating_mul(2)
     }
 
-    /// The messages in a format. `html`: the topic's rule, which may change while a run is kept.
-    pub(crate) fn encoded(&self, format: Format, html: Html) -> &EncodedRun {
-        let carrier = match (format.carrier, html) {
-            (Carrier::Html, Html::Verbatim) => VERBATIM,
-            (carrier, Html::Verbatim | Html::Escape) => carrier as usize,
-        };
-        let form =
-            &self.forms[carrier][usize::from(format.one_topic) + usize::from(format.chunked)];
-        let encode = || EncodedRun::new(format, &self.topic, html, &self.run.messages);
-        form.get_or_init(|| Box::new(encode()))
+    /// Returns the run in the encoder's format, and encodes it if no session has done so yet.
+    pub fn encoded<E: Encoder>(&self, encoder: E) -> &E::Output {
+        let mut next = &self.encodings;
+        loop {
+            let slot = next.get_or_init(|| {
+                Box::new(Slot {
+                    next: OnceLock::new(),
+                    entry: (encoder, encoder.encode(&self.topic, &self.run)),
+                })
+            });
+            match slot.entry.downcast_ref::<(E, E::Output)>() {
+                Some((cached, output)) if *cached == encoder => return output,
+                Some(_) | None => next = &slot.next,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fanfare_core::position::Position;
+
+    use super::*;
+
+    #[derive(Clone, Copy, PartialEq, Eq)]
+    struct Prefixed(char);
+
+    impl Encoder for Prefixed {
+        type Output = String;
+
+        fn encode(self, topic: &TopicName, _: &Run) -> String {
+            format!("{}{topic}", self.0)
+        }
     }
 
-    /// The messages in gRPC's format.
-    pub(crate) fn grpc(&self) -> &items::EncodedRun {
-        self.grpc
-            .get_or_init(|| items::encode_run(&self.topic, &self.run))
+    #[test]
+    fn each_format_is_encoded_once() {
+        let run = Run {
+            after: Position::NONE,
+            messages: Vec::new(),
+        };
+        let run = EdgeRun::new("news".parse().unwrap(), run);
+        let (hash, at) = (run.encoded(Prefixed('#')), run.encoded(Prefixed('@')));
+        assert_eq!((hash.as_str(), at.as_str()), ("#news", "@news"));
+        assert!(std::ptr::eq(hash, run.encoded(Prefixed('#'))));
+        assert!(std::ptr::eq(at, run.encoded(Prefixed('@'))));
     }
 }

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use super::rounds::ROUND;
 use super::{Block, Lease, LiveReader};
 use crate::config::{EdgeConfig, SessionLimits};
-use crate::session::fake_cluster::Fixture;
+use crate::testing::Fixture;
 use crate::testing::NODES;
 
 /// A session that counts with all others.

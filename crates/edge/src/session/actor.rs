@@ -12,26 +12,22 @@ use std::sync::atomic::Ordering;
 
 use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
-use fanfare_core::level;
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::session::{Due, Limits, Session};
-use fanfare_protocol::json::client_frame::{BadFrame, ClientFrame, Subscribe};
-use fanfare_protocol::json::server_frame::{
-    DATA_AGE, IN_ORDER, PRESENCE, ServerFrame, Unsubscribed, Welcome, WelcomeLimits,
-};
 use tokio::sync::oneshot;
 
+use super::command::{BadCommand, Command};
 use super::common::Common;
 use super::delivery::SessionOutput;
-use super::mailbox::{Address, Hear, Wait};
+use super::event::{Event, Welcome};
+use super::mailbox::{Address, Handler, Wait};
 use super::messages::{Lost, Msg, Permit};
-use super::wire::SessionEvent;
-use crate::presence::Visits;
+use crate::presence::Memberships;
 use crate::publish::PublishStream;
-use crate::sessions::opening::Opening;
-use crate::sessions::vitals::Vitals;
+use crate::session::opening::Opening;
+use crate::session::stats::SessionStats;
 
 /// Where a session is told something.
 pub(crate) type SessionRef = Address<State>;
@@ -39,7 +35,7 @@ pub(crate) type SessionRef = Address<State>;
 pub(crate) struct Args {
     pub(crate) common: Common,
     pub(crate) output: Arc<dyn SessionOutput>,
-    pub(crate) vitals: Arc<Vitals>,
+    pub(crate) stats: Arc<SessionStats>,
     /// The name of the session.
     pub(crate) name: String,
     pub(crate) opening: Opening,
@@ -49,12 +45,14 @@ pub(crate) struct Args {
 pub(crate) struct State {
     common: Common,
     output: Arc<dyn SessionOutput>,
-    vitals: Arc<Vitals>,
+    stats: Arc<SessionStats>,
     control: Session,
     name: String,
     /// Of `hello`, else of the URL: for the first `subscribe` of a topic that has none of its own.
     /// A topic's position goes once it was answered: what follows it would come again.
     cursor: Option<Cursor>,
+    /// True if the client wants a cursor with every delivery.
+    cursors: bool,
     permits: BTreeMap<u64, Permit>,
     /// Attachments on their way: an answer with another serial is an old one's.
     attaching: BTreeMap<TopicName, u64>,
@@ -67,7 +65,7 @@ pub(crate) struct State {
     /// Held while a connection that has ended waits for `drafts` to become empty.
     closing: Option<oneshot::Sender<()>>,
     /// Topics that it has joined; most sessions have none.
-    visits: Option<Box<Visits>>,
+    memberships: Option<Box<Memberships>>,
     over: bool,
 }
 
@@ -78,10 +76,10 @@ pub(crate) fn begin(args: Args) -> SessionRef {
     Address::begin(tasks, stop, |myself| State::new(myself, args))
 }
 
-impl Hear for State {
+impl Handler for State {
     type Msg = Msg;
 
-    fn hear(&mut self, myself: &SessionRef, msg: Msg) -> Option<Wait<Self>> {
+    fn handle(&mut self, myself: &SessionRef, msg: Msg) -> Option<Wait<Self>> {
         self.common.state.deps.tracker.trial();
         if self.over {
             if matches!(msg, Msg::Tick) {
@@ -90,13 +88,14 @@ impl Hear for State {
             return None;
         }
         match msg {
-            Msg::Frame(frame, permit) => match self.newer_keys(&frame) {
+            Msg::Command(command, permit) => match self.fetch_missing_key(&command) {
                 // Its token was signed with a key that is not known yet.
                 Some(keys) => {
-                    let then = |state: &mut Self, me: &SessionRef| state.frame(me, *frame, permit);
+                    let then =
+                        |state: &mut Self, me: &SessionRef| state.command(me, *command, permit);
                     return Some((keys, Box::new(then)));
                 }
-                None => self.frame(myself, *frame, permit),
+                None => self.command(myself, *command, permit),
             },
             Msg::Bad(bad, _permit) => self.bad(bad),
             Msg::Attached {
@@ -105,7 +104,7 @@ impl Hear for State {
                 topic,
                 result,
             } => self.attached(serial, id, &topic, result),
-            Msg::Room(room) => self.room(myself, room),
+            Msg::Reserved(room) => self.room(myself, room),
             Msg::Published { id, result } => self.published(id, result),
             Msg::Closing(done) => self.closing = Some(done).filter(|_| !self.drafts.is_empty()),
             Msg::Lost(sub, why) => self.lost(sub, why),
@@ -126,7 +125,7 @@ impl State {
         let Args {
             common,
             output,
-            vitals,
+            stats,
             name,
             opening,
             lost,
@@ -134,7 +133,7 @@ impl State {
         let me = myself.downgrade();
         lost.set(move |msg| {
             // A session that is gone has lost all its topics.
-            me.tell(msg);
+            me.send(msg);
         });
         let config = &common.state.config.sessions;
         let limits = Limits {
@@ -144,15 +143,16 @@ impl State {
             stall: config.write_stall,
         };
         let now = common.state.deps.clock.now();
-        let rights = opening.bearer.rights;
+        let rights = opening.principal.rights;
         let control = Session::new(now, limits, opening.heartbeat, opening.open, rights);
         let mut state = Self {
             common,
             output,
-            vitals,
+            stats,
             control,
             name,
             cursor: opening.cursor,
+            cursors: false,
             permits: BTreeMap::new(),
             attaching: BTreeMap::new(),
             serial: 0,
@@ -160,9 +160,12 @@ impl State {
             stream: None,
             drafts: VecDeque::new(),
             closing: None,
-            visits: opening.visits,
+            memberships: opening.memberships,
             over: false,
         };
+        if opening.cursors {
+            state.enable_cursors();
+        }
         state.on_joins_changed();
         let count = opening.attached.len();
         for (number, one) in (1..).zip(opening.attached) {
@@ -181,40 +184,42 @@ impl State {
         state
     }
 
-    fn frame(&mut self, myself: &SessionRef, frame: ClientFrame, permit: Permit) {
-        let (id, publish) = match &frame {
-            ClientFrame::Hello(hello) => return self.hello(hello),
-            ClientFrame::Subscribe(Subscribe { id, .. })
-            | ClientFrame::Unsubscribe { id, .. }
-            | ClientFrame::Join { id, .. }
-            | ClientFrame::Leave { id, .. }
-            | ClientFrame::Refresh { id, .. } => (Some(*id), false),
-            ClientFrame::Publish { id, .. } => (Some(*id), true),
-            ClientFrame::Ping { id } => (*id, false),
+    fn command(&mut self, myself: &SessionRef, command: Command, permit: Permit) {
+        let id = match command {
+            Command::Hello(hello) => return self.hello(hello),
+            Command::Subscribe { id, .. }
+            | Command::Unsubscribe { id, .. }
+            | Command::Publish { id, .. }
+            | Command::Join { id, .. }
+            | Command::Leave { id, .. }
+            | Command::Refresh { id, .. } => Some(id),
+            Command::Ping { id } => id,
         };
         if let Err(refusal) = self.control.on_request(id) {
             if !self.control.is_open() {
                 return self.end(refusal);
             }
-            let refusal = if publish {
+            let refusal = if matches!(command, Command::Publish { .. }) {
                 refusal.as_publish()
             } else {
                 refusal
             };
-            return self.tell_error(id, refusal);
+            return self.send_error(id, refusal);
         }
         if let Some(id) = id {
             self.permits.insert(id, permit);
         }
-        match frame {
-            ClientFrame::Hello(_) => {}
-            ClientFrame::Subscribe(subscribe) => self.subscribe(myself, subscribe),
-            ClientFrame::Unsubscribe { id, topic } => match self.control.on_unsubscribe(&topic) {
+        match command {
+            Command::Hello(_) => {}
+            Command::Subscribe { id, start, cursor } => {
+                self.subscribe(myself, id, &start, cursor.as_ref())
+            }
+            Command::Unsubscribe { id, topic } => match self.control.on_unsubscribe(&topic) {
                 Ok(()) => {
                     self.attaching.remove(&topic);
                     self.output.end(&topic);
-                    let end = Unsubscribed::new(Some(id), topic, None);
-                    self.answer(Some(id), ServerFrame::Unsubscribed(end));
+                    let (id, why) = (Some(id), None);
+                    self.respond(id, Event::Unsubscribed { id, topic, why });
                 }
                 Err(refusal) => {
                     // Cursors may keep its place, because it was refused for a moment.
@@ -222,7 +227,7 @@ impl State {
                     self.refuse(Some(id), refusal);
                 }
             },
-            ClientFrame::Publish {
+            Command::Publish {
                 id,
                 draft,
                 in_order,
@@ -232,62 +237,63 @@ impl State {
                     self.make_room(myself);
                 }
             }
-            ClientFrame::Join { id, join } => self.join(id, join),
-            ClientFrame::Leave { id, topic } => self.leave_topic(id, topic),
-            ClientFrame::Refresh { id, token } => {
+            Command::Join { id, join } => self.join(id, join),
+            Command::Leave { id, topic } => self.leave_topic(id, topic),
+            Command::Refresh { id, token } => {
                 match self.common.state.access.rights_of_token(&token) {
                     Ok(rights) => self.refresh(id, rights),
                     // The old one still counts.
                     Err(refusal) => self.refuse(Some(id), refusal.field("token")),
                 }
             }
-            ClientFrame::Ping { id } => self.answer(id, ServerFrame::Pong { id }),
+            Command::Ping { id } => self.respond(id, Event::Pong { id }),
         }
     }
 
-    fn bad(&mut self, BadFrame { id, refusal, fatal }: BadFrame) {
+    fn enable_cursors(&mut self) {
+        self.cursors = true;
+        self.output.enable_cursors();
+    }
+
+    fn bad(&mut self, BadCommand { id, refusal, fatal }: BadCommand) {
         if fatal || !self.control.is_open() {
             self.end(refusal);
         } else {
-            self.tell_error(id, refusal);
+            self.send_error(id, refusal);
         }
     }
 
     fn welcome(&mut self, id: Option<u64>) {
-        // Nodes of older releases know nothing of them.
-        let features = [
-            (IN_ORDER, level::KEEPS_ORDER),
-            (PRESENCE, level::PRESENCE),
-            (DATA_AGE, level::PRESENCE),
-        ];
-        let now = self.common.state.deps.view.borrow().level;
-        let features = features.into_iter().filter(|(_, from)| now >= *from);
-        self.vitals.open.store(true, Ordering::Relaxed);
-        self.tell(ServerFrame::Welcome(Welcome {
+        self.stats.open.store(true, Ordering::Relaxed);
+        let state = &self.common.state;
+        let level = state.deps.view.borrow().level;
+        self.output.send(Event::Welcome(Welcome {
             id,
             session: self.name.clone(),
-            node: self.common.state.node_name(),
-            heartbeat_ms: u64::try_from(self.control.heartbeat().as_millis()).unwrap_or(u64::MAX),
+            node: state.node_name(),
+            heartbeat: self.control.heartbeat(),
             expires_in_ms: self.expires_in_ms(),
-            limits: WelcomeLimits::from(&self.common.state.limits()),
-            features: features.map(|(name, _)| name.to_owned()).collect(),
+            level,
+            max_topics: state.config.sessions.topics,
+            max_frame: state.config.sessions.ws_frame,
+            max_payload: state.publisher.payload_limit(),
+            max_in_flight: state.config.sessions.ws_in_flight,
         }));
     }
 
     fn tick(&mut self) {
-        self.vitals.ticked.store(false, Ordering::Release);
+        self.stats.ticked.store(false, Ordering::Release);
         let now = self.common.state.deps.clock.now();
-        let pulse = self.vitals.pulse(&*self.output);
+        let pulse = self.stats.pulse(&*self.output);
         match self.control.on_tick(now, pulse) {
             Due::Close(code) => {
                 self.end(Refusal::new(code, code.title()));
                 if code == Code::SlowConsumer {
-                    self.output.close();
-                    self.vitals.cut();
+                    self.output.abort();
                 }
                 return;
             }
-            Due::Heartbeat => self.output.say(&SessionEvent::Heartbeat),
+            Due::Heartbeat => self.output.send(Event::Heartbeat),
             Due::Nothing => {}
         }
         let access = &self.common.state.access;
@@ -298,27 +304,21 @@ impl State {
 
     /// The last word was said. A client that does not take even that is not waited for.
     fn leave(&self) {
-        self.vitals.ticked.store(false, Ordering::Release);
+        self.stats.ticked.store(false, Ordering::Release);
         let now = self.common.state.deps.clock.now();
         let stall = self.common.state.config.sessions.write_stall;
         let stuck = self.output.pulse().stuck;
         if stuck.is_some_and(|then| now.saturating_sub(then) >= stall) {
-            self.output.close();
-            self.vitals.cut();
+            self.output.abort();
         }
     }
 
-    fn tell(&self, frame: ServerFrame) {
-        self.output.say(&SessionEvent::Answer(frame));
+    fn send_error(&self, id: Option<u64>, refusal: Refusal) {
+        self.output.send(Event::Error { id, refusal });
     }
 
-    fn tell_error(&self, id: Option<u64>, refusal: Refusal) {
-        let problem = refusal.into();
-        self.tell(ServerFrame::Error { id, problem });
-    }
-
-    fn answer(&mut self, id: Option<u64>, frame: ServerFrame) {
-        self.tell(frame);
+    fn respond(&mut self, id: Option<u64>, event: Event) {
+        self.output.send(event);
         self.answered(id);
     }
 
@@ -337,17 +337,17 @@ impl State {
     }
 
     fn refuse(&mut self, id: Option<u64>, refusal: Refusal) {
-        self.tell_error(id, refusal);
+        self.send_error(id, refusal);
         self.answered(id);
     }
 
     /// The session is over: its last word, and whoever runs its connection is told.
     fn end(&mut self, why: Refusal) {
         self.over = true;
-        self.visits = None;
+        self.memberships = None;
         self.closing = None;
         let cursor = self.output.cursor();
-        self.output.say(&SessionEvent::Disconnect { why, cursor });
-        self.vitals.ended.notify_one();
+        self.output.send(Event::Disconnect { why, cursor });
+        self.stats.ended.notify_one();
     }
 }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use fanfare_core::cursor::Cursor;
 use fanfare_core::gap::{Resumed, Since};
 use fanfare_core::injected::bug;
 use fanfare_core::link::ResumeRequest;
@@ -14,26 +15,48 @@ use futures_util::future::try_join_all;
 use super::common::Common;
 use super::sink::Source;
 
-/// A request for one topic.
+/// A topic to read, and where to start in it.
+#[derive(Clone, Debug)]
+pub struct TopicStart {
+    pub topic: TopicName,
+    /// The start if the client's cursor does not contain the topic. The default is the latest.
+    pub from: Option<Since>,
+    /// Delays the response until the topic has reached this position.
+    pub min_position: Option<Position>,
+}
+
+impl TopicStart {
+    /// Returns the start: after the topic's position in `cursor` if it has one, or else `from`.
+    pub(crate) fn since(&self, cursor: Option<&Cursor>) -> Since {
+        let processed = cursor.and_then(|cursor| cursor.get(&self.topic));
+        let since = processed.map(Since::After).or(self.from);
+        since.unwrap_or(Since::Latest)
+    }
+}
+
+/// A request for one topic whose start has been resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AttachRequest {
     pub(crate) topic: TopicName,
     pub(crate) since: Since,
     pub(crate) min_position: Option<Position>,
-    /// How long `min_position` is waited for.
+    /// How long to wait for `min_position`.
     pub(crate) wait: Duration,
     pub(crate) poll: bool,
+    /// Asks the leader even if the relay's tail contains the position.
+    pub(crate) ask_leader: bool,
 }
 
 impl AttachRequest {
-    /// A stream's.
-    pub(crate) fn stream(topic: TopicName, since: Since, min_position: Option<Position>) -> Self {
+    /// Creates the request of a session, as opposed to that of a poll.
+    pub(crate) fn stream(start: &TopicStart, since: Since) -> Self {
         Self {
-            topic,
+            topic: start.topic.clone(),
             since,
-            min_position,
-            wait: crate::reading::READY_WITHIN,
+            min_position: start.min_position,
+            wait: crate::relay::reading::READY_WITHIN,
             poll: false,
+            ask_leader: false,
         }
     }
 
@@ -59,6 +82,7 @@ pub(crate) struct Attached {
 pub(crate) async fn attach(common: &Common, request: AttachRequest) -> Result<Attached, Refusal> {
     let relay = common.relays.lease(&request.topic);
     let known = match (request.since, request.min_position) {
+        _ if request.ask_leader => None,
         (Since::After(at), None) if request.since != Since::FIRST => relay.resume_from(at),
         // Injected: the head is what this node has heard of.
         (Since::Latest, None) if bug("B13") => relay.resume_latest(),

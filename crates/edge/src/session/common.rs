@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::reading::Reading;
+use crate::limits::admission::SessionCounts;
 use crate::relay::Relays;
-use crate::sessions::admission::Crowd;
+use crate::relay::reading::Reading;
 use crate::state::EdgeState;
 
 /// See the module. Cheap to clone.
@@ -14,5 +14,5 @@ pub(crate) struct Common {
     pub(crate) relays: Arc<Relays>,
     pub(crate) reading: Arc<Reading>,
     /// How many sessions each subject has.
-    pub(crate) crowd: Arc<Crowd>,
+    pub(crate) crowd: Arc<SessionCounts>,
 }

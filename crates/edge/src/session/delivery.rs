@@ -17,12 +17,13 @@ use fanfare_core::subscription::{Paged, Subscription};
 use fanfare_host::{Clock, Counter};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::fetch::{Fetch, Want};
+use super::event::Event;
 use super::held::Held;
-pub(crate) use super::locked::Whereabouts;
+pub(crate) use super::locked::SessionStatus;
 use super::locked::{AHEAD, DrainResult, SPARE_PLACES, State, Sub};
+use super::pager::{Pager, Want};
 use super::sink::{Counts, Source};
-use super::wire::{Flush, SessionEvent, Wire};
+use super::wire::{Flush, Wire};
 use crate::relay::{Block, EdgeRun, LiveReader};
 use crate::state::EdgeState;
 
@@ -31,8 +32,8 @@ const TURNS: usize = 16;
 
 /// A session's delivery as its actor sees it, whatever the wire.
 pub(crate) trait SessionOutput: LiveReader {
-    /// Says something that is no item. After [`SessionEvent::Disconnect`] nothing is said any more.
-    fn say(&self, event: &SessionEvent);
+    /// Says something that is no item. After [`Event::Disconnect`] nothing is said any more.
+    fn send(&self, event: Event);
     /// The answer to an attachment: says it, with the session's cursor if `with_cursor`, then delivers.
     fn begin(
         self: Arc<Self>,
@@ -58,11 +59,15 @@ pub(crate) trait SessionOutput: LiveReader {
     fn lag(&self) -> u64;
     /// Nothing is said any more; all topics are let go.
     fn close(&self);
+    /// Closes the session and aborts the wire of a client that has stopped reading.
+    fn abort(&self);
+    /// Sends a cursor with every delivery from now on.
+    fn enable_cursors(&self);
     /// Messages delivered.
     fn delivered(&self) -> u64;
     /// Where it stands, with at most so many topics by name; `None`: it has not the topic that is
     /// wanted.
-    fn whereabouts(&self, wanted: Option<&TopicName>, named: usize) -> Option<Whereabouts>;
+    fn status(&self, wanted: Option<&TopicName>, named: usize) -> Option<SessionStatus>;
     /// The code it ended by, if by one.
     fn ended_by(&self) -> Option<Code>;
 }
@@ -91,11 +96,11 @@ pub(crate) struct Taken<T> {
 
 /// What the pump is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pumped {
+pub enum Pumped {
     /// News.
     Idle,
     /// Room on the wire.
-    Waits,
+    Blocked,
     /// Nothing: the session is over and all is with the transport.
     Over,
     /// The other end is gone.
@@ -119,6 +124,7 @@ impl<W: Wire> Delivery<W> {
             wire,
             cursor,
             places: config.sessions.topics + SPARE_PLACES,
+            cursors: false,
             waker: None,
             news: false,
             over: false,
@@ -141,7 +147,7 @@ impl<W: Wire> Delivery<W> {
     }
 
     /// Brings all that can be brought, as far as the wire takes it. Wakes `cx` when there is news.
-    pub(crate) fn poll_pump(&self, cx: &mut Context<'_>, fetch: &mut Fetch) -> Pumped {
+    pub(crate) fn poll_pump(&self, cx: &mut Context<'_>, fetch: &mut Pager) -> Pumped {
         for _ in 0..TURNS {
             let now = self.clock.now();
             let mut state = self.state.lock();
@@ -158,8 +164,8 @@ impl<W: Wire> Delivery<W> {
                 Flush::Broken => return Pumped::Broken,
                 Flush::Clear if state.over => return Pumped::Over,
                 // Where something waits all the time there would be no turn for the others.
-                Flush::Waits if state.over || !state.wire.has_room() => return Pumped::Waits,
-                Flush::Clear | Flush::Waits => {}
+                Flush::Pending if state.over || !state.wire.has_room() => return Pumped::Blocked,
+                Flush::Clear | Flush::Pending => {}
             }
             let DrainResult { wanted, blocked } = state.drain(now, &self.counts);
             if let Some(want) = wanted {
@@ -177,7 +183,7 @@ impl<W: Wire> Delivery<W> {
             let page = fetch.poll(cx);
             match (page, flush) {
                 (Poll::Ready((want, result)), _) => self.on_page(&want, result),
-                (Poll::Pending, Flush::Waits | Flush::Broken) => return Pumped::Waits,
+                (Poll::Pending, Flush::Pending | Flush::Broken) => return Pumped::Blocked,
                 // The wire took all of it at once, so nobody else will say that there is room.
                 (Poll::Pending, Flush::Clear) if blocked => {}
                 (Poll::Pending, Flush::Clear) => return Pumped::Idle,
@@ -223,11 +229,10 @@ impl<W: Wire> Delivery<W> {
     }
 
     /// Does something with the wire, then moves it on.
-    pub(crate) fn with_wire<T>(&self, act: impl FnOnce(&mut W) -> T) -> T {
+    pub(crate) fn write(&self, act: impl FnOnce(&mut W)) {
         let mut state = self.state.lock();
-        let result = act(&mut state.wire);
+        act(&mut state.wire);
         self.settle(state, false);
-        result
     }
 
     /// True if every subscription has all there is.
@@ -248,36 +253,36 @@ impl<W: Wire> Delivery<W> {
     }
 
     /// Takes something from the wire.
-    pub(crate) fn take_from<T>(&self, take: impl FnOnce(&mut W) -> T) -> T {
+    pub(crate) fn with_wire<T>(&self, take: impl FnOnce(&mut W) -> T) -> T {
         take(&mut self.state.lock().wire)
     }
 
     /// Flushes, lets go of the lock and wakes the pump if something waits.
     fn settle(&self, mut state: MutexGuard<'_, State<W>>, wake: bool) {
         let flush = state.flush(self.clock.now(), &self.counts);
-        let news = wake || flush != Flush::Clear || state.wire.has_news();
+        let news = wake || flush != Flush::Clear || state.wire.wants_wake();
         let waker = if news { state.wake() } else { None };
         drop(state);
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// What `say` does under the lock, and that the last word was said.
-    fn put(&self, state: &mut State<W>, event: &SessionEvent) {
+    /// What `send` does under the lock, and that the last word was said.
+    fn put(&self, state: &mut State<W>, event: Event) {
         if state.over {
             return;
         }
-        state.wire.say(event);
-        if let SessionEvent::Disconnect { why, .. } = event {
+        if let Event::Disconnect { why, .. } = &event {
             state.over = true;
             self.ended_by.lock().get_or_insert(why.code);
         }
+        state.wire.send(event);
     }
 }
 
 impl<W: Wire> LiveReader for Delivery<W> {
     fn offer(&self, id: u64, blocks: &[Block], moved: bool) {
         let mut state = self.state.lock();
-        let alone = state.subs.len() == 1;
+        let wants_cursor = state.wants_cursor();
         let State {
             subs,
             wire,
@@ -288,7 +293,7 @@ impl<W: Wire> LiveReader for Delivery<W> {
         let Some(sub) = subs.iter_mut().find(|sub| sub.id == id && !*over) else {
             return;
         };
-        let (core, _, mut sink) = sub.parts(wire, cursor, alone, &self.counts);
+        let (core, _, mut sink) = sub.parts(wire, cursor, wants_cursor, &self.counts);
         let mut wake = moved;
         for block in blocks {
             wake |= core.offer(block, &mut sink);
@@ -312,7 +317,7 @@ impl<W: Wire> LiveReader for Delivery<W> {
 }
 
 impl<W: Wire> SessionOutput for Delivery<W> {
-    fn say(&self, event: &SessionEvent) {
+    fn send(&self, event: Event) {
         if let Some(code) = event.code() {
             self.counts.metrics.refusals.note(code);
         }
@@ -342,13 +347,13 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         state.next_sub += 1;
         let hash = topic.hash64();
         state.cursor.set(hash, at);
-        let subscribed = SessionEvent::Subscribed {
+        let subscribed = Event::Subscribed {
             id,
             topic: topic.clone(),
             resumed: resumed.clone(),
             cursor: with_cursor.then(|| state.cursor.to_string()),
         };
-        self.put(&mut state, &subscribed);
+        self.put(&mut state, subscribed);
         // From here on runs are offered; what came before is in the tail, where the pump looks.
         let reader: Weak<dyn LiveReader> = Arc::downgrade(&(self.clone() as Arc<dyn LiveReader>));
         let (place, refused) = match &source {
@@ -450,12 +455,21 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         waker.into_iter().for_each(Waker::wake);
     }
 
+    fn abort(&self) {
+        self.close();
+        self.with_wire(W::abort);
+    }
+
+    fn enable_cursors(&self) {
+        self.state.lock().cursors = true;
+    }
+
     fn delivered(&self) -> u64 {
         self.counts.delivered.get()
     }
 
-    fn whereabouts(&self, wanted: Option<&TopicName>, named: usize) -> Option<Whereabouts> {
-        self.state.lock().whereabouts(wanted, named)
+    fn status(&self, wanted: Option<&TopicName>, named: usize) -> Option<SessionStatus> {
+        self.state.lock().status(wanted, named)
     }
 
     fn ended_by(&self) -> Option<Code> {

@@ -11,10 +11,10 @@ use fanfare_core::rule::Class;
 use fanfare_core::subscription::{Drained, Phase, Subscription};
 use fanfare_rpc::roster::SessionTopic;
 
-use super::fetch::Want;
 use super::held::Held;
+use super::pager::Want;
 use super::sink::{Counts, Source, WireSink};
-use super::wire::{Flush, Place, Wire};
+use super::wire::{Flush, Target, Wire};
 use crate::relay::{self, EdgeRun};
 
 /// A subscription that stays ahead of its relay for so long asks the leader.
@@ -45,29 +45,29 @@ impl Sub {
         Some(head.offset.0.saturating_sub(at.offset.0))
     }
 
-    /// What it has, what it reads, and the way from there to the wire. `alone`: the session has no other.
+    /// What it has, what it reads, and the way from there to the wire.
     pub(super) fn parts<'a, W>(
         &'a mut self,
         wire: &'a mut W,
         cursor: &'a mut Cursor,
-        alone: bool,
+        wants_cursor: bool,
         counts: &'a Counts,
     ) -> (
         &'a mut Subscription<Arc<EdgeRun>>,
         &'a Source,
         WireSink<'a, W>,
     ) {
-        let place = Place {
+        let target = Target {
             topic: &self.topic,
             hash: self.hash,
             html: self.core.policy().html,
-            solo: cursor.rows().len() == 1,
-            alone,
+            single_topic: cursor.rows().len() == 1,
+            wants_cursor,
             cursor,
         };
         let sink = WireSink {
             wire,
-            place,
+            target,
             counts,
         };
         (&mut self.core, &self.source, sink)
@@ -85,7 +85,7 @@ impl Drop for Sub {
 
 /// How a session stands, for an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Whereabouts {
+pub(crate) struct SessionStatus {
     pub(crate) topics: Vec<SessionTopic>,
     /// All of its topics.
     pub(crate) count: usize,
@@ -105,6 +105,8 @@ pub(super) struct State<W> {
     pub(super) cursor: Cursor,
     /// Most topics in the cursor.
     pub(super) places: usize,
+    /// True if the client asked for a cursor with every delivery.
+    pub(super) cursors: bool,
     pub(super) waker: Option<Waker>,
     /// The pump was woken and has not looked yet.
     pub(super) news: bool,
@@ -126,15 +128,20 @@ impl<W: Wire> State<W> {
         }
         let waiting = match flush {
             Flush::Clear | Flush::Broken => 0,
-            Flush::Waits => self.wire.waiting(),
+            Flush::Pending => self.wire.waiting(),
         };
         self.held.note(waiting);
         self.stuck = match (flush, moved) {
             (Flush::Clear, _) => None,
-            (Flush::Waits | Flush::Broken, true) => Some(now),
-            (Flush::Waits | Flush::Broken, false) => self.stuck.or(Some(now)),
+            (Flush::Pending | Flush::Broken, true) => Some(now),
+            (Flush::Pending | Flush::Broken, false) => self.stuck.or(Some(now)),
         };
         flush
+    }
+
+    /// Returns true if every delivery must carry a cursor.
+    pub(super) fn wants_cursor(&self) -> bool {
+        self.cursors || self.subs.len() == 1
     }
 
     /// True once: the pump has to be woken, and was not since it last looked.
@@ -173,11 +180,7 @@ impl<W: Wire> State<W> {
         }
     }
 
-    pub(super) fn whereabouts(
-        &self,
-        wanted: Option<&TopicName>,
-        named: usize,
-    ) -> Option<Whereabouts> {
+    pub(super) fn status(&self, wanted: Option<&TopicName>, named: usize) -> Option<SessionStatus> {
         if wanted.is_some_and(|wanted| self.subs.iter().all(|sub| sub.topic != *wanted)) {
             return None;
         }
@@ -192,7 +195,7 @@ impl<W: Wire> State<W> {
         // The worst, and the one that was asked for, are among those named.
         topics.sort_by_key(|row| (Some(&row.topic) != wanted, std::cmp::Reverse(row.lag)));
         topics.truncate(named);
-        Some(Whereabouts {
+        Some(SessionStatus {
             topics,
             count,
             lag,
@@ -202,7 +205,7 @@ impl<W: Wire> State<W> {
 
     /// Drains every subscription that is not at head, as far as there is room on the wire.
     pub(super) fn drain(&mut self, now: Duration, counts: &Counts) -> DrainResult {
-        let alone = self.subs.len() == 1;
+        let wants_cursor = self.wants_cursor();
         let mut wanted: Option<Want> = None;
         let mut blocked = None;
         let Self {
@@ -211,7 +214,7 @@ impl<W: Wire> State<W> {
         let line = subs.iter_mut().enumerate();
         for (place, sub) in line.filter(|(_, sub)| sub.core.phase() == Phase::Behind) {
             let before = sub.core.at();
-            let (core, source, mut sink) = sub.parts(wire, cursor, alone, counts);
+            let (core, source, mut sink) = sub.parts(wire, cursor, wants_cursor, counts);
             let drained = core.drain(source, &mut sink);
             let page = match drained {
                 Drained::Head | Drained::Idle | Drained::Wait { ahead: false } => {

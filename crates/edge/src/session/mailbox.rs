@@ -10,11 +10,11 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// What hears.
-pub(crate) trait Hear: Send + Sized + 'static {
+pub(crate) trait Handler: Send + Sized + 'static {
     type Msg: Send;
 
     /// Takes one message. What it returns is waited for, and goes on with the session, before the next one.
-    fn hear(&mut self, me: &Address<Self>, msg: Self::Msg) -> Option<Wait<Self>>;
+    fn handle(&mut self, me: &Address<Self>, msg: Self::Msg) -> Option<Wait<Self>>;
 
     /// It panicked, and hears nothing more.
     fn failed(&mut self);
@@ -27,15 +27,15 @@ pub(crate) type Wait<S> = (
 );
 
 /// Where one of them is told something. A clone is the same.
-pub(crate) struct Address<S: Hear>(Arc<Mailbox<S>>);
+pub(crate) struct Address<S: Handler>(Arc<Mailbox<S>>);
 
-impl<S: Hear> Clone for Address<S> {
+impl<S: Handler> Clone for Address<S> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))
     }
 }
 
-struct Mailbox<S: Hear> {
+struct Mailbox<S: Handler> {
     waiting: Mutex<Waiting<S::Msg>>,
     /// `None` before it has begun, and after its end. Locked by the task alone, and at the end.
     state: Mutex<Option<S>>,
@@ -50,7 +50,7 @@ struct Waiting<M> {
     over: bool,
 }
 
-impl<S: Hear> Address<S> {
+impl<S: Handler> Address<S> {
     /// Begins one. `tasks` run it until `stop`.
     pub(crate) fn begin(
         tasks: Tasks,
@@ -75,7 +75,7 @@ impl<S: Hear> Address<S> {
     }
 
     /// Tells it something; false if it is over.
-    pub(crate) fn tell(&self, msg: S::Msg) -> bool {
+    pub(crate) fn send(&self, msg: S::Msg) -> bool {
         let mut waiting = self.0.waiting.lock();
         if waiting.over {
             return false;
@@ -141,7 +141,7 @@ impl<S: Hear> Address<S> {
                 continue;
             };
             let wait = match &mut *self.0.state.lock() {
-                Some(state) => state.hear(&self, msg),
+                Some(state) => state.handle(&self, msg),
                 None => return,
             };
             let Some((wait, then)) = wait else { continue };
@@ -157,13 +157,13 @@ impl<S: Hear> Address<S> {
 }
 
 /// See [`Address::downgrade`].
-pub(crate) struct WeakAddress<S: Hear>(Weak<Mailbox<S>>);
+pub(crate) struct WeakAddress<S: Handler>(Weak<Mailbox<S>>);
 
-impl<S: Hear> WeakAddress<S> {
-    /// As [`Address::tell`].
-    pub(crate) fn tell(&self, msg: S::Msg) -> bool {
+impl<S: Handler> WeakAddress<S> {
+    /// As [`Address::send`].
+    pub(crate) fn send(&self, msg: S::Msg) -> bool {
         let mailbox = self.0.upgrade();
-        mailbox.is_some_and(|mailbox| Address(mailbox).tell(msg))
+        mailbox.is_some_and(|mailbox| Address(mailbox).send(msg))
     }
 }
 
@@ -177,24 +177,24 @@ mod tests {
     struct Parrot(mpsc::Sender<String>);
 
     impl Parrot {
-        fn say(&self, word: &str) {
+        fn send(&self, word: &str) {
             self.0.try_send(word.to_owned()).unwrap();
         }
     }
 
-    impl Hear for Parrot {
+    impl Handler for Parrot {
         type Msg = &'static str;
 
-        fn hear(&mut self, me: &Address<Self>, msg: &'static str) -> Option<Wait<Self>> {
-            self.say(msg);
+        fn handle(&mut self, me: &Address<Self>, msg: &'static str) -> Option<Wait<Self>> {
+            self.send(msg);
             match msg {
                 "again" => {
-                    me.tell("said again");
+                    me.send("said again");
                     None
                 }
                 "later" => {
                     let then = |parrot: &mut Self, _: &Address<Self>| {
-                        parrot.say("now");
+                        parrot.send("now");
                     };
                     Some((Box::pin(tokio::task::yield_now()), Box::new(then)))
                 }
@@ -204,14 +204,14 @@ mod tests {
         }
 
         fn failed(&mut self) {
-            self.say("failed");
+            self.send("failed");
         }
     }
 
     fn parrot() -> (Address<Parrot>, mpsc::Receiver<String>) {
         let (said, heard) = mpsc::channel(16);
         let begin = |me: &Address<Parrot>| {
-            assert!(me.tell("first"));
+            assert!(me.send("first"));
             Parrot(said)
         };
         let stop = CancellationToken::new();
@@ -222,12 +222,12 @@ mod tests {
     async fn what_is_told_is_heard_in_order_also_across_a_wait() {
         let (parrot, mut heard) = parrot();
         for word in ["again", "later", "last"] {
-            assert!(parrot.tell(word));
+            assert!(parrot.send(word));
         }
         for word in ["first", "again", "later", "now", "last", "said again"] {
             assert_eq!(heard.recv().await.unwrap(), word);
         }
-        assert!(parrot.tell("after a pause"));
+        assert!(parrot.send("after a pause"));
         assert_eq!(heard.recv().await.unwrap(), "after a pause");
     }
 
@@ -236,14 +236,14 @@ mod tests {
         let (ended, mut heard) = parrot();
         assert_eq!(heard.recv().await.unwrap(), "first");
         ended.end();
-        assert!(!ended.tell("more"));
+        assert!(!ended.send("more"));
         assert_eq!(heard.recv().await, None);
         let (failed, mut heard) = parrot();
-        assert!(failed.tell("panic"));
+        assert!(failed.send("panic"));
         for word in ["first", "panic", "failed"] {
             assert_eq!(heard.recv().await.unwrap(), word);
         }
-        assert!(!failed.tell("more"));
-        assert!(!failed.downgrade().tell("more"));
+        assert!(!failed.send("more"));
+        assert!(!failed.downgrade().send("more"));
     }
 }

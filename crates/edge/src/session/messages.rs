@@ -4,19 +4,19 @@ use std::sync::{Arc, OnceLock};
 
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::{Receipt, Refusal};
-use fanfare_protocol::json::client_frame::{BadFrame, ClientFrame};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::attach::Attached;
-use crate::publish::Room;
+use super::command::{BadCommand, Command};
+use crate::publish::BytePermit;
 
 /// Held from a frame's arrival until it is answered: without one, no frame is read.
 pub(crate) type Permit = OwnedSemaphorePermit;
 
 /// What a session hears.
 pub(crate) enum Msg {
-    Frame(Box<ClientFrame>, Permit),
-    Bad(BadFrame, Permit),
+    Command(Box<Command>, Permit),
+    Bad(BadCommand, Permit),
     /// The end of an attachment's wait: which one, whose request, and what became of it.
     Attached {
         serial: u64,
@@ -25,7 +25,7 @@ pub(crate) enum Msg {
         result: Result<Box<Attached>, Refusal>,
     },
     /// There is room, or none, for the first draft that waits.
-    Room(Result<Room, Refusal>),
+    Reserved(Result<BytePermit, Refusal>),
     Published {
         id: u64,
         result: Result<Receipt, Refusal>,
@@ -48,16 +48,16 @@ type Tell = dyn Fn(Msg) + Send + Sync;
 impl Lost {
     /// What a delivery calls.
     pub(crate) fn teller(&self) -> impl Fn(u64, &Refusal) + Send + Sync + 'static {
-        let tell = self.0.clone();
+        let send = self.0.clone();
         move |sub, why| {
-            if let Some(tell) = tell.get() {
-                tell(Msg::Lost(sub, why.clone()));
+            if let Some(send) = send.get() {
+                send(Msg::Lost(sub, why.clone()));
             }
         }
     }
 
     /// Says whom to tell, before anything is attached.
-    pub(crate) fn set(&self, tell: impl Fn(Msg) + Send + Sync + 'static) {
-        self.0.get_or_init(|| Box::new(tell));
+    pub(crate) fn set(&self, send: impl Fn(Msg) + Send + Sync + 'static) {
+        self.0.get_or_init(|| Box::new(send));
     }
 }

@@ -9,7 +9,7 @@ use fanfare_core::subscription::Sink;
 use fanfare_host::Counter;
 
 use super::held::few;
-use super::wire::{Place, Wire};
+use super::wire::{Target, Wire};
 use crate::metrics::Metrics;
 use crate::relay::{EdgeRun, Lease};
 
@@ -57,7 +57,7 @@ impl Counts {
 /// Takes items of one subscription to the wire.
 pub(super) struct WireSink<'a, W> {
     pub(super) wire: &'a mut W,
-    pub(super) place: Place<'a>,
+    pub(super) target: Target<'a>,
     pub(super) counts: &'a Counts,
 }
 
@@ -71,10 +71,10 @@ impl<W: Wire> Sink<Arc<EdgeRun>> for WireSink<'_, W> {
             self.counts.metrics.held_back.inc();
             return 0;
         }
-        let taken = self.wire.run(&self.place, span, run, range);
+        let taken = self.wire.run(&self.target, span, run, range);
         if taken > 0 {
             let last = span.position(skip + taken - 1);
-            self.place.cursor.set(self.place.hash, last);
+            self.target.cursor.set(self.target.hash, last);
             self.counts.delivered.add(u64::from(taken));
             self.counts.metrics.delivered.add(u64::from(taken));
         }
@@ -82,9 +82,9 @@ impl<W: Wire> Sink<Arc<EdgeRun>> for WireSink<'_, W> {
     }
 
     fn gap(&mut self, gap: &Gap) -> bool {
-        let taken = self.wire.gap(&self.place, gap);
+        let taken = self.wire.gap(&self.target, gap);
         if taken {
-            self.place.cursor.set(self.place.hash, gap.to);
+            self.target.cursor.set(self.target.hash, gap.to);
             self.counts.metrics.gaps.inc();
         }
         taken

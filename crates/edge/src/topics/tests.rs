@@ -28,7 +28,11 @@ impl RuleKeeper for Keeper {
 }
 
 fn admin(edge: &Edge, keeper: &Arc<Keeper>) -> Arc<dyn TopicAdmin> {
-    edge.topic_admin(keeper.clone())
+    let gate = |caller: &Caller| match caller.authorization {
+        None => Ok(Operator::default()),
+        Some(_) => Err(Refusal::new(Code::Unauthenticated, "an unknown token")),
+    };
+    edge.topic_admin(Arc::new(gate), keeper.clone())
 }
 
 fn count(count: u64) -> RuleLayer {

@@ -1,40 +1,37 @@
 //! Whose session it is: the credential of `hello`, new ones by `refresh`, and when they end.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::grant::{Act, Rights};
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
-use fanfare_protocol::json::client_frame::{ClientFrame, Hello};
-use fanfare_protocol::json::server_frame::Refreshed;
 use futures_util::future::BoxFuture;
 
 use super::subscribe::no_longer_allowed;
-use super::{ServerFrame, State, Unsubscribed};
-use crate::sessions::admission::OfSubject;
+use super::{Command, Event, State};
+use crate::limits::admission::OfSubject;
+use crate::session::command::Hello;
 
 impl State {
     /// Newer keys, if the token of a frame needs them and they may be fetched now.
-    pub(super) fn newer_keys(&self, frame: &ClientFrame) -> Option<BoxFuture<'static, ()>> {
-        let token = match frame {
-            ClientFrame::Hello(hello) => hello.token.as_ref(),
-            ClientFrame::Refresh { token, .. } => Some(token),
-            ClientFrame::Subscribe(_)
-            | ClientFrame::Unsubscribe { .. }
-            | ClientFrame::Publish { .. }
-            | ClientFrame::Join { .. }
-            | ClientFrame::Leave { .. }
-            | ClientFrame::Ping { .. } => None,
+    pub(super) fn fetch_missing_key(&self, command: &Command) -> Option<BoxFuture<'static, ()>> {
+        let token = match command {
+            Command::Hello(hello) => hello.token.as_deref(),
+            Command::Refresh { token, .. } => Some(token.as_str()),
+            Command::Subscribe { .. }
+            | Command::Unsubscribe { .. }
+            | Command::Publish { .. }
+            | Command::Join { .. }
+            | Command::Leave { .. }
+            | Command::Ping { .. } => None,
         };
-        self.common.state.config.auth.newer_keys(token)
+        self.common.state.config.auth.fetch_missing_key(token)
     }
 
-    pub(super) fn hello(&mut self, hello: &Hello) {
+    pub(super) fn hello(&mut self, hello: Hello) {
         let access = &self.common.state.access;
-        let token = hello.token.as_ref();
+        let token = hello.token.as_deref();
         let rights = match token.map(|token| access.rights_of_token(token)).transpose() {
             Ok(rights) => rights,
             Err(refusal) => return self.end(refusal.field("token")),
@@ -47,38 +44,37 @@ impl State {
             Ok(place) => place.flatten(),
             Err(refusal) => return self.end(refusal),
         };
-        let heartbeat = hello.heartbeat_ms.map(Duration::from_millis);
-        if let Err(refusal) = self.control.on_hello(heartbeat, rights) {
-            return self.tell_error(hello.id, refusal);
+        if let Err(refusal) = self.control.on_hello(hello.heartbeat, rights) {
+            return self.send_error(hello.id, refusal);
         }
         let rights = self.control.rights();
         if rights.subject.is_none() && rights.grants.is_nothing() {
             let why = "a credential is required: send a token in `hello`";
             return self.end(Refusal::new(Code::Unauthenticated, why).field("token"));
         }
-        self.vitals.set_rights(rights);
-        self.vitals.set_name(hello.client.as_deref());
+        self.stats.set_rights(rights);
+        self.stats.set_name(hello.name.as_deref());
         self.logged_in(place);
         if hello.cursor.is_some() {
-            self.cursor.clone_from(&hello.cursor);
+            self.cursor = hello.cursor;
         }
-        self.vitals.set_heartbeat(self.control.heartbeat());
-        self.vitals
-            .cursors
-            .fetch_or(hello.cursors, Ordering::Relaxed);
+        self.stats.set_heartbeat(self.control.heartbeat());
+        if hello.cursors {
+            self.enable_cursors();
+        }
         self.welcome(hello.id);
     }
 
     /// Takes note of a session that only an open node has.
     pub(super) fn is_let_in_to(&self, topic: &TopicName) {
         if self.control.rights().grants.ends_for(Act::Subscribe, topic) {
-            self.vitals.is_let_in();
+            self.stats.is_let_in();
         }
     }
 
     /// A place among the sessions of this subject, unless it has one.
     fn log_in(&self, rights: &Rights) -> Result<Option<OfSubject>, Refusal> {
-        let known = self.vitals.subject();
+        let known = self.stats.subject();
         let news = known.is_none() || known != rights.subject;
         let place = news.then(|| self.common.crowd.of_subject(rights.subject.as_ref()));
         place.transpose()
@@ -87,10 +83,10 @@ impl State {
     /// It is known from now on whose session it is, if there is a place for it.
     fn logged_in(&mut self, place: Option<OfSubject>) {
         let Some(place) = place else { return };
-        self.vitals.keep(place);
+        self.stats.keep(place);
         // What it publishes from now on is its own.
         let stream = self.stream.take();
-        self.stream = stream.map(|stream| Arc::new(stream.again(self.vitals.who())));
+        self.stream = stream.map(|stream| Arc::new(stream.again(self.stats.who())));
     }
 
     pub(super) fn refresh(&mut self, id: u64, rights: Rights) {
@@ -104,18 +100,17 @@ impl State {
             // Somebody else's: who it was may be gone.
             Err(refusal) => return self.end(refusal),
         };
-        self.vitals.set_rights(self.control.rights());
+        self.stats.set_rights(self.control.rights());
         self.logged_in(place);
         for topic in lost {
             self.disallowed.extend(self.attaching.remove(&topic));
             self.output.end(&topic);
-            let end = Unsubscribed::new(None, topic, Some(no_longer_allowed()));
-            self.tell(ServerFrame::Unsubscribed(end));
+            let (id, why) = (None, Some(no_longer_allowed()));
+            self.output.send(Event::Unsubscribed { id, topic, why });
         }
-        self.check_visits();
+        self.check_memberships();
         let expires_in_ms = self.expires_in_ms();
-        let refreshed = Refreshed { id, expires_in_ms };
-        self.answer(Some(id), ServerFrame::Refreshed(refreshed));
+        self.respond(Some(id), Event::Refreshed { id, expires_in_ms });
     }
 
     pub(super) fn expires_in_ms(&self) -> Option<u64> {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::{Receipt, Refusal};
 
-use super::{Msg, ServerFrame, SessionRef, State};
-use crate::publish::Room;
+use super::{Event, Msg, SessionRef, State};
+use crate::publish::BytePermit;
 
 /// A publisher's deadline on a WebSocket.
 const PUBLISH_WITHIN: Duration = Duration::from_secs(5);
@@ -21,7 +21,7 @@ impl State {
         let publisher = &self.common.state.publisher;
         let stream = self
             .stream
-            .get_or_insert_with(|| Arc::new(publisher.stream().of(self.vitals.who())))
+            .get_or_insert_with(|| Arc::new(publisher.stream().of(self.stats.who())))
             .clone();
         let myself = myself.clone();
         let tasks = self.common.state.deps.tracker.apart();
@@ -29,25 +29,25 @@ impl State {
             async move { stream.turn(&draft, in_order).await },
             move |room| {
                 let failed = |_| Err(Refusal::of_publish(Code::Internal, Code::Internal.title()));
-                myself.tell(Msg::Room(room.unwrap_or_else(failed)));
+                myself.send(Msg::Reserved(room.unwrap_or_else(failed)));
             },
         );
     }
 
-    pub(super) fn room(&mut self, myself: &SessionRef, room: Result<Room, Refusal>) {
+    pub(super) fn room(&mut self, myself: &SessionRef, room: Result<BytePermit, Refusal>) {
         let Some((id, draft, in_order)) = self.drafts.pop_front() else {
             return;
         };
         match (room, &self.stream) {
             (Ok(room), Some(stream)) => {
                 let rights = self.control.rights();
-                let published = stream.follow(rights, room, draft, PUBLISH_WITHIN, in_order);
+                let published = stream.submit(rights, room, draft, PUBLISH_WITHIN, in_order);
                 let myself = myself.clone();
                 let tasks = self.common.state.deps.tracker.apart();
                 tasks.spawn_for(published, move |result| {
                     let unknown = |_| Err(Refusal::of_publish(Code::OutcomeUnknown, "it failed"));
                     let result = result.unwrap_or_else(unknown);
-                    myself.tell(Msg::Published { id, result });
+                    myself.send(Msg::Published { id, result });
                 });
             }
             (Err(refusal), _) => self.published(id, Err(refusal)),
@@ -58,10 +58,7 @@ impl State {
 
     pub(super) fn published(&mut self, id: u64, result: Result<Receipt, Refusal>) {
         match result {
-            Ok(receipt) => {
-                let ack = receipt.into();
-                self.answer(Some(id), ServerFrame::Ack { id, ack });
-            }
+            Ok(receipt) => self.respond(Some(id), Event::Published { id, receipt }),
             Err(refusal) => self.refuse(Some(id), refusal),
         }
     }

@@ -3,15 +3,14 @@
 use std::sync::atomic::Ordering;
 
 use fanfare_core::code::Code;
-use fanfare_core::gap::Since;
+use fanfare_core::cursor::Cursor;
 use fanfare_core::grant::Act;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
-use fanfare_protocol::json::client_frame::Subscribe;
 
-use super::{Msg, ServerFrame, SessionRef, State, Unsubscribed};
+use super::{Event, Msg, SessionRef, State};
 use crate::config::SessionLimits;
-use crate::session::attach::{AttachRequest, Attached, attach};
+use crate::session::attach::{AttachRequest, Attached, TopicStart, attach};
 
 /// Why a topic ends after a `refresh`.
 pub(super) fn no_longer_allowed() -> Refusal {
@@ -22,29 +21,21 @@ pub(super) fn no_longer_allowed() -> Refusal {
 }
 
 impl State {
-    pub(super) fn subscribe(&mut self, myself: &SessionRef, subscribe: Subscribe) {
-        let Subscribe {
-            id,
-            topic,
-            cursor,
-            from,
-            min_position,
-        } = subscribe;
-        let presented = match &cursor {
-            Some(own) => own.get(&topic),
-            None => self.cursor.as_ref().and_then(|hello| hello.get(&topic)),
-        };
-        let since = presented
-            .map(Since::After)
-            .or(from)
-            .unwrap_or(Since::Latest);
-        let request = AttachRequest::stream(topic.clone(), since, min_position);
+    pub(super) fn subscribe(
+        &mut self,
+        myself: &SessionRef,
+        id: u64,
+        start: &TopicStart,
+        cursor: Option<&Cursor>,
+    ) {
+        let since = start.since(cursor.or(self.cursor.as_ref()));
+        let request = AttachRequest::stream(start, since);
         match self.request(myself, Some(id), request) {
             Err(refusal) => self.refuse(Some(id), refusal),
             // Other topics may be answered before, and the last cursor is what a client comes back with.
             Ok(()) => {
                 if let Some(at) = since.position() {
-                    self.output.present(&topic, at);
+                    self.output.present(&start.topic, at);
                 }
             }
         }
@@ -59,7 +50,7 @@ impl State {
     ) -> Result<(), Refusal> {
         let rights = self.control.rights();
         let access = &self.common.state.access;
-        access.check(rights, self.vitals.client(), Act::Subscribe, &request.topic)?;
+        access.check(rights, self.stats.client(), Act::Subscribe, &request.topic)?;
         self.control.on_subscribe(&request.topic)?;
         self.is_let_in_to(&request.topic);
         self.serial += 1;
@@ -72,7 +63,7 @@ impl State {
             let internal = |_| Err(Refusal::new(Code::Internal, Code::Internal.title()));
             let result = result.unwrap_or_else(internal);
             // A session that ended meanwhile wants no answer.
-            myself.tell(Msg::Attached {
+            myself.send(Msg::Attached {
                 serial,
                 id,
                 topic,
@@ -103,8 +94,7 @@ impl State {
                 if let Some(cursor) = &mut self.cursor {
                     cursor.remove(topic.hash64());
                 }
-                let wants_cursors = self.vitals.cursors.load(Ordering::Relaxed);
-                self.deliver(id, *attached, wants_cursors && self.attaching.is_empty());
+                self.deliver(id, *attached, self.cursors && self.attaching.is_empty());
                 self.answered(id);
             }
             Err(refusal) => {
@@ -141,7 +131,7 @@ impl State {
             return;
         }
         if matches!(resumed.answer, fanfare_core::gap::Answer::Recovered(_)) {
-            self.vitals.resumed.fetch_add(1, Ordering::Relaxed);
+            self.stats.resumed.fetch_add(1, Ordering::Relaxed);
         }
         let few = self.control.topics().count() <= SessionLimits::DEFAULT_TOPICS;
         self.output
@@ -153,12 +143,12 @@ impl State {
         let Some(topic) = self.output.topic_of(sub) else {
             return;
         };
-        if !self.vitals.answers_requests {
+        if !self.stats.interactive {
             return self.end(why);
         }
         self.let_go(&topic, &why);
         self.control.on_detached(&topic);
-        let end = Unsubscribed::new(None, topic, Some(why));
-        self.tell(ServerFrame::Unsubscribed(end));
+        let (id, why) = (None, Some(why));
+        self.output.send(Event::Unsubscribed { id, topic, why });
     }
 }

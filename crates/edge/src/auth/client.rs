@@ -1,0 +1,72 @@
+//! Who is at the other end, as an operator is told: an address, and what the client calls itself.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// Bytes that are kept of a `User-Agent`: the program and its version stand first.
+const AGENT: usize = 128;
+
+/// Whose request or session it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Client {
+    pub(crate) address: Option<IpAddr>,
+    /// The address may stand for many: no limit by address holds for it.
+    shared: bool,
+    pub(crate) agent: Option<Arc<str>>,
+    /// The name that the application gave its session.
+    pub(crate) name: Option<Arc<str>>,
+}
+
+impl Client {
+    /// Creates a client. If `shared` is true, limits per address do not apply to it.
+    pub fn new(address: Option<IpAddr>, shared: bool, user_agent: Option<&[u8]>) -> Self {
+        Self {
+            address: address.map(|address| address.to_canonical()),
+            shared,
+            agent: user_agent.and_then(agent_of),
+            name: None,
+        }
+    }
+
+    /// Its address, if it stands for one client.
+    pub(crate) fn alone(&self) -> Option<IpAddr> {
+        self.address.filter(|_| !self.shared)
+    }
+}
+
+/// The part of a `User-Agent` or of a client's name that is kept.
+pub(crate) fn agent_of(raw: &[u8]) -> Option<Arc<str>> {
+    let text = String::from_utf8_lossy(raw);
+    let text = text.trim();
+    let end = text.floor_char_boundary(AGENT);
+    (end > 0).then(|| Arc::from(&text[..end]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn named(agent: &[u8]) -> Option<Arc<str>> {
+        Client::new(None, false, Some(agent)).agent
+    }
+
+    #[test]
+    fn of_a_name_the_beginning_is_kept_whatever_its_letters() {
+        assert_eq!(named(b"curl/8.5.0").as_deref(), Some("curl/8.5.0"));
+        assert_eq!(named(b" ").as_deref(), None);
+        assert_eq!(named(b"caf\xe9/1").as_deref(), Some("caf\u{fffd}/1"));
+        let long = "\u{e4}".repeat(100);
+        assert_eq!(named(long.as_bytes()).unwrap().len(), AGENT);
+        assert_eq!(
+            named(format!("x{long}").as_bytes()).unwrap().len(),
+            AGENT - 1
+        );
+    }
+
+    #[test]
+    fn a_client_has_one_address_whichever_way_it_came() {
+        let mapped = Some("::ffff:192.0.2.1".parse().unwrap());
+        let client = Client::new(mapped, false, None);
+        assert_eq!(client.address, Some("192.0.2.1".parse().unwrap()));
+    }
+}

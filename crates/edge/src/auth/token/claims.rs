@@ -1,0 +1,400 @@
+//! What a token says: read into rights, and written for one that is issued.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fanfare_core::credential::check_subject;
+use fanfare_core::grant::{Grants, Rights};
+use fanfare_core::name::TopicPattern;
+use fanfare_core::presence::MemberData;
+use fanfare_host::escape_controls;
+use jsonwebtoken::{EncodingKey, Header, encode};
+use serde_json::{Map, Value, json};
+
+use super::keys::{Signer, part, secret_lines};
+use super::{BadKey, BadToken, Keys, check_size, quoted};
+
+/// Most patterns of one list.
+const PATTERNS: usize = 100;
+/// Where a pattern of `auth.user` has the subject.
+const PLACE: &str = "{sub}";
+/// Where an issuer has the `tid` of the token, as Microsoft Entra ID writes it.
+const TENANT: &str = "{tenantid}";
+/// Beside the grants: the data with which the subject joins.
+const MEMBER_DATA: &str = "member_data";
+
+/// What the operator asks of tokens.
+#[derive(Clone, Debug)]
+pub struct TokenRules {
+    /// The claim that lists what a token allows.
+    pub claim: String,
+    /// The claim that names the user.
+    pub subject_claim: String,
+    /// The accepted values of `iss` and `aud`. An empty list accepts any.
+    pub issuers: Vec<String>,
+    pub audiences: Vec<String>,
+    /// By how much the clock of an issuer may be ahead.
+    pub clock_skew: Duration,
+    /// Furthest end of a token from now.
+    pub max_lifetime: Duration,
+    /// What a token without that claim allows.
+    pub user: Templates,
+}
+
+/// Patterns of topics in which `{sub}` stands for the token's subject.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Templates {
+    pub subscribe: Vec<String>,
+    pub publish: Vec<String>,
+    pub history: Vec<String>,
+    pub presence: Vec<String>,
+}
+
+impl Templates {
+    /// What they allow this subject.
+    fn of(&self, subject: &str) -> Result<Grants, BadToken> {
+        let escaped = escaped(subject);
+        let fill = |templates: &[String]| {
+            let filled = templates.iter().map(|one| one.replace(PLACE, &escaped));
+            let read = filled.map(|one| one.parse::<TopicPattern>());
+            read.collect::<Result<Vec<_>, _>>()
+        };
+        let grants = || {
+            Ok(Grants {
+                subscribe: fill(&self.subscribe)?,
+                publish: fill(&self.publish)?,
+                history: fill(&self.history)?,
+                presence: fill(&self.presence)?,
+                ..Grants::default()
+            })
+        };
+        grants().map_err(|why: fanfare_core::name::BadTopicName| {
+            wrong(format!(
+                "`sub` does not result in a valid topic for `auth.user`: {why}"
+            ))
+        })
+    }
+}
+
+/// True if a text is a pattern of topics once a subject stands in it.
+pub fn is_template(text: &str) -> bool {
+    text.replace(PLACE, "x").parse::<TopicPattern>().is_ok()
+}
+
+/// A subject as one segment of a topic, which no other subject has.
+fn escaped(subject: &str) -> String {
+    let mut out = String::with_capacity(subject.len());
+    for byte in subject.bytes() {
+        match byte {
+            b'.' | b'*' | b'>' | b'%' => out.push_str(&format!("%{byte:02X}")),
+            b'!'..=b'~' => out.push(char::from(byte)),
+            _ => out.push_str(&format!("%{byte:02X}")),
+        }
+    }
+    out
+}
+
+fn wrong(why: impl Into<String>) -> BadToken {
+    BadToken::Claims(why.into())
+}
+
+/// Reads the claims of a token whose signature is good.
+pub(super) fn read(
+    raw: &str,
+    by: Signer,
+    rules: &TokenRules,
+    wall_ms: u64,
+) -> Result<Rights, BadToken> {
+    let claims: Map<String, Value> =
+        part(raw).ok_or_else(|| wrong("the claims are not a JSON object in base64url"))?;
+    let subject = subject(&claims, &rules.subject_claim, by)?;
+    let expires_ms = time(&claims, "exp")?.ok_or_else(|| wrong("`exp` is missing"))?;
+    if expires_ms <= wall_ms {
+        return Err(BadToken::Expired);
+    }
+    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let (most, skew) = (millis(rules.max_lifetime), millis(rules.clock_skew));
+    // Who issues the longest one that is taken has a clock of its own, too.
+    if expires_ms - wall_ms > most.saturating_add(skew) {
+        let why = "`exp` is later than `auth.max_lifetime` allows";
+        return Err(wrong(why));
+    }
+    let past = |name: &str| match time(&claims, name)? {
+        Some(at) if at > wall_ms.saturating_add(skew) => Err(wrong(format!(
+            "`{name}` is in the future, by {} s: correct the clocks, or raise `auth.clock_skew`",
+            (at - wall_ms) / 1_000
+        ))),
+        at => Ok(at),
+    };
+    past("nbf")?;
+    let issued_ms = past("iat")?;
+    // That its subject was revoked is remembered no longer than this.
+    let oldest = wall_ms.saturating_sub(most.saturating_add(skew));
+    if issued_ms.is_some_and(|at| at < oldest) {
+        return Err(wrong("`iat` is longer ago than `auth.max_lifetime` allows"));
+    }
+    check_issuer(&claims, &rules.issuers, by)?;
+    check_audience(&claims, &rules.audiences, by)?;
+    let grants = match claims.get(&rules.claim) {
+        // That alone says nothing of topics.
+        Some(granted)
+            if granted
+                .as_object()
+                .is_some_and(|all| all.keys().eq([MEMBER_DATA])) =>
+        {
+            Grants {
+                member_data: grants(granted, &rules.claim)?.member_data,
+                ..rules.user.of(subject)?
+            }
+        }
+        Some(granted) => grants(granted, &rules.claim)?,
+        None => rules.user.of(subject)?,
+    };
+    Ok(Rights {
+        subject: Some(Arc::from(subject)),
+        grants: Arc::new(grants),
+        issued_ms,
+        expires_ms: Some(expires_ms),
+        key: None,
+        signed_by: Some(by.key),
+    })
+}
+
+fn subject<'a>(
+    claims: &'a Map<String, Value>,
+    name: &str,
+    by: Signer,
+) -> Result<&'a str, BadToken> {
+    // Tokens of `fanfare token issue` and of the client libraries only have `sub`, whatever an issuer uses.
+    let name = match by.is_secret && !claims.contains_key(name) {
+        true => "sub",
+        false => name,
+    };
+    let subject = match claims.get(name) {
+        Some(Value::String(subject)) => subject,
+        Some(_) => {
+            let why = format!("`{name}` must be a string, even for a number: \"17\"");
+            return Err(wrong(why));
+        }
+        None => return Err(wrong(format!("`{name}` is missing"))),
+    };
+    check_subject(subject).map_err(|why| wrong(format!("`{name}` {why}")))?;
+    Ok(subject)
+}
+
+/// A time in ms since 1970, given in seconds.
+fn time(claims: &Map<String, Value>, name: &str) -> Result<Option<u64>, BadToken> {
+    let Some(value) = claims.get(name) else {
+        return Ok(None);
+    };
+    let whole = value.as_u64().map(|seconds| seconds.saturating_mul(1_000));
+    let broken = || {
+        let seconds = value.as_f64().filter(|seconds| *seconds >= 0.0)?;
+        // Beyond what a u64 holds it is as good as never, and refused as too far.
+        Some((seconds * 1_000.0) as u64)
+    };
+    let at = whole.or_else(broken);
+    let at = at.ok_or_else(|| wrong(format!("`{name}` is not a time in seconds since 1970")))?;
+    Ok(Some(at))
+}
+
+/// A token that was signed with the secret may leave `iss` out.
+fn check_issuer(
+    claims: &Map<String, Value>,
+    wanted: &[String],
+    by: Signer,
+) -> Result<(), BadToken> {
+    let found = claims.get("iss");
+    if wanted.is_empty() || found.is_none() && by.is_secret {
+        return Ok(());
+    }
+    let tenant = claims.get("tid").and_then(Value::as_str);
+    let matches = |issuer: &String| {
+        let expected = match issuer.contains(TENANT) {
+            true => tenant.map(|tenant| issuer.replace(TENANT, tenant)),
+            false => Some(issuer.clone()),
+        };
+        expected.is_some_and(|expected| found.is_some_and(|found| *found == *expected))
+    };
+    match wanted.iter().any(matches) {
+        true => Ok(()),
+        false => Err(mismatch("iss", wanted, found)),
+    }
+}
+
+/// A token that was signed with the secret may leave `aud` out. An issuer's token without `aud` names its application
+/// in `client_id` (Amazon Cognito) or in `azp` (Clerk).
+fn check_audience(
+    claims: &Map<String, Value>,
+    wanted: &[String],
+    by: Signer,
+) -> Result<(), BadToken> {
+    if wanted.is_empty() || !claims.contains_key("aud") && by.is_secret {
+        return Ok(());
+    }
+    let mut names = ["aud", "client_id", "azp"].into_iter();
+    let name = names
+        .find(|name| claims.contains_key(*name))
+        .unwrap_or("aud");
+    let is_wanted = |found: &Value| wanted.iter().any(|audience| found == audience);
+    match claims.get(name) {
+        Some(Value::Array(all)) if name == "aud" && all.iter().any(is_wanted) => Ok(()),
+        Some(one) if is_wanted(one) => Ok(()),
+        found => Err(mismatch(name, wanted, found)),
+    }
+}
+
+fn mismatch(name: &str, wanted: &[String], found: Option<&Value>) -> BadToken {
+    // Issuers' URLs differ near their end, so more is shown than of other claims.
+    const SHOWN: usize = 200;
+    let wanted: Vec<_> = wanted.iter().map(|one| format!("{one:?}")).collect();
+    let found = found.map_or_else(|| "missing".to_owned(), Value::to_string);
+    let found = escape_controls(&found[..found.floor_char_boundary(SHOWN)]);
+    wrong(format!(
+        "`{name}` must be {}, but is {found}",
+        wanted.join(" or ")
+    ))
+}
+
+/// What the claim of ours allows. Whatever is not known in it may be a restriction.
+fn grants(granted: &Value, claim: &str) -> Result<Grants, BadToken> {
+    let members = granted.as_object();
+    let members = members.ok_or_else(|| wrong(format!("`{claim}` must be an object")))?;
+    let mut grants = Grants::default();
+    for (name, value) in members {
+        let list = match name.as_str() {
+            "subscribe" => &mut grants.subscribe,
+            "publish" => &mut grants.publish,
+            "history" => &mut grants.history,
+            "presence" => &mut grants.presence,
+            MEMBER_DATA => {
+                let data = member_data(value);
+                let why = |why| wrong(format!("`{claim}.{name}`: {why}"));
+                grants.member_data = Some(data.map_err(why)?);
+                continue;
+            }
+            "admin" => {
+                let admin = value.as_bool();
+                let why = || wrong(format!("`{claim}.admin` must be true or false"));
+                grants.admin = admin.ok_or_else(why)?;
+                continue;
+            }
+            other => {
+                let why = format!("`{claim}` has an unknown member {}", quoted(other));
+                return Err(wrong(why));
+            }
+        };
+        *list = patterns(value).map_err(|why| wrong(format!("`{claim}.{name}` {why}")))?;
+    }
+    Ok(grants)
+}
+
+/// Reads a list of patterns. An error continues a sentence that begins with the name of the list.
+pub fn patterns(value: &Value) -> Result<Vec<TopicPattern>, String> {
+    let rows = value.as_array().ok_or("must be a list of patterns")?;
+    check_count(rows.len())?;
+    let pattern = |row: &Value| {
+        let text = row.as_str().ok_or("must be a list of patterns")?;
+        text.parse().map_err(|why| {
+            format!(
+                "contains {}, which is not a valid pattern: {why}",
+                quoted(text)
+            )
+        })
+    };
+    rows.iter().map(pattern).collect()
+}
+
+fn check_count(patterns: usize) -> Result<(), String> {
+    match patterns > PATTERNS {
+        true => Err(format!("has {patterns} patterns; the limit is {PATTERNS}")),
+        false => Ok(()),
+    }
+}
+
+/// A token that is to be issued.
+#[derive(Clone, Debug)]
+pub struct Claims {
+    pub subject: String,
+    /// Without any the token says nothing of topics, and `auth.user` counts.
+    pub grants: Grants,
+    pub issued_ms: u64,
+    pub lifetime: Duration,
+}
+
+impl Claims {
+    /// The token, signed with the first secret of `secrets`, which is written as
+    /// [`Keys::secrets`] reads it. `claim`: see [`TokenRules::claim`].
+    pub fn sign(&self, secrets: &str, claim: &str) -> Result<String, BadKey> {
+        check_subject(&self.subject).map_err(|why| BadKey::new(format!("SUBJECT {why}")))?;
+        let grants = &self.grants;
+        for (name, list) in [
+            ("subscribe", &grants.subscribe),
+            ("publish", &grants.publish),
+            ("history", &grants.history),
+            ("presence", &grants.presence),
+        ] {
+            check_count(list.len()).map_err(|why| BadKey::new(format!("`{name}` {why}")))?;
+        }
+        // What no node would take signs nothing either.
+        Keys::secrets(secrets)?;
+        let secret = secret_lines(secrets).next().map(|(_, line)| line);
+        let issued = self.issued_ms / 1_000;
+        let mut claims = json!({
+            "sub": self.subject,
+            "iat": issued,
+            "exp": issued.saturating_add(self.lifetime.as_secs()),
+        });
+        if !self.grants.is_nothing() {
+            claims[claim] = written(&self.grants);
+        }
+        let key = EncodingKey::from_secret(secret.unwrap_or_default().as_bytes());
+        let token = key.and_then(|key| encode(&Header::default(), &claims, &key));
+        let token = token.map_err(|why| BadKey::new(why.to_string()))?;
+        check_size(&token).map_err(|why| BadKey::new(format!("the token is too large: {why}")))?;
+        Ok(token)
+    }
+}
+
+/// The deepest nesting of lists and objects in a member's data. The data is embedded in member
+/// lists, which every client's JSON parser must be able to read.
+pub const MAX_DATA_DEPTH: usize = 32;
+
+fn member_data(value: &Value) -> Result<MemberData, String> {
+    if depth(value) > MAX_DATA_DEPTH {
+        return Err(format!("can have at most {MAX_DATA_DEPTH} levels"));
+    }
+    MemberData::of_compact(&value.to_string()).map_err(|why| why.to_string())
+}
+
+fn depth(value: &Value) -> usize {
+    let deepest = match value {
+        Value::Array(items) => items.iter().map(depth).max(),
+        Value::Object(members) => members.values().map(depth).max(),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => return 0,
+    };
+    1 + deepest.unwrap_or(0)
+}
+
+fn written(grants: &Grants) -> Value {
+    let texts = |patterns: &[TopicPattern]| {
+        let texts: Vec<_> = patterns.iter().map(TopicPattern::as_str).collect();
+        (!texts.is_empty()).then(|| json!(texts))
+    };
+    let data = grants.member_data.as_ref();
+    let members = [
+        ("subscribe", texts(&grants.subscribe)),
+        ("publish", texts(&grants.publish)),
+        ("history", texts(&grants.history)),
+        ("presence", texts(&grants.presence)),
+        (
+            MEMBER_DATA,
+            data.and_then(|data| data.as_str().parse().ok()),
+        ),
+        ("admin", grants.admin.then_some(Value::Bool(true))),
+    ];
+    let given = members
+        .into_iter()
+        .filter_map(|(name, value)| Some((name.to_owned(), value?)));
+    Value::Object(given.collect())
+}

@@ -1,0 +1,295 @@
+//! Reads one page of messages, for HTTP polls and gRPC history.
+//!
+//! A fetch is a subscription that ends. A short one returns what is there, and a long one waits for
+//! the first item.
+
+mod snapshot;
+pub(crate) mod waits;
+mod wire;
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
+use std::time::Duration;
+
+use fanfare_core::code::Code;
+use fanfare_core::cursor::Cursor;
+use fanfare_core::gap::{Answer, Item, Resumed};
+use fanfare_core::grant::{Act, Rights};
+use fanfare_core::name::TopicName;
+use fanfare_core::presence::Join;
+use fanfare_core::receipt::Refusal;
+use fanfare_core::rule::Html;
+use fanfare_host::Clock;
+use tokio::sync::Notify;
+
+use crate::auth::Principal;
+use crate::presence::Memberships;
+use crate::relay::reading::READY_WITHIN;
+use crate::session::attach::{
+    AttachRequest, Attached, TopicStart, attach_all, in_batches, resume_from,
+};
+use crate::session::delivery::{Delivery, SessionOutput as _, Taken};
+use crate::session::registry::Sessions;
+use crate::session::sink::Source;
+use crate::state::{EdgeState, OnDrain};
+pub use snapshot::PollSnapshot;
+use waits::{Role, Wait};
+use wire::PollWire;
+
+/// The time that a fetch always has to read existing messages, even if its wait is over.
+const MIN_READ_TIME: Duration = Duration::from_secs(1);
+
+/// The parameters of a fetch.
+#[derive(Default)]
+pub struct FetchRequest<'a> {
+    pub topics: Vec<TopicStart>,
+    /// The positions that the client has already processed. They override each topic's `from`.
+    pub cursor: Option<&'a Cursor>,
+    /// The maximum number of items.
+    pub limit: usize,
+    /// How long to wait for the first item.
+    pub wait: Duration,
+    /// Makes a long fetch ask the leader for the topic's start, and wait for all of `wait`.
+    ///
+    /// Otherwise the start may be as old as the relay, fetches at the same position share one
+    /// wait, and the wait is shortened at random.
+    pub exact: bool,
+    /// The topics in which the client is a member during the fetch, and for `stay` afterwards.
+    pub joins: &'a [Join],
+    pub stay: Duration,
+    /// Checks `joins` without joining.
+    pub dry_run: bool,
+}
+
+impl FetchRequest<'_> {
+    fn attach_requests(&self) -> impl ExactSizeIterator<Item = AttachRequest> {
+        self.topics.iter().map(|start| AttachRequest {
+            topic: start.topic.clone(),
+            since: start.since(self.cursor),
+            min_position: start.min_position,
+            wait: self.wait,
+            poll: true,
+            ask_leader: self.exact,
+        })
+    }
+}
+
+/// An item, with its topic's rule for HTML.
+pub type FetchedItem = (Item, Html);
+
+/// One page of messages and gaps.
+pub struct FetchResult {
+    pub topics: Vec<FetchedTopic>,
+    pub items: Vec<FetchedItem>,
+    /// True if a limit has cut the page short.
+    pub more: bool,
+    /// The cursor after the last item.
+    pub cursor: String,
+}
+
+/// A topic of a page, and where reading it began.
+#[derive(Clone, PartialEq, Eq)]
+pub struct FetchedTopic {
+    pub topic: TopicName,
+    pub resumed: Resumed,
+}
+
+pub(crate) async fn fetch(
+    sessions: &Sessions,
+    principal: &Principal,
+    request: &FetchRequest<'_>,
+) -> Result<Arc<FetchResult>, Refusal> {
+    let (state, rights) = (&sessions.state, &principal.rights);
+    for start in &request.topics {
+        state.access.authorize(principal, Act::Read, &start.topic)?;
+    }
+    let stay = Some(request.stay);
+    Memberships::check(state, principal, request.joins, stay)?;
+    let is_long = !request.wait.is_zero();
+    // Only a fetch that waits counts as a session.
+    let admit = || sessions.admit(&principal.client, rights.subject.as_ref());
+    let _admission = is_long.then(admit).transpose()?;
+    let join = || Memberships::of_request(state, principal, request.joins, stay);
+    let _memberships = (!request.dry_run).then(join).transpose()?;
+    if is_long {
+        return fetch_long(sessions, rights, request).await;
+    }
+    let requests = request.attach_requests();
+    let resuming = in_batches(requests.map(|request| resume(sessions, request)));
+    let attached = state.guarded(rights, OnDrain::Continue, resuming).await?;
+    let result = gather(sessions, rights, attached, request.limit, None).await?;
+    Ok(Arc::new(result))
+}
+
+/// Returns the existing items, or else the first ones that arrive.
+async fn fetch_long(
+    sessions: &Sessions,
+    rights: &Rights,
+    request: &FetchRequest<'_>,
+) -> Result<Arc<FetchResult>, Refusal> {
+    let state = &sessions.state;
+    // The deadline is set first, so that the time spent attaching counts towards the wait.
+    let until = state.deps.clock.now() + wait_time(state, request);
+    let attaching = attach_all(sessions.common(), request.attach_requests().collect());
+    let mut attached = state.guarded(rights, OnDrain::Refuse, attaching).await?;
+    let role = match request.exact {
+        true => Role::Alone,
+        false => sessions.waits().role(&attached, request.limit),
+    };
+    let mut first = None;
+    match role {
+        Role::Alone => {}
+        Role::First(role) => first = Some(role),
+        Role::Joins(wait) => {
+            if let Some(found) = join(sessions, rights, &wait, until).await? {
+                return Ok(found);
+            }
+            waits::part(&mut attached);
+        }
+    }
+    // Boxed, so that the futures of fetches that share another's wait stay small.
+    let gathered = gather(sessions, rights, attached, request.limit, Some(until));
+    let found = Arc::new(Box::pin(gathered).await?);
+    if let Some(first) = first {
+        first.share(&found);
+    }
+    Ok(found)
+}
+
+/// What the poll finds that waits at the same place. `None`: this one has to look for itself, and has time for that.
+/// A drain or a stop ends the first poll, and so this wait.
+async fn join(
+    sessions: &Sessions,
+    rights: &Rights,
+    wait: &Wait,
+    until: Duration,
+) -> Result<Option<Arc<FetchResult>>, Refusal> {
+    let EdgeState { access, deps, .. } = &*sessions.state;
+    let found = tokio::select! {
+        biased;
+        found = wait.found() => found,
+        over = access.ended(rights) => return Err(over),
+        () = deps.clock.sleep_until(until.saturating_sub(MIN_READ_TIME)) => None,
+    };
+    if let Some(found) = &found {
+        // What was found may have come after the end of its rights.
+        access.check_still(rights)?;
+        deps.metrics.delivered.add(found.items.len() as u64);
+        deps.metrics.resumes.add(found.topics.len() as u64);
+    }
+    Ok(found)
+}
+
+/// Asks the leader for the topic's head. A short fetch reads pages up to there, without a relay.
+async fn resume(sessions: &Sessions, request: AttachRequest) -> Result<Attached, Refusal> {
+    let resumed = resume_from(sessions.common(), &request).await?;
+    Ok(Attached {
+        topic: request.topic,
+        source: Source::UpTo(resumed.head),
+        resumed,
+    })
+}
+
+/// Returns the wait, shortened by up to 10% so that polls that began together do not end together.
+fn wait_time(state: &EdgeState, request: &FetchRequest<'_>) -> Duration {
+    if request.exact {
+        return request.wait;
+    }
+    let wait = u64::try_from(request.wait.as_millis()).unwrap_or(u64::MAX);
+    Duration::from_millis(wait - state.deps.rng.below(wait / 10 + 1))
+}
+
+/// What the wheel does for sessions: who waits for the relay in vain is looked at.
+async fn beat(clock: &dyn Clock, delivery: &Delivery<PollWire>) -> Infallible {
+    loop {
+        clock.sleep(MIN_READ_TIME).await;
+        let _pulse = delivery.pulse();
+    }
+}
+
+/// Brings what there is, at most `limit` items; with `until` waits so long for the first.
+async fn gather(
+    sessions: &Sessions,
+    rights: &Rights,
+    attached: Vec<Attached>,
+    limit: usize,
+    until: Option<Duration>,
+) -> Result<FetchResult, Refusal> {
+    let deps = &sessions.state.deps;
+    let lost = Arc::new((OnceLock::new(), Notify::new()));
+    let teller = lost.clone();
+    let on_lost = move |_: u64, why: &Refusal| {
+        teller.0.get_or_init(|| why.clone());
+        teller.1.notify_one();
+    };
+    let wire = PollWire::new(limit);
+    let delivery = Delivery::new(wire, Cursor::default(), &sessions.state, on_lost);
+    let mut topics = Vec::new();
+    for Attached {
+        topic,
+        source,
+        resumed,
+    } in attached
+    {
+        delivery
+            .clone()
+            .begin(None, &topic, source, &resumed, false);
+        topics.push(FetchedTopic { topic, resumed });
+    }
+    let mut pager = sessions.pager();
+    let long = until.is_some();
+    let done = poll_fn(|cx| {
+        delivery.poll_pump(cx, &mut pager);
+        let (any, full) = delivery.with_wire(|wire| (wire.any(), wire.is_full()));
+        let enough = full || (delivery.is_at_head() && (any || !long));
+        if enough {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
+    });
+    let mut draining = sessions.state.draining.clone();
+    let now = deps.clock.now();
+    let deadline = until.map_or(now + READY_WITHIN, |until| until.max(now + MIN_READ_TIME));
+    let in_time = tokio::select! {
+        biased;
+        () = done => true,
+        () = lost.1.notified() => true,
+        over = sessions.state.access.ended(rights) => return Err(over),
+        () = deps.clock.sleep_until(deadline) => long,
+        never = beat(&*deps.clock, &delivery) => match never {},
+        () = deps.stop.cancelled() => long,
+        _ = draining.wait_for(Option::is_some), if long => true,
+    };
+    if let Some(why) = lost.0.get() {
+        return Err(why.clone());
+    }
+    // What was found may have come after them.
+    sessions.state.access.check_still(rights)?;
+    let Taken {
+        wire: (items, full),
+        cursor,
+        positions,
+        at_head,
+    } = delivery.take_all(PollWire::take);
+    for topic in &mut topics {
+        let at = positions.iter().find(|(name, _)| *name == topic.topic);
+        let at = at.map_or(topic.resumed.head, |(_, at)| *at);
+        // `latest` is told with the head after which its items follow.
+        if topic.resumed.answer != Answer::Latest {
+            topic.resumed.head = topic.resumed.head.max(at);
+        }
+    }
+    if !in_time && items.is_empty() {
+        let detail = "the topic's history could not be read in time: try another node";
+        return Err(Refusal::new(Code::NotReady, detail).retry_after(500));
+    }
+    Ok(FetchResult {
+        topics,
+        items,
+        more: full || !at_head,
+        cursor,
+    })
+}

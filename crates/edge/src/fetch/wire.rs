@@ -1,0 +1,170 @@
+//! The wire of a poll: items themselves, up to the answer's limits.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use fanfare_core::gap::{Gap, Item};
+use fanfare_core::relay::Span;
+
+use super::FetchedItem;
+use crate::relay::EdgeRun;
+use crate::session::{Event, Flush, Target, Wire};
+
+/// The maximum size of a page's messages including their metadata, unless it has only one. A page
+/// must fit into the 4 MiB that gRPC clients accept.
+const MAX_PAGE_BYTES: usize = 1 << 20;
+
+/// The items of one answer.
+pub(super) struct PollWire {
+    items: Vec<FetchedItem>,
+    limit: usize,
+    bytes: usize,
+    full: bool,
+}
+
+impl PollWire {
+    pub(super) fn new(limit: usize) -> Self {
+        Self {
+            items: Vec::new(),
+            limit,
+            bytes: 0,
+            full: false,
+        }
+    }
+
+    /// True if there is an item.
+    pub(super) fn any(&self) -> bool {
+        !self.items.is_empty()
+    }
+
+    /// True if something did not fit.
+    pub(super) fn is_full(&self) -> bool {
+        self.full
+    }
+
+    /// The items, and whether something did not fit.
+    pub(super) fn take(&mut self) -> (Vec<FetchedItem>, bool) {
+        (std::mem::take(&mut self.items), self.full)
+    }
+
+    fn takes(&mut self, bytes: usize) -> bool {
+        let fits = self.items.len() < self.limit
+            && (self.items.is_empty() || self.bytes.saturating_add(bytes) <= MAX_PAGE_BYTES);
+        self.full |= !fits;
+        fits && !self.full
+    }
+}
+
+impl Wire for PollWire {
+    fn has_room(&self) -> bool {
+        !self.full
+    }
+
+    fn waiting(&self) -> usize {
+        // A poll is no session: nobody lists it.
+        0
+    }
+
+    fn run(
+        &mut self,
+        target: &Target<'_>,
+        _span: &Span,
+        run: &Arc<EdgeRun>,
+        range: Range<u32>,
+    ) -> u32 {
+        let mut taken = 0;
+        let most = (range.end - range.start) as usize;
+        let messages = run.run().messages.iter();
+        for message in messages.skip(range.start as usize).take(most) {
+            let bytes = usize::try_from(message.content.cost()).unwrap_or(usize::MAX);
+            let bytes = bytes.saturating_add(target.topic.as_str().len());
+            if !self.takes(bytes) {
+                break;
+            }
+            self.bytes += bytes;
+            let item = Item::Message(target.topic.clone(), message.clone());
+            self.items.push((item, target.html));
+            taken += 1;
+        }
+        taken
+    }
+
+    fn gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool {
+        let takes = self.takes(0);
+        if takes {
+            self.items
+                .push((Item::Gap(target.topic.clone(), *gap), target.html));
+        }
+        takes
+    }
+
+    fn send(&mut self, _event: Event) {}
+
+    fn flush(&mut self) -> (bool, Flush) {
+        // What did not fit never will: nobody drains on.
+        let flush = if self.full {
+            Flush::Pending
+        } else {
+            Flush::Clear
+        };
+        (false, flush)
+    }
+
+    fn wants_wake(&self) -> bool {
+        self.any()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fanfare_core::cursor::Cursor;
+    use fanfare_core::link::Run;
+    use fanfare_core::message::{Content, Message, Meta, Tags};
+    use fanfare_core::name::TopicName;
+    use fanfare_core::position::Position;
+    use fanfare_core::rule::Html;
+
+    use super::*;
+
+    /// What gRPC clients take unless told otherwise.
+    const MESSAGE: usize = 4 << 20;
+
+    #[test]
+    fn a_page_of_tiny_messages_with_long_tags_fits_into_a_message() {
+        let topic: TopicName = "news".parse().unwrap();
+        let tags = (0..16).map(|n| (format!("tag-{n}"), "x".repeat(256)));
+        let meta = Arc::new(Meta {
+            tags: Tags::new(tags).unwrap(),
+            ..Meta::default()
+        });
+        let message = |offset| {
+            let payload = bytes::Bytes::from_static(b"1");
+            let meta = Arc::clone(&meta);
+            Arc::new(Message {
+                position: Position::new(1, offset),
+                wall_ms: 0,
+                content: Content { payload, meta },
+            })
+        };
+        let run = Run {
+            after: Position::NONE,
+            messages: (1..=1_000).map(message).collect(),
+        };
+        let span = Span::of(&run).unwrap();
+        let run = Arc::new(EdgeRun::new(topic.clone(), run));
+        let target = Target {
+            topic: &topic,
+            hash: topic.hash64(),
+            html: Html::default(),
+            single_topic: true,
+            wants_cursor: true,
+            cursor: &mut Cursor::default(),
+        };
+        let mut wire = PollWire::new(1_000);
+        let taken = wire.run(&target, &span, &run, 0..span.count) as usize;
+        assert!(taken > 100 && wire.is_full(), "{taken}");
+        let encoded = fanfare_rpc::items::encode_run(&topic, run.run());
+        assert!(encoded.cut(0, 1_000).len() > MESSAGE);
+        assert!(encoded.cut(0, taken).len() < MESSAGE / 2);
+    }
+}

@@ -1,0 +1,236 @@
+//! The topics that one session or poll has joined. When this is dropped, its connection has ended.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fanfare_core::code::Code;
+use fanfare_core::grant::{Act, Rights};
+use fanfare_core::name::TopicName;
+use fanfare_core::presence::{
+    End, Full, GRACE_MS, Join, MAX_JOINS, MemberData, Visit, Who, members_of,
+};
+use fanfare_core::receipt::Refusal;
+
+use super::{Presence, check_level};
+use crate::auth::Principal;
+use crate::auth::client::Client;
+use crate::directory::no_shards;
+use crate::limits::Rate;
+use crate::state::EdgeState;
+
+/// Of `join` and `leave` frames: each may become a message to everybody in the topic.
+const FRAMES: Rate = Rate {
+    per_second: 2,
+    burst: 100,
+};
+
+/// See the module.
+pub(crate) struct Memberships {
+    presence: Arc<Presence>,
+    rows: BTreeMap<TopicName, Visit>,
+    /// Of a poll: for how long it holds after its answer.
+    stay_ms: u64,
+    /// Of [`FRAMES`].
+    spent: Duration,
+}
+
+/// A join that is allowed.
+struct Allowed {
+    visit: Visit,
+    data: Option<MemberData>,
+}
+
+impl Memberships {
+    /// Of a session that has joined nothing yet.
+    pub(crate) fn new(state: &EdgeState) -> Box<Self> {
+        Box::new(Self {
+            presence: Arc::clone(&state.presence),
+            rows: BTreeMap::new(),
+            stay_ms: 0,
+            spent: Duration::ZERO,
+        })
+    }
+
+    /// Refuses the joins of a request unless all are allowed. `stay`: it is a poll.
+    pub(crate) fn check(
+        state: &EdgeState,
+        principal: &Principal,
+        joins: &[Join],
+        stay: Option<Duration>,
+    ) -> Result<(), Refusal> {
+        for (at, join) in joins.iter().enumerate() {
+            let allowed = allowed(state, &principal.rights, &principal.client, join)?;
+            if at == MAX_JOINS {
+                return Err(too_many(&join.topic));
+            }
+            if joins[..at].iter().any(|other| other.topic == join.topic) {
+                return Err(invalid("join", "this topic is given twice", &join.topic));
+            }
+            if stay.is_some() && allowed.visit.who == Who::Guest {
+                let why = "a poll cannot join as a guest, who would count once for each poll: send a token, or name \
+                           `member` on an open node or with an API key";
+                return Err(invalid("member", why, &join.topic));
+            }
+        }
+        Ok(())
+    }
+
+    /// Joins what a request names, which has been [checked](Self::check); `None` if that is nothing.
+    pub(crate) fn of_request(
+        state: &EdgeState,
+        principal: &Principal,
+        joins: &[Join],
+        stay: Option<Duration>,
+    ) -> Result<Option<Box<Self>>, Refusal> {
+        if joins.is_empty() {
+            return Ok(None);
+        }
+        let mut memberships = Self::new(state);
+        memberships.stay_ms = stay.map_or(0, |stay| (stay.as_secs() * 1_000).max(GRACE_MS));
+        for join in joins {
+            memberships.join(state, &principal.rights, &principal.client, join)?;
+        }
+        Ok(Some(memberships))
+    }
+
+    /// Counts a frame.
+    pub(crate) fn admit(&mut self, now: Duration) -> Result<(), Refusal> {
+        FRAMES.take(&mut self.spent, now, 1).map_err(|wait| {
+            let why = "a session can join and leave twice a second; for what changes faster, publish messages";
+            let ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+            Refusal::new(Code::RateLimited, why).retry_after(ms.max(1))
+        })
+    }
+
+    /// Joins a topic, or says new data there. Returns as whom.
+    pub(crate) fn join(
+        &mut self,
+        state: &EdgeState,
+        rights: &Rights,
+        client: &Client,
+        join: &Join,
+    ) -> Result<Who, Refusal> {
+        let Allowed { visit, data } = allowed(state, rights, client, join)?;
+        let (topic, who) = (&join.topic, visit.who.clone());
+        let done = match (self.rows.get(topic), data) {
+            (Some(known), _) if *known != visit => {
+                let why = "this session has joined this topic as somebody else: leave first";
+                return Err(invalid("member", why, topic));
+            }
+            (Some(_), None) => Ok(()),
+            (Some(_), Some(data)) => self
+                .presence
+                .change(|local, now| local.update(&visit, data, now)),
+            (None, _) if self.rows.len() >= MAX_JOINS => return Err(too_many(topic)),
+            (None, data) => {
+                let stay_ms = self.stay_ms;
+                // Data from the token is as new as the token.
+                let age_ms = join.data.as_ref().map_or(0, |_| join.data_age_ms);
+                let data = data.map(|data| (data, age_ms));
+                let joined = self
+                    .presence
+                    .change(|local, now| local.join(&visit, data, stay_ms, now));
+                joined.map(|()| {
+                    self.presence.deps.metrics.joined.inc();
+                    self.rows.insert(topic.clone(), visit);
+                })
+            }
+        };
+        done.map(|()| who).map_err(|Full| {
+            let why = "this node has no room for more members (`presence.bytes`): try another one";
+            let refusal = Refusal::new(Code::Overloaded, why);
+            refusal.topic(topic.clone()).retry_after(2_000)
+        })
+    }
+
+    /// Leaves a topic at once.
+    pub(crate) fn leave(&mut self, topic: &TopicName) -> Result<(), Refusal> {
+        let why = "this session has not joined this topic";
+        let visit = self.rows.remove(topic);
+        self.part(
+            &visit.ok_or_else(|| invalid("topic", why, topic))?,
+            End::Left,
+        );
+        Ok(())
+    }
+
+    /// The session has new credentials. Leaves, and returns, the topics in which it may not stay as who it is.
+    pub(crate) fn on_refresh(&mut self, rights: &Rights) -> Vec<TopicName> {
+        let mut over = Vec::new();
+        for (topic, visit) in &self.rows {
+            let same = Join {
+                topic: topic.clone(),
+                member: visit.who.id().cloned(),
+                guest: visit.who == Who::Guest,
+                data: None,
+                data_age_ms: 0,
+            };
+            match rights
+                .check(Act::Presence, topic)
+                .and_then(|()| rights.visitor(&same))
+            {
+                // Without room the data stays as it was.
+                Ok((_, Some(data))) => self.presence.change(|local, now| {
+                    local.update(visit, data, now).ok();
+                }),
+                Ok((_, None)) => {}
+                Err(_) => over.push(topic.clone()),
+            }
+        }
+        over.retain(|topic| self.leave(topic).is_ok());
+        over
+    }
+
+    /// What it has joined.
+    pub(crate) fn topics(&self) -> impl Iterator<Item = &TopicName> {
+        self.rows.keys()
+    }
+
+    fn part(&self, visit: &Visit, end: End) {
+        self.presence
+            .change(|local, now| local.part(visit, end, now));
+        self.presence.deps.metrics.joined.dec();
+    }
+}
+
+impl Drop for Memberships {
+    fn drop(&mut self) {
+        let stay_ms = self.stay_ms;
+        for visit in self.rows.values() {
+            self.part(visit, End::Lost { stay_ms });
+        }
+    }
+}
+
+fn allowed(
+    state: &EdgeState,
+    rights: &Rights,
+    client: &Client,
+    join: &Join,
+) -> Result<Allowed, Refusal> {
+    check_level(&state.deps.view.borrow(), Code::InvalidArgument)?;
+    let members = members_of(&join.topic)?;
+    state
+        .access
+        .check(rights, client, Act::Presence, &join.topic)?;
+    let (who, data) = rights
+        .visitor(join)
+        .map_err(|why| why.topic(join.topic.clone()))?;
+    let visit = Visit {
+        shard: state.directory.shard_of(&members).ok_or_else(no_shards)?,
+        topic: join.topic.clone(),
+        who,
+    };
+    Ok(Allowed { visit, data })
+}
+
+fn invalid(field: &str, why: &str, topic: &TopicName) -> Refusal {
+    let refusal = Refusal::new(Code::InvalidArgument, why);
+    refusal.field(field).topic(topic.clone())
+}
+
+fn too_many(topic: &TopicName) -> Refusal {
+    let why = format!("a session can join at most {MAX_JOINS} topics");
+    Refusal::new(Code::LimitExceeded, why).topic(topic.clone())
+}

@@ -1,0 +1,127 @@
+//! A relay follows a missing topic across leaders, and survives a subscriber that panics.
+
+use std::sync::Arc;
+
+use fanfare_core::gap::Policy;
+use fanfare_core::receipt::Refusal;
+use fanfare_core::relay::Follow;
+use fanfare_core::rule::{RuleLayer, RuleTable};
+
+use super::{Block, LiveReader};
+use crate::auth::Client;
+use crate::config::EdgeConfig;
+use crate::testing::{Fixture, NODES, Subscriber, neighbour};
+
+async fn subscribe(fixture: &Fixture) -> Subscriber {
+    let edge = &fixture.edge;
+    let principal = edge.authenticate(None, Client::default()).await.unwrap();
+    let subscriber = Subscriber::open(edge, principal, "news").await.unwrap();
+    let attached = || fixture.cluster.attachments() == 1;
+    fixture.until("the relay is attached", attached).await;
+    subscriber
+}
+
+async fn receives(fixture: &Fixture, subscriber: &mut Subscriber, text: &str) {
+    let at = fixture.cluster.publish("news", text);
+    assert_eq!(subscriber.next_line().await, format!("{at} {text}"));
+}
+
+/// Another topic of the same shard is made and ended a few times: the shard's counter grows.
+fn others_come_and_go(fixture: &Fixture, topic: &str) {
+    let other = neighbour(topic);
+    for _ in 0..3 {
+        fixture.cluster.publish(&other, "here");
+        fixture.cluster.delete(&other);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_waits_for_a_topic_that_never_was_follows_the_counter_from_leader_to_leader() {
+    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let mut subscriber = subscribe(&fixture).await;
+    let relay = fixture.sessions().relays().lease(&"news".parse().unwrap());
+    let first = Follow::last(&*relay).unwrap();
+    others_come_and_go(&fixture, "news");
+    fixture.cluster.elect(Some(NODES[1]));
+    fixture
+        .until("the new leader's counter is known", || {
+            relay.resume_from(first).is_some_and(|now| now.head > first)
+        })
+        .await;
+    fixture.cluster.elect(Some(NODES[2]));
+    fixture
+        .until("the next leader is asked", || {
+            fixture.cluster.asked().len() == 3
+        })
+        .await;
+    let (_, _, after) = fixture.cluster.asked().pop().unwrap();
+    assert!(after > Some(first), "{after:?}, first {first}");
+    drop(relay);
+    receives(&fixture, &mut subscriber, "born").await;
+    drop(subscriber);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_counter_of_a_topic_that_never_was_does_not_grow_old_under_one_leader() {
+    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let relay = fixture.sessions().relays().lease(&"news".parse().unwrap());
+    fixture
+        .until("the relay is attached", || Follow::last(&*relay).is_some())
+        .await;
+    let first = Follow::last(&*relay).unwrap();
+    others_come_and_go(&fixture, "news");
+    let day = std::time::Duration::from_secs(24 * 3_600);
+    fixture.deps.clock.sleep(day / 20).await;
+    let now = relay.resume_from(first).unwrap();
+    assert!(now.head > first, "{now:?}");
+    drop(relay);
+    fixture.close().await;
+}
+
+/// A session whose delivery fails.
+struct Bomb;
+
+impl LiveReader for Bomb {
+    fn offer(&self, _sub: u64, blocks: &[Block], _moved: bool) {
+        assert!(blocks.is_empty(), "as the test wants it");
+    }
+
+    fn rule(&self, _sub: u64, _policy: Policy) {}
+
+    fn lost(&self, _sub: u64, _why: &Refusal) {}
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_actor_that_fails_with_runs_in_hand_does_not_narrow_its_link() {
+    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let mut table = RuleTable::default();
+    table.version = 1;
+    let layer = RuleLayer {
+        retain_bytes: Some(1 << 30),
+        ..RuleLayer::default()
+    };
+    assert!(table.put(">".parse().unwrap(), layer));
+    fixture.cluster.rules(&table);
+    let mut subscriber = subscribe(&fixture).await;
+    let relay = fixture.sessions().relays().lease(&"news".parse().unwrap());
+    let bomb: Arc<dyn LiveReader> = Arc::new(Bomb);
+    let key = relay.join(0, Arc::downgrade(&bomb));
+    // More than a link's whole credit.
+    let large = "x".repeat(60_000);
+    for _ in 0..80 {
+        let at = fixture.cluster.publish("news", &large);
+        assert_eq!(subscriber.next_line().await, format!("{at} {large}"));
+        fixture
+            .until("the relay is attached again", || {
+                fixture.cluster.attachments() == 1 && relay.resume_from(at).is_some()
+            })
+            .await;
+    }
+    relay.leave(key);
+    drop(relay);
+    receives(&fixture, &mut subscriber, "after all").await;
+    assert_eq!(fixture.cluster.reads().1, 0, "all of it came live");
+    drop(subscriber);
+    fixture.close().await;
+}

@@ -1,0 +1,362 @@
+//! All sessions of this edge: who may open one, who is told when the node leaves, and what they
+//! share (relays, reading, the wheel that says when something is due).
+
+mod roster;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use fanfare_core::code::Code;
+use fanfare_core::cursor::Cursor;
+use fanfare_core::receipt::Refusal;
+use parking_lot::Mutex;
+use ractor::{ActorRef, SpawnErr};
+use tokio::sync::Semaphore;
+
+use super::actor::{self, Args, SessionRef};
+use super::common::Common;
+use super::delivery::{Delivery, SessionOutput};
+use super::messages::{Lost, Msg};
+use super::opening::{Opening, millis};
+use super::pager::Pager;
+use super::stats::SessionStats;
+use super::wire::Wire;
+use crate::auth::client::Client;
+use crate::fetch::waits::Waits;
+use crate::limits::admission::{Admission, SessionCounts};
+use crate::limits::no_memory;
+use crate::metrics::Metrics;
+use crate::relay::reading::Reading;
+use crate::relay::{Relays, supervise};
+use crate::state::{EdgeState, leaving};
+
+pub use roster::Roster;
+
+/// Sessions are looked at once a second, a slot at a time.
+const SLOTS: usize = 16;
+const TURN: Duration = Duration::from_secs(1);
+
+/// The readers' side of an edge. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Sessions {
+    pub(crate) state: Arc<EdgeState>,
+    shared: Arc<Shared>,
+}
+
+type Slots = [Mutex<BTreeMap<u64, Row>>; SLOTS];
+
+struct Shared {
+    common: Common,
+    slots: Arc<Slots>,
+    next: AtomicU64,
+    permits: Arc<Semaphore>,
+    waits: Waits,
+}
+
+#[derive(Clone)]
+struct Row {
+    actor: SessionRef,
+    output: Arc<dyn SessionOutput>,
+    stats: Arc<SessionStats>,
+}
+
+impl Sessions {
+    /// Starts the relays, their supervisor and the wheel, on the node's tracker.
+    pub(crate) async fn start(state: Arc<EdgeState>) -> Result<Self, SpawnErr> {
+        let reading = Reading::new(state.clone());
+        let workers = std::thread::available_parallelism().map_or(1, usize::from);
+        let relays = Relays::new(state.clone(), reading.clone(), workers);
+        let relay_supervisor = supervise(relays.clone()).await?;
+        let slots: Arc<Slots> = Arc::new(std::array::from_fn(|_| Mutex::default()));
+        let limits = &state.config.sessions;
+        let common = Common {
+            state: Arc::clone(&state),
+            relays,
+            reading,
+            crowd: Arc::new(SessionCounts::new(limits.per_address, limits.per_subject)),
+        };
+        let shared = Shared {
+            common,
+            slots,
+            next: AtomicU64::new(1),
+            permits: Arc::new(Semaphore::new(limits.sessions)),
+            waits: Waits::default(),
+        };
+        let sessions = Self {
+            state,
+            shared: Arc::new(shared),
+        };
+        let tracker = sessions.state.deps.tracker.clone();
+        tracker.spawn(sessions.clone().turn(relay_supervisor));
+        tracker.spawn(sessions.clone().leave());
+        tracker.spawn(sessions.clone().look_again());
+        Ok(sessions)
+    }
+
+    pub(crate) fn common(&self) -> &Common {
+        &self.shared.common
+    }
+
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) fn relays(&self) -> &Arc<Relays> {
+        &self.shared.common.relays
+    }
+
+    /// Of long polls.
+    pub(crate) fn waits(&self) -> &Waits {
+        &self.shared.waits
+    }
+
+    pub(crate) fn reading(&self) -> &Arc<Reading> {
+        &self.shared.common.reading
+    }
+
+    /// Number of sessions.
+    pub(crate) fn count(&self) -> usize {
+        self.shared.slots.iter().map(|slot| slot.lock().len()).sum()
+    }
+
+    /// Reserves a session, or refuses with `overloaded`, `rate_limited` or `draining`. The limit
+    /// per subject applies if `subject` is known.
+    pub(crate) fn admit(
+        &self,
+        client: &Client,
+        subject: Option<&Arc<str>>,
+    ) -> Result<Admission, Refusal> {
+        if self.state.is_draining() {
+            return Err(leaving().retry_after(500));
+        }
+        if self.state.deps.pressure.is_high() {
+            return Err(no_memory());
+        }
+        let Common { crowd, .. } = self.common();
+        let places = (crowd.of_address(client)?, crowd.of_subject(subject)?);
+        let admission = self.shared.permits.clone().try_acquire_owned();
+        let taken = |permit| Admission::new(permit, places, self.state.deps.metrics.clone());
+        admission.map(taken).map_err(|_| {
+            let detail = "this node has reached its limit of sessions";
+            Refusal::new(Code::Overloaded, detail).retry_after(2_000)
+        })
+    }
+
+    pub(crate) fn pager(&self) -> Pager {
+        Pager::new(self.reading().clone(), self.state.deps.clock.clone())
+    }
+
+    /// Opens a session: from here on it is on the list, until its guard is dropped. `cursor`: the positions that
+    /// were presented.
+    pub(super) fn open<W: Wire>(
+        &self,
+        mut admission: Admission,
+        opening: Opening,
+        cursor: Cursor,
+        wire: W,
+    ) -> (Arc<Delivery<W>>, Registration) {
+        let stats = Arc::new(SessionStats::new(&self.state.deps, &opening));
+        stats.keep(admission.take_subject());
+        let lost = Lost::default();
+        let delivery = Delivery::new(wire, cursor, &self.state, lost.teller());
+        let output: Arc<dyn SessionOutput> = delivery.clone();
+        let id = self.shared.next.fetch_add(1, Ordering::Relaxed);
+        let args = Args {
+            common: self.common().clone(),
+            output: output.clone(),
+            stats: stats.clone(),
+            name: self.name(id),
+            opening,
+            lost,
+        };
+        let row = Row {
+            actor: actor::begin(args),
+            output,
+            stats,
+        };
+        self.shared.slots[slot(id)].lock().insert(id, row.clone());
+        // Whoever was let in just before the node began to leave may be on no list of `leave`.
+        if self.state.is_draining() {
+            row.actor.send(Msg::End(leaving().retry_after(500)));
+        }
+        // Nor is one looked at whose credential was taken back just before.
+        if row.stats.subject().is_some() {
+            row.actor.send(Msg::Tick);
+        }
+        let registration = Registration {
+            sessions: self.clone(),
+            id,
+            row,
+            _admission: admission,
+        };
+        (delivery, registration)
+    }
+
+    /// The wheel: each slot once a second. And what relays have to look at.
+    async fn turn(self, relay_supervisor: ActorRef<()>) {
+        let deps = self.state.deps.clone();
+        let mut at = 0;
+        let mut behind = Behind::default();
+        let stall = self.state.config.sessions.write_stall;
+        loop {
+            let step = deps.clock.sleep(TURN / SLOTS as u32);
+            tokio::select! {
+                biased;
+                () = deps.stop.cancelled() => break,
+                () = step => {}
+            }
+            let (now, wall_ms) = (deps.clock.now(), deps.clock.wall_ms());
+            for row in self.shared.slots[at].lock().values() {
+                behind.look(row.output.lag());
+                let due = row.stats.may_be_due(now, wall_ms, stall, &*row.output);
+                if due && !row.stats.ticked.swap(true, Ordering::AcqRel) {
+                    // A session whose actor is gone is on its way out.
+                    row.actor.send(Msg::Tick);
+                }
+            }
+            at = (at + 1) % SLOTS;
+            if at == 0 {
+                std::mem::take(&mut behind).note(&deps.metrics);
+                self.shared.common.relays.sweep(now);
+                self.shared.common.relays.retry_unrouted();
+            }
+        }
+        relay_supervisor.stop_children(None);
+        relay_supervisor.stop(None);
+    }
+
+    /// Has every session look whether its rights still hold, spread over a second, whenever an API key or a
+    /// subject may have been revoked, or a signing key withdrawn.
+    async fn look_again(self) {
+        let deps = self.state.deps.clone();
+        let mut withdrawals = self.state.access.withdrawals();
+        loop {
+            tokio::select! {
+                biased;
+                () = deps.stop.cancelled() => return,
+                () = withdrawals.next() => {}
+            }
+            for slot in self.shared.slots.iter() {
+                for row in slot.lock().values() {
+                    if !row.stats.ticked.swap(true, Ordering::AcqRel) {
+                        // A session whose actor is gone is on its way out.
+                        row.actor.send(Msg::Tick);
+                    }
+                }
+                tokio::select! {
+                    biased;
+                    () = deps.stop.cancelled() => return,
+                    () = deps.clock.sleep(TURN / SLOTS as u32) => {}
+                }
+            }
+        }
+    }
+
+    /// When the node leaves: every session is told, spread over the time there is.
+    async fn leave(self) {
+        let deps = self.state.deps.clone();
+        let mut draining = self.state.draining.clone();
+        let drain = tokio::select! {
+            biased;
+            () = deps.stop.cancelled() => None,
+            drain = draining.wait_for(Option::is_some) => drain.ok().and_then(|drain| *drain),
+        };
+        let Some(spread) = drain else {
+            return;
+        };
+        let mut rows: Vec<(u64, Row)> = Vec::new();
+        for slot in self.shared.slots.iter() {
+            for row in slot.lock().values() {
+                rows.push((deps.rng.below(1 << 32), row.clone()));
+            }
+        }
+        rows.sort_by_key(|(chance, _)| *chance);
+        let begin = deps.clock.now();
+        for (chance, row) in rows {
+            let share = chance as f64 / (1_u64 << 32) as f64;
+            tokio::select! {
+                biased;
+                () = deps.stop.cancelled() => return,
+                () = deps.clock.sleep_until(begin + spread.mul_f64(share)) => {}
+            }
+            let retry = 100 + deps.rng.below(400);
+            let why = leaving().retry_after(retry);
+            row.actor.send(Msg::End(why));
+        }
+    }
+}
+
+fn slot(id: u64) -> usize {
+    usize::try_from(id % SLOTS as u64).unwrap_or(0)
+}
+
+/// How many of the sessions that were looked at lack messages.
+#[derive(Default)]
+struct Behind {
+    count: u64,
+    /// Most that one of them lacks.
+    furthest: u64,
+}
+
+impl Behind {
+    /// A session lacks so many.
+    fn look(&mut self, lag: u64) {
+        self.count += u64::from(lag > 0);
+        self.furthest = self.furthest.max(lag);
+    }
+
+    /// All were looked at.
+    fn note(self, metrics: &Metrics) {
+        metrics.behind.set(self.count);
+        metrics.furthest_behind.set(self.furthest);
+    }
+}
+
+/// A session's place on the list. Dropping it ends the session, whatever it was doing.
+pub(crate) struct Registration {
+    sessions: Sessions,
+    id: u64,
+    row: Row,
+    _admission: Admission,
+}
+
+impl Registration {
+    /// The session's actor.
+    pub(crate) fn actor(&self) -> &SessionRef {
+        &self.row.actor
+    }
+
+    /// What its connection and its actor share.
+    pub(crate) fn stats(&self) -> &Arc<SessionStats> {
+        &self.row.stats
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.sessions.shared.slots[slot(self.id)]
+            .lock()
+            .remove(&self.id);
+        self.row.output.close();
+        self.row.actor.end();
+        let lived = self
+            .sessions
+            .state
+            .deps
+            .clock
+            .now()
+            .saturating_sub(self.row.stats.opened);
+        let name = self.row.stats.name();
+        let client = name.as_deref().map(fanfare_host::escape_controls);
+        tracing::info!(
+            target: "fanfare::session",
+            session = %self.sessions.name(self.id),
+            client = client.as_deref(),
+            transport = self.row.stats.transport,
+            code = self.row.output.ended_by().map_or("client", Code::as_str),
+            delivered = self.row.output.delivered(),
+            resumed = self.row.stats.resumed.load(Ordering::Relaxed),
+            lived_ms = millis(lived),
+            "session ended"
+        );
+    }
+}

@@ -1,0 +1,196 @@
+//! Sessions as an operator sees them: looked up when somebody asks, so that an idle session pays
+//! nothing for it.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use fanfare_core::code::Code;
+use fanfare_core::name::TopicName;
+use fanfare_core::receipt::Refusal;
+use fanfare_rpc::roster::{
+    ClientOrder, ClientRow, ClientsPage, NAMED_TOPICS, SessionInfo, SessionRow, SessionsAsked,
+    SessionsPage, Target, Whom,
+};
+
+use super::{Row, SessionStats, Sessions, slot};
+use crate::auth::client::Client;
+use crate::publish::publishers::PublisherId;
+use crate::session::delivery::SessionStatus;
+use crate::session::messages::Msg;
+
+/// Sessions that are looked at for one page, wanted or not.
+const LOOKED_AT: usize = 2_000;
+
+/// A page ends once its joins have this many bytes, so that it stays below the 4 MiB that gRPC clients accept.
+const JOIN_BYTES: usize = 1 << 20;
+
+/// The list of this edge's sessions.
+#[derive(Clone)]
+pub struct Roster(pub(crate) Sessions);
+
+impl Roster {
+    /// A page of sessions in the order of their numbers.
+    pub fn page(&self, asked: &SessionsAsked) -> SessionsPage<SessionInfo> {
+        let numbers = self.0.numbers(asked.after, LOOKED_AT);
+        let all = numbers.len() < LOOKED_AT;
+        let mut page = SessionsPage::default();
+        let mut join_bytes = 0;
+        for number in numbers {
+            if page.sessions.len() >= asked.limit || join_bytes >= JOIN_BYTES {
+                return page;
+            }
+            page.next = Some(number);
+            if let Some(row) = self.0.row(number)
+                && let Some(row) = self.describe(number, &row, &asked.whom)
+            {
+                join_bytes += row
+                    .joins
+                    .iter()
+                    .map(|topic| topic.as_str().len())
+                    .sum::<usize>();
+                page.sessions.push(row);
+            }
+        }
+        if all {
+            page.next = None;
+        }
+        page
+    }
+
+    fn describe(&self, number: u64, row: &Row, whom: &Whom) -> Option<SessionInfo> {
+        if !row.is_of(whom) {
+            return None;
+        }
+        let Client { address, agent, .. } = &row.stats.client;
+        let SessionStatus {
+            topics,
+            count,
+            lag,
+            waiting,
+        } = row.output.status(whom.topic.as_ref(), NAMED_TOPICS)?;
+        let now = self.0.state.deps.clock.now();
+        let mut info = SessionInfo::from(SessionRow {
+            session: self.0.name(number),
+            node: self.0.state.deps.node,
+            transport: row.stats.transport.to_owned(),
+            subject: row
+                .stats
+                .subject()
+                .map(|subject| subject.as_ref().to_owned()),
+            topics,
+            topic_count: u32::try_from(count).unwrap_or(u32::MAX),
+            lag,
+            waiting_bytes: u64::try_from(waiting).unwrap_or(u64::MAX),
+            delivered: row.output.delivered(),
+            age: now.saturating_sub(row.stats.opened),
+        });
+        info.address = *address;
+        info.agent = agent.as_deref().map(ToOwned::to_owned);
+        info.name = row.stats.name().as_deref().map(ToOwned::to_owned);
+        info.joins = row.stats.joins();
+        info.quiet = row.stats.quiet(now);
+        Some(info)
+    }
+
+    /// Who uses this node: the first `limit` in this order. Sessions are added up when somebody asks, a
+    /// slot at a time, so that nobody waits behind all of them.
+    pub async fn clients(&self, order: ClientOrder, limit: usize) -> ClientsPage {
+        let mut all: BTreeMap<PublisherId, ClientRow> = BTreeMap::new();
+        for (who, pace) in self.0.state.publisher.loud() {
+            all.entry(who).or_default().published = pace;
+        }
+        for slot in self.0.shared.slots.iter() {
+            let rows: Vec<Row> = slot.lock().values().cloned().collect();
+            for row in rows {
+                let sum = all.entry(row.stats.who()).or_default();
+                let waiting = row.output.status(None, 0).map_or(0, |at| at.waiting);
+                sum.sessions += 1;
+                sum.delivered += row.output.delivered();
+                sum.waiting_bytes += u64::try_from(waiting).unwrap_or(u64::MAX);
+            }
+            tokio::task::yield_now().await;
+        }
+        let named = |(who, sum): (PublisherId, ClientRow)| {
+            let PublisherId { client, subject } = who;
+            let text = |text: Arc<str>| text.as_ref().to_owned();
+            let agent = client.agent.map(text);
+            let mut row = ClientRow::named(client.address, agent, subject.map(text));
+            row.name = client.name.map(text);
+            (row.sessions, row.delivered) = (sum.sessions, sum.delivered);
+            (row.waiting_bytes, row.published) = (sum.waiting_bytes, sum.published);
+            row
+        };
+        ClientsPage::first(all.into_iter().map(named).collect(), order, limit)
+    }
+
+    /// Ends sessions with `disconnected`; says how many were told.
+    pub fn disconnect(&self, target: &Target) -> u64 {
+        let told = match target {
+            Target::Session(name) => {
+                let number = self.0.number(name);
+                let row = number.and_then(|number| self.0.row(number));
+                row.iter().filter(|row| end(row)).count()
+            }
+            Target::All(whom) => {
+                let of = |row: &&Row| row.is_of(whom) && row.follows(whom.topic.as_ref());
+                let slots = self.0.shared.slots.iter();
+                let rows = slots.map(|slot| slot.lock().values().filter(of).cloned().collect());
+                rows.flat_map(|rows: Vec<Row>| rows).filter(end).count()
+            }
+        };
+        u64::try_from(told).unwrap_or(u64::MAX)
+    }
+}
+
+impl Row {
+    /// True if it is meant, whatever it follows.
+    fn is_of(&self, whom: &Whom) -> bool {
+        let SessionStats { client, .. } = &*self.stats;
+        let subject = self.stats.subject();
+        let means = |program| whom.means(subject.as_deref(), client.address, program);
+        let name = self.stats.name();
+        means(client.agent.as_deref()) || means(name.as_deref())
+    }
+
+    fn follows(&self, topic: Option<&TopicName>) -> bool {
+        topic.is_none() || self.output.status(topic, 0).is_some()
+    }
+}
+
+/// False: the session is over already.
+fn end(row: &Row) -> bool {
+    let why = Refusal::new(Code::Disconnected, "an operator ended this session");
+    row.actor.send(Msg::End(why))
+}
+
+impl Sessions {
+    /// As `welcome` says it.
+    pub(super) fn name(&self, number: u64) -> String {
+        format!("s-{}-{number:x}", self.state.deps.node)
+    }
+
+    /// The number of a session of this node.
+    fn number(&self, name: &str) -> Option<u64> {
+        let rest = name.strip_prefix(&format!("s-{}-", self.state.deps.node))?;
+        u64::from_str_radix(rest, 16).ok()
+    }
+
+    fn row(&self, number: u64) -> Option<Row> {
+        self.shared.slots[slot(number)].lock().get(&number).cloned()
+    }
+
+    /// The first numbers above `after`, at most `most`.
+    fn numbers(&self, after: Option<u64>, most: usize) -> Vec<u64> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let first = |rows: &BTreeMap<u64, Row>| -> Vec<u64> {
+            let above = rows.range((from, Bound::Unbounded));
+            above.take(most).map(|(number, _)| *number).collect()
+        };
+        let slots = self.shared.slots.iter();
+        let mut numbers: Vec<u64> = slots.flat_map(|slot| first(&slot.lock())).collect();
+        numbers.sort_unstable();
+        numbers.truncate(most);
+        numbers
+    }
+}

@@ -1,0 +1,135 @@
+//! Opens a session for any transport: admit, authorize, join, attach.
+
+use std::time::Duration;
+
+use fanfare_core::code::Code;
+use fanfare_core::cursor::Cursor;
+use fanfare_core::grant::Act;
+use fanfare_core::injected::bug;
+use fanfare_core::presence::Join;
+use fanfare_core::receipt::Refusal;
+
+use super::attach::{AttachRequest, TopicStart, attach_all};
+use super::handle::Session;
+use super::opening::Opening;
+use super::registry::Sessions;
+use super::wire::Wire;
+use crate::auth::Principal;
+use crate::limits::Admission;
+use crate::presence::Memberships;
+use crate::state::{EdgeState, OnDrain};
+
+/// The parameters of a new session.
+pub struct SubscribeRequest {
+    /// The transport's name, for logs and operators.
+    pub transport: &'static str,
+    pub mode: Mode,
+    pub topics: Vec<TopicStart>,
+    /// The positions that the client has already processed.
+    pub cursor: Option<Cursor>,
+    pub precedence: Precedence,
+    /// Requests a cursor with every delivery, even if the session has several topics.
+    pub cursors: bool,
+    /// How long the session may be silent before it sends a heartbeat.
+    pub heartbeat: Duration,
+    /// The name under which operators see the session.
+    pub name: Option<String>,
+}
+
+/// Whether the client can send commands after the session has opened.
+pub enum Mode {
+    /// The client only receives, and is a member of the topics in `joins` while it is connected.
+    /// Subscribing fails unless every topic and join is accepted.
+    Stream { joins: Vec<Join> },
+    /// The client sends commands. Subscribing always succeeds, and a refused topic then ends the
+    /// session with an event. Without topics, the first command must be a hello.
+    Interactive(Admission),
+}
+
+/// Decides where a topic starts if it has both a position in the cursor and a `from`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Precedence {
+    /// For HTTP, where a browser reconnects with the URL that it first used.
+    Cursor,
+    /// For gRPC, where a program builds each request.
+    From,
+}
+
+pub(crate) async fn subscribe<W: Wire>(
+    sessions: &Sessions,
+    principal: Principal,
+    request: SubscribeRequest,
+    wire: W,
+) -> Result<Session<W>, Refusal> {
+    let state = &sessions.state;
+    let (positions, requests) = resolve_starts(&request);
+    let mut opening = Opening {
+        transport: request.transport,
+        principal,
+        heartbeat: request.heartbeat,
+        name: request.name,
+        cursors: request.cursors,
+        interactive: matches!(request.mode, Mode::Interactive(_)),
+        open: true,
+        cursor: None,
+        attached: Vec::new(),
+        requests: Vec::new(),
+        memberships: None,
+    };
+    let admission = match request.mode {
+        Mode::Interactive(admission) => {
+            opening.open = !requests.is_empty();
+            opening.cursor = request.cursor;
+            opening.requests = requests;
+            admission
+        }
+        Mode::Stream { joins } => {
+            let principal = &opening.principal;
+            let admission = sessions.admit(&principal.client, principal.rights.subject.as_ref())?;
+            check_topic_count(state, &requests)?;
+            for AttachRequest { topic, .. } in &requests {
+                // Injected: a resumed HTTP stream skips authorization.
+                let is_http = request.precedence == Precedence::Cursor;
+                if !(bug("B17") && is_http && positions.get(topic).is_some()) {
+                    state.access.authorize(principal, Act::Subscribe, topic)?;
+                }
+            }
+            Memberships::check(state, principal, &joins, None)?;
+            // Attaching may wait for a leader, but a reconnecting member must rejoin within its
+            // grace period. So the joins come first.
+            opening.memberships = Memberships::of_request(state, principal, &joins, None)?;
+            let attaching = attach_all(sessions.common(), requests);
+            let rights = &principal.rights;
+            opening.attached = state.guarded(rights, OnDrain::Refuse, attaching).await?;
+            admission
+        }
+    };
+    let (delivery, registration) = sessions.open(admission, opening, positions, wire);
+    Ok(Session::new(sessions, delivery, registration))
+}
+
+/// Returns the part of the cursor that concerns the requested topics, and where each topic starts.
+fn resolve_starts(request: &SubscribeRequest) -> (Cursor, Vec<AttachRequest>) {
+    let mut positions = Cursor::default();
+    let cursor = request.cursor.as_ref();
+    let resolve = |start: &TopicStart| {
+        if let Some(position) = cursor.and_then(|cursor| cursor.get(&start.topic)) {
+            positions.set(start.topic.hash64(), position);
+        }
+        let ignore_cursor = request.precedence == Precedence::From && start.from.is_some();
+        let since = start.since(cursor.filter(|_| !ignore_cursor));
+        AttachRequest::stream(start, since)
+    };
+    let requests = request.topics.iter().map(resolve).collect();
+    (positions, requests)
+}
+
+fn check_topic_count(state: &EdgeState, requests: &[AttachRequest]) -> Result<(), Refusal> {
+    let max = state.config.sessions.topics;
+    let Some(excess) = requests.get(max) else {
+        return Ok(());
+    };
+    let detail = format!("a session can have at most {max} topics (`edge.max_topics`)");
+    let refusal = Refusal::new(Code::LimitExceeded, detail);
+    Err(refusal.field("topics").topic(excess.topic.clone()))
+}

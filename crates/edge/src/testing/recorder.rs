@@ -1,0 +1,96 @@
+//! A subscriber that uses the edge directly, without a protocol or a socket.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::ops::Range;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use fanfare_core::gap::Gap;
+use fanfare_core::receipt::Refusal;
+use fanfare_core::relay::Span;
+
+use crate::auth::Principal;
+use crate::session::{
+    Event, Flush, Mode, Precedence, Session, SubscribeRequest, Target, TopicStart, Wire,
+};
+use crate::{Edge, EdgeRun};
+
+/// A session of one topic that reports its output as lines of text.
+pub struct Subscriber(Session<Recorder>);
+
+impl Subscriber {
+    /// Subscribes to the new messages of a topic.
+    pub async fn open(edge: &Edge, principal: Principal, topic: &str) -> Result<Self, Refusal> {
+        let start = TopicStart {
+            topic: topic.parse().unwrap(),
+            from: None,
+            min_position: None,
+        };
+        let request = SubscribeRequest {
+            transport: "test",
+            mode: Mode::Stream { joins: Vec::new() },
+            topics: vec![start],
+            cursor: None,
+            precedence: Precedence::Cursor,
+            cursors: false,
+            heartbeat: Duration::from_secs(15),
+            name: None,
+        };
+        let session = edge.subscribe(principal, request, Recorder::default());
+        session.await.map(Self)
+    }
+
+    /// Returns the next message as `POSITION PAYLOAD`, or else `gap` or `disconnect CODE`. Panics
+    /// if it takes a timer to produce it.
+    pub async fn next_line(&mut self) -> String {
+        let next = poll_fn(|cx| {
+            self.0.poll_pump(cx);
+            let line = self.0.handle().with_wire(|wire| wire.0.pop_front());
+            line.map_or(Poll::Pending, Poll::Ready)
+        });
+        let next = tokio::time::timeout(Duration::from_secs(1), next);
+        next.await.expect("a line arrives promptly")
+    }
+}
+
+#[derive(Default)]
+struct Recorder(VecDeque<String>);
+
+impl Wire for Recorder {
+    fn run(&mut self, _: &Target<'_>, _: &Span, run: &Arc<EdgeRun>, range: Range<u32>) -> u32 {
+        for message in &run.run().messages[range.start as usize..range.end as usize] {
+            let payload = String::from_utf8_lossy(&message.content.payload);
+            self.0.push_back(format!("{} {payload}", message.position));
+        }
+        range.end - range.start
+    }
+
+    fn gap(&mut self, _: &Target<'_>, _: &Gap) -> bool {
+        self.0.push_back("gap".to_owned());
+        true
+    }
+
+    fn send(&mut self, event: Event) {
+        if let Event::Disconnect { why, .. } = event {
+            self.0.push_back(format!("disconnect {}", why.code));
+        }
+    }
+
+    fn flush(&mut self) -> (bool, Flush) {
+        (true, Flush::Clear)
+    }
+
+    fn has_room(&self) -> bool {
+        true
+    }
+
+    fn waiting(&self) -> usize {
+        0
+    }
+
+    fn wants_wake(&self) -> bool {
+        !self.0.is_empty()
+    }
+}

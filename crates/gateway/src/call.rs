@@ -1,0 +1,126 @@
+//! The request as a handler receives it, and where credentials may appear in it.
+
+use std::mem::take;
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use fanfare_core::code::Code;
+use fanfare_core::receipt::Refusal;
+use fanfare_edge::Edge;
+use fanfare_edge::auth::{Client, Principal, reject_api_key};
+use fanfare_protocol::header::{bearer, cookie_token};
+use fanfare_protocol::secret::Secret;
+use http::header::{self, HeaderName, HeaderValue};
+use http::request::Parts;
+use http::{Extensions, HeaderMap, Method, StatusCode, Uri};
+
+use crate::Gateway;
+use crate::middleware::context::RequestContext;
+
+/// A request that has passed the middleware, without its body.
+///
+/// This extractor takes the headers and extensions, so no other extractor of those may follow it.
+pub(crate) struct Call {
+    pub(crate) context: Arc<RequestContext>,
+    pub(crate) client: Client,
+    pub(crate) method: Method,
+    pub(crate) headers: HeaderMap,
+    pub(crate) extensions: Extensions,
+    uri: Uri,
+}
+
+impl FromRequestParts<()> for Call {
+    /// Returned only for a handler that was mounted without the middleware.
+    type Rejection = StatusCode;
+
+    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, StatusCode> {
+        let mut extensions = take(&mut parts.extensions);
+        let admitted = extensions.remove().zip(extensions.remove());
+        let (context, client) = admitted.ok_or(StatusCode::INTERNAL_SERVER_ERROR)?;
+        Ok(Self {
+            context,
+            client,
+            method: parts.method.clone(),
+            headers: take(&mut parts.headers),
+            extensions,
+            uri: parts.uri.clone(),
+        })
+    }
+}
+
+impl Call {
+    pub(crate) fn gateway(&self) -> &Gateway {
+        &self.context.gateway
+    }
+
+    pub(crate) fn edge(&self) -> &Edge {
+        self.gateway().edge()
+    }
+
+    pub(crate) fn query(&self) -> &str {
+        self.uri.query().unwrap_or("")
+    }
+
+    /// Authenticates the request. `token` is the query's token, on routes that accept one.
+    pub(crate) async fn authenticate(&self, token: Option<Secret>) -> Result<Principal, Refusal> {
+        let credential = self.credential(token)?;
+        let credential = credential.as_ref().map(Secret::expose);
+        let client = self.client.clone();
+        self.edge().authenticate(credential, client).await
+    }
+
+    /// Returns the request's only credential: the `Authorization` header, `token`, or the cookie.
+    fn credential(&self, token: Option<Secret>) -> Result<Option<Secret>, Refusal> {
+        let twice = |field| {
+            let why = "send one credential, in one place";
+            Err(Refusal::new(Code::InvalidArgument, why).field(field))
+        };
+        let mut values = self.headers.get_all(header::AUTHORIZATION).iter();
+        let (first, second) = (values.next(), values.next());
+        if second.is_some() {
+            return twice("Authorization");
+        }
+        if let Some(token) = &token {
+            reject_api_key(token.expose(), "token")?;
+        }
+        let first = first.map(|value| bearer(value.as_bytes()));
+        match (first.transpose()?.flatten(), token) {
+            (Some(_), Some(_)) => twice("token"),
+            (None, None) => self.cookie(),
+            (header, token) => Ok(header.or(token)),
+        }
+    }
+
+    /// Returns the token in the cookie. Browsers add cookies to the requests of any page, so the
+    /// cookie counts only in a GET from a trusted origin.
+    fn cookie(&self) -> Result<Option<Secret>, Refusal> {
+        let is_trusted = self.context.origin.trusted(&self.headers);
+        if self.method != Method::GET || !is_trusted || !self.edge().access().reads_cookies() {
+            return Ok(None);
+        }
+        let cookies = self.headers.get_all(header::COOKIE).iter();
+        let cookies: Vec<_> = cookies.map(HeaderValue::as_bytes).collect();
+        let token = cookie_token(&cookies);
+        if let Some(token) = &token {
+            reject_api_key(token.expose(), "Cookie")?;
+        }
+        Ok(token)
+    }
+
+    /// Returns a header's value, and refuses the request if the header is repeated.
+    pub(crate) fn single_header(&self, name: &'static str) -> Result<Option<&[u8]>, Refusal> {
+        let mut values = self.headers.get_all(name).iter();
+        match (values.next(), values.next()) {
+            (_, Some(_)) => {
+                let why = "this header is given twice";
+                Err(Refusal::new(Code::InvalidArgument, why).field(name))
+            }
+            (first, None) => Ok(first.map(HeaderValue::as_bytes)),
+        }
+    }
+
+    /// Returns a header's first value, if it is ASCII.
+    pub(crate) fn header(&self, name: &HeaderName) -> Option<&str> {
+        self.headers.get(name).and_then(|value| value.to_str().ok())
+    }
+}

@@ -1,0 +1,53 @@
+//! The validated settings of a gateway, and what it needs from its node.
+
+use std::sync::Arc;
+
+use fanfare_core::readiness::Reason;
+use fanfare_core::receipt::Refusal;
+use fanfare_host::Rng;
+
+/// The settings that concern only HTTP.
+#[derive(Clone, Debug, Default)]
+pub struct GatewayConfig {
+    pub origins: Origins,
+    pub hosts: Hosts,
+    /// The `max-age`, from 1 to 60 seconds, of polls of topics that anyone may read. `None` keeps
+    /// all polls out of shared caches.
+    pub public_polls: Option<u8>,
+    /// The prefix of the paths in links and error types, without a trailing `/`. Usually empty.
+    pub base_path: String,
+}
+
+/// The values of `Origin` that are allowed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Origins {
+    /// The origin with the same host and port as the request.
+    #[default]
+    SameHost,
+    /// The same host name and loopback hosts, on any port (`fanfare dev`).
+    Loopback,
+    /// The same host and these origins, each `SCHEME://HOST[:PORT]` in lower case. A `*` matches
+    /// subdomains.
+    Listed(Vec<String>),
+    /// Any origin. Cookies are then ignored in cross-origin requests.
+    Any,
+}
+
+/// The values of `Host` that are allowed. Restricting them prevents DNS rebinding.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Hosts {
+    #[default]
+    Any,
+    /// `localhost`, IP addresses and these hosts, in lower case and without ports. A `*` matches
+    /// subdomains.
+    Listed(Vec<String>),
+}
+
+/// What a node provides to its gateway.
+pub struct GatewayDeps {
+    pub rng: Arc<dyn Rng>,
+    /// Returns the reason why load balancers should avoid this node, if there is one.
+    pub ready: Box<dyn Fn() -> Result<(), Reason> + Send + Sync>,
+    /// Returns the refusal for requests that arrive before the gateway has started.
+    pub starting: Box<dyn Fn() -> Refusal + Send + Sync>,
+}

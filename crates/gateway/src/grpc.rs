@@ -1,0 +1,101 @@
+//! The public gRPC services. `fanfare_rpc` decodes the calls and encodes the responses.
+
+mod history;
+mod publish;
+mod subscribe;
+
+use std::sync::Arc;
+
+use fanfare_core::code::Code;
+use fanfare_core::presence::{MemberList, MemberQuery};
+use fanfare_core::receipt::Refusal;
+use fanfare_edge::auth::{Client, Principal};
+use fanfare_edge::{AdminGate, Edge, Operator};
+use fanfare_protocol::header::bearer;
+use fanfare_protocol::secret::Secret;
+use fanfare_rpc::public::{Caller, Gate, Presence, Purpose, Reply};
+use futures_util::FutureExt as _;
+
+/// Implements `Publisher`, `Subscriber`, `History` and `Presence` of `fanfare.v1`.
+#[derive(Clone)]
+pub struct GrpcApi {
+    edge: Edge,
+}
+
+impl GrpcApi {
+    pub fn new(edge: Edge) -> Self {
+        Self { edge }
+    }
+
+    /// Returns the check of whether a caller may use a service at all, whatever its request is.
+    pub fn gate(&self) -> Gate {
+        let api = self.clone();
+        Arc::new(move |caller, purpose| {
+            let rights = api.authenticate_now(caller)?.rights;
+            match purpose {
+                Purpose::Administer => rights.check_admin(),
+                Purpose::Publish => rights.check_publisher(),
+                Purpose::Read if rights.subject.is_none() && rights.grants.is_nothing() => {
+                    let detail = "a credential is required to read topics";
+                    Err(Refusal::new(Code::Unauthenticated, detail))
+                }
+                Purpose::Read => Ok(()),
+            }
+        })
+    }
+
+    /// Returns the check for the admin services, which require the grant `admin`.
+    pub fn admin_gate(&self) -> AdminGate {
+        let api = self.clone();
+        Arc::new(move |caller| {
+            let principal = api.authenticate_now(caller)?;
+            api.edge.access().check_admin(&principal)?;
+            Ok(Operator::from_caller(caller, principal.rights))
+        })
+    }
+
+    async fn authenticate(&self, caller: &Caller) -> Result<Principal, Refusal> {
+        let credential = credential(caller)?;
+        let credential = credential.as_ref().map(Secret::expose);
+        self.edge.authenticate(credential, client(caller)).await
+    }
+
+    /// Authenticates a caller without waiting for a missing signing key.
+    fn authenticate_now(&self, caller: &Caller) -> Result<Principal, Refusal> {
+        let credential = credential(caller)?;
+        let credential = credential.as_ref().map(Secret::expose);
+        self.edge.access().authenticate(credential, client(caller))
+    }
+
+    /// Runs a call, and counts it if it is refused.
+    fn reply<T, F>(&self, call: impl FnOnce(Self) -> F) -> Reply<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Refusal>> + Send + 'static,
+    {
+        let metrics = self.edge.deps().metrics.clone();
+        let count = move |why: &Refusal| metrics.refusals.note(why.code);
+        let reply = call(self.clone());
+        reply.map(|result| result.inspect_err(count)).boxed()
+    }
+}
+
+impl Presence for GrpcApi {
+    fn list(&self, caller: Caller, query: MemberQuery) -> Reply<MemberList> {
+        self.reply(|api| async move {
+            let principal = api.authenticate(&caller).await?;
+            api.edge.members(&principal, query).await
+        })
+    }
+}
+
+fn credential(caller: &Caller) -> Result<Option<Secret>, Refusal> {
+    let header = caller.authorization.as_deref();
+    header.map_or(Ok(None), |header| bearer(header.as_bytes()))
+}
+
+/// Backends often share an address, so limits per address do not apply to gRPC.
+fn client(caller: &Caller) -> Client {
+    let address = caller.remote.map(|remote| remote.ip());
+    Client::new(address, true, caller.agent.as_deref().map(str::as_bytes))
+}

@@ -1,0 +1,184 @@
+//! `fanfare.v1.Publisher`: single publishes and publish streams.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use fanfare_core::message::Draft;
+use fanfare_core::name::TopicName;
+use fanfare_core::receipt::{Receipt, Refusal};
+use fanfare_edge::Edge;
+use fanfare_edge::auth::Principal;
+use fanfare_edge::publish::{PublishStream, Published};
+use fanfare_protocol::json::draft;
+use fanfare_rpc::public::{
+    Caller, Publisher, Reply, STREAM_DRAFTS, StreamAnswer, StreamAnswers, StreamDraft,
+};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use tokio::sync::mpsc;
+
+use super::GrpcApi;
+
+/// Drafts of one stream that are answered in a row before anything else is looked at.
+const AT_ONCE: usize = 64;
+
+impl Publisher for GrpcApi {
+    fn payload_limit(&self) -> u64 {
+        self.edge.publisher().payload_limit()
+    }
+
+    fn publish(&self, caller: Caller, mut draft: Draft, timeout: Duration) -> Reply<Receipt> {
+        self.reply(|api| async move {
+            let principal = api.authenticate(&caller).await;
+            let principal = principal.map_err(Refusal::as_publish)?;
+            check_json(&mut draft)?;
+            api.edge.publish(&principal, draft, timeout).await
+        })
+    }
+
+    fn publish_stream(
+        &self,
+        caller: Caller,
+        drafts: mpsc::Receiver<StreamDraft>,
+    ) -> Reply<StreamAnswers> {
+        self.reply(|api| async move {
+            let principal = api.authenticate(&caller).await;
+            let principal = principal.map_err(Refusal::as_publish)?;
+            let allowed = principal.rights.check_publisher();
+            allowed.map_err(Refusal::as_publish)?;
+            let (answers, receiver) = mpsc::channel(STREAM_DRAFTS);
+            let tasks = api.edge.deps().tracker.apart();
+            let work = Streaming {
+                stream: api.edge.publish_stream(&principal),
+                edge: api.edge,
+                principal,
+                answers,
+                heads: FuturesUnordered::new(),
+                waiting: BTreeMap::new(),
+            };
+            tasks.spawn(work.run(drafts));
+            Ok(receiver)
+        })
+    }
+}
+
+/// The other endpoints check as they read.
+fn check_json(draft: &mut Draft) -> Result<(), Refusal> {
+    let checked = draft::check_json(&mut draft.content);
+    checked.map_err(|refusal| refusal.field("payload").topic(draft.topic.clone()))
+}
+
+/// One publish stream: each topic's answers in its order, topics independently. Bounded by the
+/// drafts that `rpc` leaves unanswered.
+struct Streaming {
+    edge: Edge,
+    stream: PublishStream,
+    principal: Principal,
+    answers: mpsc::Sender<Result<StreamAnswer, Refusal>>,
+    /// The oldest unanswered draft of each topic.
+    heads: FuturesUnordered<BoxFuture<'static, (TopicName, StreamAnswer)>>,
+    /// The younger ones of topics that have a head.
+    waiting: BTreeMap<TopicName, VecDeque<(u64, Published)>>,
+}
+
+impl Streaming {
+    async fn run(mut self, mut drafts: mpsc::Receiver<StreamDraft>) {
+        let mut open = true;
+        let edge = self.edge.clone();
+        let rights = self.principal.rights.clone();
+        let mut over = std::pin::pin!(edge.access().ended(&rights));
+        while open || !self.heads.is_empty() {
+            tokio::select! {
+                biased;
+                Some((topic, answer)) = self.heads.next() => {
+                    self.tell(answer).await;
+                    self.next_of(topic);
+                }
+                () = self.answers.closed() => return,
+                // What was placed is answered first.
+                refusal = &mut over, if self.heads.is_empty() => {
+                    self.answers.send(Err(refusal)).await.ok();
+                    return;
+                }
+                draft = drafts.recv(), if open => match draft {
+                    Some(draft) => self.submit_all(draft, &mut drafts).await,
+                    None => open = false,
+                },
+            }
+        }
+    }
+
+    /// A client that has gone is noticed by who runs this.
+    async fn tell(&mut self, answer: StreamAnswer) {
+        if let Err(why) = &answer.result {
+            self.edge.deps().metrics.refusals.note(why.code);
+        }
+        self.answers.send(Ok(answer)).await.ok();
+    }
+
+    /// This draft, and those behind it that are there already, as long as each has its answer at once.
+    async fn submit_all(&mut self, first: StreamDraft, drafts: &mut mpsc::Receiver<StreamDraft>) {
+        let mut next = Some(first);
+        for _ in 0..AT_ONCE {
+            let Some(draft) = next else { return };
+            if !self.submit(draft).await {
+                return;
+            }
+            next = drafts.try_recv().ok();
+        }
+        if let Some(last) = next {
+            self.submit(last).await;
+        }
+    }
+
+    /// True if it has its answer.
+    async fn submit(&mut self, draft: StreamDraft) -> bool {
+        let StreamDraft {
+            seq,
+            mut draft,
+            within,
+            in_order,
+        } = draft;
+        let topic = draft.topic.clone();
+        let mut published = match check_json(&mut draft) {
+            Ok(()) => match self.stream.turn(&draft, in_order).await {
+                Ok(room) => {
+                    let rights = &self.principal.rights;
+                    self.stream.submit(rights, room, draft, within, in_order)
+                }
+                Err(refusal) => Published::refused(refusal),
+            },
+            Err(refusal) => Published::refused(refusal),
+        };
+        if let Some(younger) = self.waiting.get_mut(&topic) {
+            younger.push_back((seq, published));
+            return false;
+        }
+        if let Some(result) = published.known() {
+            self.tell(StreamAnswer { seq, result }).await;
+            return true;
+        }
+        self.waiting.insert(topic.clone(), VecDeque::new());
+        self.head(topic, seq, published);
+        false
+    }
+
+    fn next_of(&mut self, topic: TopicName) {
+        match self.waiting.get_mut(&topic).and_then(VecDeque::pop_front) {
+            Some((seq, published)) => self.head(topic, seq, published),
+            None => drop(self.waiting.remove(&topic)),
+        }
+    }
+
+    fn head(&self, topic: TopicName, seq: u64, published: Published) {
+        let answer = async move {
+            let result = published.await;
+            (topic, StreamAnswer { seq, result })
+        };
+        self.heads.push(answer.boxed());
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,118 @@
+//! The protocols that clients speak, as adapters on top of [`fanfare_edge`].
+//!
+//! [`Gateway`] serves HTTP: each protocol contributes an axum router, and every route passes through
+//! the same middleware. [`GrpcApi`] implements the public gRPC services.
+
+mod call;
+pub mod config;
+mod grpc;
+mod middleware;
+mod problem;
+mod queue;
+mod route;
+mod v1;
+
+#[cfg(test)]
+mod testing;
+#[cfg(test)]
+mod tests;
+
+pub use grpc::GrpcApi;
+pub use v1::PollShortcut;
+
+use std::sync::{Arc, OnceLock};
+
+use axum::Router;
+use fanfare_edge::Edge;
+use fanfare_edge::config::EdgeConfig;
+use fanfare_protocol::limit::Limits;
+
+use config::{GatewayConfig, GatewayDeps};
+use middleware::origin::RejectedOriginLog;
+
+/// The HTTP API of a node. Clones share the same gateway.
+///
+/// A gateway exists before its node has joined a cluster. Until [`start`](Self::start) is called,
+/// it asks clients to retry.
+#[derive(Clone)]
+pub struct Gateway(Arc<HttpState>);
+
+struct HttpState {
+    config: GatewayConfig,
+    deps: GatewayDeps,
+    /// The payload limit is a placeholder here, because the cluster decides it.
+    limits: Limits,
+    rejected_origins: RejectedOriginLog,
+    edge: OnceLock<Edge>,
+}
+
+impl Gateway {
+    /// Creates a gateway for an edge that will be built with `edge_config`.
+    pub fn new(config: GatewayConfig, edge_config: &EdgeConfig, deps: GatewayDeps) -> Self {
+        let EdgeConfig {
+            publish, sessions, ..
+        } = edge_config;
+        let limits = Limits {
+            topics: sessions.topics,
+            frame: sessions.ws_frame,
+            in_flight: sessions.ws_in_flight,
+            batch_lines: publish.batch_lines,
+            batch_bytes: publish.batch_bytes,
+            ..Limits::default()
+        };
+        Self(Arc::new(HttpState {
+            config,
+            deps,
+            limits,
+            rejected_origins: RejectedOriginLog::default(),
+            edge: OnceLock::new(),
+        }))
+    }
+
+    /// Begins to serve requests from `edge`. Later calls have no effect.
+    pub fn start(&self, edge: Edge) {
+        self.0.edge.get_or_init(|| edge);
+    }
+
+    /// Returns the router for every path of the client listener.
+    pub fn router(&self) -> Router {
+        middleware::fallback(self)
+            .merge(v1::router(self))
+            .with_state(())
+    }
+
+    /// Adds the host check, CORS and the common response headers to additional pages, such as those
+    /// of `fanfare dev`.
+    pub fn pages(&self, pages: Router) -> Router {
+        middleware::pages(self, pages)
+    }
+
+    fn config(&self) -> &GatewayConfig {
+        &self.0.config
+    }
+
+    fn deps(&self) -> &GatewayDeps {
+        &self.0.deps
+    }
+
+    /// Returns the edge, or `None` while the node is starting.
+    fn started(&self) -> Option<&Edge> {
+        self.0.edge.get()
+    }
+
+    /// Returns the edge. Only code behind the readiness layer may call this.
+    fn edge(&self) -> &Edge {
+        self.started()
+            .expect("the readiness layer has let the request pass")
+    }
+
+    /// Returns the current limits on what clients may send.
+    fn limits(&self) -> Limits {
+        let mut limits = self.0.limits;
+        if let Some(edge) = self.started() {
+            let payload = edge.publisher().payload_limit();
+            limits.payload = usize::try_from(payload).unwrap_or(usize::MAX);
+        }
+        limits
+    }
+}

@@ -1,0 +1,188 @@
+//! Decides whether a request may reach its handler.
+//!
+//! A check that depends only on the bytes of the request belongs in [`layer`]. A check whose result
+//! can change between two identical requests belongs in [`admit`], which the poll shortcuts call
+//! too.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use fanfare_core::code::Code;
+use fanfare_core::receipt::Refusal;
+use fanfare_edge::Edge;
+use fanfare_edge::auth::{Client, Principal};
+use http::Method;
+use http::header::{self, HeaderName, HeaderValue};
+
+use super::context::RequestContext;
+use super::host::wrong_host;
+use super::origin::Origin;
+use crate::problem::problem;
+use crate::route::{FailedRequest, Rejection, Route};
+
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+
+/// The sender of a request.
+#[derive(Clone, Copy)]
+pub(crate) enum Requester<'a> {
+    /// A client that the handler will authenticate.
+    New(&'a Client),
+    /// A client that repeats a request on its connection, and is not authenticated again.
+    Repeating(&'a Principal),
+}
+
+/// Admits one request, whether it came through the router or through a poll shortcut.
+pub(crate) fn admit(edge: &Edge, requester: Requester<'_>) -> Result<(), Refusal> {
+    let client = match requester {
+        Requester::New(client) => client,
+        Requester::Repeating(principal) => {
+            edge.access().check_reusable(principal)?;
+            &principal.client
+        }
+    };
+    // The rate limit comes last. A request that a shortcut refuses goes on to the router, and must
+    // not be counted twice.
+    edge.limiter().admit(edge.deps().clock.now(), client)
+}
+
+pub(super) async fn layer(
+    State(route): State<Arc<Route>>,
+    Extension(context): Extension<Arc<RequestContext>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let checked = check_source(&context, &route, &request);
+    if let Some(response) = checked.or_else(|| check_use(&context, &route, &request)) {
+        return response;
+    }
+    let uri = request.uri().clone();
+    let accept = request.headers().get(header::ACCEPT).cloned();
+    let render = |refusal| {
+        let failed = FailedRequest {
+            gateway: &context.gateway,
+            id: &context.id,
+            uri: &uri,
+            accept: accept.as_ref(),
+        };
+        (route.render_error)(&failed, refusal)
+    };
+    let edge = context.gateway.edge();
+    let client = client_of(edge, &request);
+    if route.rate_limited
+        && let Err(refusal) = admit(edge, Requester::New(&client))
+    {
+        edge.deps().metrics.requests_refused.inc();
+        return render(refusal);
+    }
+    request.extensions_mut().insert(client);
+    let mut response = next.run(request).await;
+    match response.extensions_mut().remove() {
+        Some(Rejection(refusal)) => render(refusal),
+        None => response,
+    }
+}
+
+/// Returns the policy for paths that have no route.
+pub(super) fn unknown_route() -> Route {
+    Route::allowing("OPTIONS")
+}
+
+pub(super) async fn not_found(
+    Extension(context): Extension<Arc<RequestContext>>,
+    request: Request,
+) -> Response {
+    check_source(&context, &unknown_route(), &request).unwrap_or_else(|| {
+        let refusal = Refusal::new(Code::NoRoute, "there is nothing at this path");
+        refuse(&context, &request, refusal)
+    })
+}
+
+/// Guards pages that have their own routing, and no rate limit.
+pub(super) async fn page_layer(
+    Extension(context): Extension<Arc<RequestContext>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let allow = match request.uri().path() {
+        "/" => Route::get().allow,
+        _ => "GET, HEAD, POST, OPTIONS",
+    };
+    match check_host_and_preflight(&context, allow, &request) {
+        Some(response) => response,
+        None => next.run(request).await,
+    }
+}
+
+/// Responds to a wrong host or a preflight. Unlike the other checks, this needs no edge.
+pub(super) fn check_host_and_preflight(
+    context: &RequestContext,
+    allow: &'static str,
+    request: &Request,
+) -> Option<Response> {
+    match wrong_host(request, &context.gateway.config().hosts) {
+        Some(refusal) => Some(problem(&refusal, &context.id)),
+        None => preflight(context, allow, request),
+    }
+}
+
+/// Responds to a wrong host or a preflight, and logs a rejected origin.
+fn check_source(context: &RequestContext, route: &Route, request: &Request) -> Option<Response> {
+    let gateway = &context.gateway;
+    if !route.public {
+        if let Some(refusal) = wrong_host(request, &gateway.config().hosts) {
+            return Some(refuse(context, request, refusal));
+        }
+        if context.origin == Origin::Refused {
+            let now = gateway.edge().deps().clock.now();
+            gateway.0.rejected_origins.log(now, request.headers());
+        }
+    }
+    preflight(context, route.allow, request)
+}
+
+fn preflight(context: &RequestContext, allow: &'static str, request: &Request) -> Option<Response> {
+    let respond = || context.origin.preflight(allow, request.headers());
+    (request.method() == Method::OPTIONS).then(respond)
+}
+
+/// Refuses a method that the route does not support, or that the origin may not use.
+fn check_use(context: &RequestContext, route: &Route, request: &Request) -> Option<Response> {
+    if !route.allows(request.method()) {
+        let why = "this route does not support this method";
+        let mut response = refuse(context, request, Refusal::new(Code::MethodNotAllowed, why));
+        let allow = HeaderValue::from_static(route.allow);
+        response.headers_mut().insert(header::ALLOW, allow);
+        return Some(response);
+    }
+    // Browsers send these without a preflight. CORS would hide the response from the page, but a
+    // POST would still take effect, and a stream would still hold a session.
+    let has_effect = request.method() == Method::POST || route.streaming;
+    (context.origin == Origin::Refused && has_effect).then(|| {
+        let why = "the page's Origin is not in `edge.allowed_origins`";
+        refuse(context, request, Refusal::new(Code::OriginNotAllowed, why))
+    })
+}
+
+fn refuse(context: &RequestContext, request: &Request, refusal: Refusal) -> Response {
+    context.gateway.edge().deps().metrics.requests_refused.inc();
+    // A POST may be a publish, whose sender must learn that nothing was published.
+    let refusal = match request.method() == Method::POST {
+        true => refusal.as_publish(),
+        false => refusal,
+    };
+    problem(&refusal, &context.id)
+}
+
+fn client_of(edge: &Edge, request: &Request) -> Client {
+    let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
+    let headers = request.headers();
+    let forwarded = headers.get_all(FORWARDED_FOR).into_iter();
+    let forwarded: Vec<&str> = forwarded.filter_map(|value| value.to_str().ok()).collect();
+    let agent = headers.get(header::USER_AGENT).map(HeaderValue::as_bytes);
+    let peer = peer.map(|peer| peer.ip());
+    edge.limiter().client(peer, &forwarded, agent)
+}

@@ -1,0 +1,135 @@
+//! Checks the `Host` of a request, to prevent DNS rebinding.
+
+use std::net::IpAddr;
+
+use fanfare_core::code::Code;
+use fanfare_core::receipt::Refusal;
+use http::uri::Authority;
+use http::{Request, header};
+
+use crate::config::Hosts;
+
+/// Refuses a request for a host that is not ours, or for two: who stands between may have gone by the other
+/// one (RFC 9112, 3.2).
+pub(super) fn wrong_host<B>(request: &Request<B>, hosts: &Hosts) -> Option<Refusal> {
+    if request.headers().get_all(header::HOST).iter().count() > 1 {
+        let why = "a request must name exactly one host";
+        return Some(Refusal::new(Code::InvalidArgument, why).field("Host"));
+    }
+    let why = "the request's Host is not in `edge.allowed_hosts`";
+    (!host_allowed(request, hosts)).then(|| Refusal::new(Code::OriginNotAllowed, why))
+}
+
+/// False if the request came through a name that is not ours: then it may be a page's whose name was
+/// bound to this address (DNS rebinding). Such a page names its host, and never an address: balancers
+/// and monitors name the address, or nothing. HTTP/2 names the host in the URI.
+pub(super) fn host_allowed<B>(request: &Request<B>, hosts: &Hosts) -> bool {
+    let Hosts::Listed(listed) = hosts else {
+        return true;
+    };
+    let named = request.headers().get(header::HOST);
+    let unnamed = named.is_none_or(|host| host.as_bytes().trim_ascii().is_empty());
+    match host(request) {
+        None => unnamed && request.uri().authority().is_none(),
+        Some(authority) => {
+            let host = authority.host().to_ascii_lowercase();
+            // A name may end with the dot of the root.
+            let host = host.strip_suffix('.').unwrap_or(&host);
+            host == "localhost" || address(host).is_some() || is_listed(listed, host)
+        }
+    }
+}
+
+pub(super) fn host<B>(request: &Request<B>) -> Option<Authority> {
+    let named = || {
+        request
+            .headers()
+            .get(header::HOST)?
+            .to_str()
+            .ok()?
+            .parse()
+            .ok()
+    };
+    request.uri().authority().cloned().or_else(named)
+}
+
+/// True if an origin or a host matches an entry, in which a `*` stands for one or more labels of a name.
+pub(super) fn is_listed(entries: &[String], text: &str) -> bool {
+    let is_labels = |part: &str| {
+        let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+        !part.is_empty() && part.bytes().all(allowed)
+    };
+    entries.iter().any(|entry| match entry.split_once('*') {
+        None => entry == text,
+        Some((before, after)) => {
+            let rest = text.strip_prefix(before);
+            rest.and_then(|rest| rest.strip_suffix(after))
+                .is_some_and(is_labels)
+        }
+    })
+}
+
+/// The address that a host is, if it is no name.
+pub(super) fn address(host: &str) -> Option<IpAddr> {
+    let bare = host
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'));
+    bare.unwrap_or(host).parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(host: &str) -> Request<()> {
+        let request = Request::builder().uri("/v1/sse").header("host", host);
+        request.body(()).unwrap()
+    }
+
+    #[test]
+    fn a_foreign_host_name_is_a_rebound_one() {
+        let hosts = Hosts::Listed(vec!["push.example".to_owned()]);
+        for ours in [
+            "push.example",
+            "PUSH.example:8080",
+            "localhost:1",
+            "push.example.",
+            "127.0.0.1",
+            "[::1]:80",
+        ] {
+            assert!(host_allowed(&request(ours), &hosts), "{ours}");
+        }
+        for foreign in [
+            "evil.example",
+            "10.0.3.7.evil.example",
+            "127.1.example:80",
+            "push.example.evil",
+            "167772167",
+            "a b",
+        ] {
+            assert!(!host_allowed(&request(foreign), &hosts), "{foreign}");
+        }
+        assert!(host_allowed(&request("evil.example"), &Hosts::Any));
+        let h2 = Request::builder()
+            .uri("http://evil.example/v1/sse")
+            .body(())
+            .unwrap();
+        assert!(!host_allowed(&h2, &hosts));
+    }
+
+    #[test]
+    fn a_health_check_names_an_address_or_nothing() {
+        let hosts = Hosts::Listed(vec!["push.example".to_owned()]);
+        for address in ["10.0.3.7:8080", "10.0.3.7", "[fd00::7]:8080", ""] {
+            assert!(host_allowed(&request(address), &hosts), "{address}");
+        }
+        let unnamed = Request::builder().uri("/").body(()).unwrap();
+        assert!(host_allowed(&unnamed, &hosts));
+        let twice = Request::builder().uri("/").header("host", "10.0.3.7");
+        let twice = twice.header("host", "evil.example").body(()).unwrap();
+        for hosts in [&hosts, &Hosts::Any] {
+            let wrong = wrong_host(&twice, hosts).map(|refusal| refusal.code);
+            assert_eq!(wrong, Some(Code::InvalidArgument));
+        }
+    }
+}

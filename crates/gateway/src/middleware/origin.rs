@@ -1,0 +1,353 @@
+//! CORS: classifies the `Origin` of a request, responds to preflights, and adds the headers that
+//! let an allowed page read a response.
+
+use std::time::Duration;
+
+use axum::response::Response;
+use fanfare_host::Seldom;
+use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use http::uri::Authority;
+use http::{Request, StatusCode};
+
+use super::host::{address, host, is_listed};
+use crate::config::Origins;
+use crate::problem::bare;
+
+/// Ours, and those that htmx 2 looks for in each answer: where it may not, browsers log an error for each.
+const EXPOSED: &str = "ETag, Link, Retry-After, Fanfare-Request-Id, HX-Trigger, HX-Location, \
+     HX-Refresh, HX-Redirect, HX-Push, HX-Push-Url, HX-Replace-Url, HX-Retarget, HX-Reswap, \
+     HX-Reselect, HX-Trigger-After-Swap, HX-Trigger-After-Settle";
+const METHODS: &str = "GET, HEAD, POST";
+/// Ours, and what htmx 2 and 4 add to each of their requests. What else a page asks for is added.
+const REQUEST_HEADERS: &str = "Authorization, Content-Type, Idempotency-Key, Idempotency-Age, \
+     Last-Event-ID, If-None-Match, HX-Request, HX-Request-Type, HX-Current-URL, HX-Target, \
+     HX-Source, HX-Trigger, HX-Trigger-Name, HX-Prompt, HX-Boosted";
+
+/// Marks an answer that caches hand to whoever asks: it must not depend on the page that asked first.
+#[derive(Clone, Copy)]
+pub(crate) struct Shared;
+
+/// Marks an answer that any page may read: it is no secret, and the same for everybody.
+#[derive(Clone, Copy)]
+pub(crate) struct Public;
+
+/// What the `Origin` of a request is to this edge.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// None: no browser, or one that sees no need to tell.
+    Absent,
+    /// One that may read answers, and send cookies unless all may.
+    Allowed(HeaderValue),
+    Refused,
+}
+
+impl Origin {
+    /// Judges a request.
+    pub(crate) fn of<B>(request: &Request<B>, allowed: &Origins) -> Self {
+        let mut values = request.headers().get_all(header::ORIGIN).iter();
+        match (values.next(), values.next()) {
+            (None, _) => Self::Absent,
+            (Some(origin), None) if may(origin, host(request).as_ref(), allowed) => match allowed {
+                Origins::Any => Self::Allowed(HeaderValue::from_static("*")),
+                Origins::SameHost | Origins::Loopback | Origins::Listed(_) => {
+                    Self::Allowed(origin.clone())
+                }
+            },
+            (Some(_), _) => Self::Refused,
+        }
+    }
+
+    /// True if a cookie may count: browsers add it to requests of any page.
+    pub(crate) fn trusted(&self, headers: &HeaderMap) -> bool {
+        let site = headers.get(HeaderName::from_static("sec-fetch-site"));
+        match self {
+            Self::Absent => site.is_none_or(|site| site != "cross-site"),
+            Self::Allowed(origin) => origin != "*",
+            Self::Refused => false,
+        }
+    }
+
+    /// Adds what lets an allowed page read the answer.
+    pub(crate) fn add_cors_headers(&self, response: &mut Response, allowed: &Origins) {
+        if response.extensions().get::<Public>().is_some() {
+            let every = Self::Allowed(HeaderValue::from_static("*"));
+            return every.put(response.headers_mut());
+        }
+        if response.extensions().get::<Shared>().is_some() {
+            return every_page(allowed).put(response.headers_mut());
+        }
+        let headers = response.headers_mut();
+        let varies = |value: &HeaderValue| value.to_str().is_ok_and(|v| v.contains("Origin"));
+        if !headers.get_all(header::VARY).iter().any(varies) {
+            headers.append(header::VARY, HeaderValue::from_static("Origin"));
+        }
+        self.put(headers);
+    }
+
+    fn put(&self, headers: &mut HeaderMap) {
+        if let Self::Allowed(origin) = self {
+            let credentials = origin != "*";
+            headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
+            headers.insert(
+                header::ACCESS_CONTROL_EXPOSE_HEADERS,
+                HeaderValue::from_static(EXPOSED),
+            );
+            if credentials {
+                headers.insert(
+                    header::ACCESS_CONTROL_ALLOW_CREDENTIALS,
+                    HeaderValue::from_static("true"),
+                );
+            }
+        }
+    }
+
+    /// The answer to `OPTIONS`. A page that is not allowed gets no headers, which refuses it. One that
+    /// is allowed may send any header: none gives it more than its origin does, and libraries and
+    /// tracing add what nobody can list.
+    pub(crate) fn preflight(&self, allow: &'static str, asked: &HeaderMap) -> Response {
+        let mut response = bare(StatusCode::NO_CONTENT);
+        let headers = response.headers_mut();
+        headers.insert(header::ALLOW, HeaderValue::from_static(allow));
+        if matches!(self, Self::Allowed(_)) {
+            let rows = [
+                (header::ACCESS_CONTROL_ALLOW_METHODS, METHODS),
+                (header::ACCESS_CONTROL_MAX_AGE, "7200"),
+                (header::VARY, "Access-Control-Request-Headers"),
+            ];
+            for (name, value) in rows {
+                headers.insert(name, HeaderValue::from_static(value));
+            }
+            headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, request_headers(asked));
+        }
+        response
+    }
+}
+
+/// Logs rejected origins, because a browser does not tell a page why its request has failed.
+pub(crate) struct RejectedOriginLog(Seldom);
+
+impl Default for RejectedOriginLog {
+    fn default() -> Self {
+        // Anyone can send such requests, so they must not be able to fill the log.
+        Self(Seldom::every(Duration::from_secs(60)))
+    }
+}
+
+impl RejectedOriginLog {
+    /// Logs the origin of a request and returns true, unless one was logged recently.
+    pub(crate) fn log(&self, now: Duration, headers: &HeaderMap) -> bool {
+        let is_due = self.0.is_due(now);
+        if is_due {
+            let origin = headers.get(header::ORIGIN);
+            tracing::warn!(
+                ?origin,
+                "pages of this origin may not connect; if they are yours, add it to `edge.allowed_origins`"
+            );
+        }
+        is_due
+    }
+}
+
+/// Who may read an answer whoever asked for it. A page of the same host needs no word of it.
+fn every_page(allowed: &Origins) -> Origin {
+    match allowed {
+        Origins::SameHost => Origin::Absent,
+        Origins::Listed(listed) => match &**listed {
+            [only] if !only.contains('*') => {
+                HeaderValue::try_from(only).map_or(Origin::Refused, Origin::Allowed)
+            }
+            _ => Origin::Allowed(HeaderValue::from_static("*")),
+        },
+        Origins::Loopback | Origins::Any => Origin::Allowed(HeaderValue::from_static("*")),
+    }
+}
+
+/// Our headers, and those that a preflight asks for.
+fn request_headers(asked: &HeaderMap) -> HeaderValue {
+    let mut all = REQUEST_HEADERS.to_owned();
+    let values = asked.get_all(header::ACCESS_CONTROL_REQUEST_HEADERS);
+    let names = values.iter().filter_map(|value| value.to_str().ok());
+    for name in names.flat_map(|value| value.split(',')).map(str::trim) {
+        let ours = |ours: &str| ours.eq_ignore_ascii_case(name);
+        if HeaderName::from_bytes(name.as_bytes()).is_ok() && !REQUEST_HEADERS.split(", ").any(ours)
+        {
+            all.push_str(", ");
+            all.push_str(name);
+        }
+    }
+    HeaderValue::try_from(all).unwrap_or(HeaderValue::from_static(REQUEST_HEADERS))
+}
+
+fn may(origin: &HeaderValue, host: Option<&Authority>, allowed: &Origins) -> bool {
+    let Ok(text) = origin.to_str() else {
+        return false;
+    };
+    // `null`, and whatever is no origin, never passes.
+    let Some((scheme, authority)) = text.split_once("://") else {
+        return false;
+    };
+    let Ok(page) = authority.parse::<Authority>() else {
+        return false;
+    };
+    let same_name = host.is_some_and(|host| host.host().eq_ignore_ascii_case(page.host()));
+    let same_host = || {
+        let default = if scheme == "https" { 443 } else { 80 };
+        let port = |of: &Authority| of.port_u16().unwrap_or(default);
+        same_name && host.is_some_and(|host| port(host) == port(&page))
+    };
+    match allowed {
+        Origins::Any => true,
+        Origins::SameHost => same_host(),
+        Origins::Loopback => same_name || is_loopback(&page.host().to_ascii_lowercase()),
+        Origins::Listed(listed) => {
+            let text = text.to_ascii_lowercase();
+            same_host() || is_listed(listed, &text)
+        }
+    }
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost"
+        || host.ends_with(".localhost")
+        || address(host).is_some_and(|address| address.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::host::host_allowed;
+    use super::*;
+    use crate::config::Hosts;
+
+    fn request(host: &str, origin: Option<&str>) -> Request<()> {
+        let mut request = Request::builder().uri("/v1/sse").header("host", host);
+        if let Some(origin) = origin {
+            request = request.header("origin", origin);
+        }
+        request.body(()).unwrap()
+    }
+
+    fn allowed(origins: &Origins, host: &str, origin: &str) -> bool {
+        Origin::of(&request(host, Some(origin)), origins) != Origin::Refused
+    }
+
+    #[test]
+    fn pages_that_are_refused_do_not_fill_the_log() {
+        let (strangers, second) = (RejectedOriginLog::default(), Duration::from_secs(1));
+        let told = |at: u32| strangers.log(second * at, &HeaderMap::new());
+        assert_eq!(
+            [0, 1, 59, 60, 61, 200].map(told),
+            [true, false, false, true, false, true]
+        );
+    }
+
+    #[test]
+    fn by_default_a_page_talks_to_its_own_host() {
+        let same = Origins::SameHost;
+        assert!(allowed(&same, "a.example:8080", "http://a.example:8080"));
+        assert!(allowed(&same, "a.example", "https://a.example"));
+        assert!(allowed(&same, "a.example:443", "https://A.example"));
+        for page in [
+            "http://a.example",
+            "http://b.example:8080",
+            "null",
+            "a.example:8080",
+            "",
+        ] {
+            assert!(!allowed(&same, "a.example:8080", page), "{page}");
+        }
+    }
+
+    #[test]
+    fn loopback_pages_may_come_from_any_port() {
+        let loopback = Origins::Loopback;
+        for page in [
+            "http://localhost:3000",
+            "http://127.0.0.1:1",
+            "http://[::1]:5173",
+        ] {
+            assert!(allowed(&loopback, "localhost:8080", page), "{page}");
+        }
+        assert!(allowed(
+            &loopback,
+            "192.0.2.5:8081",
+            "http://192.0.2.5:8080"
+        ));
+        assert!(!allowed(
+            &loopback,
+            "localhost:8080",
+            "http://localhost.evil.example"
+        ));
+    }
+
+    #[test]
+    fn listed_origins_are_exact() {
+        let listed = Origins::Listed(vec!["https://app.example".to_owned()]);
+        assert!(allowed(&listed, "x", "https://app.example"));
+        assert!(!allowed(&listed, "x", "http://app.example"));
+        assert!(!allowed(&listed, "x", "https://app.example.evil.example"));
+    }
+
+    #[test]
+    fn apps_and_subdomains_can_be_listed() {
+        let entries = ["capacitor://localhost", "https://*.app.example"];
+        let listed = Origins::Listed(entries.map(str::to_owned).to_vec());
+        for page in ["capacitor://localhost", "https://pr-7.eu.app.example"] {
+            assert!(allowed(&listed, "x", page), "{page}");
+        }
+        for page in [
+            "tauri://localhost",
+            "https://app.example",
+            "https://otherapp.example",
+            "http://a.app.example",
+            "https://a.app.example:8443",
+            "https://a.app.example.other.example",
+        ] {
+            assert!(!allowed(&listed, "x", page), "{page}");
+        }
+        let only = Origins::Listed(vec![entries[1].to_owned()]);
+        assert_eq!(
+            every_page(&only),
+            Origin::Allowed(HeaderValue::from_static("*"))
+        );
+        let hosts = Hosts::Listed(vec!["*.example".to_owned()]);
+        assert!(host_allowed(&request("push.example:8443", None), &hosts));
+        assert!(!host_allowed(&request("push.example.org", None), &hosts));
+    }
+
+    #[test]
+    fn a_star_comes_without_credentials() {
+        let mut answer = Response::default();
+        let origin = Origin::of(&request("x", Some("https://a.example")), &Origins::Any);
+        origin.add_cors_headers(&mut answer, &Origins::Any);
+        let headers = answer.headers();
+        assert_eq!(headers[header::ACCESS_CONTROL_ALLOW_ORIGIN], "*");
+        assert!(!headers.contains_key(header::ACCESS_CONTROL_ALLOW_CREDENTIALS));
+        assert!(!origin.trusted(headers), "and cookies do not count");
+    }
+
+    #[test]
+    fn an_allowed_page_may_send_the_headers_it_asks_for() {
+        let listed = Origins::Listed(vec!["https://app.example".to_owned()]);
+        let preflight = |page: &str| {
+            let mut request = request("x", Some(page));
+            let headers = request.headers_mut();
+            for value in [
+                "traceparent,baggage",
+                "x-datadog-trace-id, last-event-id, b\"c",
+            ] {
+                let value = HeaderValue::from_static(value);
+                headers.append(header::ACCESS_CONTROL_REQUEST_HEADERS, value);
+            }
+            let answer = Origin::of(&request, &listed).preflight("GET", request.headers());
+            let allowed = answer.headers().get(header::ACCESS_CONTROL_ALLOW_HEADERS);
+            allowed.map(|value| value.to_str().unwrap().to_owned())
+        };
+        assert_eq!(
+            preflight("https://app.example"),
+            Some(format!(
+                "{REQUEST_HEADERS}, traceparent, baggage, x-datadog-trace-id"
+            ))
+        );
+        assert_eq!(preflight("https://evil.example"), None);
+    }
+}

@@ -1,0 +1,106 @@
+//! Responds with `not_ready` while the node is starting, in the format that makes each route's
+//! clients retry.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use http::header;
+
+use super::context::RequestContext;
+use super::guard::check_host_and_preflight;
+use crate::route::{FailedRequest, Route};
+
+pub(super) async fn layer(
+    State(route): State<Arc<Route>>,
+    Extension(context): Extension<Arc<RequestContext>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let RequestContext { gateway, id, .. } = &*context;
+    if gateway.started().is_some() {
+        return next.run(request).await;
+    }
+    if let Some(respond) = &route.while_starting {
+        return respond(gateway, id, &request);
+    }
+    check_host_and_preflight(&context, route.allow, &request).unwrap_or_else(|| {
+        let failed = FailedRequest {
+            gateway,
+            id,
+            uri: request.uri(),
+            accept: request.headers().get(header::ACCEPT),
+        };
+        (route.render_error)(&failed, (gateway.deps().starting)())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+    use fanfare_core::readiness::Reason;
+    use fanfare_edge::config::EdgeConfig;
+    use http_body_util::BodyExt as _;
+    use tower::ServiceExt as _;
+
+    use super::*;
+    use crate::config::GatewayConfig;
+    use crate::testing::gateway;
+
+    async fn asked(method: &str, uri: &str) -> (u16, String, String) {
+        let (config, edge_config) = (GatewayConfig::default(), EdgeConfig::default());
+        let router = gateway(config, &edge_config, || Err(Reason::Recovering)).router();
+        let request = Request::builder().method(method).uri(uri);
+        let request = request.header("host", "edge.example").body(Body::empty());
+        let response = router.oneshot(request.unwrap()).await.unwrap();
+        let after = response.headers().get(header::RETRY_AFTER);
+        let after = after.map_or("", |value| value.to_str().unwrap()).to_owned();
+        let status = response.status().as_u16();
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        (status, after, String::from_utf8(body.to_vec()).unwrap())
+    }
+
+    #[tokio::test]
+    async fn everybody_is_told_to_come_back_as_the_route_tells_it() {
+        for (method, uri, outcome) in [
+            (
+                "POST",
+                "/v1/publish?topic=news",
+                "\"outcome\":\"not_placed\"",
+            ),
+            ("POST", "/v1/publish/batch", "\"outcome\":\"not_placed\""),
+            ("GET", "/v1/poll?topic=news", "reroute"),
+            ("GET", "/v1/tail?topic=news", "reroute"),
+            ("GET", "/v1/ws?topic=news", "reroute"),
+        ] {
+            let (status, after, body) = asked(method, uri).await;
+            assert_eq!((status, after.as_str()), (503, "1"), "{uri}: {body}");
+            assert!(
+                body.contains("\"not_ready\"") && body.contains(outcome),
+                "{body}"
+            );
+        }
+        // A browser's EventSource tries again only after a stream.
+        let (status, _, body) = asked("GET", "/v1/sse?topic=news").await;
+        assert!(
+            status == 200 && body.contains("not_ready"),
+            "{status} {body}"
+        );
+        // A page that polls polls on.
+        let page = "/v1/poll?topic=news&format=html&follow=5";
+        let (status, _, body) = asked("GET", page).await;
+        assert!(status == 200 && body.contains("hx-get"), "{status} {body}");
+        // Balancers leave it alone, whichever of the two they ask for.
+        let (status, after, _) = asked("GET", "/").await;
+        assert_eq!((status, after.as_str()), (503, "1"));
+        let (status, _, body) = asked("GET", "/v1/ready").await;
+        let why = Reason::Recovering;
+        assert_eq!((status, body), (503, format!("not ready: {why}\n")));
+        let (status, _, body) = asked("GET", "/v1/errors/not_ready").await;
+        assert!(status == 200 && body.contains("not_ready"), "{body}");
+        let (status, _, body) = asked("GET", "/v1/client/index.js").await;
+        assert!(status == 200 && body.contains("export"), "{body}");
+    }
+}

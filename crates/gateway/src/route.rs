@@ -1,0 +1,110 @@
+//! What the middleware needs to know about a route.
+
+use axum::extract::Request;
+use axum::response::{IntoResponse, Response};
+use fanfare_core::receipt::Refusal;
+use http::{HeaderValue, Method, StatusCode, Uri};
+
+use crate::Gateway;
+use crate::problem::{RequestId, problem};
+
+/// The policy of a route. Start from [`get`](Self::get), [`post`](Self::post) or
+/// [`stream`](Self::stream), and override what differs.
+pub(crate) struct Route {
+    /// The methods, as listed in `Allow`.
+    pub(crate) allow: &'static str,
+    /// True if the response is the same for everyone. Such a route accepts any `Host`, because
+    /// monitors often send one of their own.
+    pub(crate) public: bool,
+    /// True if the response has no end.
+    pub(crate) streaming: bool,
+    /// True if requests count against `edge.per_ip.requests`.
+    pub(crate) rate_limited: bool,
+    /// Renders the refusals of the handler, the rate limit and the readiness layer.
+    pub(crate) render_error: fn(&FailedRequest<'_>, Refusal) -> Response,
+    /// Responds while the node is starting, in place of the usual refusal.
+    pub(crate) while_starting: Option<Responder>,
+}
+
+type Responder = Box<dyn Fn(&Gateway, &RequestId, &Request) -> Response + Send + Sync>;
+
+impl Route {
+    pub(crate) fn get() -> Self {
+        Self::allowing("GET, HEAD, OPTIONS")
+    }
+
+    pub(crate) fn post() -> Self {
+        Self::allowing("POST, OPTIONS")
+    }
+
+    /// Returns the policy of a stream, which does not support HEAD.
+    pub(crate) fn stream() -> Self {
+        Self {
+            streaming: true,
+            ..Self::allowing("GET, OPTIONS")
+        }
+    }
+
+    pub(crate) fn allowing(allow: &'static str) -> Self {
+        Self {
+            allow,
+            public: false,
+            streaming: false,
+            rate_limited: true,
+            render_error: |request, refusal| problem(&refusal, request.id),
+            while_starting: None,
+        }
+    }
+
+    pub(crate) fn allows(&self, method: &Method) -> bool {
+        self.allow.split(", ").any(|name| name == method.as_str())
+    }
+}
+
+/// The parts of a request on which the format of its error may depend.
+pub(crate) struct FailedRequest<'a> {
+    pub(crate) gateway: &'a Gateway,
+    pub(crate) id: &'a RequestId,
+    pub(crate) uri: &'a Uri,
+    pub(crate) accept: Option<&'a HeaderValue>,
+}
+
+impl FailedRequest<'_> {
+    pub(crate) fn query(&self) -> &str {
+        self.uri.query().unwrap_or("")
+    }
+
+    pub(crate) fn accept(&self) -> Option<&str> {
+        self.accept?.to_str().ok()
+    }
+}
+
+/// The error of a handler. The guard layer replaces its response with [`Route::render_error`].
+#[derive(Clone)]
+pub(crate) struct Rejection(pub(crate) Refusal);
+
+impl From<Refusal> for Rejection {
+    fn from(refusal: Refusal) -> Self {
+        Self(refusal)
+    }
+}
+
+impl IntoResponse for Rejection {
+    fn into_response(self) -> Response {
+        let mut response = StatusCode::INTERNAL_SERVER_ERROR.into_response();
+        response.extensions_mut().insert(self);
+        response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_route_allows_only_its_methods() {
+        assert!(Route::get().allows(&Method::HEAD));
+        assert!(!Route::stream().allows(&Method::HEAD));
+        assert!(!Route::post().allows(&Method::GET));
+    }
+}

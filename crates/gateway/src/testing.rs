@@ -1,0 +1,80 @@
+//! A gateway on top of an in-memory cluster, for tests.
+
+mod http;
+mod patience;
+mod pipe;
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use fanfare_core::code::Code;
+use fanfare_core::readiness::Reason;
+use fanfare_core::receipt::Refusal;
+use fanfare_edge::config::EdgeConfig;
+use fanfare_host::SeededRng;
+
+pub(crate) use self::http::{Answer, TestEdge, edge, edge_with};
+use crate::config::{GatewayConfig, GatewayDeps};
+use crate::{Gateway, GrpcApi};
+pub(crate) use patience::Patience;
+pub(crate) use pipe::pipe;
+
+/// Returns a gateway that has not started yet.
+pub(crate) fn gateway(
+    config: GatewayConfig,
+    edge_config: &EdgeConfig,
+    ready: impl Fn() -> Result<(), Reason> + Send + Sync + 'static,
+) -> Gateway {
+    let deps = GatewayDeps {
+        rng: Arc::new(SeededRng::new(7)),
+        ready: Box::new(ready),
+        starting: Box::new(|| Refusal::new(Code::NotReady, "it starts").retry_after(1_000)),
+    };
+    Gateway::new(config, edge_config, deps)
+}
+
+/// The edge's fixture, with the HTTP and gRPC APIs on top.
+pub(crate) struct Fixture {
+    inner: fanfare_edge::testing::Fixture,
+    pub(crate) router: Router,
+    pub(crate) grpc: GrpcApi,
+    pub(crate) patience: Arc<Patience>,
+}
+
+impl Fixture {
+    pub(crate) async fn open(config: EdgeConfig) -> Self {
+        Self::open_with(GatewayConfig::default(), config).await
+    }
+
+    pub(crate) async fn open_with(http: GatewayConfig, config: EdgeConfig) -> Self {
+        let gateway = gateway(http, &config, || Ok(()));
+        let inner = fanfare_edge::testing::Fixture::open(config).await;
+        gateway.start(inner.edge.clone());
+        Self {
+            router: gateway.router(),
+            grpc: GrpcApi::new(inner.edge.clone()),
+            patience: Patience::new(inner.deps.clock.clone()),
+            inner,
+        }
+    }
+
+    /// Lets the test's clients wait this much longer in total, for events that need a timer.
+    pub(crate) fn patient(&self, seconds: u64) {
+        self.patience.extend(Duration::from_secs(seconds));
+    }
+
+    /// Ends the test, and asserts that it has left no session, relay or task behind.
+    pub(crate) async fn close(self) {
+        self.inner.close().await;
+    }
+}
+
+impl Deref for Fixture {
+    type Target = fanfare_edge::testing::Fixture;
+
+    fn deref(&self) -> &Self::Target {
+        &self.inner
+    }
+}

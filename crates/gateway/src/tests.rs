@@ -1,0 +1,35 @@
+//! Stories of readers, on each transport.
+
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "a test panics at whatever it does not expect"
+)]
+
+mod again;
+mod burst;
+mod client;
+mod closing;
+mod connections;
+mod crowd;
+mod first;
+mod grpc;
+mod guards;
+mod many;
+mod names;
+mod outside;
+mod payloads;
+mod places;
+mod poll;
+mod publish;
+mod pulse;
+mod refresh;
+mod relay;
+mod repeated;
+mod short;
+mod signed_in;
+mod sse;
+mod starts;
+mod tail;
+mod together;
+mod waiting;
+mod ws;

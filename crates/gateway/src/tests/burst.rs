@@ -1,0 +1,171 @@
+//! Much at once for readers who were quiet, and nothing after it that would wake anybody.
+
+use fanfare_core::position::Position;
+use fanfare_core::rule::Slow;
+use fanfare_protocol::json::server_frame::ServerFrame;
+
+use super::client::{Events, Socket, briefs, one, subscribed};
+use super::ws::{fixture, many};
+use crate::testing::Fixture;
+
+/// Messages, of half a kilobyte each.
+const BURST: u64 = 1_000;
+const BATCH: usize = 200;
+/// Room for all of them on the way to a client.
+const MUCH: usize = 16 << 20;
+
+/// `room`: bytes that may be on the way to it.
+async fn listens(fixture: &Fixture, uri: &str, room: usize) -> Socket {
+    let mut socket = Socket::with_room(fixture, uri, room).await;
+    socket.frame().await;
+    for _ in 0..uri.matches("topic=").count() {
+        subscribed(socket.frame().await);
+    }
+    socket
+}
+
+/// Comes in batches, each of which uses up a session's room: whoever is woken once for several of them
+/// has to go on by itself.
+fn burst(fixture: &Fixture, topic: &str) -> Position {
+    let payload = format!("{topic} {}", "x".repeat(500));
+    let batch = [&*payload; BATCH];
+    let mut last = Position::NONE;
+    for _ in 0..BURST / BATCH as u64 {
+        last = fixture.cluster.publish_all(topic, &batch);
+    }
+    Position::new(last.epoch.0, last.offset.0 + 1 - BURST)
+}
+
+async fn has_all(socket: &mut Socket, first: Position) {
+    has(socket, first, BURST).await;
+}
+
+async fn has(socket: &mut Socket, first: Position, count: u64) {
+    for offset in first.offset.0..first.offset.0 + count {
+        let item = socket.one_item().await;
+        let at = Position::new(first.epoch.0, offset);
+        assert!(item.starts_with(&format!("{at} ")), "{at}: {item:.20}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_is_there_at_once() {
+    let fixture = fixture().await;
+    fixture.cluster.rules(&many(Slow::CatchUp));
+    // One takes all at once, one little by little.
+    for room in [MUCH, 64 << 10] {
+        let mut socket = listens(&fixture, "/v1/ws?topic=news", room).await;
+        for _ in 0..3 {
+            let first = burst(&fixture, "news");
+            has_all(&mut socket, first).await;
+        }
+        socket.close().await;
+    }
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_comes_back_has_all_it_missed_at_once() {
+    let fixture = fixture().await;
+    fixture.cluster.rules(&many(Slow::CatchUp));
+    let seen = fixture.cluster.publish("news", "seen");
+    let uri = format!("/v1/ws?topic=news&from={seen}");
+    let first = burst(&fixture, "news");
+    // From pages: there is no tail yet.
+    let mut keeper = listens(&fixture, &uri, MUCH).await;
+    has_all(&mut keeper, first).await;
+    // From the tail, which has most of the second burst.
+    let second = burst(&fixture, "news");
+    has_all(&mut keeper, second).await;
+    let pages = fixture.cluster.reads().1;
+    let inside = Position::new(second.epoch.0, second.offset.0 + BURST / 2);
+    let uri = format!("/v1/ws?topic=news&from={}", inside.before());
+    let mut back = listens(&fixture, &uri, MUCH).await;
+    has(&mut back, inside, BURST / 2).await;
+    assert_eq!(fixture.cluster.reads().1, pages, "the tail has it");
+    keeper.close().await;
+    back.close().await;
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn topics_behind_a_burst_do_not_wait_for_it() {
+    let fixture = fixture().await;
+    fixture.cluster.rules(&many(Slow::CatchUp));
+    let mut socket = listens(&fixture, "/v1/ws?topic=news&topic=chat", MUCH).await;
+    burst(&fixture, "news");
+    burst(&fixture, "chat");
+    let (mut news, mut chat) = (0, 0);
+    while news + chat < 2 * BURST {
+        let item = socket.one_item().await;
+        *(if item.contains(" news ") {
+            &mut news
+        } else {
+            &mut chat
+        }) += 1;
+    }
+    assert_eq!((news, chat), (BURST, BURST));
+    socket.close().await;
+    fixture.close().await;
+}
+
+/// A topic that needs pages has its turns, though another has always news.
+#[tokio::test(start_paused = true)]
+async fn a_busy_topic_does_not_keep_another_from_its_pages() {
+    let fixture = fixture().await;
+    fixture.cluster.rules(&many(Slow::CatchUp));
+    let seen = fixture.cluster.publish("chat", "seen");
+    let first = burst(&fixture, "chat");
+    let head = fixture.cluster.publish("news", "head");
+    let mut cursor = fanfare_core::cursor::Cursor::default();
+    for (topic, at) in [("chat", seen), ("news", head)] {
+        let topic: fanfare_core::name::TopicName = topic.parse().unwrap();
+        cursor.set(topic.hash64(), at);
+    }
+    let uri = format!("/v1/sse?topic=news&topic=chat&cursor={cursor}");
+    let mut events = Events::open(&fixture, &uri, &[]).await;
+    subscribed(events.frame().await);
+    subscribed(events.frame().await);
+    let (mut next, mut others) = (first, 0);
+    while next.offset.0 < first.offset.0 + BURST {
+        let item = one(events.frame().await);
+        if item.starts_with(&format!("{next} ")) {
+            next = next.next();
+        } else {
+            others += 1;
+            assert!(others < 10 * BURST, "{next} waits behind what is busy");
+        }
+        // Whenever it is looked for, there is news.
+        fixture.cluster.publish("news", "again");
+        tokio::task::yield_now().await;
+    }
+    drop(events);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_leaves_within_a_burst_goes_on_behind_the_last_frame_it_had() {
+    let fixture = fixture().await;
+    let uri = "/v1/ws?topic=news&topic=chat";
+    let mut socket = listens(&fixture, &format!("{uri}&cursors=true"), MUCH).await;
+    let payload = "x".repeat(500);
+    // One run, and several frames.
+    let last = fixture.cluster.publish_all("news", &[&*payload; 60]);
+    let ServerFrame::Items { items, cursor } = socket.answer().await else {
+        panic!("no items")
+    };
+    let (had, cursor) = (items.len(), cursor.expect("asked for"));
+    drop(socket);
+    let mut back = Socket::open(&fixture, &format!("{uri}&cursor={cursor}")).await;
+    let mut missed = Vec::new();
+    while had + missed.len() < 60 {
+        if let ServerFrame::Items { items, .. } = back.answer().await {
+            missed.extend(briefs(&items));
+        }
+    }
+    let next = Position::new(last.epoch.0, last.offset.0 - 59 + had as u64);
+    assert!(missed[0].starts_with(&format!("{next} ")), "{missed:.40?}");
+    assert_eq!(had + missed.len(), 60);
+    back.close().await;
+    fixture.close().await;
+}

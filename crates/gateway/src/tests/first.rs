@@ -1,0 +1,159 @@
+//! `from=first`: a topic from its first message, or a gap if that is gone.
+
+use std::time::Duration;
+
+use fanfare_core::gap::{Answer, Since};
+use fanfare_core::position::Position;
+use fanfare_core::rule::{RuleLayer, RuleTable};
+use fanfare_protocol::poll::PollBody;
+use fanfare_rpc::public::{
+    Caller, Event, History as _, HistoryRequest, Start, SubscribeRequest, Subscriber as _,
+};
+
+use super::client::{Events, Socket, briefs, get, one, subscribed};
+use super::ws::{fixture, greeted};
+use crate::testing::Fixture;
+
+/// `whole` has both its messages. `cut` has only the last of three.
+async fn topics() -> (Fixture, Position, Position) {
+    let fixture = fixture().await;
+    let mut table = RuleTable::default();
+    table.version = 1;
+    let layer = RuleLayer {
+        retain_count: Some(1),
+        ..RuleLayer::default()
+    };
+    assert!(table.put("cut".parse().unwrap(), layer));
+    fixture.cluster.rules(&table);
+    let whole = fixture.cluster.publish_all("whole", &["1", "2"]);
+    let cut = fixture.cluster.publish_all("cut", &["1", "2", "3"]);
+    (fixture, whole, cut)
+}
+
+fn gap_and_rest(cut: Position) -> [String; 2] {
+    let gap = format!("trimmed {}..{}", cut.stream_start(), cut.before());
+    [gap, format!("{cut} 3")]
+}
+
+async fn poll(fixture: &Fixture, query: &str) -> (String, Vec<String>) {
+    let response = get(fixture, &format!("/v1/poll?from=first&{query}"), &[]).await;
+    let body = PollBody::read(response.body.as_bytes()).expect(&response.body);
+    (
+        body.topics[0].answer.as_str().to_owned(),
+        briefs(&body.items),
+    )
+}
+
+#[tokio::test(start_paused = true)]
+async fn polls_start_at_the_first_message_or_with_a_gap() {
+    let (fixture, whole, cut) = topics().await;
+    for wait in [0, 25] {
+        let all = vec![format!("{} 1", whole.before()), format!("{whole} 2")];
+        let polled = poll(&fixture, &format!("topic=whole&wait={wait}")).await;
+        assert_eq!(polled, ("recovered".to_owned(), all));
+        let polled = poll(&fixture, &format!("topic=cut&wait={wait}")).await;
+        assert_eq!(polled, ("gap".to_owned(), gap_and_rest(cut).to_vec()));
+    }
+    assert_eq!(
+        poll(&fixture, "topic=none").await,
+        ("latest".to_owned(), vec![])
+    );
+    assert_eq!(
+        poll(&fixture, "topic=whole&topic=cut&topic=none")
+            .await
+            .1
+            .len(),
+        4
+    );
+    let page = get(
+        &fixture,
+        "/v1/poll?topic=cut&from=first&format=html&follow=5",
+        &[],
+    )
+    .await;
+    assert!(page.body.contains("data-missed=\"2\""), "{}", page.body);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expired_topic_is_a_gap_and_a_recreated_one_starts_again() {
+    let (fixture, whole, _) = topics().await;
+    fixture.cluster.pass_an_hour();
+    let gap = format!("trimmed {}..{whole}", whole.stream_start());
+    assert_eq!(
+        poll(&fixture, "topic=whole").await,
+        ("gap".to_owned(), vec![gap])
+    );
+    fixture.cluster.delete("whole");
+    assert_eq!(
+        poll(&fixture, "topic=whole").await,
+        ("latest".to_owned(), vec![])
+    );
+    let new = format!("{} new", fixture.cluster.publish("whole", "new"));
+    assert_eq!(
+        poll(&fixture, "topic=whole").await,
+        ("recovered".to_owned(), vec![new])
+    );
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_start_with_the_gap_also_while_others_follow_the_topic() {
+    let (fixture, _, cut) = topics().await;
+    let answer = ("gap".to_owned(), Some(cut.stream_start()), cut);
+    let mut events = Events::open(&fixture, "/v1/sse?topic=cut&from=first", &[]).await;
+    assert_eq!(subscribed(events.frame().await), answer);
+    assert_eq!(
+        [one(events.frame().await), one(events.frame().await)],
+        gap_and_rest(cut)
+    );
+
+    let mut by_frame = greeted(&fixture).await;
+    by_frame
+        .say(r#"{"type":"subscribe","id":2,"topic":"cut","from":"first"}"#)
+        .await;
+    let mut by_url = Socket::open(&fixture, "/v1/ws?topic=cut&from=first").await;
+    by_url.frame().await;
+    for mut socket in [by_frame, by_url] {
+        assert_eq!(subscribed(socket.frame().await), answer);
+        assert_eq!(briefs(&socket.items(2).await.0), gap_and_rest(cut));
+        socket.close().await;
+    }
+    drop(events);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn grpc_sessions_and_pages_start_with_the_gap() {
+    let (fixture, _, cut) = topics().await;
+    let request = HistoryRequest {
+        topic: "cut".parse().unwrap(),
+        after: Some(Position::NONE),
+        limit: 10,
+        min_position: None,
+        wait: Duration::ZERO,
+    };
+    let start = Start {
+        topic: request.topic.clone(),
+        since: Some(Since::FIRST),
+        min_position: None,
+    };
+    let page = fixture.grpc.page(Caller::default(), request);
+    let page = page.await.unwrap();
+    let gap = page.page.gap.unwrap();
+    assert_eq!(
+        (gap.from, gap.missed, page.next),
+        (cut.stream_start(), Some(2), cut)
+    );
+
+    let request = SubscribeRequest {
+        topics: vec![start],
+        ..SubscribeRequest::default()
+    };
+    let events = fixture.grpc.subscribe(Caller::default(), request);
+    let Some(Event::Subscribed(subscribed)) = events.await.unwrap().recv().await else {
+        panic!("not subscribed")
+    };
+    assert_eq!(subscribed.answer, Answer::Gap(gap));
+    fixture.close().await;
+}

@@ -1,0 +1,212 @@
+//! The public gRPC services, without gRPC: what `rpc` is given to serve.
+
+use std::time::Duration;
+
+use fanfare_core::gap::{Answer, Since};
+use fanfare_core::position::Position;
+use fanfare_core::rule::{RuleLayer, RuleTable};
+use fanfare_rpc::items;
+use fanfare_rpc::public::{
+    Caller, Event, History as _, HistoryRequest, Start, SubscribeRequest, Subscriber as _,
+};
+use tokio::sync::mpsc;
+
+use crate::testing::Fixture;
+use fanfare_edge::config::EdgeConfig;
+
+fn start(topic: &str, since: Option<Since>) -> Start {
+    Start {
+        topic: topic.parse().unwrap(),
+        since,
+        min_position: None,
+    }
+}
+
+async fn opened() -> Fixture {
+    Fixture::open(EdgeConfig::default()).await
+}
+
+async fn subscribe(fixture: &Fixture, topics: Vec<Start>) -> mpsc::Receiver<Event> {
+    let request = SubscribeRequest {
+        topics,
+        ..SubscribeRequest::default()
+    };
+    let service = &fixture.grpc;
+    let answer = service.subscribe(Caller::default(), request);
+    fixture.patience.soon("an answer", answer).await.unwrap()
+}
+
+async fn next(fixture: &Fixture, events: &mut mpsc::Receiver<Event>) -> Option<Event> {
+    fixture.patience.soon("an event", events.recv()).await
+}
+
+fn request(topic: &str, after: Option<Position>) -> HistoryRequest {
+    let topic = topic.parse().unwrap();
+    HistoryRequest {
+        topic,
+        after,
+        limit: 10,
+        min_position: None,
+        wait: Duration::ZERO,
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_hears_answers_items_and_the_end() {
+    let fixture = opened().await;
+    let head = fixture.cluster.publish("news", "1");
+    let mut events = subscribe(&fixture, vec![start("news", None)]).await;
+    let Some(Event::Subscribed(answer)) = next(&fixture, &mut events).await else {
+        panic!()
+    };
+    assert_eq!((answer.answer, answer.head), (Answer::Latest, head));
+    let at = fixture.cluster.publish("news", "2");
+    let Some(Event::Items(heard)) = next(&fixture, &mut events).await else {
+        panic!()
+    };
+    assert!(heard.cursor.is_some());
+    let payload = b"2";
+    assert!(heard.encoded.windows(1).any(|window| window == payload));
+    let topic = "news".parse().unwrap();
+    let page = fixture
+        .grpc
+        .page(Caller::default(), request("news", Some(head)));
+    let page = page.await.unwrap().page;
+    let expected = items::encode_messages(&topic, page.messages.iter().map(AsRef::as_ref));
+    assert_eq!(heard.encoded, *expected.bytes());
+    assert_eq!(page.messages[0].position, at);
+
+    let told = async {
+        let Some(Event::Disconnect(end)) = next(&fixture, &mut events).await else {
+            panic!()
+        };
+        assert_eq!(end.code.as_str(), "draining");
+        assert_eq!(next(&fixture, &mut events).await, None);
+    };
+    tokio::join!(fixture.edge.drain(Duration::from_secs(1)), told);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_is_not_read_loses_nothing_and_one_that_is_dropped_leaves_nothing() {
+    let fixture = opened().await;
+    let mut events = subscribe(&fixture, vec![start("news", None)]).await;
+    let mut cursors = Vec::new();
+    for n in 0..500 {
+        fixture.cluster.publish("news", &n.to_string());
+        fixture.deps.clock.sleep(Duration::from_millis(1)).await;
+    }
+    let last = fixture.cluster.publish("news", "last");
+    let topic: fanfare_core::name::TopicName = "news".parse().unwrap();
+    let mut at = Position::NONE;
+    while at < last {
+        match next(&fixture, &mut events).await.unwrap() {
+            Event::Items(items) => {
+                let cursor: fanfare_core::cursor::Cursor = items.cursor.unwrap().parse().unwrap();
+                at = cursor.get(&topic).unwrap();
+                cursors.push(at);
+            }
+            Event::Subscribed(_) | Event::Heartbeat => {}
+            Event::Disconnect(end) => panic!("{end:?}"),
+        }
+    }
+    assert!(cursors.is_sorted());
+    drop(events);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn history_comes_in_pages_and_waits_if_asked() {
+    let fixture = opened().await;
+    let texts: Vec<String> = (1..=25).map(|n| n.to_string()).collect();
+    let head = fixture.cluster.publish_all(
+        "news",
+        &texts.iter().map(String::as_str).collect::<Vec<_>>(),
+    );
+    let history = &fixture.grpc;
+    let (mut after, mut sizes) = (None, Vec::new());
+    loop {
+        let answer = history
+            .page(Caller::default(), request("news", after))
+            .await
+            .unwrap();
+        sizes.push(answer.page.messages.len());
+        after = Some(answer.next);
+        if !answer.more {
+            break;
+        }
+    }
+    assert_eq!((sizes, after), (vec![10, 10, 5], Some(head)));
+
+    let waiting = HistoryRequest {
+        wait: Duration::from_secs(30),
+        ..request("news", Some(head))
+    };
+    let waited = history.page(Caller::default(), waiting);
+    let published = async {
+        fixture.deps.clock.sleep(Duration::from_secs(3)).await;
+        fixture.cluster.publish("news", "26")
+    };
+    let (answer, at) = tokio::join!(waited, published);
+    assert_eq!(answer.unwrap().next, at);
+
+    fixture.cluster.delete("news");
+    let gone = history
+        .page(Caller::default(), request("news", Some(at)))
+        .await
+        .unwrap();
+    assert_eq!(
+        gone.page.gap.map(|gap| (gap.from, gap.to)),
+        Some((at, gone.next))
+    );
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_page_that_may_wait_says_where_the_history_begins_now() {
+    let fixture = opened().await;
+    let mut few = RuleTable::default();
+    few.version = 1;
+    let three = RuleLayer {
+        retain_count: Some(3),
+        ..RuleLayer::default()
+    };
+    assert!(few.put("news".parse().unwrap(), three));
+    fixture.cluster.rules(&few);
+    fixture.cluster.publish("news", "1");
+    // Somebody reads here since then.
+    let mut events = subscribe(&fixture, vec![start("news", None)]).await;
+    next(&fixture, &mut events).await.unwrap();
+    let seen = fixture
+        .cluster
+        .publish_all("news", &["2", "3", "4", "5", "6", "7", "8"]);
+    next(&fixture, &mut events).await.unwrap();
+    let head = fixture.cluster.publish("news", "9");
+    next(&fixture, &mut events).await.unwrap();
+    for wait in [Duration::ZERO, Duration::from_secs(30)] {
+        let request = HistoryRequest {
+            wait,
+            ..request("news", Some(seen))
+        };
+        let history = &fixture.grpc;
+        let answer = history.page(Caller::default(), request).await.unwrap();
+        assert_eq!((answer.page.messages.len(), answer.next), (1, head));
+        assert_eq!(answer.page.start.offset.0, 7, "{wait:?}");
+    }
+    drop(events);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_may_not_be_read_is_refused_before_anything_is_attached() {
+    let fixture = opened().await;
+    let topics = vec![start("news", None), start("$vault", None)];
+    let request = SubscribeRequest {
+        topics,
+        ..SubscribeRequest::default()
+    };
+    let refused = fixture.grpc.subscribe(Caller::default(), request).await;
+    assert_eq!(refused.unwrap_err().code.as_str(), "invalid_topic");
+    assert_eq!(fixture.cluster.asked().len(), 0);
+    fixture.close().await;
+}

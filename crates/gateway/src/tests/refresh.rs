@@ -1,0 +1,71 @@
+//! A `refresh` that changes a WebSocket's rights while its requests are in flight.
+
+use fanfare_core::grant::Grants;
+use fanfare_protocol::json::server_frame::ServerFrame;
+
+use super::client::Socket;
+use super::signed_in::{SignedIn, token};
+use fanfare_edge::config::EdgeConfig;
+use fanfare_edge::testing::NODES;
+
+/// A socket that may read `news`, and a `refresh` frame after which it may only publish there.
+async fn reader() -> (SignedIn, Socket, String) {
+    let user = SignedIn::open(EdgeConfig::default()).await;
+    let mut socket = Socket::open(&user.fixture, "/v1/ws").await;
+    let reads = token(&user.fixture, Grants::default());
+    socket
+        .say(&format!(r#"{{"type":"hello","token":"{reads}"}}"#))
+        .await;
+    socket.frame().await;
+    let grants = Grants {
+        publish: vec!["news".parse().unwrap()],
+        ..Grants::default()
+    };
+    let writes = token(&user.fixture, grants);
+    (
+        user,
+        socket,
+        format!(r#"{{"type":"refresh","id":9,"token":"{writes}"}}"#),
+    )
+}
+
+/// `ack`, or the code of the error, for the request with id 1.
+async fn response(socket: &mut Socket) -> String {
+    loop {
+        match socket.frame().await {
+            ServerFrame::Error {
+                id: Some(1),
+                problem,
+            } => return problem.code.to_string(),
+            ServerFrame::Ack { id: 1, .. } => return "ack".to_owned(),
+            _ => {}
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_publish_does_not_overtake_one_that_the_old_token_did_not_allow() {
+    let (_user, mut socket, refresh) = reader().await;
+    let publish = |in_order| {
+        format!(r#"{{"type":"publish","id":1,"topic":"news","data":1,"in_order":{in_order}}}"#)
+    };
+    socket.say(&publish(false)).await;
+    assert_eq!(response(&mut socket).await, "forbidden");
+    socket.say(&refresh).await;
+    for (in_order, expected) in [(true, "forbidden"), (false, "ack"), (true, "ack")] {
+        socket.say(&publish(in_order)).await;
+        assert_eq!(response(&mut socket).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pending_subscribe_that_the_new_token_does_not_allow_is_forbidden() {
+    let (user, mut socket, refresh) = reader().await;
+    user.fixture.cluster.mute(NODES[0]);
+    user.fixture.patient(6);
+    socket
+        .say(r#"{"type":"subscribe","id":1,"topic":"news"}"#)
+        .await;
+    socket.say(&refresh).await;
+    assert_eq!(response(&mut socket).await, "forbidden");
+}

@@ -1,0 +1,341 @@
+//! What happens to a topic's attachment while sessions listen: they must not notice.
+
+use fanfare_core::relay::LINGER;
+use fanfare_core::rule::{RuleLayer, RuleTable};
+
+use super::client::{Events, get, one, subscribed};
+use crate::testing::Fixture;
+use fanfare_edge::config::{EdgeConfig, SessionLimits};
+use fanfare_edge::testing::{NODES, neighbour};
+
+async fn listening(fixture: &Fixture) -> Events {
+    let mut events = Events::open(fixture, "/v1/sse?topic=news", &[]).await;
+    subscribed(events.frame().await);
+    fixture
+        .until("the relay is attached", || {
+            fixture.cluster.attachments() == 1
+        })
+        .await;
+    events
+}
+
+async fn hears(fixture: &Fixture, events: &mut Events, text: &str) {
+    let at = fixture.cluster.publish("news", text);
+    assert_eq!(one(events.frame().await), format!("{at} {text}"));
+}
+
+async fn opened() -> Fixture {
+    Fixture::open(EdgeConfig::default()).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_is_followed_from_the_last_position() {
+    let fixture = opened().await;
+    let mut events = listening(&fixture).await;
+    hears(&fixture, &mut events, "old leader").await;
+    let at = fixture.cluster.publish("news", "last words");
+    fixture.cluster.elect(Some(NODES[1]));
+    assert_eq!(one(events.frame().await), format!("{at} last words"));
+    hears(&fixture, &mut events, "new leader").await;
+    // What was on its way is dropped by the old leader, or came: the new one is asked for the rest.
+    let (node, _, after) = fixture.cluster.asked().last().unwrap().clone();
+    assert_eq!(node, NODES[1]);
+    assert!(after >= Some(at.before()), "{after:?}");
+    drop(events);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_time_without_a_leader_is_a_pause_and_no_storm() {
+    let fixture = opened().await;
+    let mut events = listening(&fixture).await;
+    fixture.cluster.elect(None);
+    fixture
+        .deps
+        .clock
+        .sleep(std::time::Duration::from_secs(30))
+        .await;
+    assert!(
+        fixture.cluster.asked().len() < 80,
+        "{} wishes",
+        fixture.cluster.asked().len()
+    );
+    fixture.cluster.elect(Some(NODES[2]));
+    hears(&fixture, &mut events, "at last").await;
+    drop(events);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_attachment_without_an_answer_begins_again_and_leaves_the_others_alone() {
+    let fixture = opened().await;
+    let mut events = listening(&fixture).await;
+    let other = &neighbour("news");
+    fixture.cluster.ignore(other);
+    let uri = format!("/v1/sse?topic={other}");
+    let mut waiting = Events::open(&fixture, &uri, &[]).await;
+    subscribed(waiting.frame().await);
+    let asked = |topic: &str| {
+        let asked = fixture.cluster.asked();
+        asked
+            .iter()
+            .filter(|(_, of, _)| of.as_str() == topic)
+            .count()
+    };
+    fixture
+        .until("it is asked for again", || asked(other) >= 3)
+        .await;
+    assert_eq!(asked("news"), 1);
+    assert_eq!(fixture.deps.metrics.digest_mismatches.get(), 0);
+    hears(&fixture, &mut events, "undisturbed").await;
+    drop((events, waiting));
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_link_that_breaks_is_another_link() {
+    let fixture = opened().await;
+    let mut events = listening(&fixture).await;
+    for round in 0..5 {
+        fixture.cluster.cut();
+        hears(&fixture, &mut events, &format!("after cut {round}")).await;
+    }
+    drop(events);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_link_that_fell_silent_is_left_for_another() {
+    let fixture = opened().await;
+    let mut events = listening(&fixture).await;
+    hears(&fixture, &mut events, "before").await;
+    fixture.cluster.hush();
+    let at = fixture.cluster.publish("news", "not heard at first");
+    fixture
+        .until("the topic is asked for on another link", || {
+            fixture.cluster.asked().len() == 2
+        })
+        .await;
+    assert_eq!(
+        one(events.frame().await),
+        format!("{at} not heard at first")
+    );
+    hears(&fixture, &mut events, "after").await;
+    drop(events);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_lost_on_its_way_is_missed_at_the_next() {
+    let fixture = opened().await;
+    let mut events = listening(&fixture).await;
+    fixture.cluster.lose_runs(1);
+    let lost = fixture.cluster.publish("news", "lost");
+    fixture
+        .until("it is on its way", || fixture.cluster.lost() == 1)
+        .await;
+    let next = fixture.cluster.publish("news", "next");
+    assert_eq!(one(events.frame().await), format!("{lost} lost"));
+    assert_eq!(one(events.frame().await), format!("{next} next"));
+    drop(events);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_that_died_in_silence_is_found_by_its_digest() {
+    let fixture = opened().await;
+    fixture.patient(5);
+    let mut events = listening(&fixture).await;
+    fixture.cluster.lose_runs(1);
+    let lost = fixture.cluster.publish("news", "the last one is lost");
+    let begin = fixture.deps.clock.now();
+    assert_eq!(
+        one(events.frame().await),
+        format!("{lost} the last one is lost")
+    );
+    let took = fixture.deps.clock.now() - begin;
+    assert!(took.as_secs() < 5, "{took:?}");
+    assert_eq!(fixture.deps.metrics.digest_mismatches.get(), 1);
+    drop(events);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn digests_that_match_leave_everything_alone() {
+    let fixture = opened().await;
+    let mut events = listening(&fixture).await;
+    for n in 0..10 {
+        hears(&fixture, &mut events, &n.to_string()).await;
+        fixture
+            .deps
+            .clock
+            .sleep(std::time::Duration::from_secs(1))
+            .await;
+    }
+    assert_eq!(fixture.cluster.asked().len(), 1);
+    drop(events);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_came_while_nobody_led_is_filled_once_for_all() {
+    let fixture = opened().await;
+    let mut all = Vec::new();
+    for _ in 0..20 {
+        all.push(listening(&fixture).await);
+    }
+    fixture.cluster.elect(None);
+    // More than one answer to an attachment holds: the hole is filled by pages.
+    for n in 0..900 {
+        fixture.cluster.publish("news", &n.to_string());
+    }
+    let (_, before) = fixture.cluster.reads();
+    fixture.cluster.elect(Some(NODES[0]));
+    for events in &mut all {
+        for n in 0..900 {
+            let item = one(events.frame().await);
+            assert!(item.ends_with(&format!(" {n}")), "{item}");
+        }
+    }
+    let (_, after) = fixture.cluster.reads();
+    assert!(
+        after - before < 20,
+        "{} pages for 20 sessions",
+        after - before
+    );
+    drop(all);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hole_too_large_for_the_tail_is_read_by_each_for_itself() {
+    let fixture = opened().await;
+    let mut table = RuleTable::default();
+    table.version = 1;
+    let layer = RuleLayer {
+        retain_count: Some(100_000),
+        retain_bytes: Some(1 << 30),
+        ..RuleLayer::default()
+    };
+    assert!(table.put(">".parse().unwrap(), layer));
+    fixture.cluster.rules(&table);
+    let mut events = listening(&fixture).await;
+    fixture.cluster.elect(None);
+    let payloads: Vec<String> = (0..6_000).map(|n| n.to_string()).collect();
+    for some in payloads.chunks(500) {
+        fixture
+            .cluster
+            .publish_all("news", &some.iter().map(String::as_str).collect::<Vec<_>>());
+    }
+    fixture.cluster.elect(Some(NODES[0]));
+    for n in 0..6_000 {
+        let item = one(events.frame().await);
+        assert!(item.ends_with(&format!(" {n}")), "{n}: {item}");
+    }
+    hears(&fixture, &mut events, "live again").await;
+    drop(events);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_position_ahead_of_the_topic_is_told_and_left() {
+    let fixture = opened().await;
+    let head = fixture.cluster.publish("news", "1");
+    let ahead = fanfare_core::position::Position::new(head.epoch.0, 7);
+    let mut events = Events::open(&fixture, &format!("/v1/sse?topic=news&from={ahead}"), &[]).await;
+    assert_eq!(
+        subscribed(events.frame().await),
+        ("gap".to_owned(), Some(ahead), head)
+    );
+    assert_eq!(
+        one(events.frame().await),
+        format!("position_ahead {ahead}..{head}")
+    );
+    hears(&fixture, &mut events, "2").await;
+    drop(events);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn tails_over_the_nodes_budget_keep_their_newest_run() {
+    let sessions = SessionLimits {
+        tail_bytes: 1,
+        ..SessionLimits::default()
+    };
+    let fixture = Fixture::open(EdgeConfig {
+        sessions,
+        ..EdgeConfig::default()
+    })
+    .await;
+    let mut events = listening(&fixture).await;
+    let first = fixture.cluster.publish("news", "1");
+    for n in 2..=9 {
+        hears_from(&mut events, n - 1).await;
+        fixture.cluster.publish("news", &n.to_string());
+    }
+    hears_from(&mut events, 9).await;
+    let (_, before) = fixture.cluster.reads();
+    let mut late = Events::open(&fixture, &format!("/v1/sse?topic=news&from={first}"), &[]).await;
+    subscribed(late.frame().await);
+    for n in 2..=9 {
+        hears_from(&mut late, n).await;
+    }
+    assert!(
+        fixture.cluster.reads().1 > before,
+        "what is not in the tail came as a page"
+    );
+    drop((events, late));
+    fixture.close().await;
+}
+
+async fn hears_from(events: &mut Events, n: u64) {
+    let item = one(events.frame().await);
+    assert!(item.ends_with(&format!(" {n}")), "{item}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_relay_outlives_its_sessions_for_a_while() {
+    let fixture = opened().await;
+    let mut events = listening(&fixture).await;
+    hears(&fixture, &mut events, "1").await;
+    let id = events.last_id().to_owned();
+    drop(events);
+    let missed = fixture.cluster.publish("news", "2");
+    fixture.deps.clock.sleep(LINGER / 2).await;
+    let reads = fixture.cluster.reads();
+    let mut back = Events::open(&fixture, "/v1/sse?topic=news", &[("last-event-id", &id)]).await;
+    assert_eq!(subscribed(back.frame().await).0, "recovered");
+    assert_eq!(one(back.frame().await), format!("{missed} 2"));
+    assert_eq!(fixture.cluster.reads(), reads, "the tail answered");
+    drop(back);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn those_who_ask_for_the_head_at_once_share_the_question() {
+    let fixture = opened().await;
+    fixture.cluster.publish("news", "1");
+    let polls = (0..50).map(|_| get(&fixture, "/v1/poll?topic=news&from=latest", &[]));
+    let answers = futures_util::future::join_all(polls).await;
+    assert!(answers.iter().all(|answer| answer.status == 200));
+    assert!(
+        fixture.cluster.reads().0 <= 3,
+        "{:?}",
+        fixture.cluster.reads()
+    );
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_says_nothing_is_not_waited_for_without_end() {
+    let fixture = opened().await;
+    fixture.patient(5);
+    fixture.cluster.mute(NODES[0]);
+    let begin = fixture.deps.clock.now();
+    let answer = get(&fixture, "/v1/poll?topic=news", &[]).await;
+    assert_eq!(answer.status, 503);
+    assert!(answer.body.contains("\"not_ready\""), "{}", answer.body);
+    let took = (fixture.deps.clock.now() - begin).as_secs();
+    assert!((5..7).contains(&took), "{took} s");
+    fixture.close().await;
+}

@@ -1,0 +1,103 @@
+//! A poll that is repeated on one connection skips authentication. These are the checks that it must still pass.
+
+use std::net::SocketAddr;
+
+use axum::extract::ConnectInfo;
+use fanfare_core::cursor::Cursor;
+use fanfare_core::name::TopicName;
+
+use super::client::{answered, request};
+use super::signed_in::{LIFETIME, SignedIn};
+use crate::PollShortcut;
+use fanfare_edge::config::EdgeConfig;
+use fanfare_edge::limits::Rate;
+use fanfare_http::PollShortcut as _;
+
+/// A user who has made one short poll and one long poll.
+struct Poller {
+    user: SignedIn,
+    short: PollShortcut,
+    long: PollShortcut,
+}
+
+impl Poller {
+    async fn open(config: EdgeConfig) -> Self {
+        let user = SignedIn::open(config).await;
+        let head = user.fixture.cluster.publish("news", "1");
+        let poll = async |at, wait| {
+            let hash = "news".parse::<TopicName>().unwrap().hash64();
+            let cursor = Cursor::text_of_one(hash, at);
+            let uri = format!("/v1/poll?topic=news&wait={wait}&cursor={cursor}");
+            // Private addresses have no rate limit. This one is reserved for documentation, and is never contacted.
+            let from = ConnectInfo(SocketAddr::from(([192, 0, 2, 1], 1)));
+            let request = request("GET", &uri, &[("authorization", &user.bearer)]);
+            answered(&user.fixture, request.extension(from)).await
+        };
+        let short = poll(head, 0).await.extensions_mut().remove().unwrap();
+        let long = poll(head.before(), 1)
+            .await
+            .extensions_mut()
+            .remove()
+            .unwrap();
+        Self { user, short, long }
+    }
+
+    /// Whether each of them may be repeated without authentication.
+    async fn repeat(&mut self) -> (bool, bool) {
+        let short = self.short.replay().is_some();
+        (short, self.long.follow_up(false).await.is_some())
+    }
+
+    async fn valid() -> Self {
+        let mut poller = Self::open(EdgeConfig::default()).await;
+        assert_eq!(poller.repeat().await, (true, true));
+        poller
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_poll_is_not_repeated_after_its_token_has_expired() {
+    let mut poller = Poller::valid().await;
+    tokio::time::advance(LIFETIME * 10).await;
+    assert_eq!(poller.repeat().await, (false, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_poll_is_not_repeated_after_its_subject_was_revoked() {
+    let mut poller = Poller::valid().await;
+    poller.user.revoke();
+    assert_eq!(poller.repeat().await, (false, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_poll_is_not_repeated_after_the_secret_has_changed() {
+    // Any change has the token verified again, also one that leaves it valid.
+    for change in [SignedIn::replace_secret, SignedIn::add_secret] {
+        let mut poller = Poller::valid().await;
+        change(&poller.user);
+        assert_eq!(poller.repeat().await, (false, false));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_polls_count_towards_the_rate_limit() {
+    let rate = Rate {
+        per_second: 1,
+        burst: 4,
+    };
+    let config = EdgeConfig {
+        requests: Some(rate),
+        ..EdgeConfig::default()
+    };
+    let mut poller = Poller::open(config).await;
+    assert!(poller.short.replay().is_some());
+    assert!(poller.short.replay().is_some());
+    assert_eq!(poller.repeat().await, (false, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_poll_is_not_repeated_after_a_message() {
+    let mut poller = Poller::valid().await;
+    poller.user.fixture.cluster.publish("news", "2");
+    assert_eq!(poller.repeat().await, (false, true));
+}

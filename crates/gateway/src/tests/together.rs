@@ -1,0 +1,168 @@
+//! Long polls that wait at the same place.
+
+use std::time::Duration;
+
+use fanfare_core::position::Position;
+use fanfare_protocol::poll::PollBody;
+use futures_util::future::join_all;
+
+use super::client::{briefs, get};
+use crate::testing::Fixture;
+use fanfare_edge::config::EdgeConfig;
+
+async fn opened() -> (Fixture, Position) {
+    let fixture = Fixture::open(EdgeConfig::default()).await;
+    fixture.patient(30);
+    let head = fixture.cluster.publish("news", "1");
+    // The node follows the topic from now on.
+    poll(&fixture, 0, format!("from={head}&wait=1")).await;
+    (fixture, head)
+}
+
+async fn after(fixture: &Fixture, seconds: u64) {
+    let time = Duration::from_secs(seconds);
+    fixture.deps.clock.sleep(time).await;
+}
+
+/// Polls `news` after so many seconds. Returns the items, and the ms that it waited.
+async fn poll(fixture: &Fixture, begins: u64, query: String) -> (Vec<String>, u128) {
+    after(fixture, begins).await;
+    let begin = fixture.deps.clock.now();
+    let answer = get(fixture, &format!("/v1/poll?topic=news&{query}"), &[]).await;
+    assert_eq!(answer.status, 200, "{}", answer.body);
+    let body = PollBody::read(answer.body.as_bytes()).unwrap();
+    let took = fixture.deps.clock.now() - begin;
+    (briefs(&body.items), took.as_millis())
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_of_them_follows_the_topic_and_all_receive() {
+    let (fixture, head) = opened().await;
+    let polls = (0..50).map(|n| poll(&fixture, n % 3, format!("from={head}&wait=25")));
+    let published = async {
+        after(&fixture, 5).await;
+        assert_eq!(fixture.readers("news"), 1);
+        assert_eq!(fixture.deps.metrics.sessions.get(), 50);
+        fixture.cluster.publish("news", "2")
+    };
+    let (answers, at) = tokio::join!(join_all(polls), published);
+    for (items, _) in answers {
+        assert_eq!(items, [format!("{at} 2")]);
+    }
+    let metrics = &fixture.deps.metrics;
+    assert_eq!(
+        (metrics.delivered.get(), metrics.resumes.get()),
+        (50, 1 + 50)
+    );
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_waits_for_its_own_time() {
+    let (fixture, head) = opened().await;
+    let wait = |begins, wait| poll(&fixture, begins, format!("from={head}&wait={wait}"));
+    let (first, shorter, longer) = tokio::join!(wait(0, 10), wait(1, 4), wait(1, 20));
+    for ((items, took), asked) in [(first, 10_000), (shorter, 4_000), (longer, 20_000)] {
+        assert!(items.is_empty());
+        assert!((asked * 9 / 10..=asked + 100).contains(&took), "{took} ms");
+    }
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_others_receive_though_the_first_has_gone() {
+    let (fixture, head) = opened().await;
+    let wait = |begins| poll(&fixture, begins, format!("from={head}&wait=25"));
+    let goes = async {
+        tokio::select! { biased;
+            _ = wait(0) => panic!("nothing was published"),
+            () = after(&fixture, 2) => {}
+        }
+        fixture.cluster.publish("news", "2")
+    };
+    let (at, one, another) = tokio::join!(goes, wait(1), wait(1));
+    for (items, took) in [one, another] {
+        assert_eq!(items, [format!("{at} 2")]);
+        assert!(took < 5_000, "only at the end of its wait: {took} ms");
+    }
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_limit_or_other_topics_are_another_wait() {
+    let (fixture, head) = opened().await;
+    let chat = fixture.cluster.publish("chat", "1");
+    poll(
+        &fixture,
+        0,
+        format!("from={head}&topic=chat&from={chat}&wait=1"),
+    )
+    .await;
+    let wait = |begins, more: &str| poll(&fixture, begins, format!("from={head}&wait=25{more}"));
+    let both = format!("&topic=chat&from={chat}");
+    let published = async {
+        after(&fixture, 5).await;
+        fixture.cluster.publish("chat", "a");
+        after(&fixture, 1).await;
+        fixture.cluster.publish_all("news", &["2", "3"]);
+    };
+    // These two limits have the same slot.
+    let polls = [wait(0, &both), wait(1, "&limit=65"), wait(2, "&limit=1")];
+    let (answers, ()) = tokio::join!(join_all(polls), published);
+    let (a, two, three) = (chat.next(), head.next(), head.next().next());
+    assert_eq!(answers[0].0, [format!("{a} a")]);
+    assert_eq!(answers[1].0, [format!("{two} 2"), format!("{three} 3")]);
+    assert_eq!(answers[2].0, [format!("{two} 2")]);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_is_told_of_a_gap() {
+    let (fixture, head) = opened().await;
+    let wait = |begins| poll(&fixture, begins, format!("from={head}&wait=25"));
+    let deleted = async {
+        after(&fixture, 3).await;
+        fixture.cluster.delete("news");
+    };
+    let (first, other, ()) = tokio::join!(wait(0), wait(1), deleted);
+    assert!(first.0[0].starts_with("epoch_changed"), "{first:?}");
+    assert_eq!(first.0, other.0);
+    assert!(other.1 < 5_000, "{} ms", other.1);
+    assert_eq!(fixture.deps.metrics.gaps.get(), 2);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_is_behind_the_first_or_ahead_of_it_has_its_own_answer() {
+    let (fixture, head) = opened().await;
+    let wait = |from: Position| poll(&fixture, 0, format!("from={from}&wait=25"));
+    let others = async {
+        after(&fixture, 1).await;
+        assert_eq!(wait(head.before()).await.0, [format!("{head} 1")]);
+        // This node does not hear of it, so the first waits on.
+        fixture.cluster.lose_runs(1);
+        let two = fixture.cluster.publish("news", "2");
+        let published = async {
+            after(&fixture, 1).await;
+            fixture.cluster.publish("news", "3")
+        };
+        let ((items, _), three) = tokio::join!(wait(two), published);
+        assert_eq!(items, [format!("{three} 3")]);
+    };
+    let ((first, _), ()) = tokio::join!(wait(head), others);
+    assert_eq!(first[0], format!("{} 2", head.next()));
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_are_answered_when_their_node_leaves() {
+    let (fixture, head) = opened().await;
+    let wait = |begins| poll(&fixture, begins, format!("from={head}&wait=25"));
+    let leaves = async {
+        after(&fixture, 3).await;
+        fixture.edge.drain(Duration::ZERO).await;
+    };
+    let (first, other, ()) = tokio::join!(wait(0), wait(1), leaves);
+    assert_eq!((first, other), ((vec![], 3_000), (vec![], 2_000)));
+    fixture.close().await;
+}

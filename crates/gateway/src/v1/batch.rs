@@ -1,0 +1,242 @@
+//! `POST /v1/publish/batch`: a draft a line in, an answer a line out, in order, while the request
+//! is still being read. When the answer's head may leave is the accept loop's affair.
+
+mod lines;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
+use fanfare_core::code::Code;
+use fanfare_core::receipt::{Receipt, Refusal};
+use fanfare_edge::auth::Principal;
+use fanfare_edge::publish::{PublishStream, Published};
+use fanfare_edge::{Edge, Metrics};
+use fanfare_protocol::json::{draft, no_lines, unmarked};
+use fanfare_protocol::limit::Limits;
+use fanfare_protocol::ndjson::{put_batch_ack, put_batch_error};
+use fanfare_protocol::query::PublishQuery;
+use futures_util::FutureExt as _;
+use futures_util::stream;
+use http::header;
+use http_body_util::BodyExt as _;
+use tokio::sync::mpsc;
+
+use super::publish::{content_length, reject_encoding, route, with_outcome};
+use crate::Gateway;
+use crate::call::Call;
+use crate::middleware::mount;
+use crate::problem::RequestId;
+use crate::route::Rejection;
+use lines::Lines;
+
+const NDJSON: &str = "application/x-ndjson";
+/// Other names of the same.
+const LINES: [&str; 3] = [
+    "application/jsonl",
+    "application/ndjson",
+    "application/x-jsonlines",
+];
+/// Bytes of answers that are written at once, if so many are there.
+const WRITE: usize = 16 << 10;
+
+/// What a line came to: a draft on its way, or a refusal that never was one.
+type Line = Result<Published, Refusal>;
+
+pub(super) fn router(gateway: &Gateway) -> Router {
+    mount(gateway, "/v1/publish/batch", route(), publish)
+}
+
+async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
+    if let Some(response) = reject_encoding(&call) {
+        return Ok(response);
+    }
+    let (principal, timeout) = opening(&call).await?;
+    let limits = call.gateway().limits();
+    // Room for all answers, and for the one that says it was too much: over HTTP/1.1 nobody takes them
+    // before the request was read.
+    let (lines, answers) = mpsc::channel(limits.batch_lines.saturating_add(1));
+    let edge = call.edge();
+    let reader = Reader {
+        edge: edge.clone(),
+        stream: edge.publish_stream(&principal),
+        principal,
+        limits,
+        timeout,
+        count: 0,
+        lines,
+    };
+    edge.deps().tracker.apart().spawn(reader.run(body));
+    let metrics = edge.deps().metrics.clone();
+    let headers = [
+        (header::CONTENT_TYPE, NDJSON),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    let body = Body::from_stream(written(answers, &call.context.id, metrics));
+    Ok((headers, body).into_response())
+}
+
+async fn opening(call: &Call) -> Result<(Principal, Duration), Refusal> {
+    let principal = call.authenticate(None).await?;
+    principal.rights.check_publisher()?;
+    let timeout = PublishQuery::read_batch(call.query())?;
+    let named = call.single_header("Content-Type")?.unwrap_or_default();
+    let essence = named.split(|byte| *byte == b';').next().unwrap_or_default();
+    let is = |name: &&str| essence.trim_ascii().eq_ignore_ascii_case(name.as_bytes());
+    if !is(&NDJSON) && !LINES.iter().any(is) {
+        let why = "the Content-Type of a batch must be application/x-ndjson";
+        return Err(Refusal::new(Code::InvalidArgument, why).field("Content-Type"));
+    }
+    let most = call.gateway().limits().batch_bytes;
+    match content_length(&call.headers) {
+        Some(length) if length > most as u64 => Err(too_large(&format!("{most} bytes"))),
+        _ => Ok((principal, timeout)),
+    }
+}
+
+fn too_large(most: &str) -> Refusal {
+    Refusal::of_publish(
+        Code::PayloadTooLarge,
+        format!("a batch can have at most {most}"),
+    )
+}
+
+/// Takes lines off the request and puts them on their way.
+struct Reader {
+    edge: Edge,
+    stream: PublishStream,
+    principal: Principal,
+    limits: Limits,
+    timeout: Duration,
+    /// Lines so far.
+    count: usize,
+    lines: mpsc::Sender<Line>,
+}
+
+/// Reading is over: too much, or nobody waits for answers.
+struct Over;
+
+impl Reader {
+    /// Ends with the request, with what is too much of it, or when it makes no progress. What was
+    /// cut off is no line; lines without an answer are unknown.
+    async fn run(mut self, mut body: Body) {
+        let clock = self.edge.deps().clock.clone();
+        let pause = self.edge.config().publish.body_timeout;
+        let mut lines = Lines::new(self.limits.frame);
+        let mut total = 0_usize;
+        loop {
+            let frame = tokio::select! {
+                biased;
+                frame = body.frame() => frame,
+                () = clock.sleep(pause) => return,
+            };
+            let data = match frame {
+                Some(Ok(frame)) => match frame.into_data() {
+                    Ok(data) => data,
+                    Err(_) => continue,
+                },
+                Some(Err(_)) => return,
+                None => break,
+            };
+            total = total.saturating_add(data.len());
+            lines.push(&data);
+            while let Some(line) = lines.next() {
+                if self.line(&line).await.is_err() {
+                    return;
+                }
+            }
+            if total > self.limits.batch_bytes {
+                let most = format!("{} bytes", self.limits.batch_bytes);
+                self.lines.send(Err(too_large(&most))).await.ok();
+                return;
+            }
+        }
+        if let Some(line) = lines.last() {
+            self.line(&line).await.ok();
+        }
+    }
+
+    async fn line(&mut self, line: &[u8]) -> Result<(), Over> {
+        let line = unmarked(line).trim_ascii();
+        if line.is_empty() {
+            return Ok(());
+        }
+        self.count += 1;
+        if self.count == 1
+            && let Some(why) = no_lines(line)
+        {
+            // Told once, not of each line.
+            let refusal = Refusal::of_publish(Code::InvalidArgument, why).field("body");
+            self.lines.send(Err(refusal)).await.ok();
+            return Err(Over);
+        }
+        if self.count > self.limits.batch_lines {
+            let most = format!("{} lines", self.limits.batch_lines);
+            self.lines.send(Err(too_large(&most))).await.ok();
+            return Err(Over);
+        }
+        let sent = self.submit(line).await;
+        self.lines.send(sent).await.map_err(|_| Over)
+    }
+
+    async fn submit(&self, line: &[u8]) -> Line {
+        let draft = draft::of_line(line, &self.limits)?;
+        // Whoever sends refused lines again finds nothing of their topics before them.
+        let room = self.stream.turn(&draft, true).await?;
+        let rights = &self.principal.rights;
+        Ok(self.stream.submit(rights, room, draft, self.timeout, true))
+    }
+}
+
+/// The answers as lines, in order; those that are there go in one write.
+fn written(
+    answers: mpsc::Receiver<Line>,
+    id: &RequestId,
+    metrics: Arc<Metrics>,
+) -> impl futures_util::Stream<Item = Result<Bytes, std::convert::Infallible>> + use<> {
+    let state = (answers, None::<Line>, 0_usize, (id.clone(), metrics));
+    stream::unfold(state, |(mut answers, held, mut index, told)| async move {
+        let (id, metrics) = &told;
+        let mut out = Vec::new();
+        let mut line = match held {
+            Some(line) => line,
+            None => answers.recv().await?,
+        };
+        let held = loop {
+            let result = match line {
+                Err(refusal) => Err(refusal),
+                Ok(mut published) if out.is_empty() => (&mut published).await,
+                Ok(mut published) => match (&mut published).now_or_never() {
+                    Some(result) => result,
+                    None => break Some(Ok(published)),
+                },
+            };
+            if let Err(refusal) = &result {
+                metrics.refusals.note(refusal.code);
+            }
+            put_line(&mut out, index, result, id);
+            index += 1;
+            line = match answers.try_recv() {
+                Ok(line) if out.len() < WRITE => line,
+                Ok(line) => break Some(line),
+                Err(_) => break None,
+            };
+        };
+        Some((Ok(Bytes::from(out)), (answers, held, index, told)))
+    })
+}
+
+fn put_line(out: &mut Vec<u8>, index: usize, result: Result<Receipt, Refusal>, id: &RequestId) {
+    match result {
+        Ok(receipt) => put_batch_ack(out, index, receipt),
+        Err(refusal) => {
+            put_batch_error(out, index, &with_outcome(refusal), &id.base, Some(&id.text));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,111 @@
+//! Encodes the edge's runs and events for WebSocket, SSE and NDJSON.
+
+use bytes::Bytes;
+use fanfare_core::level;
+use fanfare_core::link::Run;
+use fanfare_core::name::TopicName;
+use fanfare_core::rule::Html;
+use fanfare_edge::session::{Event, Target};
+use fanfare_edge::{EdgeRun, Encoder};
+use fanfare_protocol::json::server_frame::{
+    DATA_AGE, Disconnect, IN_ORDER, PRESENCE, Refreshed, ServerFrame, Subscribed, Unsubscribed,
+    Welcome, WelcomeLimits,
+};
+use fanfare_protocol::run::{Carrier, EncodedRun, Format};
+
+/// The optional features of the protocol, and the feature level from which all nodes have them.
+const FEATURES: [(&str, u32); 3] = [
+    (IN_ORDER, level::KEEPS_ORDER),
+    (PRESENCE, level::PRESENCE),
+    (DATA_AGE, level::PRESENCE),
+];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct RunEncoder {
+    format: Format,
+    html: Html,
+}
+
+impl Encoder for RunEncoder {
+    type Output = EncodedRun;
+
+    fn encode(self, topic: &TopicName, run: &Run) -> EncodedRun {
+        EncodedRun::new(self.format, topic, self.html, &run.messages)
+    }
+}
+
+/// Returns the encoding of a run that all sessions like this one share.
+///
+/// `chunked` applies only to sessions of a single topic, because the others add their own cursor.
+pub(super) fn shared<'a>(
+    run: &'a EdgeRun,
+    target: &Target<'_>,
+    carrier: Carrier,
+    chunked: bool,
+) -> &'a EncodedRun {
+    let format = Format {
+        carrier,
+        one_topic: target.single_topic,
+        chunked: chunked && target.single_topic,
+    };
+    let html = match carrier {
+        Carrier::Html => target.html,
+        // The rule does not affect these formats, so it must not cause a second encoding.
+        Carrier::Ws | Carrier::Sse | Carrier::Tail => Html::Escape,
+    };
+    run.encoded(RunEncoder { format, html })
+}
+
+/// Encodes an event for a carrier.
+pub(super) fn event(event: Event, carrier: Carrier) -> Bytes {
+    let mut out = Vec::new();
+    carrier.put(&mut out, &frame(event));
+    out.into()
+}
+
+pub(super) fn frame(event: Event) -> ServerFrame {
+    match event {
+        Event::Welcome(welcome) => {
+            let features = FEATURES.iter().filter(|(_, from)| welcome.level >= *from);
+            ServerFrame::Welcome(Welcome {
+                features: features.map(|(name, _)| (*name).to_owned()).collect(),
+                id: welcome.id,
+                session: welcome.session,
+                node: welcome.node,
+                heartbeat_ms: u64::try_from(welcome.heartbeat.as_millis()).unwrap_or(u64::MAX),
+                expires_in_ms: welcome.expires_in_ms,
+                limits: WelcomeLimits {
+                    max_topics: welcome.max_topics as u64,
+                    max_frame: welcome.max_frame as u64,
+                    max_payload: welcome.max_payload,
+                    in_flight: welcome.max_in_flight as u64,
+                },
+            })
+        }
+        Event::Subscribed {
+            id,
+            topic,
+            resumed,
+            cursor,
+        } => ServerFrame::Subscribed(Subscribed::new(id, topic, &resumed, cursor)),
+        Event::Unsubscribed { id, topic, why } => {
+            ServerFrame::Unsubscribed(Unsubscribed::new(id, topic, why))
+        }
+        Event::Joined { id, topic, member } => ServerFrame::Joined { id, topic, member },
+        Event::Left { id, topic, why } => ServerFrame::Left(Unsubscribed::new(id, topic, why)),
+        Event::Published { id, receipt } => {
+            let ack = receipt.into();
+            ServerFrame::Ack { id, ack }
+        }
+        Event::Refreshed { id, expires_in_ms } => {
+            ServerFrame::Refreshed(Refreshed { id, expires_in_ms })
+        }
+        Event::Pong { id } => ServerFrame::Pong { id },
+        Event::Error { id, refusal } => {
+            let problem = refusal.into();
+            ServerFrame::Error { id, problem }
+        }
+        Event::Heartbeat => ServerFrame::Heartbeat,
+        Event::Disconnect { why, cursor } => ServerFrame::Disconnect(Disconnect::new(&why, cursor)),
+    }
+}

@@ -1,0 +1,23 @@
+//! `GET /v1/tail`: a stream with one line of JSON for each item.
+
+use axum::Router;
+use axum::response::Response;
+use fanfare_protocol::ndjson;
+use fanfare_protocol::query::ReadRoute;
+use fanfare_protocol::run::Carrier;
+
+use super::{read, stream};
+use crate::Gateway;
+use crate::call::Call;
+use crate::middleware::mount;
+use crate::route::{Rejection, Route};
+
+pub(super) fn router(gateway: &Gateway) -> Router {
+    mount(gateway, "/v1/tail", Route::stream(), subscribe)
+}
+
+async fn subscribe(call: Call) -> Result<Response, Rejection> {
+    let (query, principal) = read::parse(&call, ReadRoute::Tail).await?;
+    let body = stream::subscribe(&call, principal, query, Carrier::Tail, &[]).await?;
+    Ok(stream::response(body, ndjson::CONTENT_TYPE))
+}

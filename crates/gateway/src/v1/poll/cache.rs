@@ -1,0 +1,178 @@
+//! What polls find, and their answers, encoded once for all who ask the same and are told the same: after a message to a topic that many poll,
+//! they come together.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fanfare_core::gap::Item;
+use fanfare_core::name::TopicName;
+use fanfare_core::position::Position;
+use fanfare_core::rule::Html;
+use fanfare_edge::fetch::{FetchResult, FetchedItem, FetchedTopic};
+use fanfare_protocol::query::ReadQuery;
+use http::HeaderValue;
+use parking_lot::Mutex;
+
+/// Answers that are kept: the last one of a topic, of so many topics.
+const SLOTS: usize = 64;
+/// Longest body that is kept.
+const MAX_BODY: usize = 64 << 10;
+
+/// What is the same for everybody.
+pub(super) struct Encoded {
+    pub(super) content_type: HeaderValue,
+    pub(super) body: Bytes,
+    pub(super) tag: HeaderValue,
+    pub(super) link: HeaderValue,
+    pub(super) cache: HeaderValue,
+    pub(super) vary: Option<HeaderValue>,
+}
+
+struct Entry {
+    query: ReadQuery,
+    topics: Vec<FetchedTopic>,
+    /// A position names a message for ever.
+    items: Vec<(TopicName, Position, Html)>,
+    more: bool,
+    cursor: String,
+    encoded: Arc<Encoded>,
+}
+
+/// See the module.
+pub(super) struct ResponseCache([Mutex<Option<Entry>>; SLOTS]);
+
+impl Default for ResponseCache {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| Mutex::default()))
+    }
+}
+
+impl ResponseCache {
+    /// The answer to `query` that says what was found.
+    pub(super) fn get_or_encode(
+        &self,
+        query: &ReadQuery,
+        found: &FetchResult,
+        encode: impl FnOnce() -> Encoded,
+    ) -> Arc<Encoded> {
+        let hash = query.topics.first().map_or(0, |topic| topic.hash64());
+        let slot = &self.0[usize::try_from(hash % SLOTS as u64).unwrap_or(0)];
+        if let Some(kept) = &*slot.lock()
+            && kept.matches(query, found)
+        {
+            return Arc::clone(&kept.encoded);
+        }
+        let encoded = Arc::new(encode());
+        if encoded.body.len() <= MAX_BODY
+            && let Some(kept) = Entry::new(query, found, &encoded)
+        {
+            *slot.lock() = Some(kept);
+        }
+        encoded
+    }
+}
+
+impl Entry {
+    /// `None`: with a gap, which is told to few.
+    fn new(query: &ReadQuery, found: &FetchResult, encoded: &Arc<Encoded>) -> Option<Self> {
+        let item = |(item, html): &FetchedItem| match item {
+            Item::Message(topic, message) => Some((topic.clone(), message.position, *html)),
+            Item::Gap(..) => None,
+        };
+        Some(Self {
+            query: query.clone(),
+            topics: found.topics.clone(),
+            items: found.items.iter().map(item).collect::<Option<_>>()?,
+            more: found.more,
+            cursor: found.cursor.clone(),
+            encoded: Arc::clone(encoded),
+        })
+    }
+
+    fn matches(&self, query: &ReadQuery, found: &FetchResult) -> bool {
+        let same = |(kept, (item, html)): (&(TopicName, Position, Html), &FetchedItem)| match item {
+            Item::Message(topic, message) => {
+                (&kept.0, kept.1, kept.2) == (topic, message.position, *html)
+            }
+            Item::Gap(..) => false,
+        };
+        self.cursor == found.cursor
+            && self.more == found.more
+            && self.items.len() == found.items.len()
+            && self.items.iter().zip(&found.items).all(same)
+            && self.topics == found.topics
+            && self.query == *query
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fanfare_core::gap::{Answer, Resumed};
+    use fanfare_core::id::Term;
+    use fanfare_core::message::{Content, Message, Meta};
+    use fanfare_protocol::limit::Limits;
+    use fanfare_protocol::query::ReadRoute;
+
+    use super::*;
+
+    fn found(offset: u64) -> FetchResult {
+        let topic = || "news".parse().unwrap();
+        let position = Position::new(7, offset);
+        let message = Message {
+            position,
+            wall_ms: 0,
+            content: Content {
+                payload: Bytes::from_static(b"hello"),
+                meta: Arc::new(Meta::default()),
+            },
+        };
+        FetchResult {
+            topics: vec![FetchedTopic {
+                topic: topic(),
+                resumed: Resumed {
+                    answer: Answer::Latest,
+                    start: position,
+                    head: position,
+                    exists: true,
+                    policy: Default::default(),
+                    term: Term(1),
+                },
+            }],
+            items: vec![(Item::Message(topic(), Arc::new(message)), Html::Escape)],
+            more: false,
+            cursor: offset.to_string(),
+        }
+    }
+
+    #[test]
+    fn whoever_asks_the_same_and_is_told_the_same_shares_an_answer() {
+        let query = |text| {
+            let limits = Limits::default();
+            ReadQuery::read(ReadRoute::Poll, text, None, &limits).unwrap()
+        };
+        let answers = ResponseCache::default();
+        let encoded = std::cell::Cell::new(0);
+        let ask = |query: &ReadQuery, found: FetchResult| {
+            answers.get_or_encode(query, &found, || {
+                encoded.set(encoded.get() + 1);
+                let value = HeaderValue::from_str(&found.cursor).unwrap();
+                Encoded {
+                    content_type: value.clone(),
+                    body: Bytes::new(),
+                    tag: value.clone(),
+                    link: value.clone(),
+                    cache: value,
+                    vary: None,
+                }
+            })
+        };
+        let (one, other) = (query("topic=news"), query("topic=news&limit=5"));
+        for _ in 0..3 {
+            assert_eq!(ask(&one, found(1)).tag, "1");
+        }
+        assert_eq!(encoded.get(), 1);
+        assert_eq!(ask(&one, found(2)).tag, "2");
+        assert_eq!(ask(&other, found(2)).tag, "2");
+        assert_eq!(encoded.get(), 3);
+    }
+}

@@ -1,0 +1,155 @@
+//! Writes the response to a poll as JSON or HTML, with the headers that let HTTP caches help.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::response::Response;
+use fanfare_core::gap::Item;
+use fanfare_edge::fetch::FetchResult;
+use fanfare_protocol::html;
+use fanfare_protocol::json::server_frame::Subscribed;
+use fanfare_protocol::poll::{etag, etag_matches, link, next_url, put_body};
+use fanfare_protocol::query::{BodyFormat, ReadQuery};
+use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, LINK, VARY};
+use http::{HeaderMap, HeaderValue, StatusCode};
+
+use super::cache::{Encoded, ResponseCache};
+use crate::Gateway;
+use crate::middleware::origin::Shared;
+
+/// Most headers of an answer.
+const HEADERS: usize = 16;
+
+/// The answer to a poll.
+pub(super) fn respond(
+    gateway: &Gateway,
+    cache: &ResponseCache,
+    query: &ReadQuery,
+    found: &FetchResult,
+    if_none_match: Option<&str>,
+) -> Response {
+    let html = query.format == BodyFormat::Html;
+    let presented = query.cursor.as_ref().filter(|_| html);
+    let presented = presented.map(ToString::to_string);
+    // A page that follows comes back with the cursor of its poller: where that moved though nothing
+    // came, of a topic that does not exist yet, the old one would grow too old.
+    let moved = query.follow.is_some() && presented.as_ref() != Some(&found.cursor);
+    let unchanged =
+        html && presented.is_some() && !moved && query.wait.is_zero() && found.items.is_empty();
+    let has_it = |if_none_match| etag_matches(if_none_match, &etag(query.format, &found.cursor));
+    let status = if unchanged {
+        // htmx swaps nothing and polls on.
+        Some(StatusCode::NO_CONTENT)
+    } else if if_none_match.is_some_and(has_it) {
+        Some(StatusCode::NOT_MODIFIED)
+    } else {
+        None
+    };
+    let encode = || encode(gateway, query, found, status.is_none());
+    let answer = match status {
+        Some(_) => Arc::new(encode()),
+        None => cache.get_or_encode(query, found, encode),
+    };
+    // Of an answer to HEAD the router keeps the length alone.
+    let mut response = Response::new(Body::from(answer.body.clone()));
+    // With those that the router adds, and without growing.
+    *response.headers_mut() = HeaderMap::with_capacity(HEADERS);
+    match status {
+        Some(status) => *response.status_mut() = status,
+        None => {
+            let content_type = answer.content_type.clone();
+            response.headers_mut().insert(CONTENT_TYPE, content_type);
+        }
+    }
+    let headers = response.headers_mut();
+    if html {
+        let policy = HeaderValue::from_static(html::SECURITY_POLICY);
+        headers.insert(CONTENT_SECURITY_POLICY, policy);
+    }
+    headers.insert(ETAG, answer.tag.clone());
+    headers.insert(LINK, answer.link.clone());
+    headers.insert(CACHE_CONTROL, answer.cache.clone());
+    match &answer.vary {
+        Some(vary) => {
+            headers.insert(VARY, vary.clone());
+        }
+        None => {
+            response.extensions_mut().insert(Shared);
+        }
+    }
+    response
+}
+
+/// `whole`: with its body.
+fn encode(gateway: &Gateway, query: &ReadQuery, found: &FetchResult, whole: bool) -> Encoded {
+    let base = &gateway.config().base_path;
+    let next = next_url(base, query, Some(&found.cursor));
+    let (content_type, body) = match (whole, query.format) {
+        (false, _) => ("", Vec::new()),
+        (true, BodyFormat::Html) => (html::CONTENT_TYPE, page(query, found, &next)),
+        (true, BodyFormat::Json) => json(found),
+    };
+    let (cache, vary) = caching(gateway, query, found);
+    Encoded {
+        content_type: HeaderValue::from_static(content_type),
+        body: body.into(),
+        tag: value(etag(query.format, &found.cursor)),
+        link: value(link(&next)),
+        cache: value(cache),
+        vary: vary.map(HeaderValue::from_static),
+    }
+}
+
+/// All that is put into headers here is ASCII.
+fn value(text: String) -> HeaderValue {
+    HeaderValue::try_from(text).unwrap_or_else(|_| HeaderValue::from_static(""))
+}
+
+fn json(found: &FetchResult) -> (&'static str, Vec<u8>) {
+    let rows = found.topics.iter();
+    let topics: Vec<_> = rows
+        .map(|row| Subscribed::new(None, row.topic.clone(), &row.resumed, None))
+        .collect();
+    let items: Vec<Item> = found.items.iter().map(|(item, _)| item.clone()).collect();
+    let mut out = Vec::new();
+    put_body(&mut out, &topics, &items, found.more, &found.cursor);
+    out.push(b'\n');
+    ("application/json", out)
+}
+
+fn page(query: &ReadQuery, found: &FetchResult, next: &str) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (item, rule) in &found.items {
+        html::put_item(&mut out, item, *rule);
+    }
+    if let Some(follow) = query.follow {
+        html::put_poller(&mut out, next, follow, query.wait);
+    }
+    out
+}
+
+/// `Cache-Control` and `Vary`, which an answer for everybody has not: many caches do not mind it, and
+/// some keep nothing that has it. Public or not depends on the URL alone, never on who asks.
+fn caching(
+    gateway: &Gateway,
+    query: &ReadQuery,
+    found: &FetchResult,
+) -> (String, Option<&'static str>) {
+    const PRIVATE: Option<&str> = Some("Accept, Origin, Authorization, Cookie");
+    // A cache that answers for a node would keep a member from it.
+    if query.min_position.is_some() || !query.joins.joins.is_empty() {
+        return ("no-store".to_owned(), PRIVATE);
+    }
+    let access = gateway.edge().access();
+    let is_public = || query.topics.iter().all(|topic| access.is_public(topic));
+    match gateway.config().public_polls {
+        Some(seconds) if !query.by_accept && is_public() => {
+            if found.items.is_empty() && !query.wait.is_zero() {
+                // Cached, it would spin clients.
+                return ("no-store".to_owned(), Some("Accept, Origin"));
+            }
+            (format!("public, max-age={seconds}"), None)
+        }
+        Some(_) | None => ("private, no-cache".to_owned(), PRIVATE),
+    }
+}

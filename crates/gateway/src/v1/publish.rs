@@ -1,0 +1,183 @@
+//! `POST /v1/publish`: one draft, whose payload is the body.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::response::{IntoResponse as _, Response};
+use bytes::{Bytes, BytesMut};
+use fanfare_core::code::{Code, Outcome};
+use fanfare_core::grant::Act;
+use fanfare_core::message::{Ack, Content, ContentType, Draft, Meta};
+use fanfare_core::receipt::{Receipt, Refusal};
+use fanfare_edge::publish::{BytePermit, PublishStream};
+use fanfare_protocol::header::{KEY, KEY_AGE};
+use fanfare_protocol::json::ack::Acked;
+use fanfare_protocol::json::draft::{self, DraftHeaders};
+use fanfare_protocol::query::PublishQuery;
+use http::{HeaderMap, StatusCode, header};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+
+use crate::Gateway;
+use crate::call::Call;
+use crate::middleware::mount;
+use crate::problem::{bare, problem, with_status};
+use crate::route::{Rejection, Route};
+
+pub(super) fn router(gateway: &Gateway) -> Router {
+    mount(gateway, "/v1/publish", route(), publish)
+}
+
+/// Returns the policy of the routes that publish. Their errors always state an outcome.
+pub(super) fn route() -> Route {
+    Route {
+        render_error: |request, refusal| problem(&with_outcome(refusal), request.id),
+        ..Route::post()
+    }
+}
+
+async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
+    let edge = call.edge();
+    let principal = call.authenticate(None).await?;
+    let query = PublishQuery::read(call.query())?;
+    // A client without permission is refused for that, whatever the size of its body.
+    principal.rights.check(Act::Publish, &query.topic)?;
+    if let Some(response) = reject_encoding(&call) {
+        return Ok(response);
+    }
+    let headers = DraftHeaders {
+        content_type: call.single_header("Content-Type")?,
+        key: call.single_header(KEY)?,
+        key_age: call.single_header(KEY_AGE)?,
+    };
+    let limits = call.gateway().limits();
+    if content_length(&call.headers).is_some_and(|size| size > limits.payload as u64) {
+        return Err(too_large(limits.payload).into());
+    }
+    let stream = edge.publish_stream(&principal);
+    let mut room = stream.room(head_cost(&query)).await?;
+    let payload = tokio::select! {
+        biased;
+        payload = collect(body, limits.payload, &stream, &mut room) => payload?,
+        () = edge.deps().clock.sleep(edge.config().publish.body_timeout) => {
+            return Ok(bare(StatusCode::REQUEST_TIMEOUT));
+        }
+    };
+    let Some(payload) = payload else {
+        return Ok(bare(StatusCode::BAD_REQUEST));
+    };
+    // The timeout starts only now, so that it does not include the upload.
+    let timeout = query.timeout;
+    let draft = draft::of_request(query, headers, payload, &limits)?;
+    stream.enter(&draft.topic, &mut room).await?;
+    let published = stream.submit(&principal.rights, room, draft, timeout, false);
+    Ok(acked(published.await?))
+}
+
+/// What a draft takes beside its payload, at most.
+fn head_cost(query: &PublishQuery) -> u64 {
+    const KEY_AND_TYPE: u64 = 256;
+    let empty = Draft {
+        topic: query.topic.clone(),
+        content: Content {
+            payload: Bytes::new(),
+            meta: Arc::new(Meta {
+                content_type: ContentType::default(),
+                event: query.event.clone(),
+                tags: query.tags.clone(),
+            }),
+        },
+        key: None,
+        key_age_ms: 0,
+        ack: Ack::None,
+        expect: None,
+    };
+    empty.cost() + KEY_AND_TYPE
+}
+
+/// The whole body. Room is taken for what has come, not for what was announced: who sends nothing
+/// keeps no room from others.
+async fn collect(
+    body: Body,
+    limit: usize,
+    stream: &PublishStream,
+    room: &mut BytePermit,
+) -> Result<Option<Bytes>, Refusal> {
+    let mut body = Limited::new(body, limit);
+    let mut whole = Bytes::new();
+    while let Some(frame) = body.frame().await {
+        let frame = match frame {
+            Ok(frame) => frame,
+            Err(why) if why.is::<LengthLimitError>() => return Err(too_large(limit)),
+            Err(_) => return Ok(None),
+        };
+        // Trailers say nothing here.
+        let Ok(piece) = frame.into_data() else {
+            continue;
+        };
+        stream.more(room, piece.len() as u64).await?;
+        if whole.is_empty() {
+            whole = piece;
+        } else {
+            // Without a copy if nobody else holds what came so far.
+            let mut longer = BytesMut::from(whole);
+            longer.extend_from_slice(&piece);
+            whole = longer.freeze();
+        }
+    }
+    Ok(Some(whole))
+}
+
+fn too_large(limit: usize) -> Refusal {
+    let why = format!("a payload can have at most {limit} bytes");
+    Refusal::of_publish(Code::PayloadTooLarge, why).field("body")
+}
+
+/// 200 with the position, or 202 for ack `none`.
+fn acked(receipt: Receipt) -> Response {
+    let status = match receipt.position {
+        Some(_) => StatusCode::OK,
+        None => StatusCode::ACCEPTED,
+    };
+    let mut body = Vec::with_capacity(160);
+    Acked::from(receipt).put(&mut body);
+    body.push(b'\n');
+    let headers = [
+        (header::CONTENT_TYPE, "application/json"),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    (status, headers, body).into_response()
+}
+
+/// A refusal of a publish says what became of it; those that were none before say it now.
+pub(super) fn with_outcome(refusal: Refusal) -> Refusal {
+    match refusal.outcome {
+        Outcome::None => refusal.as_publish(),
+        Outcome::NotPlaced | Outcome::Unknown => refusal,
+    }
+}
+
+/// Returns a 415 response if the request body is compressed.
+pub(super) fn reject_encoding(call: &Call) -> Option<Response> {
+    let encoding = call.headers.get(header::CONTENT_ENCODING)?;
+    if encoding.as_bytes().eq_ignore_ascii_case(b"identity") {
+        return None;
+    }
+    let why = "request bodies must be sent without Content-Encoding";
+    let refusal = Refusal::of_publish(Code::InvalidArgument, why).field("Content-Encoding");
+    let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+    Some(with_status(&refusal, status, &call.context.id))
+}
+
+/// `Content-Length`, if there is one.
+pub(super) fn content_length(headers: &HeaderMap) -> Option<u64> {
+    headers
+        .get(header::CONTENT_LENGTH)?
+        .to_str()
+        .ok()?
+        .parse()
+        .ok()
+}
+
+#[cfg(test)]
+mod tests;

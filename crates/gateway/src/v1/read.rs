@@ -1,0 +1,57 @@
+//! Translates the query of a route that reads topics into a request to the edge.
+
+use fanfare_core::gap::Since;
+use fanfare_core::name::TopicName;
+use fanfare_core::receipt::Refusal;
+use fanfare_edge::auth::Principal;
+use fanfare_edge::session::{Mode, Precedence, SubscribeRequest, TopicStart};
+use fanfare_protocol::header::{LAST_EVENT_ID, last_event_id};
+use fanfare_protocol::query::{ReadQuery, ReadRoute};
+use http::header::ACCEPT;
+
+use crate::call::Call;
+
+/// Parses the query and authenticates the request.
+pub(super) async fn parse(
+    call: &Call,
+    route: ReadRoute,
+) -> Result<(ReadQuery, Principal), Refusal> {
+    let limits = call.gateway().limits();
+    let mut query = ReadQuery::read(route, call.query(), call.header(&ACCEPT), &limits)?;
+    // `Last-Event-ID` overrides `cursor=`, because a browser reconnects with its original URL.
+    if route == ReadRoute::Sse
+        && let Some(raw) = call.headers.get_all(LAST_EVENT_ID).iter().next_back()
+        && let Some(newer) = last_event_id(raw.as_bytes())?
+    {
+        query.go_on(&newer);
+    }
+    let principal = call.authenticate(query.token.take()).await?;
+    Ok((query, principal))
+}
+
+/// Returns the query's topics. Those without a `from` start at `default`.
+pub(super) fn topics(query: &ReadQuery, default: Since) -> Vec<TopicStart> {
+    let start = |(topic, from): (&TopicName, Option<Since>)| TopicStart {
+        topic: topic.clone(),
+        from: from.or(Some(default)),
+        min_position: query.min_position,
+    };
+    query.starts().map(start).collect()
+}
+
+pub(super) fn subscribe_request(
+    transport: &'static str,
+    mode: Mode,
+    query: ReadQuery,
+) -> SubscribeRequest {
+    SubscribeRequest {
+        transport,
+        mode,
+        topics: topics(&query, Since::Latest),
+        cursor: query.cursor,
+        precedence: Precedence::Cursor,
+        cursors: query.cursors,
+        heartbeat: query.heartbeat,
+        name: query.client,
+    }
+}

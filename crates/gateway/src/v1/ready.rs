@@ -1,0 +1,83 @@
+//! `GET /v1/ready`: the health check for load balancers.
+//!
+//! It gives the same reason as the operator's endpoint, but without the addresses of other nodes.
+
+use std::future::ready;
+
+use axum::Router;
+use axum::response::Response;
+use http::{HeaderValue, StatusCode, header};
+
+use super::pages::{PLAIN_TEXT, text};
+use crate::Gateway;
+use crate::call::Call;
+use crate::middleware::mount;
+use crate::route::Route;
+
+pub(super) fn router(gateway: &Gateway) -> Router {
+    let route = Route {
+        public: true,
+        // A refused health check would take the node away from all clients.
+        rate_limited: false,
+        while_starting: Some(Box::new(|gateway, _, _| respond(gateway))),
+        ..Route::get()
+    };
+    let handler = |call: Call| ready(respond(call.gateway()));
+    mount(gateway, "/v1/ready", route, handler)
+}
+
+/// Returns 200 if clients should be sent to this node, or else 503 with the reason.
+fn respond(gateway: &Gateway) -> Response {
+    let (status, body) = match (gateway.deps().ready)() {
+        Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
+        Err(why) => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("not ready: {why}\n"),
+        ),
+    };
+    let mut response = text(PLAIN_TEXT, body);
+    *response.status_mut() = status;
+    let headers = response.headers_mut();
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use fanfare_core::readiness::Reason;
+    use fanfare_edge::config::EdgeConfig;
+    use fanfare_edge::limits::Rate;
+    use http::Request;
+
+    use crate::config::{GatewayConfig, Hosts};
+    use crate::testing::edge_with;
+
+    #[tokio::test(start_paused = true)]
+    async fn balancers_hear_whether_clients_should_be_sent_here_however_often_they_ask() {
+        let http = GatewayConfig {
+            // Whatever name or address it uses.
+            hosts: Hosts::Listed(vec!["push.example".to_owned()]),
+            ..GatewayConfig::default()
+        };
+        let config = EdgeConfig {
+            requests: Some(Rate {
+                per_second: 1,
+                burst: 1,
+            }),
+            ..EdgeConfig::default()
+        };
+        let edge = edge_with(http, config).await;
+        let ask = || edge.send(Request::get("/v1/ready"), "");
+        for _ in 0..5 {
+            let answer = ask().await;
+            assert_eq!((answer.status, answer.body.as_str()), (200, "ok\n"));
+        }
+        *edge.readiness.lock() = Err(Reason::CutOff);
+        let answer = ask().await;
+        assert_eq!(answer.status, 503);
+        assert_eq!(answer.header("cache-control"), "no-store");
+        assert_eq!(answer.body, format!("not ready: {}\n", Reason::CutOff));
+        // Who comes all the same is served as far as that goes.
+        assert_eq!(edge.send(Request::get("/"), "").await.status, 200);
+    }
+}

@@ -1,0 +1,142 @@
+//! `POST /v1/revoke`: an administrator invalidates all tokens that a subject has now.
+
+use axum::Router;
+use axum::body::Body;
+use axum::response::{IntoResponse as _, Response};
+use fanfare_core::code::Code;
+use fanfare_core::name::TopicPattern;
+use fanfare_core::receipt::Refusal;
+use fanfare_edge::{Operator, token};
+use http::{StatusCode, header};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::publish::reject_encoding;
+use crate::Gateway;
+use crate::call::Call;
+use crate::middleware::mount;
+use crate::problem::bare;
+use crate::route::{Rejection, Route};
+
+/// The largest body, in bytes. A subject and a full list of the longest patterns fit into it.
+const MAX_BODY: usize = 64 << 10;
+
+pub(super) fn router(gateway: &Gateway) -> Router {
+    mount(gateway, "/v1/revoke", Route::post(), revoke)
+}
+
+async fn revoke(call: Call, body: Body) -> Result<Response, Rejection> {
+    let edge = call.edge();
+    let revoker = edge.config().auth.revoker.as_ref();
+    let revoker =
+        revoker.ok_or_else(|| Refusal::new(Code::NoRoute, "this node cannot revoke tokens"))?;
+    let principal = call.authenticate(None).await?;
+    edge.access().check_admin(&principal)?;
+    if !call.query().is_empty() {
+        let why = "this route has no query parameters: send `subject` and `topics` in a JSON body";
+        return Err(Refusal::new(Code::InvalidArgument, why).into());
+    }
+    if let Some(response) = reject_encoding(&call) {
+        return Ok(response);
+    }
+    let body = tokio::select! {
+        biased;
+        body = Limited::new(body, MAX_BODY).collect() => body,
+        () = edge.deps().clock.sleep(edge.config().publish.body_timeout) => {
+            return Ok(bare(StatusCode::REQUEST_TIMEOUT));
+        }
+    };
+    let body = match body {
+        Ok(body) => body.to_bytes(),
+        Err(why) if why.is::<LengthLimitError>() => {
+            let why = format!("the body can have at most {MAX_BODY} bytes");
+            return Err(Refusal::new(Code::PayloadTooLarge, why)
+                .field("body")
+                .into());
+        }
+        Err(_) => return Ok(bare(StatusCode::BAD_REQUEST)),
+    };
+    let (subject, topics) = parse(&body)?;
+    // The credential may have expired or been revoked while the body was arriving.
+    edge.access().check_still(&principal.rights)?;
+    let request_id = call.context.id.text.clone();
+    let operator = Operator::from_client(&principal.client, principal.rights, request_id);
+    let revoked_ms = revoker.revoke(operator, subject.clone(), topics).await?;
+    let headers = [
+        (header::CONTENT_TYPE, "application/json"),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    let body = json!({ "subject": subject, "revoked_ms": revoked_ms });
+    Ok((headers, format!("{body}\n")).into_response())
+}
+
+/// The members stay untyped, so that an error can name the one that is wrong.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Members {
+    #[serde(default)]
+    subject: Value,
+    #[serde(default)]
+    topics: Value,
+}
+
+fn parse(body: &[u8]) -> Result<(String, Vec<TopicPattern>), Refusal> {
+    let invalid = |field, why: &str| Refusal::new(Code::InvalidArgument, why).field(field);
+    let text = str::from_utf8(body)
+        .ok()
+        .filter(|text| !text.contains('\0'));
+    let text = text.ok_or_else(|| invalid("body", "the body must be encoded as UTF-8"))?;
+    let text = text.trim_start_matches('\u{feff}');
+    if !text.trim_start().starts_with('{') {
+        let why = r#"the body must be a JSON object, such as {"subject":"anna"}"#;
+        return Err(invalid("body", why));
+    }
+    let Members { subject, topics } = serde_json::from_str(text)
+        .map_err(|why| invalid("body", &format!("the body is not valid: {why}")))?;
+    let Value::String(subject) = subject else {
+        let why = r#"`subject` is required and must be a string, even for a number: "17""#;
+        return Err(invalid("subject", why));
+    };
+    let topics = match topics.is_null() {
+        true => Ok(Vec::new()),
+        false => token::patterns(&topics),
+    };
+    let topics = topics.map_err(|why| invalid("topics", &format!("`topics` {why}")))?;
+    Ok((subject, topics))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_body_names_a_subject_and_optionally_topics() {
+        let plain = parse(br#"{"subject":"anna"}"#).unwrap();
+        assert_eq!(plain, ("anna".to_owned(), Vec::new()));
+        let saved = "\u{feff}{\r\n\"subject\": \"anna\",\r\n\"topics\": [\"chat.*\"]}\r\n";
+        let (_, topics) = parse(saved.as_bytes()).unwrap();
+        assert_eq!(topics, ["chat.*".parse().unwrap()]);
+    }
+
+    #[test]
+    fn an_invalid_body_is_refused_with_its_cause() {
+        let many = json!({ "subject": "a", "topics": vec!["t"; 101] }).to_string();
+        for (body, cause) in [
+            (&b""[..], "must be a JSON object"),
+            (br#"["anna"]"#, "must be a JSON object"),
+            (b"\xff\xfe{\0}\0", "UTF-8"),
+            (b"{}", "`subject` is required"),
+            (br#"{"subject":17}"#, "must be a string"),
+            (br#"{"subject":"a","subject":"b"}"#, "duplicate field"),
+            (br#"{"subject":"a","topic":"t"}"#, "unknown field `topic`"),
+            (br#"{"subject":"a","topics":"t"}"#, "must be a list"),
+            (br#"{"subject":"a","topics":["a..b"]}"#, "\"a..b\""),
+            (many.as_bytes(), "has 101 patterns; the limit is 100"),
+        ] {
+            let refusal = parse(body).unwrap_err();
+            assert_eq!(refusal.code, Code::InvalidArgument);
+            assert!(refusal.detail.contains(cause), "{}", refusal.detail);
+        }
+    }
+}

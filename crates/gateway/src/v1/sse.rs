@@ -1,0 +1,56 @@
+//! `GET /v1/sse`: server-sent events.
+
+use axum::Router;
+use axum::response::Response;
+use fanfare_core::receipt::Refusal;
+use fanfare_edge::session::Event;
+use fanfare_protocol::query::{BodyFormat, ReadRoute};
+use fanfare_protocol::run::Carrier;
+use fanfare_protocol::sse;
+
+use super::{encode, read, stream};
+use crate::Gateway;
+use crate::call::Call;
+use crate::middleware::mount;
+use crate::problem::problem;
+use crate::route::{FailedRequest, Rejection, Route};
+
+pub(super) fn router(gateway: &Gateway) -> Router {
+    let route = Route {
+        render_error,
+        ..Route::stream()
+    };
+    mount(gateway, "/v1/sse", route, subscribe)
+}
+
+async fn subscribe(call: Call) -> Result<Response, Rejection> {
+    let (query, principal) = read::parse(&call, ReadRoute::Sse).await?;
+    let carrier = match query.format {
+        BodyFormat::Json => Carrier::Sse,
+        BodyFormat::Html => Carrier::Html,
+    };
+    // A random delay keeps browsers from reconnecting all at once.
+    let mut preamble = Vec::new();
+    sse::put_retry(
+        &mut preamble,
+        1_000 + call.gateway().deps().rng.below(2_001),
+    );
+    let body = stream::subscribe(&call, principal, query, carrier, &preamble).await?;
+    Ok(stream::response(body, sse::CONTENT_TYPE))
+}
+
+/// An `EventSource` never reconnects after a status other than 200. A temporary error is therefore
+/// sent as a stream that contains only `disconnect`.
+fn render_error(request: &FailedRequest<'_>, refusal: Refusal) -> Response {
+    if !refusal.may_pass() {
+        return problem(&refusal, request.id);
+    }
+    let jitter = request.gateway.deps().rng.below(1_000);
+    let delay = refusal.retry_after_ms.unwrap_or(1_000) + jitter;
+    let code = refusal.code;
+    let why = refusal.retry_after(delay);
+    let body = encode::event(Event::Disconnect { why, cursor: None }, Carrier::Sse);
+    let mut response = stream::response(body.into(), sse::CONTENT_TYPE);
+    response.extensions_mut().insert(code);
+    response
+}

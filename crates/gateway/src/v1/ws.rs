@@ -1,0 +1,175 @@
+//! `GET /v1/ws`: the WebSocket handshake.
+
+mod connection;
+mod decode;
+mod filter;
+mod pace;
+mod wire;
+
+use axum::Router;
+use axum::response::{IntoResponse as _, Response};
+use base64::Engine as _;
+use fanfare_core::code::Code;
+use fanfare_core::receipt::Refusal;
+use fanfare_host::Stream;
+use fanfare_http::{Handover, SocketTakeover};
+use fanfare_protocol::header::{Offer, SUBPROTOCOL, subprotocol, wrong_subprotocol};
+use fanfare_protocol::query::ReadRoute;
+use http::header::{
+    CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL,
+    SEC_WEBSOCKET_VERSION, UPGRADE,
+};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use hyper_util::server::conn::auto;
+use tokio::io::AsyncWriteExt as _;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+
+use super::read;
+use crate::Gateway;
+use crate::call::Call;
+use crate::middleware::mount;
+use crate::problem::problem;
+use crate::route::{FailedRequest, Rejection, Route};
+use connection::{Accepted, Connection};
+
+/// Of the WebSocket protocol itself.
+const VERSION: &str = "13";
+
+pub(super) fn router(gateway: &Gateway) -> Router {
+    let route = Route {
+        render_error,
+        ..Route::stream()
+    };
+    mount(gateway, "/v1/ws", route, upgrade)
+}
+
+async fn upgrade(mut call: Call) -> Result<Response, Rejection> {
+    // Browsers hide the response to a failed handshake. An invalid query or credential is therefore
+    // reported after the upgrade, with `disconnect` and a close code.
+    let request = read::parse(&call, ReadRoute::Ws).await;
+    let principal = request.as_ref().ok().map(|(_, principal)| principal);
+    let subject = principal.and_then(|principal| principal.rights.subject.as_ref());
+    let accepted = Accepted {
+        gateway: call.gateway().clone(),
+        admission: call.edge().admit(&call.client, subject)?,
+        request,
+    };
+    let (accept, confirmed) = handshake(&call.headers)?;
+    if let Some(takeover) = call.extensions.remove::<SocketTakeover>() {
+        let stream = takeover.stream().clone();
+        takeover.take_over(Box::new(move |handover| {
+            Box::pin(run(open_taken_over(accepted, stream, handover)))
+        }));
+    } else {
+        let upgrade = call.extensions.remove::<OnUpgrade>();
+        let why = "a WebSocket needs HTTP/1.1";
+        let upgrade = upgrade.ok_or_else(|| Refusal::new(Code::ProtocolError, why))?;
+        let tracker = call.edge().deps().tracker.apart();
+        tracker.spawn(run(open_upgraded(accepted, upgrade)));
+    }
+    let mut response = StatusCode::SWITCHING_PROTOCOLS.into_response();
+    let headers = response.headers_mut();
+    headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+    headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+    headers.insert(SEC_WEBSOCKET_ACCEPT, accept);
+    if confirmed {
+        headers.insert(
+            SEC_WEBSOCKET_PROTOCOL,
+            HeaderValue::from_static(SUBPROTOCOL),
+        );
+    }
+    Ok(response)
+}
+
+/// Opens and serves a connection. Opening needs a much larger future than serving, so that future is
+/// boxed and freed early.
+fn run(
+    open: impl Future<Output = Option<Box<Connection>>> + Send,
+) -> impl Future<Output = ()> + Send {
+    let open = Box::pin(open);
+    async move {
+        if let Some(connection) = open.await {
+            connection.serve().await;
+        }
+    }
+}
+
+/// Writes the handshake response to the socket, and opens the connection.
+async fn open_taken_over(
+    accepted: Accepted,
+    mut stream: Stream,
+    Handover { head, early }: Handover,
+) -> Option<Box<Connection>> {
+    stream.write_all(&head).await.ok()?;
+    Connection::open(accepted, stream, early).await
+}
+
+/// Waits for hyper to complete the upgrade, and opens the connection.
+async fn open_upgraded(accepted: Accepted, upgrade: OnUpgrade) -> Option<Box<Connection>> {
+    let upgraded = upgrade.await.ok()?;
+    let Ok(auto::upgrade::Parts { io, read_buf, .. }) =
+        auto::upgrade::downcast::<TokioIo<Stream>>(upgraded)
+    else {
+        tracing::error!("a WebSocket came over a stream that is not the accept loop's");
+        return None;
+    };
+    // Copied and dropped: else hyper's buffer lives as long as the session.
+    let early = read_buf.to_vec();
+    drop(read_buf);
+    Connection::open(accepted, io.into_inner(), early).await
+}
+
+/// The answer to a handshake that is refused. It says the version that is spoken (RFC 6455, 4.2.2).
+fn render_error(request: &FailedRequest<'_>, refusal: Refusal) -> Response {
+    let mut response = problem(&refusal, request.id);
+    let version = HeaderValue::from_static(VERSION);
+    response
+        .headers_mut()
+        .insert(SEC_WEBSOCKET_VERSION, version);
+    response
+}
+
+/// The answer to the client's key, and whether our subprotocol was offered (RFC 6455, 4.2).
+fn handshake(headers: &HeaderMap) -> Result<(HeaderValue, bool), Refusal> {
+    let has = |name: HeaderName, token: &str| {
+        let values = headers
+            .get_all(name)
+            .iter()
+            .filter_map(|value| value.to_str().ok());
+        values
+            .flat_map(|value| value.split(','))
+            .any(|part| part.trim().eq_ignore_ascii_case(token))
+    };
+    let wrong = |detail: &str| Refusal::new(Code::ProtocolError, detail);
+    if !has(CONNECTION, "upgrade") || !has(UPGRADE, "websocket") {
+        return Err(wrong(
+            "this route needs a WebSocket: `Connection: Upgrade`, `Upgrade: websocket`",
+        ));
+    }
+    if headers
+        .get(SEC_WEBSOCKET_VERSION)
+        .is_none_or(|version| version.as_bytes() != VERSION.as_bytes())
+    {
+        return Err(wrong("`Sec-WebSocket-Version` must be 13").field("Sec-WebSocket-Version"));
+    }
+    let key = headers
+        .get(SEC_WEBSOCKET_KEY)
+        .map_or(&[][..], HeaderValue::as_bytes);
+    let decoded = base64::engine::general_purpose::STANDARD.decode(key);
+    if decoded.map_or(0, |bytes| bytes.len()) != 16 {
+        return Err(
+            wrong("`Sec-WebSocket-Key` must be 16 bytes in base64").field("Sec-WebSocket-Key")
+        );
+    }
+    let values = headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter();
+    let confirmed = match subprotocol(values.filter_map(|value| value.to_str().ok())) {
+        Offer::None => false,
+        Offer::Ours => true,
+        Offer::Others => return Err(wrong_subprotocol()),
+    };
+    let accept = HeaderValue::try_from(derive_accept_key(key));
+    let accept = accept.map_err(|_| wrong("`Sec-WebSocket-Key` is malformed"))?;
+    Ok((accept, confirmed))
+}

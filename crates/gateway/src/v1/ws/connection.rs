@@ -1,0 +1,435 @@
+//! The task of one WebSocket. It passes incoming frames to the session, and pumps the output that
+//! relays could not write themselves.
+//!
+//! tungstenite only parses frames. Its own responses (Pong and Close) go through the session's wire.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use fanfare_core::code::Code;
+use fanfare_core::receipt::Refusal;
+use fanfare_edge::auth::Principal;
+use fanfare_edge::config::SessionLimits;
+use fanfare_edge::limits::Admission;
+use fanfare_edge::session::{BadCommand, Event, Mode, Pumped, Session, SessionHandle};
+use fanfare_host::{Clock, Stream};
+use fanfare_protocol::json::client_frame::{BadFrame, ClientFrame};
+use fanfare_protocol::limit::Limits;
+use fanfare_protocol::query::ReadQuery;
+use fanfare_protocol::run::Carrier;
+use fanfare_protocol::ws::put_close;
+use futures_util::future::{BoxFuture, OptionFuture};
+use futures_util::{SinkExt as _, StreamExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::error::{Error, ProtocolError};
+use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
+
+use super::decode;
+use super::filter::FrameSizeFilter;
+use super::pace::{Pace, PaceVerdict};
+use super::wire::WsWire;
+use crate::Gateway;
+use crate::v1::{encode, read};
+
+/// How long the last word and the client's Close may take.
+const PARTING: Duration = Duration::from_secs(2);
+/// How long a connection that has ended waits for its last publishes to be submitted.
+const LAST_PUBLISHES: Duration = Duration::from_secs(10);
+/// Bytes of reading that a connection keeps.
+const READ_BUFFER: usize = 512;
+
+/// Says why there is no session, and closes.
+async fn refuse(clock: &Arc<dyn Clock>, mut stream: Stream, why: Refusal) {
+    let out = encode::event(Event::Disconnect { why, cursor: None }, Carrier::Ws);
+    let event = async {
+        stream.write_all(&out).await?;
+        part(&mut stream).await
+    };
+    tokio::select! {
+        biased;
+        // Whatever came of it: the client is told, or gone.
+        _ = event => {}
+        () = clock.sleep(PARTING) => {}
+    }
+}
+
+/// Ends the writing side and reads until the client ends its own, so that nothing said is lost.
+async fn part(stream: &mut Stream) -> io::Result<()> {
+    stream.shutdown().await?;
+    let mut rest = [0; 256];
+    while stream.read(&mut rest).await? > 0 {}
+    Ok(())
+}
+
+/// A handshake that has been accepted.
+pub(super) struct Accepted {
+    pub(super) gateway: Gateway,
+    pub(super) admission: Admission,
+    /// An error is sent to the client after the upgrade.
+    pub(super) request: Result<(ReadQuery, Principal), Refusal>,
+}
+
+pub(super) struct Connection {
+    socket: WebSocketStream<Shared>,
+    session: Session<WsWire>,
+    /// Limits the commands in flight. No frame is read without a permit.
+    gate: Arc<Semaphore>,
+    /// Most bytes of the first frame, until it was read.
+    first: Option<usize>,
+    /// A publish was read that the actor may not have submitted yet.
+    has_published: bool,
+    limits: Limits,
+    gateway: Gateway,
+}
+
+impl Connection {
+    /// Opens the session of a connection that was upgraded; `None`: it was refused one.
+    pub(super) async fn open(
+        accepted: Accepted,
+        stream: Stream,
+        early: Vec<u8>,
+    ) -> Option<Box<Self>> {
+        let Accepted {
+            gateway,
+            admission,
+            request,
+        } = accepted;
+        let (edge, limits) = (gateway.edge(), gateway.limits());
+        let clock = edge.deps().clock.clone();
+        // Without topics in the URL, the first frame is a `hello` from a client that may be anyone.
+        let first = match &request {
+            Ok((query, _)) if !query.topics.is_empty() => limits.frame,
+            Ok(_) | Err(_) => limits.frame.min(SessionLimits::head_bytes(limits.topics)),
+        };
+        let wire = WsWire::new(stream.socket().clone());
+        let subscribed = match request {
+            Ok((query, principal)) => {
+                let request = read::subscribe_request("ws", Mode::Interactive(admission), query);
+                edge.subscribe(principal, request, wire).await
+            }
+            Err(refusal) => Err(refusal),
+        };
+        let session = match subscribed {
+            Ok(session) => session,
+            Err(refusal) => {
+                refuse(&clock, stream, refusal).await;
+                return None;
+            }
+        };
+        let mut filter = FrameSizeFilter::new(limits.frame).first(first);
+        let mut begun = Vec::new();
+        filter.push(&early, &mut begun);
+        let shared = Shared {
+            stream,
+            session: session.handle().clone(),
+            clock,
+            filter,
+            pace: Pace::default(),
+            ready: Vec::new(),
+        };
+        let config = WebSocketConfig::default()
+            .read_buffer_size(READ_BUFFER)
+            .write_buffer_size(0)
+            .max_write_buffer_size(4 << 10)
+            .max_message_size(Some(limits.frame + 1))
+            .max_frame_size(Some(limits.frame + 1));
+        let socket =
+            WebSocketStream::from_partially_read(shared, begun, Role::Server, Some(config)).await;
+        let gate = Arc::new(Semaphore::new(limits.in_flight));
+        Some(Box::new(Self {
+            socket,
+            session,
+            gate,
+            first: Some(first),
+            has_published: false,
+            limits,
+            gateway,
+        }))
+    }
+
+    /// Serves it to its end.
+    pub(super) async fn serve(mut self: Box<Self>) {
+        let clock = self.gateway.edge().deps().clock.clone();
+        let stop = self.gateway.edge().deps().stop.clone();
+        let handle = self.session.handle().clone();
+        let mut permit = None;
+        // Set once the last word was said: then the client has a moment to take it.
+        let mut parting: Option<BoxFuture<'static, ()>> = None;
+        let mut reading = true;
+        loop {
+            let clogged = handle.with_wire(|wire| wire.is_clogged());
+            let Self {
+                socket,
+                session,
+                gate,
+                ..
+            } = &mut *self;
+            let stream = socket.get_ref().stream.clone();
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => return,
+                () = handle.disconnected(), if parting.is_none() => {
+                    parting = Some(clock.sleep(PARTING));
+                }
+                Some(()) = OptionFuture::from(parting.as_mut()) => return,
+                stopped = pump(session, &stream, clogged) => match stopped {
+                    // Reading goes on.
+                    Stopped::Eased => {}
+                    Stopped::Gone => {
+                        drop(permit);
+                        return Box::pin(self.finish(reading)).await;
+                    }
+                    Stopped::Ended => {
+                        Box::pin(self.finish(false)).await;
+                        let mut stream = stream;
+                        let ended = Box::pin(part(&mut stream));
+                        tokio::select! {
+                            biased;
+                            // Both ends have said all they had to say, or the client is gone.
+                            _ = ended => {}
+                            () = clock.sleep(PARTING) => {}
+                        }
+                        return;
+                    }
+                },
+                free = gate.clone().acquire_owned(), if permit.is_none() && reading => {
+                    permit = free.ok();
+                }
+                message = socket.next(), if permit.is_some() && reading && !clogged => {
+                    if let Some(permit) = permit.take() {
+                        if matches!(message, Some(Ok(Message::Close(_)))) {
+                            // A client that sees its Close echoed knows that its publishes are on their way.
+                            Box::pin(self.finish(false)).await;
+                            // tungstenite has its answer ready: onto the wire with it.
+                            self.socket.flush().await.ok();
+                        }
+                        reading = self.take(message, permit);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Waits until the publishes that the client sent before the end are submitted. `read_rest`: writing has failed, but
+    /// frames that arrived earlier may still be unread.
+    async fn finish(&mut self, read_rest: bool) {
+        let deps = self.gateway.edge().deps();
+        let (timeout, stop) = (deps.clock.sleep(LAST_PUBLISHES), deps.stop.clone());
+        let submitted = async {
+            if read_rest {
+                self.session.handle().close();
+                while let Ok(permit) = self.gate.clone().acquire_owned().await {
+                    let message = self.socket.next().await;
+                    if !self.take(message, permit) {
+                        break;
+                    }
+                }
+            }
+            if std::mem::take(&mut self.has_published) {
+                self.session.publishes_submitted().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = submitted => {}
+            () = timeout => {}
+            () = stop.cancelled() => {}
+        }
+    }
+
+    /// Hands a frame to the actor. False: nothing more is read.
+    fn take(
+        &mut self,
+        message: Option<Result<Message, Error>>,
+        permit: OwnedSemaphorePermit,
+    ) -> bool {
+        let command = match message {
+            // What a client sends as text, the sieve hands on as binary, and the other way round.
+            Some(Ok(Message::Binary(text))) => {
+                let frame = self.first.take().unwrap_or(self.limits.frame);
+                if text.len() <= frame && std::str::from_utf8(&text).is_err() {
+                    return self.fail(1007, "text that is not UTF-8");
+                }
+                let limits = Limits {
+                    frame,
+                    ..self.limits
+                };
+                let frame = ClientFrame::read(&text, &limits);
+                let id = match &frame {
+                    Ok(ClientFrame::Publish { .. }) => {
+                        self.has_published = true;
+                        None
+                    }
+                    Ok(frame) => Some(frame.id()),
+                    Err(bad) => Some(bad.id),
+                };
+                let command = frame.map(decode::command);
+                let command = command.map_err(|bad| decode::bad_command(*bad));
+                self.count_frame(id).and(command)
+            }
+            Some(Ok(Message::Text(_))) => Err(decode::bad_command(BadFrame::binary())),
+            Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => return true,
+            Some(Err(_)) if self.socket.get_ref().pace.is_over() => {
+                self.session.disconnect(too_many());
+                return false;
+            }
+            Some(Err(Error::Utf8(_))) => return self.fail(1007, "text that is not UTF-8"),
+            Some(Err(Error::Capacity(_))) => return self.fail(1009, "far too large"),
+            Some(Err(error)) if breaks_rules(&error) => {
+                return self.fail(1002, "not a valid WebSocket frame");
+            }
+            // The Close was answered on the wire; nothing of ours follows it.
+            Some(Ok(Message::Close(_)) | Err(_)) | None => {
+                self.session.handle().close();
+                return false;
+            }
+        };
+        self.session.submit(command, permit)
+    }
+
+    /// Counts a frame against the rate limit. `id` is the frame's own optional id, or `None` for a
+    /// publish, which is not counted.
+    fn count_frame(&mut self, id: Option<Option<u64>>) -> Result<(), BadCommand> {
+        let shared = self.socket.get_mut();
+        let now = shared.clock.now();
+        match shared.pace.count(now, u32::from(id.is_some())) {
+            PaceVerdict::Fine => Ok(()),
+            verdict @ (PaceVerdict::Refused { .. } | PaceVerdict::Over) => Err(BadCommand {
+                id: id.flatten(),
+                refusal: too_many(),
+                fatal: verdict == PaceVerdict::Over,
+            }),
+        }
+    }
+
+    /// Ends the connection of a client that breaks the rules of WebSocket itself (RFC 6455, 7.1.7).
+    fn fail(&self, status: u16, why: &str) -> bool {
+        let mut close = Vec::new();
+        put_close(&mut close, status, why);
+        self.session.handle().write(|wire| wire.push(close.into()));
+        self.session.handle().close();
+        false
+    }
+}
+
+fn too_many() -> Refusal {
+    let why = "more frames per second than a session may send, not counting publishes";
+    Refusal::new(Code::RateLimited, why).retry_after(1_000)
+}
+
+/// True if the client is there and sent what is no frame, false if it is gone.
+fn breaks_rules(error: &Error) -> bool {
+    let gone = ProtocolError::ResetWithoutClosingHandshake;
+    if let Error::Protocol(how) = error {
+        return *how != gone;
+    }
+    false
+}
+
+/// Why a pump stopped.
+enum Stopped {
+    /// The session is over and all was said.
+    Ended,
+    /// The other end is gone.
+    Gone,
+    /// It was clogged, and is not any more.
+    Eased,
+}
+
+/// Pumps until the session is over, or until a clogged wire has room again.
+async fn pump(session: &mut Session<WsWire>, stream: &Stream, clogged: bool) -> Stopped {
+    poll_fn(|cx| {
+        loop {
+            let pumped = session.poll_pump(cx);
+            match pumped {
+                Pumped::Over => return Poll::Ready(Stopped::Ended),
+                Pumped::Broken => return Poll::Ready(Stopped::Gone),
+                Pumped::Idle | Pumped::Blocked => {}
+            }
+            if clogged && !session.handle().with_wire(|wire| wire.is_clogged()) {
+                return Poll::Ready(Stopped::Eased);
+            }
+            if pumped == Pumped::Idle {
+                return Poll::Pending;
+            }
+            if std::task::ready!(stream.socket().poll_write_ready(cx)).is_err() {
+                return Poll::Ready(Stopped::Gone);
+            }
+        }
+    })
+    .await
+}
+
+/// What tungstenite reads from and writes its own small frames to.
+struct Shared {
+    stream: Stream,
+    session: SessionHandle<WsWire>,
+    clock: Arc<dyn Clock>,
+    filter: FrameSizeFilter,
+    pace: Pace,
+    /// What came through the sieve and is not read yet.
+    ready: Vec<u8>,
+}
+
+impl AsyncRead for Shared {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        while this.ready.is_empty() {
+            let mut piece = [0; READ_BUFFER];
+            let mut read = ReadBuf::new(&mut piece);
+            std::task::ready!(Pin::new(&mut this.stream).poll_read(cx, &mut read))?;
+            if read.filled().is_empty() {
+                return Poll::Ready(Ok(()));
+            }
+            let now = this.clock.now();
+            this.session.record_activity(now);
+            this.filter.push(read.filled(), &mut this.ready);
+            match this.pace.count(now, this.filter.take_idle()) {
+                PaceVerdict::Fine | PaceVerdict::Refused { again: true } => {}
+                PaceVerdict::Refused { again: false } => this.session.send_error(too_many()),
+                PaceVerdict::Over => return Poll::Ready(Err(io::Error::other("too many frames"))),
+            }
+        }
+        let count = buf.remaining().min(this.ready.len());
+        buf.put_slice(&this.ready[..count]);
+        this.ready.drain(..count);
+        if this.ready.is_empty() {
+            // An idle connection keeps nothing.
+            this.ready = Vec::new();
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Shared {
+    /// tungstenite writes whole frames at once: they join the wire as they are.
+    fn poll_write(
+        self: Pin<&mut Self>,
+        _cx: &mut Context<'_>,
+        frames: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.session
+            .write(|wire| wire.push(Bytes::copy_from_slice(frames)));
+        Poll::Ready(Ok(frames.len()))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}

@@ -1,0 +1,266 @@
+//! What of a client's bytes reaches the reader of frames. A message above the limit comes as its
+//! beginning, so that it can be refused by its id and the session goes on; the rest is passed over as it
+//! arrives.
+//!
+//! A beginning may end within a character, and a reader of text takes that for a broken client. So text
+//! comes to it as binary, which it hands on unread, and binary, of which there is none in this protocol,
+//! as empty text.
+
+use fanfare_protocol::ws::put_length;
+
+const OPCODE: u8 = 0x0f;
+const TEXT: u8 = 0x1;
+const BINARY: u8 = 0x2;
+/// Opcodes from here on are of control frames, which stand between the parts of a message.
+const CONTROL: u8 = 0x8;
+const MASKED: u8 = 0x80;
+/// Of the last part of a message.
+const LAST: u8 = 0x80;
+/// A frame that announces more is no paste: nobody waits for its end.
+const ENDLESS: u64 = 64 << 20;
+/// Most bytes of a header.
+const LONGEST: usize = 14;
+
+/// Reads headers of frames and lets their payloads through, as far as they fit.
+#[derive(Debug)]
+pub(super) struct FrameSizeFilter {
+    /// Most bytes of a message that come through, and of the one that begins next.
+    most: u64,
+    next: u64,
+    /// A frame's header as far as it has come.
+    head: [u8; LONGEST],
+    have: usize,
+    /// Bytes of the current frame that come through, and those after them that do not.
+    through: u64,
+    over: u64,
+    /// What of the current message may still come through.
+    room: u64,
+    /// Control frames, and parts of messages that bring nothing, since somebody asked.
+    idle: u32,
+}
+
+impl FrameSizeFilter {
+    /// `limit`: most bytes of a message that is read. One byte more tells those that are larger.
+    pub(super) fn new(limit: usize) -> Self {
+        let most = limit as u64 + 1;
+        Self {
+            most,
+            next: most,
+            head: [0; LONGEST],
+            have: 0,
+            through: 0,
+            over: 0,
+            room: 0,
+            idle: 0,
+        }
+    }
+
+    /// The same with another limit for the first message.
+    pub(super) fn first(mut self, limit: usize) -> Self {
+        self.next = limit as u64 + 1;
+        self
+    }
+
+    /// Takes the next bytes of a client and appends what the reader gets to see.
+    pub(super) fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) {
+        while !bytes.is_empty() {
+            if self.through > 0 {
+                out.extend_from_slice(take(&mut bytes, &mut self.through));
+            } else if self.over > 0 {
+                take(&mut bytes, &mut self.over);
+            } else {
+                self.head[self.have] = bytes[0];
+                self.have += 1;
+                bytes = &bytes[1..];
+                if self.have == length(&self.head[..self.have]) {
+                    self.frame(out);
+                    self.have = 0;
+                }
+            }
+        }
+    }
+
+    /// Frames since the last call that the reader has work with and no message from.
+    pub(super) fn take_idle(&mut self) -> u32 {
+        std::mem::take(&mut self.idle)
+    }
+
+    /// A header is whole: decides what of its frame comes through.
+    fn frame(&mut self, out: &mut Vec<u8>) {
+        let head = &self.head[..self.have];
+        let (first, second) = (head[0], head[1]);
+        let (long, key) = head[2..].split_at(self.have - 2 - key(second));
+        let size = match long {
+            [] => u64::from(second & !MASKED),
+            long => long
+                .iter()
+                .fold(0, |size, byte| size << 8 | u64::from(*byte)),
+        };
+        let opcode = first & OPCODE;
+        if opcode >= CONTROL || size == 0 && first & LAST == 0 {
+            self.idle = self.idle.saturating_add(1);
+        }
+        // The reader of frames has a word for what is no length, or far too much.
+        if opcode >= CONTROL || size > ENDLESS {
+            self.through = size;
+            return out.extend_from_slice(head);
+        }
+        let opcode = match opcode {
+            TEXT => {
+                self.room = std::mem::replace(&mut self.next, self.most);
+                BINARY
+            }
+            BINARY => {
+                (self.room, self.next) = (0, self.most);
+                TEXT
+            }
+            other => other,
+        };
+        self.through = size.min(self.room);
+        self.over = size - self.through;
+        self.room -= self.through;
+        out.push(first & !OPCODE | opcode);
+        put_length(out, second & MASKED, self.through);
+        out.extend_from_slice(key);
+    }
+}
+
+/// Takes as many bytes as are wanted and there.
+fn take<'a>(bytes: &mut &'a [u8], wanted: &mut u64) -> &'a [u8] {
+    let count = usize::try_from(*wanted).map_or(bytes.len(), |wanted| wanted.min(bytes.len()));
+    let (taken, rest) = bytes.split_at(count);
+    *wanted -= count as u64;
+    *bytes = rest;
+    taken
+}
+
+/// Bytes of a header, as far as its beginning tells.
+fn length(head: &[u8]) -> usize {
+    let Some(second) = head.get(1) else { return 2 };
+    let long = match second & !MASKED {
+        126 => 2,
+        127 => 8,
+        _ => 0,
+    };
+    2 + long + key(*second)
+}
+
+/// Bytes of the key that a payload is masked with.
+fn key(second: u8) -> usize {
+    if second & MASKED == 0 { 0 } else { 4 }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use tokio_tungstenite::tungstenite::Message;
+    use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+    use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
+    use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketContext};
+
+    use super::*;
+
+    const LIMIT: usize = 200;
+
+    /// A frame as a client sends it.
+    fn frame(data: Data, payload: &[u8], last: bool) -> Vec<u8> {
+        masked(Frame::message(payload.to_vec(), OpCode::Data(data), last))
+    }
+
+    fn masked(mut frame: Frame) -> Vec<u8> {
+        frame.header_mut().mask = Some([1, 2, 3, 4]);
+        let mut out = Vec::new();
+        frame.format(&mut out).unwrap();
+        out
+    }
+
+    fn text(payload: &str) -> Vec<u8> {
+        frame(Data::Text, payload.as_bytes(), true)
+    }
+
+    /// What a reader makes of bytes that come in pieces of `piece`.
+    fn read(bytes: &[u8], piece: usize) -> Vec<Message> {
+        let mut filter = FrameSizeFilter::new(LIMIT);
+        let mut out = Vec::new();
+        for piece in bytes.chunks(piece) {
+            filter.push(piece, &mut out);
+        }
+        let mut reader = WebSocketContext::from_partially_read(out, Role::Server, None);
+        let mut nothing = std::io::Cursor::new(Vec::new());
+        std::iter::from_fn(|| reader.read(&mut nothing).ok()).collect()
+    }
+
+    #[test]
+    fn a_message_above_the_limit_comes_as_its_beginning_and_the_next_one_whole() {
+        let large = "é".repeat(LIMIT);
+        let sent = [text("a"), text(&large), text("b")].concat();
+        for piece in [1, 3, 7, 1_000] {
+            let read = read(&sent, piece);
+            let payloads: Vec<_> = read
+                .iter()
+                .map(|message| message.clone().into_data())
+                .collect();
+            assert_eq!(payloads.len(), 3);
+            assert_eq!((&*payloads[0], &*payloads[2]), (&b"a"[..], &b"b"[..]));
+            assert_eq!(payloads[1], &large.as_bytes()[..=LIMIT]);
+            assert!(read.iter().all(Message::is_binary));
+        }
+    }
+
+    #[test]
+    fn the_first_message_may_have_a_limit_of_its_own() {
+        let sent = [text(&"x".repeat(60)), text(&"y".repeat(60))].concat();
+        let mut out = Vec::new();
+        FrameSizeFilter::new(LIMIT).first(50).push(&sent, &mut out);
+        let mut reader = WebSocketContext::from_partially_read(out, Role::Server, None);
+        let mut nothing = std::io::Cursor::new(Vec::new());
+        let sizes = std::iter::from_fn(|| reader.read(&mut nothing).ok());
+        assert_eq!(sizes.map(|read| read.len()).collect::<Vec<_>>(), [51, 60]);
+    }
+
+    #[test]
+    fn the_parts_of_a_message_count_together_and_pings_pass_between_them() {
+        let part = "x".repeat(150);
+        let sent = [
+            frame(Data::Text, part.as_bytes(), false),
+            masked(Frame::ping("you?")),
+            frame(Data::Continue, part.as_bytes(), false),
+            frame(Data::Continue, part.as_bytes(), true),
+            text("b"),
+        ];
+        let read = read(&sent.concat(), 64);
+        assert_eq!(read[0], Message::Ping("you?".into()));
+        assert_eq!(read[1].len(), LIMIT + 1);
+        assert_eq!(read[2], Message::Binary("b".into()));
+    }
+
+    #[test]
+    fn binary_is_told_from_text() {
+        let sent = [
+            frame(Data::Binary, b"\xff\xff", false),
+            frame(Data::Continue, b"\xff", true),
+        ];
+        assert_eq!(read(&sent.concat(), 5), [Message::Text("".into())]);
+    }
+
+    proptest! {
+        #[test]
+        fn what_fits_comes_as_it_was_sent(
+            payloads in prop::collection::vec("\\PC{0,60}", 0..10),
+            piece in 1..100_usize,
+        ) {
+            let payloads: Vec<_> = payloads.iter().filter(|text| text.len() <= LIMIT).collect();
+            let sent: Vec<u8> = payloads.iter().flat_map(|payload| text(payload)).collect();
+            let read = read(&sent, piece);
+            prop_assert_eq!(read.len(), payloads.len());
+            for (message, payload) in read.iter().zip(payloads) {
+                prop_assert_eq!(message.clone().into_data(), payload.as_bytes());
+            }
+        }
+
+        #[test]
+        fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+            FrameSizeFilter::new(LIMIT).push(&bytes, &mut Vec::new());
+        }
+    }
+}

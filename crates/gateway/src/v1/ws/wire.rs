@@ -1,0 +1,91 @@
+//! Queues and writes the frames of a WebSocket. Frames are queued whole, so that nothing can be
+//! written into the middle of another frame.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fanfare_core::gap::Gap;
+use fanfare_core::relay::Span;
+use fanfare_edge::EdgeRun;
+use fanfare_edge::session::{Event, Flush, Target, Wire};
+use fanfare_host::Socket;
+use fanfare_protocol::run::Carrier;
+
+use crate::queue::SocketQueue;
+use crate::v1::encode;
+
+/// Bytes that wait beyond which no frame is read: a client that does not read is not answered.
+const CLOGGED: usize = 128 << 10;
+
+/// Frames on their way to one socket.
+pub(super) struct WsWire {
+    out: SocketQueue,
+}
+
+impl WsWire {
+    pub(super) fn new(socket: Arc<dyn Socket>) -> Self {
+        let out = SocketQueue::new(socket);
+        Self { out }
+    }
+
+    /// Takes whole frames.
+    pub(super) fn push(&mut self, frames: Bytes) {
+        self.out.queue.push(frames);
+    }
+
+    /// True while nothing more should be read from the client.
+    pub(super) fn is_clogged(&self) -> bool {
+        self.waiting() > CLOGGED
+    }
+}
+
+impl Wire for WsWire {
+    fn has_room(&self) -> bool {
+        self.out.has_room()
+    }
+
+    fn waiting(&self) -> usize {
+        self.out.queue.bytes()
+    }
+
+    fn run(
+        &mut self,
+        target: &Target<'_>,
+        _span: &Span,
+        run: &Arc<EdgeRun>,
+        range: Range<u32>,
+    ) -> u32 {
+        if !self.has_room() {
+            return 0;
+        }
+        let encoded = encode::shared(run, target, Carrier::Ws, false);
+        let part = range.start as usize..range.end as usize;
+        let frames = if target.wants_cursor && !target.single_topic {
+            encoded.part_with(part, &|at| target.cursor_at(at))
+        } else {
+            encoded.part(part)
+        };
+        self.push(frames);
+        range.end - range.start
+    }
+
+    fn gap(&mut self, target: &Target<'_>, gap: &Gap) -> bool {
+        if !self.has_room() {
+            return false;
+        }
+        let cursor = target.wants_cursor.then(|| target.cursor_at(gap.to));
+        let mut out = Vec::new();
+        Carrier::Ws.put_gap(&mut out, target.topic, gap, cursor.as_deref());
+        self.push(out.into());
+        true
+    }
+
+    fn send(&mut self, event: Event) {
+        self.push(encode::event(event, Carrier::Ws));
+    }
+
+    fn flush(&mut self) -> (bool, Flush) {
+        self.out.flush()
+    }
+}
