@@ -42,4 +42,4 @@ pub use manual_clock::ManualClock;
 pub use service::HttpService;
 pub use shortcut::{NextPoll, PollShortcut};
 pub use stream_reset::StreamReset;
-pub use takeover::{Handover, ResponseChannel, SocketTakeover, TakeoverHandler};
+pub use takeover::{Handover, SocketTakeover, TakeoverHandler};

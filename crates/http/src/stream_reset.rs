@@ -19,9 +19,4 @@ impl StreamReset {
     pub fn reset(&self) {
         self.0.cancel();
     }
-
-    /// Returns the token that resets the stream when it is cancelled.
-    pub fn into_token(self) -> CancellationToken {
-        self.0
-    }
 }

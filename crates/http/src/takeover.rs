@@ -3,13 +3,9 @@
 
 use std::sync::Arc;
 
-use axum::body::Body;
-use fanfare_host::{Socket, Stream};
+use fanfare_host::Stream;
 use futures_util::future::BoxFuture;
-use http::Request;
 use parking_lot::Mutex;
-
-use crate::stream_reset::StreamReset;
 
 /// Runs a connection after a takeover. It writes the response head, followed by HTTP/1.1 chunks
 /// (including the last one) or by the upgraded protocol. The connection closes when it completes.
@@ -51,34 +47,7 @@ impl SocketTakeover {
     }
 
     /// Removes and returns the handler, if the offer was accepted.
-    pub fn take_handler(&self) -> Option<TakeoverHandler> {
+    pub(crate) fn take_handler(&self) -> Option<TakeoverHandler> {
         self.handler.lock().take()
-    }
-}
-
-/// How a streaming response can reach its client. If both fields are `None`, it is an ordinary
-/// HTTP/1.1 body that hyper writes.
-#[derive(Clone, Default)]
-pub struct ResponseChannel {
-    /// Present if the request came over HTTP/2.
-    pub reset: Option<StreamReset>,
-    /// Present if the request came over the HTTP/1.1 fast path.
-    pub takeover: Option<SocketTakeover>,
-}
-
-impl ResponseChannel {
-    /// Reads the channel from the extensions of a request.
-    pub fn from_request(request: &Request<Body>) -> Self {
-        let extensions = request.extensions();
-        Self {
-            reset: extensions.get::<StreamReset>().cloned(),
-            takeover: extensions.get::<SocketTakeover>().cloned(),
-        }
-    }
-
-    /// Returns the socket, if the response may write to it directly.
-    pub fn socket(&self) -> Option<Arc<dyn Socket>> {
-        let takeover = self.takeover.as_ref()?;
-        Some(Arc::clone(takeover.stream.socket()))
     }
 }

@@ -1,4 +1,5 @@
-//! Joins the stored format of `rpc` to what `consensus` asks of a codec: neither knows the other.
+//! Adapts the stored formats of `rpc` to the `Codec` trait of `consensus`, so that neither crate
+//! depends on the other.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use fanfare_core::shard::{Block, Entry};
 use fanfare_core::view::{Command, View};
 use fanfare_rpc::convert::stored;
 
-/// A pair of functions of the stored format.
+/// A codec made of an encoding and a decoding function.
 struct Stored<C> {
     encode: fn(&C) -> Bytes,
     decode: fn(&Bytes) -> Result<C, stored::Malformed>,
@@ -26,7 +27,7 @@ impl<C: 'static> Codec<C> for Stored<C> {
     }
 }
 
-/// Entries of shards.
+/// Returns the codec for the log entries of shards.
 pub(crate) fn entries() -> Arc<dyn Codec<Entry>> {
     Arc::new(Stored {
         encode: stored::encode_entry,
@@ -34,7 +35,7 @@ pub(crate) fn entries() -> Arc<dyn Codec<Entry>> {
     })
 }
 
-/// Blocks of shards' snapshots.
+/// Returns the codec for the blocks of shard snapshots.
 pub(crate) fn blocks() -> Arc<dyn Codec<Block>> {
     Arc::new(Stored {
         encode: stored::encode_block,
@@ -42,7 +43,7 @@ pub(crate) fn blocks() -> Arc<dyn Codec<Block>> {
     })
 }
 
-/// Commands of the metadata group.
+/// Returns the codec for the commands of the metadata group.
 pub(crate) fn commands() -> Arc<dyn Codec<Command>> {
     Arc::new(Stored {
         encode: stored::encode_view_command,
@@ -50,7 +51,7 @@ pub(crate) fn commands() -> Arc<dyn Codec<Command>> {
     })
 }
 
-/// The whole view.
+/// Returns the codec for a whole view.
 pub(crate) fn views() -> Arc<dyn Codec<View>> {
     Arc::new(Stored {
         encode: stored::encode_view,

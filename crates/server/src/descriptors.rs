@@ -2,41 +2,49 @@
 
 use fanfare_host::descriptor_limit;
 
-/// Descriptors that sessions leave, if there are many more, and if there are few.
-const OTHERS: u64 = 4_096;
-const FEW: u64 = 128;
-/// What a node needs for its log, its snapshots and its own connections, at least: without a file for its log it
-/// ends.
-const OWN: u64 = 40;
-/// Most connections of the other nodes, and of operators.
-const PEERS: u64 = 1_024;
-const OPERATORS: u64 = 256;
+/// Maximum and minimum number of descriptors that sessions may not use.
+const MAX_RESERVED: u64 = 4_096;
+const MIN_RESERVED: u64 = 128;
+/// Minimum number of descriptors kept for the log, snapshots and outgoing connections. A node that
+/// cannot open a log file has to stop.
+const MIN_INTERNAL: u64 = 40;
+/// Maximum number of connections from other nodes, and from operators.
+const MAX_PEERS: u64 = 1_024;
+const MAX_OPERATORS: u64 = 256;
 
-/// For what there are descriptors. Whoever reaches one port takes none from the others, nor from the disk.
+/// The number of descriptors that each kind of connection may use, so that a flood on one port
+/// cannot starve the other ports or the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DescriptorBudget {
     pub(crate) sessions: usize,
-    /// Of clients: beside sessions some poll, publish, or come to be refused.
+    /// Client connections. They exceed `sessions` because some clients only poll, publish or are
+    /// about to be refused.
     pub(crate) connections: usize,
     pub(crate) peers: usize,
     pub(crate) operators: usize,
 }
 
 impl DescriptorBudget {
-    /// Of as many descriptors as the system allows, if it says how many.
-    pub(crate) fn here() -> Self {
-        Self::of(descriptor_limit().unwrap_or(u64::MAX))
+    /// Returns the budget for this process's descriptor limit, or an unlimited one if it is
+    /// unknown.
+    pub(crate) fn for_process() -> Self {
+        Self::new(descriptor_limit().unwrap_or(u64::MAX))
     }
 
-    /// Of so many descriptors.
-    pub(crate) fn of(descriptors: u64) -> Self {
-        let others = OTHERS.min((descriptors / 4).max(FEW)).min(descriptors / 2);
-        let (peers, operators) = (PEERS.min(others / 3), OPERATORS.min(others / 16));
-        let own = OWN.max(others / 4);
+    /// Divides `descriptors` among the kinds of connection.
+    pub(crate) fn new(descriptors: u64) -> Self {
+        let reserved = MAX_RESERVED
+            .min((descriptors / 4).max(MIN_RESERVED))
+            .min(descriptors / 2);
+        let (peers, operators) = (
+            MAX_PEERS.min(reserved / 3),
+            MAX_OPERATORS.min(reserved / 16),
+        );
+        let internal = MIN_INTERNAL.max(reserved / 4);
         let count = |left: u64| usize::try_from(left).unwrap_or(usize::MAX).max(1);
         Self {
-            sessions: count(descriptors - others),
-            connections: count(descriptors.saturating_sub(peers + operators + own)),
+            sessions: count(descriptors - reserved),
+            connections: count(descriptors.saturating_sub(peers + operators + internal)),
             peers: count(peers),
             operators: count(operators),
         }
@@ -48,17 +56,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn descriptors_are_left_for_what_must_go_on() {
-        let room = |descriptors| {
-            let room = DescriptorBudget::of(descriptors);
-            let all = room.connections + room.peers + room.operators;
-            assert!(room.sessions <= room.connections);
+    fn descriptors_are_reserved_for_peers_operators_and_the_disk() {
+        let budget = |descriptors| {
+            let budget = DescriptorBudget::new(descriptors);
+            let all = budget.connections + budget.peers + budget.operators;
+            assert!(budget.sessions <= budget.connections);
             assert!(all + 40 <= usize::try_from(descriptors).unwrap());
-            (room.sessions, room.connections, room.peers, room.operators)
+            (
+                budget.sessions,
+                budget.connections,
+                budget.peers,
+                budget.operators,
+            )
         };
-        assert_eq!(room(1_048_576), (1_044_480, 1_046_272, 1_024, 256));
-        assert_eq!(room(16_384), (12_288, 14_080, 1_024, 256));
-        assert_eq!(room(1_024), (768, 859, 85, 16));
-        assert_eq!(room(256), (128, 166, 42, 8));
+        assert_eq!(budget(1_048_576), (1_044_480, 1_046_272, 1_024, 256));
+        assert_eq!(budget(16_384), (12_288, 14_080, 1_024, 256));
+        assert_eq!(budget(1_024), (768, 859, 85, 16));
+        assert_eq!(budget(256), (128, 166, 42, 8));
     }
 }

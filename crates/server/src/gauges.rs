@@ -1,4 +1,4 @@
-//! How a node stands, as numbers that an alert is made of: ready, what it leads, who lags behind it.
+//! The gauges on which alerts are based: readiness, leaderships and replica lag.
 
 use std::collections::BTreeMap;
 
@@ -8,71 +8,74 @@ use fanfare_core::view::View;
 use fanfare_host::Gauge;
 use fanfare_rpc::members::ReplicaStatus;
 
-/// How far each replica has applied its shard's log, as its node told last: also one that is silent by now.
+/// Returns the log index that each replica last reported as applied, even if its node is now
+/// unreachable.
 pub(crate) fn applied<'a>(
-    told: impl IntoIterator<Item = &'a ReplicaStatus>,
+    reports: impl IntoIterator<Item = &'a ReplicaStatus>,
 ) -> BTreeMap<ReplicaId, u64> {
-    told.into_iter()
+    reports
+        .into_iter()
         .map(|row| (row.replica, row.applied))
         .collect()
 }
 
-/// Entries that each other replica lacks of a shard that `leader` leads. A leader knows only who has answered
-/// since it was elected, and takes anybody else for empty; what they have `applied` they have.
+/// Returns how many entries each other replica is missing in a shard that `leader` leads. A leader
+/// assumes that a replica is empty until it has responded in the current term, so `applied` caps
+/// that estimate.
 pub(crate) fn lags(
     leader: &ReplicaStatus,
     applied: &BTreeMap<ReplicaId, u64>,
 ) -> Vec<(ReplicaId, u64)> {
     let lag = |(id, behind): &(ReplicaId, u64)| {
-        let lacks = applied
+        let missing = applied
             .get(id)
             .map(|applied| leader.applied.saturating_sub(*applied));
-        (*id, lacks.map_or(*behind, |lacks| lacks.min(*behind)))
+        (*id, missing.map_or(*behind, |missing| missing.min(*behind)))
     };
     leader.behind.iter().map(lag).collect()
 }
 
-/// Written once a report, read at each scrape.
+/// Updated with each replica report, and read at each scrape.
 #[derive(Debug, Default)]
 pub(crate) struct NodeGauges {
     /// 1 while clients should be sent here.
     pub(crate) ready: Gauge,
-    /// How many things an operator should look at.
+    /// The number of problems that an operator should look at.
     pub(crate) remarks: Gauge,
-    /// 1 while it sends its clients away on purpose.
+    /// 1 while the node is deliberately moving its clients elsewhere.
     pub(crate) draining: Gauge,
-    /// 1 while the metadata's leader is reached.
+    /// 1 while the metadata leader is reachable.
     pub(crate) informed: Gauge,
-    /// Most sessions of this node.
+    /// Maximum number of sessions on this node.
     pub(crate) sessions_limit: Gauge,
-    /// Bytes of memory that the process has, and may have.
+    /// The resident memory of the process and its limit, in bytes.
     pub(crate) memory: Gauge,
     pub(crate) memory_limit: Gauge,
-    /// Shards of the cluster, by the newest view this node has.
+    /// Shards in the cluster, according to this node's newest view.
     pub(crate) shards: Gauge,
-    /// Replicas here.
+    /// Replicas on this node.
     pub(crate) replicas: Gauge,
-    /// Of these, those that lead and hear a majority.
+    /// Replicas on this node that lead and can reach a majority.
     pub(crate) shards_led: Gauge,
-    /// Most entries that a replica lacks of a shard that is led here.
+    /// The largest number of entries that any replica is missing in a shard led here.
     pub(crate) replica_lag: Gauge,
-    /// Bytes of messages that its replicas retain, and the ephemeral topics led here.
+    /// Bytes of messages retained by this node's replicas and by the ephemeral topics led here.
     pub(crate) history: Gauge,
-    /// Most bytes of them, by its configuration.
+    /// The budget for `history`.
     pub(crate) history_budget: Gauge,
-    /// How many ms this node's wall clock is away from most others.
+    /// The difference between this node's wall clock and that of most others, in milliseconds.
     pub(crate) clock_off: Gauge,
-    /// Shards led here that serve nobody, since their replicas differ.
+    /// Shards led here that have halted because their replicas have diverged.
     pub(crate) shards_halted: Gauge,
     /// Topics of the shards led here.
     pub(crate) topics_led: Gauge,
-    /// Those that are forgotten.
+    /// Topics of those shards that have been forgotten.
     pub(crate) topics_forgotten: Gauge,
 }
 
 impl NodeGauges {
-    /// Notes what the node's replicas are now. `applied`: how far those of other nodes are.
-    pub(crate) fn note(
+    /// Updates the replica gauges. `applied` is the progress of replicas on other nodes.
+    pub(crate) fn update(
         &self,
         view: &View,
         rows: &[ReplicaStatus],
@@ -89,8 +92,8 @@ impl NodeGauges {
         self.replica_lag.set(lag.max().unwrap_or(0));
     }
 
-    /// Notes what they hold.
-    pub(crate) fn note_held(&self, rows: &[ShardStatus]) {
+    /// Updates the topic and history gauges.
+    pub(crate) fn update_usage(&self, rows: &[ShardStatus]) {
         let led = |of: fn(&ShardStatus) -> usize| {
             let all: usize = rows.iter().filter(|row| row.leads).map(of).sum();
             u64::try_from(all).unwrap_or(u64::MAX)
@@ -105,8 +108,8 @@ impl NodeGauges {
     }
 }
 
-/// What the rest of the cluster is told of a replica here.
-pub(crate) fn told(status: ShardStatus) -> ReplicaStatus {
+/// Converts the status of a local replica into the form that is reported to other nodes.
+pub(crate) fn replica_report(status: ShardStatus) -> ReplicaStatus {
     let group = &status.group;
     let settled = !group.joint && group.members_committed;
     let voters = match settled {
@@ -146,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_does_not_take_a_node_that_hangs_for_an_empty_one() {
+    fn a_new_leader_does_not_count_a_hung_replica_as_empty() {
         let (hangs, new) = (ReplicaId(3), ReplicaId(4));
         let leader = ReplicaStatus {
             applied: 11_354,
@@ -166,19 +169,19 @@ mod tests {
             behind: leader.behind[..2].to_vec(),
             ..leader
         };
-        gauges.note(&View::empty(), &[two], &applied);
+        gauges.update(&View::empty(), &[two], &applied);
         assert_eq!(gauges.replica_lag.get(), 52);
     }
 
     #[test]
-    fn only_what_is_led_here_is_counted_as_led_and_tells_of_lag() {
+    fn only_shards_led_here_count_towards_lag() {
         let gauges = NodeGauges::default();
         let rows = [
             row(1, true, &[0, 7]),
             row(2, false, &[900]),
             row(3, true, &[]),
         ];
-        gauges.note(&View::empty(), &rows, &BTreeMap::new());
+        gauges.update(&View::empty(), &rows, &BTreeMap::new());
         let seen = [
             &gauges.replicas,
             &gauges.shards_led,
@@ -186,7 +189,7 @@ mod tests {
             &gauges.shards,
         ];
         assert_eq!(seen.map(Gauge::get), [3, 2, 7, 0]);
-        gauges.note(&View::empty(), &[], &BTreeMap::new());
+        gauges.update(&View::empty(), &[], &BTreeMap::new());
         assert_eq!(seen.map(Gauge::get), [0; 4]);
     }
 }

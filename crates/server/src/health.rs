@@ -1,5 +1,5 @@
-//! Whether a node lives and whether clients should be sent to it: what its start and stop have come to,
-//! and the verdict of `core::readiness` for the time between.
+//! The readiness of a node. It combines the progress of startup and shutdown with the verdict of
+//! `core::readiness` for the time in between.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -10,21 +10,21 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::remarks::Remarks;
 
-/// What must hold before a node is ready.
+/// A step of startup that must complete before a node is ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Condition {
-    /// The data directory is this node's and the log is recovered.
+    /// The data directory is locked and the log is recovered.
     Recovered,
-    /// A fresh view holds this generation of the node.
+    /// A current view contains this generation of the node.
     Member,
-    /// The accept loops run.
+    /// The accept loops are running.
     Accepting,
 }
 
 impl Condition {
     const ALL: [Self; 3] = [Self::Recovered, Self::Member, Self::Accepting];
 
-    fn lacking(self) -> Reason {
+    fn reason_if_missing(self) -> Reason {
         match self {
             Self::Recovered => Reason::Recovering,
             Self::Member => Reason::NotLetIn,
@@ -35,18 +35,19 @@ impl Condition {
 
 #[derive(Debug)]
 struct State {
-    met: Vec<Condition>,
+    completed: Vec<Condition>,
     draining: bool,
-    /// What keeps it from serving now.
-    trouble: Option<Reason>,
+    /// The reason why the running node cannot serve, if any.
+    problem: Option<Reason>,
 }
 
-/// What a node says that runs, and neither it nor anybody whom it asks has a cluster.
+/// The explanation when neither this node nor any of its seeds has a cluster.
 const NO_CLUSTER: &str = "this node is running but does not belong to a cluster yet, and neither do its \
                           seeds: create one, once, with `fanfare cluster init` on one of them. If they did \
                           belong to one, their data directories are empty or not mounted: check that first";
-/// The same of a node that can ask nobody: another cluster is soon made by mistake.
-const BY_ITSELF: &str = "this node is running but does not belong to a cluster yet, and its `seeds` do not \
+/// The explanation when the node has no other seeds, so that it is easy to create a second cluster
+/// by mistake.
+const NO_OTHER_SEEDS: &str = "this node is running but does not belong to a cluster yet, and its `seeds` do not \
                          name another node. To join others, add some of them there and restart it; to create \
                          a cluster of this node alone: `fanfare cluster init`";
 
@@ -54,7 +55,7 @@ const BY_ITSELF: &str = "this node is running but does not belong to a cluster y
 #[derive(Clone)]
 pub struct Health {
     state: Arc<Mutex<State>>,
-    /// Knows whom the node waits for, once it is there.
+    /// Set during startup. It knows which nodes this one is waiting for.
     cluster: Arc<OnceLock<Cluster>>,
     remarks: Remarks,
 }
@@ -68,10 +69,10 @@ impl fmt::Debug for Health {
 impl Default for Health {
     fn default() -> Self {
         let state = State {
-            met: Vec::new(),
+            completed: Vec::new(),
             draining: false,
-            // Until somebody has looked.
-            trouble: Some(Reason::Meeting),
+            // This applies until the first readiness check.
+            problem: Some(Reason::Meeting),
         };
         Self {
             state: Arc::new(Mutex::new(state)),
@@ -82,88 +83,91 @@ impl Default for Health {
 }
 
 impl Health {
-    /// Of a node of which this is remarked.
-    pub(crate) fn of(remarks: Remarks) -> Self {
+    /// Creates the health of a node that has these remarks.
+    pub(crate) fn new(remarks: Remarks) -> Self {
         Self {
             remarks,
             ..Self::default()
         }
     }
 
-    /// What an operator should look at, as this node sees it.
+    /// Returns the problems that this node has noticed and that an operator should look at.
     pub(crate) fn remarks(&self) -> Vec<String> {
         let Some(cluster) = self.cluster.get() else {
             return self.remarks.get(|_| true);
         };
         let others = cluster.others();
-        // Nobody asks again at an address where no node is any more.
+        // A remark about an address that no node has any longer would never be cleared, so it is
+        // hidden.
         let is = |about: &str| !about.contains(':') || others.contains(about);
         let mut all = cluster.remarks();
         all.extend(self.remarks.get(is));
         all
     }
 
-    /// A condition holds from now on.
-    pub fn met(&self, condition: Condition) {
+    /// Records that a step of startup has completed.
+    pub fn complete(&self, condition: Condition) {
         let mut state = self.lock();
-        if !state.met.contains(&condition) {
-            state.met.push(condition);
+        if !state.completed.contains(&condition) {
+            state.completed.push(condition);
         }
     }
 
-    /// The node is leaving: not ready any more.
+    /// Marks the node as leaving, so that it is no longer ready.
     pub fn drain(&self) {
         self.lock().draining = true;
     }
 
-    /// True once the node is leaving.
+    /// Returns true once the node is leaving.
     pub fn is_draining(&self) -> bool {
         self.lock().draining
     }
 
-    /// What keeps the node from serving as it runs, if anything does.
-    pub(crate) fn judge(&self, trouble: Option<Reason>) {
-        self.lock().trouble = trouble;
+    /// Sets or clears the reason why the running node cannot serve.
+    pub(crate) fn set_problem(&self, problem: Option<Reason>) {
+        self.lock().problem = problem;
     }
 
-    /// `Ok` if clients should be sent here; else what weighs most.
+    /// Returns `Ok` if clients should be sent here, and otherwise the most important reason why
+    /// not.
     pub fn ready(&self) -> Result<(), Reason> {
         let state = self.lock();
         if state.draining {
             return Err(Reason::Draining);
         }
-        let missing = Condition::ALL.iter().find(|c| !state.met.contains(c));
-        match missing.map(|c| c.lacking()).or(state.trouble) {
+        let missing = Condition::ALL.iter().find(|c| !state.completed.contains(c));
+        match missing.map(|c| c.reason_if_missing()).or(state.problem) {
             Some(reason) => Err(reason),
             None => Ok(()),
         }
     }
 
-    /// Whom it can ask why the node waits.
-    pub(crate) fn knows(&self, cluster: Cluster) {
+    /// Provides the membership, which can explain what the node is waiting for.
+    pub(crate) fn set_cluster(&self, cluster: Cluster) {
         self.cluster.get_or_init(|| cluster);
     }
 
-    /// What to do about a node that runs and belongs to no cluster, as far as it can find out.
+    /// Returns advice for the operator if the node appears to belong to no cluster.
     pub(crate) fn no_cluster(&self) -> Option<String> {
         let cluster = self
             .cluster
             .get()
             .filter(|cluster| cluster.has_no_cluster())?;
-        let whom = cluster.waits_for();
-        Some(match whom.is_empty() {
-            true if cluster.others().is_empty() => BY_ITSELF.to_owned(),
+        let unreachable = cluster.waits_for();
+        Some(match unreachable.is_empty() {
+            true if cluster.others().is_empty() => NO_OTHER_SEEDS.to_owned(),
             true => NO_CLUSTER.to_owned(),
-            // Who makes another one instead has two.
+            // The unreachable nodes may have a cluster, and `init` would then create a second one.
             false => format!(
-                "this node is running but does not belong to a cluster yet; {whom}: if they have one, this \
+                "this node is running but does not belong to a cluster yet; {unreachable}: if they have one, this \
                  node joins once it reaches them; if not, start them and create one, once, with `fanfare \
                  cluster init`"
             ),
         })
     }
 
-    /// The same as [`Health::ready`] in words, with the nodes that are not reached if it waits for them.
+    /// Like [`Health::ready`], but the error is a full explanation that names any unreachable
+    /// nodes.
     pub(crate) fn explain(&self) -> Result<(), String> {
         let Err(why) = self.ready() else {
             return Ok(());
@@ -182,11 +186,11 @@ impl Health {
             return Err(why.to_string());
         };
         let mut all = match none {
-            // It says whom it cannot reach, too.
+            // This text already names the unreachable nodes.
             Some(none) => vec![none],
             None => vec![why.to_string(), cluster.waits_for()],
         };
-        // Whom the others cannot reach waits for ever, though it reaches all of them.
+        // A node that others cannot reach waits forever, even if it reaches all of them.
         all.extend(cluster.not_met());
         all.extend(self.remarks());
         all.retain(|more| !more.is_empty());
@@ -203,16 +207,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_ready_once_everything_holds_and_until_it_leaves() {
+    fn a_node_is_ready_from_the_end_of_startup_until_it_drains() {
         let health = Health::default();
         for condition in Condition::ALL {
-            assert_eq!(health.ready(), Err(condition.lacking()));
-            health.met(condition);
+            assert_eq!(health.ready(), Err(condition.reason_if_missing()));
+            health.complete(condition);
         }
-        assert_eq!(health.ready(), Err(Reason::Meeting), "nobody has looked");
-        health.judge(None);
+        assert_eq!(
+            health.ready(),
+            Err(Reason::Meeting),
+            "before the first check"
+        );
+        health.set_problem(None);
         assert_eq!(health.ready(), Ok(()));
-        health.judge(Some(Reason::StoreFull));
+        health.set_problem(Some(Reason::StoreFull));
         assert_eq!(health.ready(), Err(Reason::StoreFull));
         health.drain();
         assert_eq!(health.ready(), Err(Reason::Draining));

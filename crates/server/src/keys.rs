@@ -1,8 +1,8 @@
-//! Keys that tokens are checked with, from where the configuration names them.
+//! Loads the keys that verify tokens from the sources that the configuration names.
 
-mod follow;
 mod issuer;
 mod proxy;
+mod reload;
 mod requests;
 
 use std::fmt::Display;
@@ -15,46 +15,45 @@ use fanfare_host::{Clock, Connector, Disk};
 use crate::config::{Allowed, Auth, Problem, Source};
 use crate::text;
 
-pub(crate) use follow::of;
 use issuer::Endpoint;
 pub(crate) use issuer::check_url;
+pub(crate) use reload::load;
 
-/// The secret of `fanfare dev`, where nobody gives another: good for trying things out, and refused by
-/// `serve`.
+/// The default secret of `fanfare dev`. It is public, so `serve` refuses it.
 pub const DEV_SECRET: &str = "the-secret-of-fanfare-dev-that-everybody-knows";
 
-/// Why nodes of one's own do not take it.
-pub(crate) const KNOWN_TO_ALL: &str =
+/// The error for a configuration that uses [`DEV_SECRET`].
+pub(crate) const DEV_SECRET_ERROR: &str =
     "is the one of `fanfare dev`, which everybody knows: `openssl rand -hex 32` creates another";
 
-/// Most bytes of a file of keys.
-const LARGEST: u64 = 256 << 10;
+/// Maximum size of a key file.
+const MAX_BYTES: u64 = 256 << 10;
 
-/// What is wrong with a key, by the configuration's own name for it.
+/// A problem with a key or certificate, with the name of its setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{key}`{file}: {why}")]
-pub struct Unusable {
+pub struct InvalidKey {
     key: &'static str,
-    /// ` (PATH)`, if it is a file.
+    /// ` (PATH)` if the key is in a file, and otherwise empty.
     file: String,
     why: String,
 }
 
-impl Unusable {
-    fn of(key: &'static str, why: impl Into<String>) -> Self {
+impl InvalidKey {
+    fn new(key: &'static str, why: impl Into<String>) -> Self {
         let (file, why) = (String::new(), why.into());
         Self { key, file, why }
     }
 
-    pub(crate) fn of_file(key: &'static str, path: &Path, why: String) -> Self {
+    pub(crate) fn in_file(key: &'static str, path: &Path, why: String) -> Self {
         let file = format!(" ({})", path.display());
         Self { key, file, why }
     }
 }
 
-impl From<Unusable> for Problem {
-    fn from(bad: Unusable) -> Self {
-        let Unusable { key, file, why } = bad;
+impl From<InvalidKey> for Problem {
+    fn from(bad: InvalidKey) -> Self {
+        let InvalidKey { key, file, why } = bad;
         let what = match file.trim_start() {
             "" => why,
             file => format!("{file}: {why}"),
@@ -67,7 +66,7 @@ impl From<Unusable> for Problem {
     }
 }
 
-/// A file of keys that the configuration names.
+/// A key file that the configuration names.
 #[derive(Clone)]
 struct KeyFile {
     setting: &'static str,
@@ -83,10 +82,11 @@ enum Format {
 }
 
 /// The contents of a [`KeyFile`].
-enum Found {
-    /// Nothing but white space and comments.
+enum KeyFileContents {
+    /// The file has only whitespace and comments.
     Empty,
-    /// Its keys, and those of a set that were skipped. A set may have no usable key.
+    /// The usable keys, of which a set may have none, and descriptions of the keys that were
+    /// skipped.
     Keys(Keys, Vec<String>),
 }
 
@@ -107,40 +107,45 @@ impl KeyFile {
         })
     }
 
-    fn unusable(&self, why: &dyn Display) -> Unusable {
-        Unusable::of_file(self.setting, &self.path, why.to_string())
+    fn invalid(&self, why: &dyn Display) -> InvalidKey {
+        InvalidKey::in_file(self.setting, &self.path, why.to_string())
     }
 
-    fn read(&self, disk: &dyn Disk) -> Result<Found, Unusable> {
+    fn read(&self, disk: &dyn Disk) -> Result<KeyFileContents, InvalidKey> {
         let text = match self.format {
-            Format::Pem => pem_of(disk, &self.path),
-            Format::Secrets | Format::Set => text_of(disk, &self.path),
+            Format::Pem => read_pem_file(disk, &self.path),
+            Format::Secrets | Format::Set => read_text(disk, &self.path),
         };
-        let text = text.map_err(|why| self.unusable(&why))?;
+        let text = text.map_err(|why| self.invalid(&why))?;
         if Keys::is_emptied(&text) {
-            return Ok(Found::Empty);
+            return Ok(KeyFileContents::Empty);
         }
         let found = match self.format {
             Format::Secrets if text.lines().any(|line| line == DEV_SECRET) => {
-                return Err(self.unusable(&format_args!("a line {KNOWN_TO_ALL}")));
+                return Err(self.invalid(&format_args!("a line {DEV_SECRET_ERROR}")));
             }
             Format::Secrets => Keys::secrets(&text).map(|keys| (keys, Vec::new())),
             Format::Pem => Keys::public(&text).map(|keys| (keys, Vec::new())),
             Format::Set => Keys::set(&text),
         };
-        let (keys, skipped) = found.map_err(|why| self.unusable(&why))?;
-        Ok(Found::Keys(keys, skipped))
+        let (keys, skipped) = found.map_err(|why| self.invalid(&why))?;
+        Ok(KeyFileContents::Keys(keys, skipped))
     }
 
-    /// At the start, a file without a usable key is a mistake. Later it means that the keys were withdrawn.
-    fn read_at_start(&self, disk: &dyn Disk) -> Result<(Keys, Vec<String>), Unusable> {
+    /// Reads the file and requires a usable key. At startup an empty file is a mistake, whereas
+    /// later it means that the keys were withdrawn.
+    fn read_at_start(&self, disk: &dyn Disk) -> Result<(Keys, Vec<String>), InvalidKey> {
         match (self.read(disk)?, self.format) {
-            (Found::Empty, Format::Secrets) => Err(self.unusable(&"it contains no secret")),
-            (Found::Empty, Format::Pem | Format::Set) => Err(self.unusable(&"it is empty")),
-            (Found::Keys(keys, skipped), _) if keys.is_empty() => {
-                Err(self.unusable(&no_usable_key(&skipped)))
+            (KeyFileContents::Empty, Format::Secrets) => {
+                Err(self.invalid(&"it contains no secret"))
             }
-            (Found::Keys(keys, skipped), _) => Ok((keys, skipped)),
+            (KeyFileContents::Empty, Format::Pem | Format::Set) => {
+                Err(self.invalid(&"it is empty"))
+            }
+            (KeyFileContents::Keys(keys, skipped), _) if keys.is_empty() => {
+                Err(self.invalid(&no_usable_key(&skipped)))
+            }
+            (KeyFileContents::Keys(keys, skipped), _) => Ok((keys, skipped)),
         }
     }
 }
@@ -152,47 +157,48 @@ fn no_usable_key(skipped: &[String]) -> String {
     }
 }
 
-/// The key of `auth.secret`, if that is set.
-fn secret(auth: &Auth) -> Result<Keys, Unusable> {
+/// Returns the key of `auth.secret`, if that is set.
+fn secret(auth: &Auth) -> Result<Keys, InvalidKey> {
     if auth.secret.0.is_empty() {
         return Ok(Keys::default());
     }
-    Keys::secrets(&auth.secret.0).map_err(|why| Unusable::of("auth.secret", why.to_string()))
+    Keys::secrets(&auth.secret.0).map_err(|why| InvalidKey::new("auth.secret", why.to_string()))
 }
 
-/// Reads all keys that are named but those of `auth.jwks_url`, and says what was passed over in them.
-pub fn read(auth: &Auth, disk: &dyn Disk) -> Result<(Keys, Vec<String>), Unusable> {
-    let (mut keys, mut passed) = (secret(auth)?, Vec::new());
+/// Reads all configured keys except those of `auth.jwks_url`. Also returns descriptions of the keys
+/// that were skipped.
+pub fn read(auth: &Auth, disk: &dyn Disk) -> Result<(Keys, Vec<String>), InvalidKey> {
+    let (mut keys, mut all_skipped) = (secret(auth)?, Vec::new());
     for file in KeyFile::all(auth) {
         let (more, skipped) = file.read_at_start(disk)?;
         keys = keys.and(more);
-        passed.extend(skipped);
+        all_skipped.extend(skipped);
     }
-    Ok((keys, passed))
+    Ok((keys, all_skipped))
 }
 
-/// The same, and those that an issuer publishes, fetched now.
+/// Like [`read`], but also fetches the keys of `auth.jwks_url`.
 pub async fn read_all(
     auth: &Auth,
     disk: &dyn Disk,
     clock: &dyn Clock,
     connector: Arc<dyn Connector>,
-) -> Result<(Keys, Vec<String>), Unusable> {
-    let (keys, mut passed) = read(auth, disk)?;
+) -> Result<(Keys, Vec<String>), InvalidKey> {
+    let (keys, mut all_skipped) = read(auth, disk)?;
     if auth.jwks_url.is_empty() {
-        return Ok((keys, passed));
+        return Ok((keys, all_skipped));
     }
-    let unusable = |why: String| Unusable::of("auth.jwks_url", why);
+    let invalid = |why: String| InvalidKey::new("auth.jwks_url", why);
     let from = Endpoint::new(&auth.jwks_url, issuer::connector(&auth.jwks_url, connector));
-    let from = from.map_err(|why| unusable(why.to_owned()))?;
-    let (published, others) = from.fetch(clock).await.map_err(unusable)?;
-    passed.extend(others);
-    Ok((keys.and(published), passed))
+    let from = from.map_err(|why| invalid(why.to_owned()))?;
+    let (published, others) = from.fetch(clock).await.map_err(invalid)?;
+    all_skipped.extend(others);
+    Ok((keys.and(published), all_skipped))
 }
 
-/// The secrets that tokens are issued with, as [`fanfare_edge::token::Claims::sign`] takes them; `None`: there
-/// are none.
-pub fn secrets(auth: &Auth, disk: &dyn Disk) -> Result<Option<String>, Unusable> {
+/// Returns the signing secrets in the form that [`fanfare_edge::token::Claims::sign`] takes, if any
+/// are configured.
+pub fn secrets(auth: &Auth, disk: &dyn Disk) -> Result<Option<String>, InvalidKey> {
     if !auth.secret.0.is_empty() {
         return Ok(Some(auth.secret.0.clone()));
     }
@@ -200,29 +206,29 @@ pub fn secrets(auth: &Auth, disk: &dyn Disk) -> Result<Option<String>, Unusable>
         return Ok(None);
     }
     let file = &auth.secret_file;
-    let text = text_of(disk, file).map(Some);
-    text.map_err(|why| Unusable::of_file("auth.secret_file", file, why))
+    let text = read_text(disk, file).map(Some);
+    text.map_err(|why| InvalidKey::in_file("auth.secret_file", file, why))
 }
 
-fn bytes_of(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, String> {
-    let bytes = disk.read_configured(path, LARGEST + 1);
+fn read_bytes(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, String> {
+    let bytes = disk.read_configured(path, MAX_BYTES + 1);
     let bytes = bytes.map_err(|why| why.to_string())?;
-    match bytes.len() as u64 > LARGEST {
+    match bytes.len() as u64 > MAX_BYTES {
         true => Err("it is larger than 256 KiB".to_owned()),
         false => Ok(bytes),
     }
 }
 
-fn text_of(disk: &dyn Disk, path: &Path) -> Result<String, String> {
-    text::read(&bytes_of(disk, path)?).map_err(|why| why.to_string())
+fn read_text(disk: &dyn Disk, path: &Path) -> Result<String, String> {
+    text::read(&read_bytes(disk, path)?).map_err(|why| why.to_string())
 }
 
-/// The text of a file that should be in PEM format.
-pub(crate) fn pem_of(disk: &dyn Disk, path: &Path) -> Result<String, String> {
-    text::read_pem(&bytes_of(disk, path)?)
+/// Reads a file that should be in PEM format.
+pub(crate) fn read_pem_file(disk: &dyn Disk, path: &Path) -> Result<String, String> {
+    text::read_pem(&read_bytes(disk, path)?)
 }
 
-/// What a configuration asks of tokens.
+/// Returns the rules that tokens must satisfy.
 pub fn rules(auth: &Auth) -> TokenRules {
     let Allowed {
         subscribe,
@@ -264,7 +270,7 @@ mod tests {
         };
         let (old, new) = ("o".repeat(32), "n".repeat(32));
         let read_as = |bytes: &[u8]| {
-            // Replaced, as editors do.
+            // Replace the file, as editors do.
             drop(RealDisk.remove(&path));
             let file = RealDisk.open(&path, Open::Create).unwrap();
             file.write_all_at(bytes, 0).unwrap();
@@ -289,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn the_secret_that_everybody_knows_is_none_in_a_file_either() {
+    fn the_dev_secret_is_refused_in_a_file_too() {
         let dir = TempDir::new().unwrap();
         let path = dir.path().join("secrets");
         let file = RealDisk.open(&path, Open::Create).unwrap();
@@ -323,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_not_there_is_named() {
+    fn a_missing_file_is_named() {
         let auth = Auth {
             secret: Hidden(DEV_SECRET.to_owned()),
             public_key_file: "/nowhere/issuer.pem".into(),

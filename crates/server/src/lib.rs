@@ -1,40 +1,41 @@
-//! A whole node: composition, accept loops, configuration, telemetry, operator's interface. Makes
-//! no decision of the algorithm.
+//! Assembles a node from the other crates, and adds its configuration, telemetry and administration
+//! API. The decisions of the algorithm are made elsewhere.
 
 mod admin;
-mod bound;
 mod codec;
 pub mod config;
+mod deferred_peer;
+mod deps;
 mod descriptors;
 pub mod dev;
 mod gauges;
 pub mod health;
 pub mod keys;
-mod late;
 mod metrics;
 pub mod node;
 mod ops;
+mod raft_transport;
 mod remarks;
 pub mod telemetry;
 pub mod text;
 pub mod tls;
-mod wire;
 
-/// Of this binary: of the release, or what `FANFARE_BUILD` named when it was built.
+/// The version of this binary: the value of `FANFARE_BUILD` at build time, or else the package
+/// version.
 pub const VERSION: &str = match option_env!("FANFARE_BUILD") {
     Some(build) => build,
     None => env!("CARGO_PKG_VERSION"),
 };
 
-/// Where tests stop a node while members change.
+/// Points at which tests can pause a node during a membership change.
 pub use fanfare_consensus::barrier;
 
-/// Tokens: how they are written and read.
+/// Signing and verification of tokens.
 pub mod token {
     pub use fanfare_edge::token::{BadToken, Claims, read};
 }
 
-/// What is on the disk of a stopped node, and whether it is sound.
+/// Inspection of the data directory of a stopped node.
 pub mod doctor {
     pub use fanfare_consensus::{Fault, GroupId, LogPosition, ReplicaFacts, Report, inspect};
 }

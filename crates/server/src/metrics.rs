@@ -1,5 +1,5 @@
-//! What a node counts, as operators read it: crates own the fields, `rows` names them and nobody else.
-//! `docs/metrics.md` is the operator's page of them.
+//! Exposes the metrics of a node. Each crate owns its counters, and only `rows` gives them their
+//! public names. `docs/metrics.md` documents them for operators.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,41 +21,41 @@ use crate::gauges::NodeGauges;
 use crate::remarks::Remarks;
 use fanfare_http::ConnectionMetrics;
 
-mod room;
+mod capacity;
 mod rows;
 
-use room::Room;
+use capacity::CapacityGauges;
 
-/// What a node counts.
+/// All metrics of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
     pub(crate) broker: Arc<fanfare_broker::Metrics>,
     pub(crate) edge: Arc<fanfare_edge::Metrics>,
     pub(crate) store: Arc<fanfare_consensus::Metrics>,
     pub(crate) gauges: NodeGauges,
-    pub(crate) room: Room,
-    /// How long the process stood still, each time.
+    pub(crate) capacity: CapacityGauges,
+    /// The duration of each process pause.
     pub(crate) pauses: Histogram,
-    /// Connections of clients.
+    /// Client connections.
     pub(crate) connections: Arc<ConnectionMetrics>,
-    /// Connections without TLS at ports that speak it.
+    /// Connections without TLS on ports that support it.
     pub(crate) cleartext: Arc<Cleartext>,
-    /// How long the certificates of ports are good.
-    pub(crate) certificates: Left,
-    /// How long they are valid in all.
-    pub(crate) certificate_lifetimes: Left,
-    /// Since the keys of `auth.jwks_url` were last fetched.
+    /// The time until each port's certificate expires.
+    pub(crate) certificates: SecondsByPort,
+    /// The total validity period of each port's certificate.
+    pub(crate) certificate_lifetimes: SecondsByPort,
+    /// The time since the keys of `auth.jwks_url` were last fetched.
     pub(crate) token_keys_age: Age,
     pub(crate) remarks: Remarks,
-    /// Calls in the name of a node, over a connection with the certificate of another.
+    /// Calls that claimed to come from one node but had the certificate of another.
     pub(crate) impostors: Counter,
 }
 
-/// How long the certificates of a node's ports are still good, for the metrics: by the port, in seconds.
+/// A duration for each port, in seconds.
 #[derive(Debug, Default)]
-pub(crate) struct Left(Mutex<BTreeMap<&'static str, u64>>);
+pub(crate) struct SecondsByPort(Mutex<BTreeMap<&'static str, u64>>);
 
-impl Left {
+impl SecondsByPort {
     pub(crate) fn get(&self) -> Vec<(&'static str, u64)> {
         let all = self.0.lock();
         all.iter().map(|(port, left)| (*port, *left)).collect()
@@ -67,7 +67,7 @@ impl Left {
     }
 }
 
-/// The time since something last happened; zero if it is not measured.
+/// The time since an event last happened, or zero if it is not being measured.
 #[derive(Default)]
 pub(crate) struct Age(Mutex<Option<(Arc<dyn Clock>, Duration)>>);
 
@@ -90,7 +90,7 @@ impl fmt::Debug for Age {
     }
 }
 
-/// One number of a scrape.
+/// One metric of a scrape.
 struct Row {
     name: &'static str,
     help: &'static str,
@@ -100,30 +100,31 @@ struct Row {
 enum Value {
     Counter(u64),
     Gauge(u64),
-    /// How long something took, each time.
+    /// A histogram of durations.
     Times(Taken),
-    /// A counter with the label `code`, by its names.
+    /// A counter with the label `code`.
     ByCode(Vec<(&'static str, u64)>),
-    /// A gauge with the label `port`, of those that have one.
+    /// A gauge with the label `port`, for the ports that have a value.
     ByPort(Vec<(&'static str, u64)>),
 }
 
-/// Numbers as rows, each with its kind, name and help: every field of a struct, so that one that is counted and not
-/// shown does not compile, or any values.
-macro_rules! numbered {
+/// Builds rows from a kind, name and help text for each metric. The first form destructures a
+/// struct, so that a field which is not exported fails to compile. The second takes arbitrary
+/// expressions.
+macro_rules! metric_rows {
     ($numbers:expr, $of:path { $($field:ident: $kind:ident $name:literal, $help:literal;)* }) => {{
         let $of { $($field),* } = $numbers;
-        numbered! { $($field.get() => $kind $name, $help;)* }
+        metric_rows! { $($field.get() => $kind $name, $help;)* }
     }};
     ($($value:expr => $kind:ident $name:literal, $help:literal;)*) => {
         vec![$(Row { name: $name, help: $help, value: Value::$kind($value) }),*]
     };
 }
-use numbered;
+use metric_rows;
 
 impl Metrics {
-    /// Names without the prefix, and what is counted: of times how many took at most so many µs, and
-    /// longer than the step before.
+    /// Returns all metrics as plain numbers, named without the prefix. A histogram yields one
+    /// non-cumulative count per bucket, named by its upper bound in microseconds.
     pub(crate) fn numbers(&self) -> Vec<(String, u64)> {
         let mut numbers = Vec::new();
         for Row { name, value, .. } in self.rows() {
@@ -186,13 +187,13 @@ impl Collector for Metrics {
     }
 }
 
-/// The text that Prometheus scrapes.
+/// Renders the metrics for Prometheus.
 pub(crate) struct Exposition {
     registry: Registry,
 }
 
 impl Exposition {
-    /// All metrics under the prefix `fanfare`.
+    /// Registers all metrics under the prefix `fanfare`.
     pub(crate) fn new(metrics: Arc<Metrics>) -> Self {
         let mut registry = Registry::with_prefix("fanfare");
         let build = Info::new(vec![("version", crate::VERSION)]);
@@ -201,7 +202,7 @@ impl Exposition {
         Self { registry }
     }
 
-    /// The numbers of now, in the OpenMetrics text format.
+    /// Returns the current values in the OpenMetrics text format.
     pub(crate) fn text(&self) -> String {
         let mut text = String::new();
         match encode(&mut text, &self.registry) {

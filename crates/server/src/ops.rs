@@ -1,5 +1,5 @@
-//! The operator's endpoint: `/healthz`, `/readyz`, `/metrics`, and the one explicit act that makes a
-//! cluster. Pages of browsers reach loopback too, so a request from one is refused.
+//! The ops port: `/healthz`, `/readyz`, `/metrics` and `/cluster/init`. Web pages can reach
+//! loopback too, so requests from browsers are refused.
 
 mod gate;
 
@@ -28,42 +28,43 @@ use crate::metrics::Exposition;
 use gate::guard;
 pub(crate) use gate::{Gate, host_is_local, is_local};
 
-/// What the operator's endpoint shows and does.
+/// The state of the ops routes.
 pub(crate) struct Ops {
     pub(crate) health: Health,
     pub(crate) metrics: Exposition,
     pub(crate) cluster: Cluster,
-    /// The node closes its endpoints: nothing is waited for any more.
+    /// Cancelled when the node closes its listeners, which aborts a pending `init`.
     pub(crate) close: CancellationToken,
 }
 
-/// The routes; `extra` are those of a mode (`dev`).
+/// Returns the routes of the ops port, together with the `extra` routes of `fanfare dev`.
 pub(crate) fn router(ops: Arc<Ops>, extra: Router, gate: Gate) -> Router {
     let health = ops.health.clone();
     Router::new()
         .route("/metrics", get(metrics))
         .route("/cluster/init", post(init))
         .with_state(ops)
-        .merge(looks(health))
+        .merge(health_routes(health))
         .merge(extra)
         .layer(middleware::from_fn_with_state(gate, guard))
 }
 
-/// Whether the node lives, and whether clients should be sent to it.
-fn looks(health: Health) -> Router {
+/// Returns the liveness and readiness routes.
+fn health_routes(health: Health) -> Router {
     Router::new()
         .route("/healthz", get(async || "ok\n"))
         .route("/readyz", get(ready))
         .with_state(health)
 }
 
-/// The same while the node reads its log. Who asks for anything else waits for `later`, which has it.
+/// Returns the routes for the time of log recovery. Health checks are served at once, and other
+/// requests wait for the router in `later`.
 pub(crate) fn early(health: Health, later: Arc<SetOnce<Router>>, gate: Gate) -> Router {
     let waits = async move |request: Request| {
         let mut router = later.wait().await.clone();
         router.call(request).await
     };
-    looks(health)
+    health_routes(health)
         .fallback(waits)
         .layer(middleware::from_fn_with_state(gate, guard))
 }
@@ -102,11 +103,11 @@ async fn init(
             "`shards` must be from 1 to 1024",
         );
     }
-    let made = tokio::select! { biased;
+    let result = tokio::select! { biased;
         () = ops.close.cancelled() => Err(InitError::Stopped),
-        made = ops.cluster.init(query.shards) => made,
+        result = ops.cluster.init(query.shards) => result,
     };
-    match made {
+    match result {
         Ok(cluster) => {
             let agent = headers.get(header::USER_AGENT);
             let operator = Operator {

@@ -1,53 +1,54 @@
-//! What an operator should look at and no number says: by what it is about.
+//! Problems that an operator should look at and that no metric describes, keyed by subject.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// Far more than a cluster has nodes.
-const MOST: usize = 1_024;
+/// Maximum number of remarks. It is far more than a cluster has nodes.
+const MAX_REMARKS: usize = 1_024;
 
-/// The remarks of a node. A clone has the same.
+/// The current remarks of a node. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Remarks(Arc<Mutex<BTreeMap<String, String>>>);
 
 impl Remarks {
-    /// Takes the place of what was said about the same; `None`: there is nothing to say any more. True if it is new.
-    pub(crate) fn note(&self, about: &str, remark: Option<String>) -> bool {
-        let mut all = self.all_of_them();
+    /// Sets the remark on a subject, or clears it if `remark` is `None`. Returns true if that
+    /// changed anything.
+    pub(crate) fn set(&self, subject: &str, remark: Option<String>) -> bool {
+        let mut all = self.lock();
         match remark {
-            Some(remark) if all.get(about) == Some(&remark) => false,
-            Some(remark) if all.contains_key(about) || all.len() < MOST => {
-                all.insert(about.to_owned(), remark);
+            Some(remark) if all.get(subject) == Some(&remark) => false,
+            Some(remark) if all.contains_key(subject) || all.len() < MAX_REMARKS => {
+                all.insert(subject.to_owned(), remark);
                 true
             }
             Some(_) => false,
-            None => all.remove(about).is_some(),
+            None => all.remove(subject).is_some(),
         }
     }
 
-    /// All that is said about what still `is`.
-    pub(crate) fn get(&self, is: impl Fn(&str) -> bool) -> Vec<String> {
-        let all = self.all_of_them();
-        let all = all.iter().filter(|(about, _)| is(about));
+    /// Returns the remarks whose subject satisfies `is_relevant`.
+    pub(crate) fn get(&self, is_relevant: impl Fn(&str) -> bool) -> Vec<String> {
+        let all = self.lock();
+        let all = all.iter().filter(|(subject, _)| is_relevant(subject));
         all.map(|(_, remark)| remark.clone()).collect()
     }
 
-    fn all_of_them(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
         self.0.lock()
     }
 }
 
 #[test]
-fn a_remark_is_new_once_and_goes_with_its_cause() {
+fn a_remark_is_reported_once_and_can_be_cleared() {
     let remarks = Remarks::default();
-    let said = |what: &str| Some(what.to_owned());
-    assert!(remarks.note("n2", said("it is old")));
-    assert!(!remarks.note("n2", said("it is old")));
-    assert!(remarks.note("n2", said("it is bad")));
-    assert_eq!(remarks.get(|about| about == "n2"), ["it is bad"]);
+    let remark = |what: &str| Some(what.to_owned());
+    assert!(remarks.set("n2", remark("it is old")));
+    assert!(!remarks.set("n2", remark("it is old")));
+    assert!(remarks.set("n2", remark("it is bad")));
+    assert_eq!(remarks.get(|subject| subject == "n2"), ["it is bad"]);
     assert!(remarks.get(|_| false).is_empty());
-    assert!(remarks.note("n2", None));
-    assert!(!remarks.note("n2", None) && remarks.get(|_| true).is_empty());
+    assert!(remarks.set("n2", None));
+    assert!(!remarks.set("n2", None) && remarks.get(|_| true).is_empty());
 }

@@ -1,6 +1,8 @@
-//! What the process says on stderr: one subscriber, set once by the binary, and notes to whoever
-//! started it. Levels by consequence: `error` someone must act, `warn` someone should look, `info` a
-//! node's state changed or a session ended.
+//! Logging to stderr: the `tracing` subscriber, which the binary installs once, and plain messages
+//! for the user who started the process.
+//!
+//! `error` means that an operator must act, and `warn` that one should look. `info` reports that
+//! the node's state changed or that a session ended.
 
 mod lines;
 
@@ -16,30 +18,31 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt;
 
 use crate::config::{LogFormat, Logs};
-use lines::Lines;
+use lines::LineWriter;
 
-/// What no filter hides: notes, and panics.
-const ALWAYS: &str = "fanfare::process=info";
-/// What operators change is logged unless the filter says otherwise of it by name.
-const AUDIT: &str = "fanfare::audit=info";
-/// What is said only if a filter asks for it: numbers of actors before each line, and an error of each replica at
-/// every stop.
-const QUIET: &str = "ractor=warn,openraft::raft::stream_append=off";
-/// How long the last lines of a process may take.
-const LAST: Duration = Duration::from_secs(1);
+/// Process messages and panics are logged regardless of the filter.
+const PROCESS_FILTER: &str = "fanfare::process=info";
+/// Administrative changes are logged unless the filter names this target.
+const AUDIT_FILTER: &str = "fanfare::audit=info";
+/// Noise that is hidden unless the filter asks for it: ractor's actor ids before each line, and an
+/// error that each replica logs at every shutdown.
+const QUIET_FILTER: &str = "ractor=warn,openraft::raft::stream_append=off";
+/// How long to wait for the last log lines when the process exits.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 static PANICS: Counter = Counter::new();
 
-/// The process has one stderr.
-static STDERR: OnceLock<(Lines, LogFormat)> = OnceLock::new();
+/// The writer and the format, once logging is set up.
+static STDERR: OnceLock<(LineWriter, LogFormat)> = OnceLock::new();
 
-/// Sends log lines to stderr as configured, and what panics say with them. No line is waited for, and
-/// none that cannot be written harms who writes it. An error if the filter is malformed or logs are
-/// already set.
+/// Sends log lines and panic messages to stderr. Logging never blocks or fails: lines that cannot
+/// be written are dropped and counted.
+///
+/// Returns an error if the filter is malformed or logging is already set up.
 pub fn init(logs: &Logs) -> anyhow::Result<()> {
-    let filter = format!("{AUDIT},{QUIET},{}", logs.filter);
-    let filter = EnvFilter::try_new(filter)?.add_directive(ALWAYS.parse()?);
-    let lines = Lines::to(io::stderr(), |lost| {
+    let filter = format!("{AUDIT_FILTER},{QUIET_FILTER},{}", logs.filter);
+    let filter = EnvFilter::try_new(filter)?.add_directive(PROCESS_FILTER.parse()?);
+    let lines = LineWriter::spawn(io::stderr(), |lost| {
         tracing::warn!(
             target: "fanfare::process",
             lost, "some log lines were lost: they could not be written fast enough, or not at all"
@@ -55,11 +58,12 @@ pub fn init(logs: &Logs) -> anyhow::Result<()> {
     };
     set.map_err(|e| anyhow::anyhow!("logging is already set up: {e}"))?;
     STDERR.get_or_init(|| (lines, logs.format));
-    panic::set_hook(Box::new(panicked));
+    panic::set_hook(Box::new(log_panic));
     Ok(())
 }
 
-/// Says something to whoever started the process, among the lines of its log. False: it has none.
+/// Writes a message for the user, in order with the log lines. Returns false if logging is not set
+/// up.
 pub fn note(text: &str) -> bool {
     match STDERR.get() {
         Some((lines, LogFormat::Text)) => lines.put(format!("{text}\n").as_bytes()),
@@ -69,7 +73,7 @@ pub fn note(text: &str) -> bool {
     true
 }
 
-/// The same for what went wrong; people see by `name` whose fault it is.
+/// Writes an error message like [`note`]. In the text format it is prefixed with `name`.
 pub fn error(name: &str, text: &str) -> bool {
     match STDERR.get() {
         Some((lines, LogFormat::Text)) => lines.put(format!("{name} {text}\n").as_bytes()),
@@ -79,25 +83,26 @@ pub fn error(name: &str, text: &str) -> bool {
     true
 }
 
-/// Waits a moment for the last lines. The process ends then, whoever reads them or not.
+/// Waits briefly for queued log lines to be written. The wait is bounded so that a blocked reader
+/// cannot keep the process from exiting.
 pub fn flush() {
     if let Some((lines, _)) = STDERR.get() {
-        lines.flush(LAST);
+        lines.flush(FLUSH_TIMEOUT);
     }
 }
 
-/// Lines of this process's log that were lost.
+/// Returns the number of log lines that this process has dropped.
 pub(crate) fn lost() -> u64 {
     STDERR.get().map_or(0, |(lines, _)| lines.lost())
 }
 
-/// Panics of this process.
+/// Returns the number of panics in this process.
 pub(crate) fn panics() -> u64 {
     PANICS.get()
 }
 
-/// A panic is an event like any other: the usual hook writes to stderr itself, and would wait for it.
-fn panicked(info: &PanicHookInfo<'_>) {
+/// Logs a panic like any other event. The default hook writes to stderr directly and could block.
+fn log_panic(info: &PanicHookInfo<'_>) {
     PANICS.inc();
     let why = info.payload_as_str().unwrap_or("no message");
     let thread = thread::current();

@@ -1,23 +1,23 @@
-//! Text as people save it. A byte order mark says the form and is dropped, UTF-16 is decoded by it, and what
-//! cannot be known is named and not guessed.
+//! Decodes text files as editors save them. A byte order mark selects UTF-8 or UTF-16 and is
+//! removed. Any other encoding is reported rather than guessed.
 
 use std::fmt;
 
 use encoding_rs::{Encoding, UTF_8};
 
-/// Why bytes are no text.
+/// The reason why bytes could not be decoded as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Foreign {
-    /// A byte that no UTF-8 has there, in this line from 1.
+    /// An invalid UTF-8 byte, and its 1-based line.
     Byte { line: usize, byte: u8 },
-    /// NUL characters, as in UTF-16 without a mark.
+    /// A NUL character, as in UTF-16 without a byte order mark.
     Nul { line: usize },
-    /// UTF-16 by its mark, and not by what follows.
+    /// A UTF-16 byte order mark followed by invalid UTF-16.
     Broken,
 }
 
 impl Foreign {
-    /// The same, `before` lines further on.
+    /// Returns the error with its line number increased by `before`.
     pub fn after(self, before: usize) -> Self {
         match self {
             Self::Byte { line, byte } => Self::Byte {
@@ -55,7 +55,7 @@ impl fmt::Display for Foreign {
     }
 }
 
-/// The text of a whole file.
+/// Decodes the contents of a file.
 pub fn read(bytes: &[u8]) -> Result<String, Foreign> {
     let text = match Encoding::for_bom(bytes) {
         Some((form, mark)) if form != UTF_8 => {
@@ -82,9 +82,11 @@ pub fn read(bytes: &[u8]) -> Result<String, Foreign> {
     }
 }
 
-/// The same for a certificate or a key, which may have been saved in one of the binary formats instead of PEM.
+/// Decodes a certificate or key file. If it is in a binary format instead of PEM, the error says
+/// how to convert it.
 pub fn read_pem(bytes: &[u8]) -> Result<String, String> {
-    // Both formats are an ASN.1 sequence (0x30) and its length. PKCS#12 goes on with its version, the integer 3.
+    // Both formats start with an ASN.1 sequence (0x30) and its length. PKCS#12 continues with its
+    // version, the integer 3.
     read(bytes).map_err(|why| match bytes {
         [0x30, 0x82, _, _, 2, 1, 3, ..] | [0x30, 0x80, 2, 1, 3, ..] => {
             "it is a PKCS#12 file (.p12, .pfx), not PEM: `openssl pkcs12 -in FILE -nodes -out server.pem` \
@@ -101,7 +103,7 @@ pub fn read_pem(bytes: &[u8]) -> Result<String, String> {
     })
 }
 
-/// The line in which a text goes on after `before`, from 1.
+/// Returns the 1-based line of the position that follows `before`.
 fn line(before: &[u8]) -> usize {
     before.iter().filter(|byte| **byte == b'\n').count() + 1
 }

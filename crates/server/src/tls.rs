@@ -1,5 +1,5 @@
-//! Certificates of a node's ports, from where the configuration names them. Files are read again each minute, so
-//! that a certificate is renewed without a restart.
+//! Adds TLS to a node's listeners and outgoing peer connections. The files are reread every minute,
+//! so that certificates can be renewed without a restart.
 
 mod expiry;
 
@@ -18,28 +18,28 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::bound::{Deps, Listeners};
 use crate::config::{Config, PeerTls, Tls};
-use crate::keys::{Unusable, pem_of};
+use crate::deps::{Deps, Listeners};
+use crate::keys::{InvalidKey, read_pem_file};
 use crate::metrics::Metrics;
 use crate::remarks::Remarks;
 pub use expiry::ends_soon;
-use expiry::{Ending, now};
+use expiry::{Expiry, now};
 
-/// Between two looks at the files.
-const LOOK: Duration = Duration::from_secs(60);
+/// Interval between rereads of the certificate files.
+const REREAD_INTERVAL: Duration = Duration::from_secs(60);
 const PEER: &str = "peer.tls";
 
-/// What a certificate says of a node. No public authority signs for such names.
+/// The DNS names in a node's certificate. No public authority issues certificates for them.
 pub struct Names {
-    /// All nodes of the cluster have it.
+    /// The name that all nodes of the cluster share.
     pub cluster: String,
-    /// This node has it.
+    /// The name of this node.
     pub node: String,
 }
 
 impl Names {
-    /// By the names of the configuration.
+    /// Derives the names from the configured cluster and node names.
     pub fn of(cluster: &str, node: &str) -> Self {
         let cluster = format!("{cluster}.fanfare.internal");
         Self {
@@ -49,14 +49,15 @@ impl Names {
     }
 }
 
-/// True if a name can be a part of one in a certificate.
+/// Returns true if `name` can be a label of a DNS name in a certificate.
 pub fn is_label(name: &str) -> bool {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || b == b'_' || b == b'-';
     let ends = name.starts_with('-') || name.ends_with('-');
     (1..=63).contains(&name.len()) && !ends && name.bytes().all(allowed)
 }
 
-/// Ports for clients and operators, each with the key of its table and whether it takes cleartext beside.
+/// Returns, for each port except the peer port, its configuration key, its TLS settings and whether
+/// it also accepts cleartext.
 fn ports(config: &Config) -> [(&'static str, &Tls, bool); 3] {
     let Config {
         edge, grpc, ops, ..
@@ -68,99 +69,99 @@ fn ports(config: &Config) -> [(&'static str, &Tls, bool); 3] {
     ]
 }
 
-/// Reads all certificates that are named: what is wrong with the first that cannot be used, else which of them have
-/// ended, or soon will.
+/// Reads all configured certificates. Returns the first error, or else a warning for each
+/// certificate that has expired or soon will.
 pub fn check(
     config: &Config,
     disk: &dyn Disk,
     clock: &Arc<dyn Clock>,
-) -> Result<Vec<String>, Unusable> {
-    let mut ending = Vec::new();
+) -> Result<Vec<String>, InvalidKey> {
+    let mut expiry = Vec::new();
     for (key, tls, _) in ports(config) {
         if tls.is_on() {
             let certificate = read(key, tls, disk)?;
-            ending.push(Ending::of(key, &tls.cert, &certificate, config));
+            expiry.push(Expiry::new(key, &tls.cert, &certificate, config));
         }
     }
     if config.peer.tls.is_on() {
         let own = credentials(config, disk, clock)?;
         let cert = &config.peer.tls.cert;
-        ending.push(Ending::of(PEER, cert, own.certificate(), config));
+        expiry.push(Expiry::new(PEER, cert, own.certificate(), config));
     }
     let now = now(&**clock);
-    let told =
-        |one: &Ending| Some(Unusable::of_file(one.key, &one.file, one.word(now)?).to_string());
-    Ok(ending.iter().filter_map(told).collect())
+    let warning =
+        |one: &Expiry| Some(InvalidKey::in_file(one.key, &one.file, one.warning(now)?).to_string());
+    Ok(expiry.iter().filter_map(warning).collect())
 }
 
-fn file(key: &'static str, path: &Path, disk: &dyn Disk) -> Result<String, Unusable> {
-    pem_of(disk, path).map_err(|why| Unusable::of_file(key, path, why))
+fn file(key: &'static str, path: &Path, disk: &dyn Disk) -> Result<String, InvalidKey> {
+    read_pem_file(disk, path).map_err(|why| InvalidKey::in_file(key, path, why))
 }
 
-/// Whatever is wrong with a certificate is said of the file that it stands in.
-fn told(key: &'static str, cert: &Path) -> impl Fn(BadCertificate) -> Unusable {
-    move |why| Unusable::of_file(key, cert, why.to_string())
+/// Returns a function that attributes a certificate error to its file.
+fn file_error(key: &'static str, cert: &Path) -> impl Fn(BadCertificate) -> InvalidKey {
+    move |why| InvalidKey::in_file(key, cert, why.to_string())
 }
 
-fn read(key: &'static str, tls: &Tls, disk: &dyn Disk) -> Result<Certificate, Unusable> {
+fn read(key: &'static str, tls: &Tls, disk: &dyn Disk) -> Result<Certificate, InvalidKey> {
     let (chain, secret) = (file(key, &tls.cert, disk)?, file(key, &tls.key, disk)?);
-    Certificate::check_key(&secret).map_err(told(key, &tls.key))?;
-    Certificate::read(&chain, &secret).map_err(told(key, &tls.cert))
+    Certificate::check_key(&secret).map_err(file_error(key, &tls.key))?;
+    Certificate::read(&chain, &secret).map_err(file_error(key, &tls.cert))
 }
 
 fn credentials(
     config: &Config,
     disk: &dyn Disk,
     clock: &Arc<dyn Clock>,
-) -> Result<Credentials, Unusable> {
+) -> Result<Credentials, InvalidKey> {
     let PeerTls { cert, key, ca } = &config.peer.tls;
     let pair = Tls {
         cert: cert.clone(),
         key: key.clone(),
     };
     let (own, authorities) = (read(PEER, &pair, disk)?, file(PEER, ca, disk)?);
-    let (ending, now) = (Ending::of(PEER, cert, &own, config), now(&**clock));
-    if let Some(why) = ending.word(now).filter(|_| ending.has_ended(now)) {
-        return Err(Unusable::of_file(PEER, cert, why));
+    let (expiry, now) = (Expiry::new(PEER, cert, &own, config), now(&**clock));
+    if let Some(why) = expiry.warning(now).filter(|_| expiry.has_expired(now)) {
+        return Err(InvalidKey::in_file(PEER, cert, why));
     }
     let Names { cluster, node } = Names::of(&config.cluster, &config.name);
     let credentials = Credentials::new(own, &authorities, (&cluster, &node), Arc::clone(clock));
-    credentials.map_err(told(PEER, cert))
+    credentials.map_err(file_error(PEER, cert))
 }
 
-/// A listener above which nobody sees whether TLS is spoken.
-struct Secure {
-    under: Box<dyn Listener>,
+/// A listener that terminates TLS, transparently to the layers above it.
+struct TlsListener {
+    inner: Box<dyn Listener>,
     secured: Arc<Secured>,
 }
 
-impl Listener for Secure {
+impl Listener for TlsListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Stream, SocketAddr)>> {
         async {
-            let (stream, from) = self.under.accept().await?;
+            let (stream, from) = self.inner.accept().await?;
             Ok((self.secured.over(&stream, from), from))
         }
         .boxed()
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.under.local_addr()
+        self.inner.local_addr()
     }
 }
 
-/// Says why nodes are not reached, which the way to each of them says once.
-struct Explained {
-    under: Arc<dyn Connector>,
+/// A connector that records TLS failures as remarks, and logs each one once per address.
+struct ReportingConnector {
+    inner: Arc<dyn Connector>,
     remarks: Remarks,
-    /// Where this node is itself: as it tells the others, and as it listens.
+    /// This node's advertised and listening peer addresses.
     own: [String; 2],
-    /// Another node was reached with the credentials that there are.
+    /// Whether another node has been reached with the current credentials.
     reached: Arc<AtomicBool>,
 }
 
-impl Connector for Explained {
+impl Connector for ReportingConnector {
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Stream>> {
-        let (connecting, remarks) = (self.under.connect(address), self.remarks.clone());
+        let (connecting, remarks) = (self.inner.connect(address), self.remarks.clone());
         let reached = Arc::clone(&self.reached);
         let other = self.own.iter().all(|own| own != address);
         let address = address.to_owned();
@@ -176,7 +177,7 @@ impl Connector for Explained {
                     "the node at {address} has no valid certificate, or trusts another authority: {why}"
                 )
             });
-            if remarks.note(&address, remark.clone())
+            if remarks.set(&address, remark.clone())
                 && let Some(remark) = remark
             {
                 tracing::warn!("{remark}");
@@ -187,39 +188,40 @@ impl Connector for Explained {
     }
 }
 
-/// The port for other nodes, and the way to theirs.
-type Both = (Box<dyn Listener>, Arc<dyn Connector>);
+/// The peer listener, and the connector for reaching other nodes.
+type PeerTransport = (Box<dyn Listener>, Arc<dyn Connector>);
 
-/// The certificates of a node, now and later.
-pub(crate) struct Follow {
+/// Watches the certificate files of a node and installs new certificates.
+pub(crate) struct CertificateReloader {
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
     files: Vec<Files>,
     metrics: Arc<Metrics>,
 }
 
-/// Reads files again and uses what is in them, if that is new.
-type Renew = Arc<dyn Fn(&dyn Disk) -> Result<Option<Certificate>, Unusable> + Send + Sync>;
+/// Rereads a port's files. If they have changed, installs and returns the new certificate.
+type Renew = Arc<dyn Fn(&dyn Disk) -> Result<Option<Certificate>, InvalidKey> + Send + Sync>;
 
-/// Whether what was read is the same as before, and the certificate in it.
-type Read<T> = (fn(&T, &T) -> bool, fn(&T) -> &Certificate);
+/// A function that compares two values read from files, and one that returns a value's certificate.
+type Accessors<T> = (fn(&T, &T) -> bool, fn(&T) -> &Certificate);
 
-/// The files of one port.
+/// The certificate files of one port.
 struct Files {
-    ending: Ending,
+    expiry: Expiry,
     renew: Renew,
-    /// Why they were of no use when they were read last.
-    wrong: Option<Unusable>,
+    /// The error of the last read, if it failed.
+    error: Option<InvalidKey>,
 }
 
 impl Files {
-    /// `read` gives what is in them, `put` uses it if it is not the `same`.
-    fn of<T: Send + 'static>(
-        ending: Ending,
+    /// `read` loads the files, and `install` puts the result to use if it is not the `same` as
+    /// before.
+    fn new<T: Send + 'static>(
+        expiry: Expiry,
         first: T,
-        (same, shown): Read<T>,
-        read: impl Fn(&dyn Disk) -> Result<T, Unusable> + Send + Sync + 'static,
-        put: impl Fn(&T) -> Result<(), Unusable> + Send + Sync + 'static,
+        (same, shown): Accessors<T>,
+        read: impl Fn(&dyn Disk) -> Result<T, InvalidKey> + Send + Sync + 'static,
+        install: impl Fn(&T) -> Result<(), InvalidKey> + Send + Sync + 'static,
     ) -> Self {
         let current = Mutex::new(first);
         let renew = move |disk: &dyn Disk| {
@@ -228,46 +230,46 @@ impl Files {
             if same(&current, &new) {
                 return Ok(None);
             }
-            put(&new)?;
+            install(&new)?;
             *current = new;
             Ok(Some(shown(&current).clone()))
         };
         Self {
-            ending,
+            expiry,
             renew: Arc::new(renew),
-            wrong: None,
+            error: None,
         }
     }
 
-    fn take(&mut self, found: Result<Option<Certificate>, Unusable>) {
+    fn record(&mut self, found: Result<Option<Certificate>, InvalidKey>) {
         match found {
             Ok(new) => {
                 if let Some(new) = new {
                     tracing::info!(
-                        port = self.ending.key,
+                        port = self.expiry.key,
                         "new connections use the new certificate"
                     );
-                    self.ending.renewed(new);
+                    self.expiry.renewed(new);
                 }
-                self.wrong = None;
+                self.error = None;
             }
             Err(why) => {
-                if self.wrong.as_ref() != Some(&why) {
+                if self.error.as_ref() != Some(&why) {
                     tracing::error!(%why, "a certificate cannot be used: the old one stays in use");
                 }
-                self.wrong = Some(why);
+                self.error = Some(why);
             }
         }
     }
 }
 
-/// Has a node that starts speak TLS wherever certificates are named.
-pub(crate) fn over(
+/// Wraps the listeners and the connector in TLS wherever a certificate is configured.
+pub(crate) fn enable(
     deps: Deps,
     config: &Config,
     metrics: Arc<Metrics>,
-) -> Result<(Deps, Follow), Unusable> {
-    let mut follow = Follow {
+) -> Result<(Deps, CertificateReloader), InvalidKey> {
+    let mut reloader = CertificateReloader {
         disk: Arc::clone(&deps.disk),
         clock: Arc::clone(&deps.clock),
         files: Vec::new(),
@@ -276,12 +278,12 @@ pub(crate) fn over(
     let [edge, grpc, ops] = ports(config);
     let listeners = deps.listeners;
     let (edge, grpc, ops) = (
-        follow.client_port(config, edge, listeners.edge)?,
-        follow.client_port(config, grpc, listeners.grpc)?,
-        follow.client_port(config, ops, listeners.ops)?,
+        reloader.client_port(config, edge, listeners.edge)?,
+        reloader.client_port(config, grpc, listeners.grpc)?,
+        reloader.client_port(config, ops, listeners.ops)?,
     );
     let (peer, connector) = match config.peer.tls.is_on() {
-        true => follow.peer_port(config, listeners.peer, deps.connector)?,
+        true => reloader.peer_port(config, listeners.peer, deps.connector)?,
         false => (listeners.peer, deps.connector),
     };
     let listeners = Listeners {
@@ -295,10 +297,10 @@ pub(crate) fn over(
         connector,
         ..deps
     };
-    Ok((deps, follow))
+    Ok((deps, reloader))
 }
 
-impl Follow {
+impl CertificateReloader {
     fn cleartext(&self, taken: bool) -> Option<Arc<Cleartext>> {
         taken.then(|| Arc::clone(&self.metrics.cleartext))
     }
@@ -307,33 +309,33 @@ impl Follow {
         &mut self,
         config: &Config,
         (key, tls, cleartext): (&'static str, &Tls, bool),
-        under: Box<dyn Listener>,
-    ) -> Result<Box<dyn Listener>, Unusable> {
+        inner: Box<dyn Listener>,
+    ) -> Result<Box<dyn Listener>, InvalidKey> {
         if !tls.is_on() {
-            return Ok(under);
+            return Ok(inner);
         }
         let first = read(key, tls, &*self.disk)?;
         let secured = Secured::new(&first, self.cleartext(cleartext));
-        let secured = Arc::new(secured.map_err(told(key, &tls.cert))?);
-        let ending = Ending::of(key, &tls.cert, &first, config);
+        let secured = Arc::new(secured.map_err(file_error(key, &tls.cert))?);
+        let expiry = Expiry::new(key, &tls.cert, &first, config);
         let (port, tls) = (Arc::clone(&secured), tls.clone());
         let read = move |disk: &dyn Disk| read(key, &tls, disk);
-        let put = move |new: &Certificate| {
+        let install = move |new: &Certificate| {
             port.replace(new);
             Ok(())
         };
         let shown: fn(&Certificate) -> &Certificate = |all| all;
-        let files = Files::of(ending, first, (Certificate::is_same, shown), read, put);
+        let files = Files::new(expiry, first, (Certificate::is_same, shown), read, install);
         self.files.push(files);
-        Ok(Box::new(Secure { under, secured }))
+        Ok(Box::new(TlsListener { inner, secured }))
     }
 
     fn peer_port(
         &mut self,
         config: &Config,
-        under: Box<dyn Listener>,
-        below: Arc<dyn Connector>,
-    ) -> Result<Both, Unusable> {
+        inner: Box<dyn Listener>,
+        inner_connector: Arc<dyn Connector>,
+    ) -> Result<PeerTransport, InvalidKey> {
         let own = [
             config.peer.advertise.clone(),
             config.peer.listen.to_string(),
@@ -341,56 +343,57 @@ impl Follow {
         let (config, cleartext) = (config.clone(), config.peer.cleartext);
         let first = credentials(&config, &*self.disk, &self.clock)?;
         let cert = config.peer.tls.cert.clone();
-        let ending = Ending::of(PEER, &cert, first.certificate(), &config);
+        let expiry = Expiry::new(PEER, &cert, first.certificate(), &config);
         let secured = Secured::mutual(&first, self.cleartext(cleartext));
-        let secured = Arc::new(secured.map_err(told(PEER, &cert))?);
-        let connector = MutualConnector::new(below, &first, cleartext);
-        let connector = Arc::new(connector.map_err(told(PEER, &cert))?);
+        let secured = Arc::new(secured.map_err(file_error(PEER, &cert))?);
+        let connector = MutualConnector::new(inner_connector, &first, cleartext);
+        let connector = Arc::new(connector.map_err(file_error(PEER, &cert))?);
         let both = (Arc::clone(&secured), Arc::clone(&connector));
         let clock = Arc::clone(&self.clock);
         let (last, ca) = (Mutex::new(first.clone()), config.peer.tls.ca.clone());
         let reached = Arc::new(AtomicBool::new(false));
         let known = Arc::clone(&reached);
         let read = move |disk: &dyn Disk| credentials(&config, disk, &clock);
-        let put = move |new: &Credentials| {
+        let install = move |new: &Credentials| {
             let mut last = last.lock();
-            // Credentials by which nobody was reached are those of a stranger: any others may be better.
+            // The check only protects credentials that are known to work. If no node was reached
+            // with the current ones, any others may be better.
             if known.load(Ordering::Relaxed) && !last.is_kin(new) {
                 let why = "the other nodes do not trust any authority in this file yet, so this node could \
                            not reach them: add the new authority next to the old one first";
-                return Err(Unusable::of_file(PEER, &ca, why.to_owned()));
+                return Err(InvalidKey::in_file(PEER, &ca, why.to_owned()));
             }
             let renewed = both.0.renew(new).and_then(|()| both.1.renew(new));
-            renewed.map_err(told(PEER, &cert))?;
+            renewed.map_err(file_error(PEER, &cert))?;
             known.store(false, Ordering::Relaxed);
             *last = new.clone();
             Ok(())
         };
         let of_both = (Credentials::is_same as _, Credentials::certificate as _);
-        let files = Files::of(ending, first, of_both, read, put);
+        let files = Files::new(expiry, first, of_both, read, install);
         self.files.push(files);
-        let connector = Arc::new(Explained {
-            under: connector,
+        let connector = Arc::new(ReportingConnector {
+            inner: connector,
             remarks: self.metrics.remarks.clone(),
             own,
             reached,
         });
-        Ok((Box::new(Secure { under, secured }), connector))
+        Ok((Box::new(TlsListener { inner, secured }), connector))
     }
 
-    /// Takes new certificates from the files as long as the node runs, and at once whenever `reload` changes. Of
-    /// broken files the old ones stay.
+    /// Reloads certificates periodically, and immediately whenever `reload` changes. If the files
+    /// are invalid, the old certificate stays in use.
     pub(crate) async fn run(mut self, mut reload: watch::Receiver<()>) {
         if self.files.is_empty() {
             return;
         }
         loop {
-            self.tell();
+            self.report_expiry();
             tokio::select! { biased;
                 Ok(()) = reload.changed() => {}
-                () = self.clock.sleep(LOOK) => {}
+                () = self.clock.sleep(REREAD_INTERVAL) => {}
             }
-            if self.look().await.is_err() {
+            if self.reread().await.is_err() {
                 return;
             }
             let cleartext = &self.metrics.cleartext;
@@ -402,25 +405,25 @@ impl Follow {
         }
     }
 
-    /// Says which of them end soon.
-    fn tell(&mut self) {
+    /// Reports the certificates that expire soon.
+    fn report_expiry(&mut self) {
         for files in &mut self.files {
-            files.ending.look(&*self.clock, &self.metrics);
+            files.expiry.report(&*self.clock, &self.metrics);
         }
     }
 
-    /// Reads the files once; an error: the node ends.
-    async fn look(&mut self) -> io::Result<()> {
+    /// Rereads the files once. An error means that the node is stopping.
+    async fn reread(&mut self) -> io::Result<()> {
         for files in &mut self.files {
             let (renew, disk) = (Arc::clone(&files.renew), Arc::clone(&self.disk));
             let found = beside(&*self.disk, move || renew(&*disk)).await?;
-            files.take(found);
-            let wrong = files.wrong.as_ref();
-            let remark = wrong.map(|why| {
+            files.record(found);
+            let error = files.error.as_ref();
+            let remark = error.map(|why| {
                 format!("new certificate files cannot be used, and the old ones stay in use: {why}")
             });
-            let about = format!("files of {}", files.ending.key);
-            self.metrics.remarks.note(&about, remark);
+            let about = format!("files of {}", files.expiry.key);
+            self.metrics.remarks.set(&about, remark);
         }
         Ok(())
     }

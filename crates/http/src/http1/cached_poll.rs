@@ -1,4 +1,5 @@
-//! The bytes of a poll response, kept so that they can be sent again with a new request id and date.
+//! The bytes of a poll response, kept so that they can be sent again with a new request id and
+//! date.
 
 use bytes::Bytes;
 

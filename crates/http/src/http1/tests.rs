@@ -90,7 +90,8 @@ async fn a_request_that_arrives_in_pieces_is_handed_over_with_its_first_piece() 
         client.send(post).await;
         client.read_to("/b hi true.").await;
         client.send(&post[..split]).await;
-        // The endpoint has one thread, so it has read the first piece by the time it responds to a later request.
+        // The endpoint has one thread, so it has read the first piece by the time it responds to a
+        // later request.
         other.send(post).await;
         other.read_to("/b hi true.").await;
         client.send(&post[split..]).await;

@@ -1,4 +1,4 @@
-//! How changes of the cluster's nodes are told in the log: what was done, and how much it touches.
+//! Describes cluster changes for the audit log: the action, its target and its impact.
 
 use fanfare_core::view::View;
 use fanfare_rpc::public::{ClusterChange, Repair, RepairRequest};
@@ -6,8 +6,11 @@ use fanfare_rpc::roster::Target;
 
 use super::changes::named;
 
-/// What a change does and to what, and what it touches by this view.
-pub(super) fn told(view: &View, change: &ClusterChange) -> (&'static str, String, String) {
+/// Returns the action, target and impact of a change.
+pub(super) fn describe_change(
+    view: &View,
+    change: &ClusterChange,
+) -> (&'static str, String, String) {
     let replicas = |name: &str| match named(view, name, "node") {
         Ok(node) => {
             let held = view.shards.iter().filter(|row| row.on(node.id).is_some());
@@ -33,8 +36,12 @@ pub(super) fn told(view: &View, change: &ClusterChange) -> (&'static str, String
     }
 }
 
-/// The group that a repair began anew, if it did.
-pub(super) fn repaired(request: &RepairRequest, repair: &Repair) -> Option<(String, String)> {
+/// Returns the group that a repair recreated and the nodes that it gave up, or `None` if it changed
+/// nothing.
+pub(super) fn describe_repair(
+    request: &RepairRequest,
+    repair: &Repair,
+) -> Option<(String, String)> {
     let metadata = || "metadata".to_owned();
     let what = request
         .shard
@@ -43,8 +50,8 @@ pub(super) fn repaired(request: &RepairRequest, repair: &Repair) -> Option<(Stri
     repair.done.then_some((what, lost))
 }
 
-/// Whose sessions are ended.
-pub(super) fn ended(target: &Target) -> String {
+/// Describes the sessions that a disconnect applies to.
+pub(super) fn describe_target(target: &Target) -> String {
     match target {
         Target::Session(session) => format!("session {session}"),
         Target::All(whom) => whom.to_string(),

@@ -1,5 +1,6 @@
-//! What operators change of the cluster's nodes: drain, remove, replace, hand a shard over. Refused
-//! here is what the metadata cannot see: that nodes are not heard which the change needs.
+//! Operator changes to the cluster: drain, remove or replace a node, or transfer a shard. This
+//! module checks what the metadata cannot, namely that the nodes which a change needs are
+//! reachable.
 
 mod guards;
 
@@ -14,70 +15,74 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::view::{self, Command, Node, NodeState, Outcome, View};
 use fanfare_rpc::public::{Changed, ClusterChange};
 
-use super::{Admin, failed, leaders, no_cluster, seen_here};
-use crate::gauges::told;
-use guards::Sight;
+use super::{Admin, leaders, no_cluster, propose_error, wait_for_version};
+use crate::gauges::replica_report;
+use guards::ClusterState;
 
-/// Between two looks at who is heard, and how many more there are: five seconds, in which a node that
-/// runs sends heartbeats several times.
-const LOOK: Duration = Duration::from_millis(250);
-const LOOKS: u32 = 20;
-/// The same if nobody can have started just now: whoever is silent has been for long.
-const SETTLED: u32 = 6;
-const LONG: Duration = Duration::from_secs(5);
+/// Interval between reachability checks. `MAX_RECHECKS` of them take five seconds, in which a
+/// running node sends several heartbeats.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
+const MAX_RECHECKS: u32 = 20;
+/// The number of rechecks if all unreachable nodes have been silent for `LONG_SILENCE`, so that
+/// none of them has just started.
+const SETTLED_RECHECKS: u32 = 6;
+const LONG_SILENCE: Duration = Duration::from_secs(5);
 
 impl Admin {
-    /// Nodes that this one hears, itself among them.
+    /// Returns the nodes that this node can reach, including itself.
     pub(super) fn alive(&self) -> BTreeSet<NodeId> {
         alive(&self.handle)
     }
 
-    /// Checks and records a change. What is refused because a node is not heard is looked at again
-    /// for a moment: a node that has just started, or joined, is heard by everyone a little later. Only who
-    /// is heard after the change was asked for counts: one that died a moment ago is not suspected yet.
-    pub(super) async fn carry_out(&self, change: ClusterChange) -> Result<Changed, Refusal> {
+    /// Validates and records a change.
+    ///
+    /// A change that is blocked by an unreachable node is rechecked for a while, because the
+    /// heartbeats of a node that has just started or joined take a moment to arrive. Only
+    /// heartbeats received after the request count, because a node that has just died is not
+    /// suspected yet.
+    pub(super) async fn apply_change(&self, change: ClusterChange) -> Result<Changed, Refusal> {
         if let ClusterChange::Transfer { shard, node } = &change {
             let view = self.handle.view().borrow().clone();
             return self.transfer(&view, *shard, node);
         }
         let asked = self.clock.now();
-        let mut looks_left = match self.is_settled() {
-            true => SETTLED,
-            false => LOOKS,
+        let mut rechecks_left = match self.is_settled() {
+            true => SETTLED_RECHECKS,
+            false => MAX_RECHECKS,
         };
         loop {
             let view = self.handle.view().borrow().clone();
-            let alive = heard_within(&self.handle, self.clock.now().saturating_sub(asked));
-            let sight = Sight {
+            let alive = reachable_within(&self.handle, self.clock.now().saturating_sub(asked));
+            let state = ClusterState {
                 view: &view,
                 alive: &alive,
                 suspected: &self.suspected(&view),
                 shards: &self.leaders(&view),
             };
-            match checked(sight, &change) {
+            match check_change(state, &change) {
                 Ok((node, command)) => {
                     let version = record(&self.handle, command).await?;
                     return Ok(Changed { node, version });
                 }
-                Err(Hindrance::Unheard(_)) if looks_left > 0 => looks_left -= 1,
-                Err(Hindrance::Unheard(why) | Hindrance::Refused(why)) => return Err(why),
+                Err(Obstacle::Unreachable(_)) if rechecks_left > 0 => rechecks_left -= 1,
+                Err(Obstacle::Unreachable(why) | Obstacle::Refused(why)) => return Err(why),
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(RECHECK_INTERVAL).await;
         }
     }
 
-    /// Nodes that have been silent for so long that they count as dead.
+    /// Returns the nodes that have been silent for long enough to count as dead.
     fn suspected(&self, view: &View) -> BTreeSet<NodeId> {
         let alive = self.alive();
         let all = view.living().map(|node| node.id);
         all.filter(|id| !alive.contains(id)).collect()
     }
 
-    /// True if somebody is silent, and was already when a start now under way cannot have begun.
+    /// Returns true if some nodes are unreachable and all of them have been silent for a long time.
     fn is_settled(&self) -> bool {
         let seen = self.handle.seen();
         let mut silent = seen.values().filter(|seen| !seen.alive).peekable();
-        silent.peek().is_some() && silent.all(|seen| seen.silence >= LONG)
+        silent.peek().is_some() && silent.all(|seen| seen.silence >= LONG_SILENCE)
     }
 
     fn transfer(&self, view: &View, shard: ShardId, to: &str) -> Result<Changed, Refusal> {
@@ -113,23 +118,24 @@ impl Admin {
     }
 }
 
-/// Has a command recorded, waits until this node's own view has it, and says what to do if it is refused.
+/// Proposes a command and waits until this node's view includes it. Returns the version of that
+/// view, or an error that says what to do.
 pub(super) async fn record(handle: &ClusterHandle, command: Command) -> Result<u64, Refusal> {
     let view = handle.view().borrow().clone();
-    below(&view, &command).map_err(|why| refused(&view, &why))?;
+    check_level(&view, &command).map_err(|why| refused(&view, &why))?;
     match handle.propose(&command).await {
         Ok(Outcome::Done { version } | Outcome::Added { version, .. }) => {
-            seen_here(handle.view(), version).await;
+            wait_for_version(handle.view(), version).await;
             Ok(version)
         }
         Ok(Outcome::Refused(why)) => Err(refused(&handle.view().borrow(), &why)),
-        Err(why) => Err(failed(why)),
+        Err(why) => Err(propose_error(why)),
     }
 }
 
-/// Refuses what the cluster's level is too low for. A leader of an older release could not even read it, and would
-/// say so in words that tell nobody what to do.
-fn below(view: &View, command: &Command) -> Result<(), view::Refusal> {
+/// Rejects a command that needs a higher feature level than the cluster has. A leader of an older
+/// release could not decode it, and its error would not help the operator.
+fn check_level(view: &View, command: &Command) -> Result<(), view::Refusal> {
     let (needs, level) = (command.level(), view.level);
     match needs > level.max(1) {
         true => Err(view::Refusal::LevelBelow { needs, level }),
@@ -137,57 +143,60 @@ fn below(view: &View, command: &Command) -> Result<(), view::Refusal> {
     }
 }
 
-/// Why shards will have no leader once this node has stopped, if they will: a stop asks nobody.
-pub(crate) fn closed_by_stop(handle: &ClusterHandle, broker: &Broker) -> Option<String> {
+/// Returns the reason why some shards will have no leader once this node has stopped, if any will.
+pub(crate) fn leaderless_after_stop(handle: &ClusterHandle, broker: &Broker) -> Option<String> {
     let view = handle.view().borrow().clone();
     let node = view.nodes.get(&handle.identity().node)?;
-    let own: Vec<_> = broker.status().into_iter().map(told).collect();
-    let sight = Sight {
+    let own: Vec<_> = broker.status().into_iter().map(replica_report).collect();
+    let state = ClusterState {
         view: &view,
         alive: &alive(handle),
         suspected: &BTreeSet::new(),
         shards: &leaders(handle, &own, &view),
     };
-    sight.can_drain(node).err().map(|why| why.detail)
+    state.can_drain(node).err().map(|why| why.detail)
 }
 
-/// Nodes that this one has heard in the last `time`, itself among them.
-fn heard_within(handle: &ClusterHandle, time: Duration) -> BTreeSet<NodeId> {
+/// Returns the nodes that sent a heartbeat within the last `time`, and this node.
+fn reachable_within(handle: &ClusterHandle, time: Duration) -> BTreeSet<NodeId> {
     let seen = handle.seen().into_iter();
-    let heard = seen.filter(|(_, seen)| seen.alive && seen.silence <= time);
-    let heard = heard.map(|(node, _)| node);
-    heard.chain([handle.identity().node]).collect()
+    let reachable = seen.filter(|(_, seen)| seen.alive && seen.silence <= time);
+    let reachable = reachable.map(|(node, _)| node);
+    reachable.chain([handle.identity().node]).collect()
 }
 
-/// Nodes that this one hears, itself among them.
+/// Returns the nodes that this node can reach, including itself.
 pub(crate) fn alive(handle: &ClusterHandle) -> BTreeSet<NodeId> {
     let seen = handle.seen().into_iter();
-    let heard = seen.filter(|(_, seen)| seen.alive).map(|(node, _)| node);
-    heard.chain([handle.identity().node]).collect()
+    let reachable = seen.filter(|(_, seen)| seen.alive).map(|(node, _)| node);
+    reachable.chain([handle.identity().node]).collect()
 }
 
-/// Why a change is not made.
-enum Hindrance {
-    /// Nodes are not heard, which may be over in a moment.
-    Unheard(Refusal),
-    /// Nothing but another request helps.
+/// The reason why a change cannot be made.
+enum Obstacle {
+    /// Some nodes are unreachable, which may be temporary.
+    Unreachable(Refusal),
+    /// The request itself is invalid, so a retry would not help.
     Refused(Refusal),
 }
 
-impl From<Refusal> for Hindrance {
+impl From<Refusal> for Obstacle {
     fn from(why: Refusal) -> Self {
         Self::Refused(why)
     }
 }
 
-/// The node that a change is about, and the change as a command, if by this view and with these
-/// nodes heard it may be made.
-fn checked(sight: Sight<'_>, change: &ClusterChange) -> Result<(NodeId, Command), Hindrance> {
-    let Sight { view, alive, .. } = sight;
+/// Checks a change against the cluster's state. Returns the affected node and the command to
+/// propose.
+fn check_change(
+    state: ClusterState<'_>,
+    change: &ClusterChange,
+) -> Result<(NodeId, Command), Obstacle> {
+    let ClusterState { view, alive, .. } = state;
     Ok(match change {
         ClusterChange::Drain { node } => {
             let node = named(view, node, "node")?;
-            sight.can_drain(node).map_err(Hindrance::Unheard)?;
+            state.can_drain(node).map_err(Obstacle::Unreachable)?;
             let command = Command::Draining {
                 node: node.id,
                 generation: node.generation,
@@ -196,12 +205,12 @@ fn checked(sight: Sight<'_>, change: &ClusterChange) -> Result<(NodeId, Command)
         }
         ClusterChange::Remove { node } => {
             let node = named(view, node, "node")?;
-            sight.can_move(node, None).map_err(Hindrance::Unheard)?;
+            state.can_move(node, None).map_err(Obstacle::Unreachable)?;
             (node.id, departs(node.id, None))
         }
         ClusterChange::RemoveNow { node } => {
             let node = named(view, node, "node")?;
-            sight.can_lose(node).map_err(Hindrance::Unheard)?;
+            state.can_lose(node).map_err(Obstacle::Unreachable)?;
             (node.id, Command::RemoveNode { node: node.id })
         }
         ClusterChange::Stay { node } => {
@@ -210,8 +219,8 @@ fn checked(sight: Sight<'_>, change: &ClusterChange) -> Result<(NodeId, Command)
         }
         ClusterChange::Replace { old, new } => {
             let old = named(view, old, "old")?;
-            // One that has just joined may not be in the view of this node yet.
-            let successor = named(view, new, "new").map_err(Hindrance::Unheard)?;
+            // A node that has just joined may not be in this node's view yet.
+            let successor = named(view, new, "new").map_err(Obstacle::Unreachable)?;
             if !alive.contains(&successor.id) {
                 let (first, second) = (&old.name, &successor.name);
                 let mut why =
@@ -223,15 +232,15 @@ fn checked(sight: Sight<'_>, change: &ClusterChange) -> Result<(NodeId, Command)
                     );
                 }
                 let why = refusal(Code::InvalidArgument, why).field("new");
-                return Err(Hindrance::Unheard(why));
+                return Err(Obstacle::Unreachable(why));
             }
-            let can_move = sight.can_move(old, Some(successor.id));
-            can_move.map_err(Hindrance::Unheard)?;
+            let can_move = state.can_move(old, Some(successor.id));
+            can_move.map_err(Obstacle::Unreachable)?;
             (old.id, departs(old.id, Some(successor.id)))
         }
         ClusterChange::Transfer { .. } => {
             let why = "a transfer does not change which nodes the cluster has";
-            return Err(Hindrance::Refused(refusal(Code::Internal, why.to_owned())));
+            return Err(Obstacle::Refused(refusal(Code::Internal, why.to_owned())));
         }
     })
 }
@@ -244,7 +253,7 @@ fn refusal(code: Code, why: String) -> Refusal {
     Refusal::new(code, why)
 }
 
-/// The node of this name or id that is not gone.
+/// Finds a node by name or id, unless it has been removed. `field` names the argument in the error.
 pub(super) fn named<'a>(view: &'a View, name: &str, field: &str) -> Result<&'a Node, Refusal> {
     if let Some(node) = view.node_named(name) {
         return Ok(node);
@@ -276,7 +285,7 @@ fn names(view: &View, ids: impl Iterator<Item = NodeId>) -> String {
     names.join(", ")
 }
 
-/// What the metadata refused, and what to do.
+/// Converts a refusal by the metadata group into an error that says what to do.
 fn refused(view: &View, why: &view::Refusal) -> Refusal {
     if *why == view::Refusal::NotBootstrapped {
         return no_cluster();

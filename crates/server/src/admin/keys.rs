@@ -1,4 +1,4 @@
-//! API keys, and tokens that are taken back: what operators ask for, as commands to the metadata group.
+//! The admin service for API keys and token revocations, which are recorded in the metadata group.
 
 use std::sync::Arc;
 
@@ -45,8 +45,8 @@ impl Admin {
             made_ms,
             expires_ms: lifetime.map(|time| made_ms.saturating_add(millis(time))),
         };
-        let wrong = |why| Refusal::new(Code::InvalidArgument, why);
-        key.check().map_err(wrong)?;
+        let invalid = |why| Refusal::new(Code::InvalidArgument, why);
+        key.check().map_err(invalid)?;
         let (text, digest) = token::new_key(&*self.rng);
         let row = KeyRow::from(&key);
         record(&self.handle, Command::PutKey { digest, key }).await?;
@@ -54,7 +54,7 @@ impl Admin {
     }
 }
 
-/// What a key allows, for the log.
+/// Describes the grants of a key for the audit log.
 fn allowed(row: &KeyRow) -> String {
     let lists = [
         ("subscribe", &row.subscribe),
@@ -63,16 +63,16 @@ fn allowed(row: &KeyRow) -> String {
         ("presence", &row.presence),
     ];
     let lists = lists.into_iter().filter(|(_, list)| !list.is_empty());
-    let mut said: Vec<String> = lists
+    let mut parts: Vec<String> = lists
         .map(|(name, list)| {
             let texts: Vec<_> = list.iter().map(TopicPattern::as_str).collect();
             format!("{name} {}", texts.join(" "))
         })
         .collect();
     if row.admin {
-        said.push("admin".to_owned());
+        parts.push("admin".to_owned());
     }
-    said.join(", ")
+    parts.join(", ")
 }
 
 impl KeyAdmin for Admin {
@@ -80,7 +80,7 @@ impl KeyAdmin for Admin {
         let (admin, allowed_to) = (self.clone(), (self.gate)(&caller));
         async move {
             let operator = allowed_to?;
-            admin.knows_cluster()?;
+            admin.require_cluster()?;
             let name = request.name.clone();
             let made = admin.make_key(request).await;
             let allows = made
@@ -94,7 +94,7 @@ impl KeyAdmin for Admin {
 
     fn keys(&self, caller: Caller) -> Reply<Vec<KeyRow>> {
         let keys = (self.gate)(&caller).and_then(|_| {
-            self.knows_cluster()?;
+            self.require_cluster()?;
             let view = self.handle.view().borrow().clone();
             let mut rows: Vec<KeyRow> = view.credentials.keys.values().map(KeyRow::from).collect();
             rows.sort_by(|a, b| a.name.cmp(&b.name));
@@ -107,7 +107,7 @@ impl KeyAdmin for Admin {
         let (admin, allowed) = (self.clone(), (self.gate)(&caller));
         async move {
             let operator = allowed?;
-            admin.knows_cluster()?;
+            admin.require_cluster()?;
             let delete = Command::DeleteKey { name: name.clone() };
             let revoked = record(&admin.handle, delete).await.map(drop);
             operator.did("API key revoked", &name, &"its sessions end", &revoked);

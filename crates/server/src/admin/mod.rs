@@ -1,4 +1,4 @@
-//! What operators see of the cluster over gRPC: `ClusterAdmin`, and who keeps the rules.
+//! The `ClusterAdmin` gRPC service, and the recording of topic rules.
 
 mod audit;
 mod changes;
@@ -35,10 +35,10 @@ use futures_util::future::FutureExt as _;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use changes::{alive, closed_by_stop};
+pub(crate) use changes::{alive, leaderless_after_stop};
 pub(crate) use revoke::SubjectRevoker;
 
-use crate::gauges::{applied, lags, told};
+use crate::gauges::{applied, lags, replica_report};
 use crate::health::Health;
 use crate::metrics::Metrics;
 
@@ -47,7 +47,7 @@ pub(crate) struct Rules(pub(crate) ClusterHandle);
 
 impl RuleKeeper for Rules {
     fn put(&self, pattern: TopicPattern, rules: PatternRules) -> Reply<()> {
-        // What older binaries know is said as they know it.
+        // Use the older command where possible, so that older binaries can read it.
         let put = match rules.forget_after {
             Some(_) => Command::PutPattern { pattern, rules },
             None => Command::PutRule {
@@ -70,40 +70,40 @@ impl Rules {
     }
 }
 
-/// How long a node's own view may take to have a change that the metadata has.
-const SEEN: Duration = Duration::from_secs(2);
+/// How long to wait for a recorded change to reach this node's own view.
+const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Waits until this node's own view has a change, so that who asks here next sees it. Not for ever:
-/// the change is recorded, even if this node is told of nothing any more.
-async fn seen_here(mut views: watch::Receiver<Arc<View>>, version: u64) {
+/// Waits until this node's view has reached `version`, so that the caller's next request sees its
+/// change. A timeout is not an error, because the change is recorded even if this node is cut off.
+async fn wait_for_version(mut views: watch::Receiver<Arc<View>>, version: u64) {
     let seen = views.wait_for(|view| view.version >= version);
-    if tokio::time::timeout(SEEN, seen).await.is_err() {
+    if tokio::time::timeout(VIEW_TIMEOUT, seen).await.is_err() {
         tracing::warn!(version, "a recorded change has not reached this node yet");
     }
 }
 
-/// What is asked of a cluster that is not there yet, as far as this node knows.
+/// Returns the error for a request that needs a cluster when this node knows of none.
 fn no_cluster() -> Refusal {
     let why = "this node does not know a cluster yet: it is starting, or no cluster was created (`fanfare cluster \
          init`)";
     Refusal::new(Code::NotReady, why).retry_after(1_000)
 }
 
-fn knows_cluster(handle: &ClusterHandle) -> Result<(), Refusal> {
+fn require_cluster(handle: &ClusterHandle) -> Result<(), Refusal> {
     match handle.newest_view().is_bootstrapped() {
         true => Ok(()),
         false => Err(no_cluster()),
     }
 }
 
-/// By how much this node's clock may differ from the others' when it says what is older than now.
-const CLOCK_OFF_MS: u64 = 10_000;
+/// Maximum difference from the other nodes' clocks at which this node still issues timestamps.
+const MAX_CLOCK_OFFSET_MS: u64 = 10_000;
 
-/// The wall clock, unless it is too far from those of the other nodes.
+/// Returns the wall clock time, or an error if it differs too much from that of the other nodes.
 fn checked_wall_ms(handle: &ClusterHandle, clock: &dyn Clock) -> Result<u64, Refusal> {
     let ahead = handle.clocks();
     let ahead = ahead.get(&handle.identity().node);
-    match ahead.filter(|ahead| ahead.unsigned_abs() >= CLOCK_OFF_MS) {
+    match ahead.filter(|ahead| ahead.unsigned_abs() >= MAX_CLOCK_OFFSET_MS) {
         None => Ok(clock.wall_ms()),
         Some(ahead) => {
             let why = format!(
@@ -116,7 +116,7 @@ fn checked_wall_ms(handle: &ClusterHandle, clock: &dyn Clock) -> Result<u64, Ref
     }
 }
 
-fn failed(why: ProposeFailed) -> Refusal {
+fn propose_error(why: ProposeFailed) -> Refusal {
     let code = match why {
         ProposeFailed::NoLeader => Code::NoQuorum,
         ProposeFailed::Unknown => Code::OutcomeUnknown,
@@ -129,8 +129,8 @@ fn failed(why: ProposeFailed) -> Refusal {
     }
 }
 
-/// Of each shard of the view the leader with the highest term that anybody reported.
-/// `own`: the replicas of this node.
+/// Returns the status of each shard in the view, with the leader of the highest term that any node
+/// has reported. `own` lists the replicas on this node.
 pub(crate) fn leaders(
     handle: &ClusterHandle,
     own: &[ReplicaStatus],
@@ -139,8 +139,8 @@ pub(crate) fn leaders(
     let mut best: BTreeMap<ShardId, ShardStatus> = BTreeMap::new();
     let mut unlike: BTreeSet<ReplicaId> = BTreeSet::new();
     let others = handle.seen();
-    let told = others.values().flat_map(|seen| &seen.heartbeat.replicas);
-    let applied = applied(told.chain(own));
+    let reported = others.values().flat_map(|seen| &seen.heartbeat.replicas);
+    let applied = applied(reported.chain(own));
     let mut see = |node: NodeId, replica: &ReplicaStatus| {
         unlike.extend(&replica.likeness.unlike);
         let known = best.entry(replica.shard).or_default();
@@ -168,10 +168,11 @@ pub(crate) fn leaders(
     for replica in own {
         see(handle.identity().node, replica);
     }
-    // However far it is, and whether its shard halts: an operator must see it.
+    // A diverged replica must be visible to operators, whatever its lag and whether or not its
+    // shard has halted.
     for row in &view.shards {
-        let odd = row.replicas.iter().map(|replica| replica.id);
-        for id in odd.filter(|id| unlike.contains(id)) {
+        let ids = row.replicas.iter().map(|replica| replica.id);
+        for id in ids.filter(|id| unlike.contains(id)) {
             let known = best.entry(row.id).or_default();
             known.behind.retain(|(other, _)| *other != id);
             known.behind.push((id, UNLIKE));
@@ -183,7 +184,7 @@ pub(crate) fn leaders(
         .collect()
 }
 
-/// The cluster as this node sees it.
+/// Implements the admin services from this node's view of the cluster.
 #[derive(Clone)]
 pub(crate) struct Admin {
     pub(crate) handle: ClusterHandle,
@@ -196,24 +197,29 @@ pub(crate) struct Admin {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) health: Health,
-    /// Makes API keys.
+    /// Generates API keys.
     pub(crate) rng: Arc<dyn Rng>,
     pub(crate) revoker: SubjectRevoker,
 }
 
 impl Admin {
-    /// Refuses what changes a cluster while there is none.
-    fn knows_cluster(&self) -> Result<(), Refusal> {
-        knows_cluster(&self.handle)
+    /// Returns an error if no cluster exists yet.
+    fn require_cluster(&self) -> Result<(), Refusal> {
+        require_cluster(&self.handle)
     }
 
-    /// True once it has something to show: a node that starts has applied nothing yet.
+    /// Returns true once the node has applied a view, which a starting node has not.
     fn has_view(&self) -> bool {
         self.handle.view().borrow().is_bootstrapped()
     }
 
     fn leaders(&self, view: &View) -> Vec<ShardStatus> {
-        let own: Vec<ReplicaStatus> = self.broker.status().into_iter().map(told).collect();
+        let own: Vec<ReplicaStatus> = self
+            .broker
+            .status()
+            .into_iter()
+            .map(replica_report)
+            .collect();
         leaders(&self.handle, &own, view)
     }
 
@@ -250,7 +256,7 @@ impl Admin {
         }
     }
 
-    /// The group that keeps the view, as this node's replica of it sees it.
+    /// Returns the status of the metadata group, as seen by this node's replica.
     fn metadata(&self, view: &View) -> Metadata {
         let group = self.handle.status();
         let settled = !group.joint && group.members_committed;
@@ -317,7 +323,7 @@ impl ClusterAdmin for Admin {
                     _ = tick.tick() => {}
                 }
             };
-            // Who is gone needs no reason.
+            // The send fails only if the caller has disconnected.
             tx.send(Err(over)).await.ok();
         });
         async move { Ok(rx) }.boxed()
@@ -350,9 +356,10 @@ impl ClusterAdmin for Admin {
         let (admin, allowed) = (self.clone(), (self.gate)(&caller));
         async move {
             let operator = allowed?;
-            admin.knows_cluster()?;
-            let (act, what, touched) = audit::told(&admin.handle.view().borrow(), &change);
-            let changed = admin.carry_out(change).await;
+            admin.require_cluster()?;
+            let (act, what, touched) =
+                audit::describe_change(&admin.handle.view().borrow(), &change);
+            let changed = admin.apply_change(change).await;
             operator.did(act, &what, &touched, &changed);
             changed
         }
@@ -363,10 +370,10 @@ impl ClusterAdmin for Admin {
         let (admin, allowed) = (self.clone(), (self.gate)(&caller));
         async move {
             let operator = allowed?;
-            admin.knows_cluster()?;
-            let repair = admin.look_and_repair(request.clone()).await;
+            admin.require_cluster()?;
+            let repair = admin.inspect_and_repair(request.clone()).await;
             if let Ok(repair) = &repair
-                && let Some((what, touched)) = audit::repaired(&request, repair)
+                && let Some((what, touched)) = audit::describe_repair(&request, repair)
             {
                 operator.did("data loss accepted", &what, &touched, &Ok(()));
             }
@@ -381,15 +388,20 @@ impl ClusterAdmin for Admin {
     }
 
     fn disconnect(&self, caller: Caller, target: Target) -> Reply<u64> {
-        let told = (self.gate)(&caller).map(|operator| {
-            let told = self.roster.disconnect(&target);
-            if told > 0 {
-                let touched = format!("{told} sessions");
-                operator.did("disconnected", &audit::ended(&target), &touched, &Ok(()));
+        let reported = (self.gate)(&caller).map(|operator| {
+            let reported = self.roster.disconnect(&target);
+            if reported > 0 {
+                let touched = format!("{reported} sessions");
+                operator.did(
+                    "disconnected",
+                    &audit::describe_target(&target),
+                    &touched,
+                    &Ok(()),
+                );
             }
-            told
+            reported
         });
-        async move { told }.boxed()
+        async move { reported }.boxed()
     }
 
     fn clients(&self, caller: Caller, order: ClientOrder, limit: usize) -> Reply<ClientsPage> {
@@ -402,7 +414,8 @@ impl ClusterAdmin for Admin {
     }
 
     fn counts(&self, caller: Caller) -> Reply<NodeCounts> {
-        // This node's own, all that `/metrics` shows: who wants more asks every node.
+        // These are the numbers that `/metrics` shows. For cluster totals, the caller asks every
+        // node.
         let counts = (self.gate)(&caller).map(|_| NodeCounts {
             node: self.handle.identity().node,
             at: self.clock.now(),
@@ -415,7 +428,7 @@ impl ClusterAdmin for Admin {
         let (admin, allowed) = (self.clone(), (self.gate)(&caller));
         async move {
             let operator = allowed?;
-            admin.knows_cluster()?;
+            admin.require_cluster()?;
             let upgraded = admin.upgrade_by_one().await;
             if upgraded.as_ref().map_or(true, |upgraded| upgraded.raised) {
                 let level = upgraded.as_ref().map_or(0, |upgraded| upgraded.level);
@@ -441,7 +454,7 @@ impl ClusterAdmin for Admin {
         self.tracker.spawn(async move {
             for topic in dump.topics {
                 let rows = topic.records.iter();
-                let told = TopicDump {
+                let reported = TopicDump {
                     node,
                     epoch: topic.head.epoch,
                     class: topic.class,
@@ -453,7 +466,7 @@ impl ClusterAdmin for Admin {
                         .collect(),
                     topic: topic.name,
                 };
-                if tx.send(told).await.is_err() {
+                if tx.send(reported).await.is_err() {
                     return;
                 }
             }

@@ -1,5 +1,5 @@
-//! What an operator asks about a group that lost its majority: what is left of it, and, if the loss is
-//! accepted, its new beginning from the best copy. The judgement is the core's.
+//! Repairs a group that has lost its majority: reports the surviving copies and, if the operator
+//! accepts data loss, recreates the group from the best one. `core` decides which that is.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,22 +12,25 @@ use fanfare_core::view::{self, Command, Outcome};
 use fanfare_rpc::public::{Repair, RepairRequest};
 
 use super::changes::{named, record};
-use super::{Admin, failed, seen_here};
+use super::{Admin, propose_error, wait_for_version};
 
-/// Views may change while copies are compared; so often it is done again.
-const ATTEMPTS: u32 = 5;
-/// A leader notices within an election timeout that it has lost its majority, and its node tells of
-/// it within a second; so long a word against it is asked for again.
-const NOTICED: Duration = Duration::from_secs(5);
-const ASK_AGAIN: Duration = Duration::from_millis(250);
+/// Maximum number of attempts, because the view may change while copies are compared.
+const MAX_ATTEMPTS: u32 = 5;
+/// How long to recheck a group that still appears to have a leader. A leader notices the loss of
+/// its majority within an election timeout, and its node reports that within a second.
+const LEADER_LOSS_TIMEOUT: Duration = Duration::from_secs(5);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 fn found(findings: Findings, done: bool) -> Repair {
     Repair { findings, done }
 }
 
 impl Admin {
-    /// Looks at a group, and begins it anew if the request accepts that and it may be done.
-    pub(super) async fn look_and_repair(&self, request: RepairRequest) -> Result<Repair, Refusal> {
+    /// Inspects a group, and recreates it if that is possible and the request accepts data loss.
+    pub(super) async fn inspect_and_repair(
+        &self,
+        request: RepairRequest,
+    ) -> Result<Repair, Refusal> {
         let view = self.handle.newest_view();
         if let Some(shard) = request.shard.filter(|shard| view.shard(*shard).is_none()) {
             let why = format!("there is no shard {shard}");
@@ -44,7 +47,8 @@ impl Admin {
             (Verdict::Ready { .. }, Some(shard)) if request.accept_data_loss => {
                 self.repair_shard(shard, &lost).await
             }
-            // On the node that has the copy, which the findings name.
+            // The metadata can only be repaired on the node that has the best copy, which the
+            // findings name.
             (Verdict::Ready { node, replica }, None)
                 if request.accept_data_loss && *node == own =>
             {
@@ -60,41 +64,41 @@ impl Admin {
         }
     }
 
-    /// What the reachable nodes have of the group, as soon as it is beyond doubt or no longer will be:
-    /// right after the loss of a majority its leader does not know of it.
+    /// Inspects the group until the result is conclusive or `LEADER_LOSS_TIMEOUT` has passed. Right
+    /// after a group has lost its majority, its leader does not know that yet.
     async fn findings(
         &self,
         shard: Option<ShardId>,
         lost: &BTreeSet<NodeId>,
     ) -> Result<Findings, Refusal> {
-        let mut found = self.look(shard, lost).await?;
-        let asked = async {
+        let mut found = self.inspect(shard, lost).await?;
+        let recheck = async {
             while found.are_doubtful() {
-                tokio::time::sleep(ASK_AGAIN).await;
-                found = self.look(shard, lost).await?;
+                tokio::time::sleep(RECHECK_INTERVAL).await;
+                found = self.inspect(shard, lost).await?;
             }
             Ok(())
         };
-        match tokio::time::timeout(NOTICED, asked).await {
+        match tokio::time::timeout(LEADER_LOSS_TIMEOUT, recheck).await {
             Ok(Err(refusal)) => Err(refusal),
             Ok(Ok(())) | Err(_) => Ok(found),
         }
     }
 
-    /// A node that is said to be lost and answers is none.
-    async fn look(
+    /// Inspects the group once. Fails if a node that is declared lost responds.
+    async fn inspect(
         &self,
         shard: Option<ShardId>,
         lost: &BTreeSet<NodeId>,
     ) -> Result<Findings, Refusal> {
-        let answers = self.handle.survey().await;
+        let responses = self.handle.survey().await;
         let view = self.handle.newest_view();
-        if let Some(node) = lost.iter().find(|node| answers.contains_key(node)) {
+        if let Some(node) = lost.iter().find(|node| responses.contains_key(node)) {
             let name = view.nodes.get(node).map_or("", |row| row.name.as_str());
             let why = format!("node {name} responds: it is not lost");
             return Err(Refusal::new(Code::InvalidArgument, why).field("lost"));
         }
-        Ok(judge(&view, shard, &answers, lost))
+        Ok(judge(&view, shard, &responses, lost))
     }
 
     async fn repair_shard(
@@ -102,26 +106,26 @@ impl Admin {
         shard: ShardId,
         lost: &BTreeSet<NodeId>,
     ) -> Result<Repair, Refusal> {
-        // First, so that none of them comes back into a group that is over.
+        // Record the lost nodes first, so that none of them can rejoin the old group.
         let view = self.handle.view().borrow().clone();
         for &node in lost.iter().filter(|id| view.may_come_back(**id)) {
             record(&self.handle, Command::RecordDataLoss { node }).await?;
         }
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             let base = self.handle.view().borrow().version;
             let findings = self.findings(Some(shard), lost).await?;
             let Verdict::Ready { node, replica } = findings.verdict else {
                 return Ok(found(findings, false));
             };
-            let anew = Command::RepairShard {
+            let command = Command::RepairShard {
                 base,
                 shard,
                 node,
                 from: replica,
             };
-            match self.handle.propose(&anew).await.map_err(failed)? {
+            match self.handle.propose(&command).await.map_err(propose_error)? {
                 Outcome::Done { version } | Outcome::Added { version, .. } => {
-                    seen_here(self.handle.view(), version).await;
+                    wait_for_version(self.handle.view(), version).await;
                     tracing::warn!(%shard, %node, from = %replica, "an operator accepted the loss of data");
                     return Ok(found(findings, true));
                 }

@@ -18,7 +18,7 @@ use futures_util::future::FutureExt as _;
 
 use super::changes::record;
 use super::millis;
-use super::{CLOCK_OFF_MS, checked_wall_ms, knows_cluster};
+use super::{MAX_CLOCK_OFFSET_MS, checked_wall_ms, require_cluster};
 use crate::config::Auth;
 
 /// Records revocations in the metadata group.
@@ -32,7 +32,9 @@ pub(crate) struct SubjectRevoker {
 
 impl SubjectRevoker {
     pub(crate) fn new(handle: ClusterHandle, clock: Arc<dyn Clock>, auth: &Auth) -> Self {
-        let skew = auth.clock_skew.max(Duration::from_millis(CLOCK_OFF_MS));
+        let skew = auth
+            .clock_skew
+            .max(Duration::from_millis(MAX_CLOCK_OFFSET_MS));
         Self {
             handle,
             clock,
@@ -41,7 +43,7 @@ impl SubjectRevoker {
     }
 
     async fn record(&self, subject: &str) -> Result<u64, Refusal> {
-        knows_cluster(&self.handle)?;
+        require_cluster(&self.handle)?;
         check_subject(subject).map_err(|why| {
             Refusal::new(Code::InvalidArgument, format!("the subject {why}")).field("subject")
         })?;

@@ -1,4 +1,4 @@
-//! Raises the feature level by one step, once every node's binary knows it.
+//! Raises the feature level by one step, once every node's binary supports it.
 
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
@@ -9,8 +9,8 @@ use super::Admin;
 use super::changes::record;
 
 impl Admin {
-    /// Refused, with names, while a node is below the next level. At the highest level that this
-    /// binary knows nothing is changed.
+    /// Raises the level by one, unless it is already the highest that this binary supports. Fails
+    /// with the names of the nodes that do not support the next level.
     pub(super) async fn upgrade_by_one(&self) -> Result<Upgraded, Refusal> {
         let view = self.handle.view().borrow().clone();
         let known = self.handle.level();
@@ -50,7 +50,7 @@ impl Admin {
     }
 }
 
-/// The nodes whose binary does not know a level, by name; `None` if all do.
+/// Returns the names of the nodes that do not support `level`, or `None` if all do.
 fn below(view: &View, level: u32) -> Option<String> {
     let names: Vec<String> = view
         .living()

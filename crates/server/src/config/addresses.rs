@@ -1,4 +1,4 @@
-//! Addresses of a configuration: taken as people write them, completed, and held against each other.
+//! Normalizes and completes the addresses of a configuration, and checks them for conflicts.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -6,8 +6,8 @@ use super::Config;
 use super::validate::Problem;
 
 impl Config {
-    /// Several seeds may stand in one text, and each may look like a URL.
-    pub(super) fn divide_seeds(&mut self) {
+    /// Splits entries that contain several seeds, and strips the scheme from those written as URLs.
+    pub(super) fn split_seeds(&mut self) {
         let seeds = self.seeds.iter();
         let each = seeds.flat_map(|text| text.split(|c: char| c.is_whitespace() || c == ','));
         self.seeds = each
@@ -20,8 +20,8 @@ impl Config {
             .collect();
     }
 
-    /// A node that listens everywhere is reached by its clients and operators under the name by which other nodes know
-    /// it, unless it is told another one.
+    /// Fills in the advertised address of each listener that is bound to all interfaces, using the
+    /// host by which other nodes reach this one.
     pub(super) fn advertise(&mut self) {
         let host = match self.peer.advertise.rsplit_once(':') {
             Some((host, _)) => host.to_owned(),
@@ -40,8 +40,9 @@ impl Config {
         of(self.ops.listen, &mut self.ops.advertise);
     }
 
-    /// A port that two endpoints of the node want: the second could not listen.
-    pub(super) fn taken_twice(&self) -> Vec<Problem> {
+    /// Returns a problem for each listener whose port is already used by another listener of this
+    /// node.
+    pub(super) fn port_conflicts(&self) -> Vec<Problem> {
         let all = self.listeners();
         let each = all.iter().enumerate().filter_map(|(at, (key, listen, _))| {
             let first = all[..at]
@@ -57,7 +58,7 @@ impl Config {
         each.collect()
     }
 
-    /// What keeps no node from starting and is hardly meant.
+    /// Returns warnings about settings that are valid but probably unintended.
     pub fn doubts(&self) -> Vec<String> {
         let others = self.listeners();
         let others = others.iter().filter(|(key, ..)| *key != "peer");
@@ -84,9 +85,10 @@ impl Config {
     }
 }
 
-/// True if one cannot listen while the other does. Port 0 is any that is free.
+/// Returns true if the two addresses cannot both be bound. Port 0 never conflicts.
 fn collide(a: SocketAddr, b: SocketAddr) -> bool {
-    // Other systems may let one listen at an address while another does everywhere.
+    // Other systems may allow binding a specific address while the same port is bound on all
+    // interfaces.
     let everywhere = cfg!(target_os = "linux")
         && a.is_ipv4() == b.is_ipv4()
         && (a.ip().is_unspecified() || b.ip().is_unspecified());

@@ -1,4 +1,4 @@
-//! What a configuration says of credentials.
+//! The `auth` section of the configuration.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -6,60 +6,61 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Keys of tokens, and what callers may do.
+/// The keys that verify tokens, and default permissions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Auth {
-    /// What tokens are signed with (HS256): 32 bytes at least, the same at every node. Default: none.
+    /// The HS256 signing secret. It must have at least 32 bytes and be the same on every node.
     pub secret: Hidden,
-    /// A file of secrets, one a line: tokens of each are good, and the first one signs. Default: none.
+    /// A file with one secret per line. Tokens signed with any of them are valid, and the first one
+    /// signs new tokens.
     pub secret_file: PathBuf,
-    /// The public key of an issuer of tokens, in PEM. Default: none.
+    /// A PEM file with the public key of a token issuer.
     pub public_key_file: PathBuf,
-    /// Public keys of an issuer, as a JSON Web Key Set. Default: none.
+    /// A file with an issuer's public keys, as a JSON Web Key Set.
     pub jwks_file: PathBuf,
-    /// Where an issuer publishes such a set, https://…, fetched again every 10 minutes. Needs `issuer` and
-    /// `audience`. Default: none.
+    /// The HTTPS URL of an issuer's key set, which is fetched every 10 minutes. Requires `issuer`
+    /// and `audience`.
     pub jwks_url: String,
-    /// `iss` that tokens of an issuer must have, or a list of them. `{tenantid}` stands for the token's `tid`. Default:
-    /// any.
+    /// The accepted values of `iss` in an issuer's tokens; any if empty. `{tenantid}` stands for
+    /// the token's `tid`.
     pub issuer: OneOrMany,
-    /// `aud` that tokens of an issuer must have, or a list of them. Default: any.
+    /// The accepted values of `aud` in an issuer's tokens; any if empty.
     pub audience: OneOrMany,
-    /// The claim that names the user. Default: `sub`.
+    /// The claim that identifies the user.
     pub subject_claim: String,
-    /// By how much the clock of an issuer may be ahead. Default: `10s`.
+    /// How far an issuer's clock may be ahead.
     #[serde(with = "humantime_serde")]
     pub clock_skew: Duration,
-    /// The claim that lists what a token allows. Default: `fanfare`.
+    /// The claim that lists a token's grants.
     pub claim: String,
-    /// Longest life of a token from now on. Default: `30d`.
+    /// Maximum remaining lifetime of a token.
     #[serde(with = "humantime_serde")]
     pub max_lifetime: Duration,
-    /// Messages say who published them: `sub` of the token. Default: `true`.
+    /// Whether messages carry their publisher's subject.
     pub author: bool,
-    /// What everybody may do, with a token or without. Default: nothing.
+    /// Grants for all clients, with or without a token.
     pub anonymous: Allowed,
-    /// What a token allows that does not say it: `{sub}` stands for its subject. Default: nothing.
+    /// Grants for tokens that list none. `{sub}` stands for the token's subject.
     pub user: Allowed,
 }
 
-/// Patterns of topics.
+/// The topic patterns for which each action is allowed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Allowed {
-    /// To subscribe to, to poll, and to read the history of.
+    /// Topics that may be subscribed to and polled, and whose history may be read.
     pub subscribe: Vec<String>,
-    /// To publish to.
+    /// Topics that may be published to.
     pub publish: Vec<String>,
-    /// To poll and read the history of alone.
+    /// Topics that may only be polled, or whose history may be read.
     pub history: Vec<String>,
-    /// To join, and to see the members of.
+    /// Topics that may be joined, and whose members may be listed.
     pub presence: Vec<String>,
 }
 
 impl Allowed {
-    /// Each list with its key.
+    /// Returns each list with its configuration key in the section `of`.
     pub(super) fn lists(&self, of: &str) -> [(String, &[String]); 4] {
         let list = |name: &str, list| (format!("{of}.{name}"), list);
         [
@@ -93,7 +94,7 @@ impl Default for Auth {
 }
 
 impl Auth {
-    /// True if there is something to check a token with.
+    /// Returns true if any source of token keys is configured.
     pub fn has_key(&self) -> bool {
         let files = [&self.secret_file, &self.public_key_file, &self.jwks_file];
         let texts = [&self.secret.0, &self.jwks_url];
@@ -134,7 +135,7 @@ impl<'de> Deserialize<'de> for OneOrMany {
     }
 }
 
-/// A value that no log shows.
+/// A string that `Debug` does not reveal.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Hidden(pub String);

@@ -1,5 +1,5 @@
-//! The layers of a configuration and how one is put over the other. Unknown keys are refused with
-//! the nearest name.
+//! Merges the layers of a configuration: defaults, file, environment and flags. An unknown key is
+//! rejected with a suggestion.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,13 +9,13 @@ use toml::{Table, Value};
 use super::validate::{Problem, Problems, Source};
 use super::{Auth, Config, Logs, lines, messages, validate};
 
-/// One key as a node would read it.
+/// The effective value of one key, and its source.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Setting {
     pub key: String,
     pub value: Value,
     pub source: Source,
-    /// The value is nothing to show to whoever looks over a shoulder.
+    /// Whether the value must be hidden when it is displayed.
     pub secret: bool,
 }
 
@@ -30,7 +30,7 @@ impl Layers {
     /// The prefix of environment variables: `FANFARE_EDGE__LISTEN` is `edge.listen`.
     pub const PREFIX: &'static str = "FANFARE_";
 
-    /// Variables of the command line's clients, which are no keys of a node.
+    /// Variables that CLI clients use, and that are therefore not configuration keys.
     const CLIENT: [&'static str; 10] = [
         "FANFARE_URL",
         "FANFARE_GRPC",
@@ -45,11 +45,11 @@ impl Layers {
         "FANFARE_BUG",
     ];
 
-    /// Puts a file over what is there. `name` is for messages.
+    /// Applies the contents of a TOML file. `name` appears in error messages.
     pub fn file(&mut self, name: &str, text: &str) {
         match text.parse::<Table>() {
             Ok(table) => {
-                let lines = lines::of(text);
+                let lines = lines::key_lines(text);
                 let source = |key: &str| Source::File {
                     name: name.to_owned(),
                     line: lines.get(key).copied().unwrap_or(1),
@@ -57,14 +57,14 @@ impl Layers {
                 self.table("", table, &source);
             }
             Err(error) => {
-                let what = messages::of_syntax(text, &error);
+                let what = messages::syntax_error(text, &error);
                 self.problems.push(Problem::new(name, what));
             }
         }
     }
 
-    /// Makes the relative paths of keys and certificates in the file relative to its directory, `dir`. A path that
-    /// `exists` from the working directory is kept, since existing setups rely on that.
+    /// Resolves the file's relative paths of keys and certificates against its directory, `dir`. A
+    /// path that `exists` from the working directory is kept, because existing setups rely on that.
     pub fn locate_files(&mut self, dir: &Path, exists: impl Fn(&Path) -> bool) {
         for (key, (value, source)) in &mut self.values {
             let names_file = key.ends_with("_file") || key.contains(".tls.");
@@ -77,23 +77,23 @@ impl Layers {
         }
     }
 
-    /// Puts environment variables over what is there; those without the prefix are ignored.
+    /// Applies the environment variables that have the prefix.
     pub fn environment(&mut self, vars: impl IntoIterator<Item = (String, String)>) {
         for (name, raw) in vars {
             let Some(rest) = name.strip_prefix(Self::PREFIX) else {
                 continue;
             };
-            if Self::CLIENT.contains(&name.as_str()) || is_of_kubernetes(rest, &raw) {
+            if Self::CLIENT.contains(&name.as_str()) || is_set_by_kubernetes(rest, &raw) {
                 continue;
             }
             let key = rest.to_lowercase().replace("__", ".");
-            // A file that was saved with a mark gives it to the variable that is read from it.
+            // A variable that was read from a file may start with that file's byte order mark.
             let value = parse_scalar(&key, raw.trim_start_matches('\u{feff}'));
             self.set(key, value, Source::Environment(name));
         }
     }
 
-    /// Puts a flag over what is there.
+    /// Applies a command-line flag.
     pub fn flag(&mut self, key: &str, value: impl Into<Value>) {
         self.set(key.to_owned(), value.into(), Source::Flag);
     }
@@ -104,19 +104,19 @@ impl Layers {
         entry.or_insert_with(|| (value.into(), Source::Default));
     }
 
-    /// A key's value, if it has one that is not its default.
+    /// Returns a key's value, if a layer has set it.
     pub fn value(&self, key: &str) -> Option<Value> {
         self.values.get(key).map(|(value, _)| value.clone())
     }
 
-    /// Where a key's value comes from.
+    /// Returns the source of a key's value.
     pub fn source(&self, key: &str) -> Source {
         self.values
             .get(key)
             .map_or(Source::Default, |(_, source)| source.clone())
     }
 
-    /// Every key as a node would read it, in the order of the file. Unknown keys are none.
+    /// Returns every known key with its effective value.
     pub fn settings(&self) -> Vec<Setting> {
         let setting = |key: String| {
             let (value, source) = match self.values.get(&key) {
@@ -134,15 +134,15 @@ impl Layers {
         all_keys().into_iter().filter_map(setting).collect()
     }
 
-    /// How logs are to be written, as far as that is said rightly: what is wrong with the rest is said
-    /// in them.
+    /// Returns the logging settings, with defaults in place of invalid values. They are needed
+    /// first, to report problems with the rest of the configuration.
     pub fn logs(&self) -> Logs {
         let mut logs = Logs::default();
-        let said = |key: &str| Some(self.values.get(key)?.0.clone());
-        if let Some(format) = said("logs.format").and_then(|format| format.try_into().ok()) {
+        let value_of = |key: &str| Some(self.values.get(key)?.0.clone());
+        if let Some(format) = value_of("logs.format").and_then(|format| format.try_into().ok()) {
             logs.format = format;
         }
-        let filter = said("logs.filter");
+        let filter = value_of("logs.filter");
         if let Some(filter) = filter.as_ref().and_then(Value::as_str)
             && validate::is_filter(filter)
         {
@@ -151,23 +151,24 @@ impl Layers {
         logs
     }
 
-    /// What is said of credentials, or all that is wrong with it: the rest may be missing.
+    /// Returns the `auth` section or all of its problems. Other sections are ignored.
     pub fn auth(mut self) -> Result<Auth, Problems> {
         self.values.retain(|key, _| key.starts_with("auth."));
         let config = self.checked(validate::check_auth)?;
         Ok(config.auth)
     }
 
-    /// The resolved configuration, or all that is wrong with it.
+    /// Returns the resolved configuration or all of its problems.
     pub fn resolve(self) -> Result<Config, Problems> {
         let mut config = self.checked(validate::check)?;
         config.advertise();
-        config.divide_seeds();
+        config.split_seeds();
         Ok(config)
     }
 
     fn checked(mut self, check: fn(&Config, &mut Vec<Problem>)) -> Result<Config, Problems> {
-        // Of a file that is no TOML nothing is known: what it seems to lack may stand in it.
+        // After a syntax error, any key that seems to be missing may be in the file, so nothing
+        // else is reported.
         if !self.problems.is_empty() {
             return Err(Problems(self.problems));
         }
@@ -188,7 +189,7 @@ impl Layers {
                             .as_str()
                             .filter(|_| matches!(source, Source::File { .. }));
                         self.problems
-                            .push(Problem::new(&key, messages::of_value(&why, quoted)));
+                            .push(Problem::new(&key, messages::value_error(&why, quoted)));
                     }
                 }
             } else {
@@ -200,11 +201,11 @@ impl Layers {
         for text in [&mut config.ops.token.0, &mut config.auth.jwks_url] {
             *text = text.trim().to_owned();
         }
-        let mut unsound = Vec::new();
-        check(&config, &mut unsound);
-        // In place of a value that was refused there is the default, which nobody wrote.
-        unsound.retain(|found| self.problems.iter().all(|known| known.key != found.key));
-        self.problems.extend(unsound);
+        let mut invalid = Vec::new();
+        check(&config, &mut invalid);
+        // A rejected value was replaced by its default, and a problem with that would only confuse.
+        invalid.retain(|found| self.problems.iter().all(|known| known.key != found.key));
+        self.problems.extend(invalid);
         if self.problems.is_empty() {
             Ok(config)
         } else {
@@ -244,9 +245,10 @@ impl Layers {
     }
 }
 
-/// True for what Kubernetes puts into pods beside services called `fanfare` or `fanfare-…`, without our prefix. Keys of
-/// ours have two underscores.
-fn is_of_kubernetes(rest: &str, raw: &str) -> bool {
+/// Returns true for the variables that Kubernetes sets for services named `fanfare` or `fanfare-…`.
+/// `rest` is the name without the prefix. Nested configuration keys differ from these by their
+/// double underscore.
+fn is_set_by_kubernetes(rest: &str, raw: &str) -> bool {
     if rest == "PORT" || ["PORT_", "SERVICE_"].iter().any(|of| rest.starts_with(of)) {
         return true;
     }
@@ -302,7 +304,7 @@ pub(super) fn all_keys() -> Vec<String> {
     keys
 }
 
-/// True if the value of a key is a secret itself, not a file that holds one.
+/// Returns true if a key's value is itself a secret, rather than the path of one.
 pub(super) fn is_secret(key: &str) -> bool {
     let last = key.rsplit('.').next().unwrap_or(key);
     ["token", "secret", "password", "api_key"]
@@ -340,7 +342,7 @@ fn put(root: &mut Table, key: &str, value: Value) {
     }
 }
 
-/// A variable's text as the kind of value its key has by default.
+/// Parses a variable's text as the type of the key's default value.
 fn parse_scalar(key: &str, raw: &str) -> Value {
     let text = || Value::String(raw.to_owned());
     let list = || {
@@ -350,7 +352,8 @@ fn parse_scalar(key: &str, raw: &str) -> Value {
             .filter(|item| !item.is_empty());
         Value::Array(items.map(|item| Value::String(item.to_owned())).collect())
     };
-    // These take one value or a list. The commas of a distinguished name (`CN=a,O=b`) do not make it a list.
+    // These take one value or a list. The commas of a distinguished name (`CN=a,O=b`) do not make
+    // it a list.
     let is_list =
         matches!(key, "auth.issuer" | "auth.audience") && raw.contains(',') && !raw.contains('=');
     match default_of(key) {

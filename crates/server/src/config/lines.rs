@@ -1,12 +1,12 @@
-//! Where in a file each key stands, for what is told of it.
+//! Finds the line of each key in a TOML file, for error messages.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use toml::de::{DeTable, DeValue};
 
-/// The line (from 1) of each dotted key of a file. A file that is no TOML has none.
-pub(super) fn of(text: &str) -> BTreeMap<String, usize> {
+/// Returns the 1-based line of each dotted key. The result is empty if the text is not valid TOML.
+pub(super) fn key_lines(text: &str) -> BTreeMap<String, usize> {
     let mut out = BTreeMap::new();
     if let Ok(table) = DeTable::parse(text) {
         walk("", table.get_ref(), text, &mut out);
@@ -14,7 +14,7 @@ pub(super) fn of(text: &str) -> BTreeMap<String, usize> {
     out
 }
 
-/// The line of a place in a text, from 1.
+/// Returns the 1-based line on which a span starts.
 pub(super) fn line(text: &str, place: &Range<usize>) -> usize {
     let before = text.as_bytes().get(..place.start).unwrap_or_default();
     before.iter().filter(|byte| **byte == b'\n').count() + 1

@@ -4,8 +4,8 @@ use toml::Value;
 
 use super::lines;
 
-/// Describes why a file is not TOML.
-pub(super) fn of_syntax(text: &str, error: &toml::de::Error) -> String {
+/// Describes a TOML syntax error.
+pub(super) fn syntax_error(text: &str, error: &toml::de::Error) -> String {
     let message = error.message();
     let Some(place) = error.span() else {
         return message.to_owned();
@@ -29,7 +29,8 @@ pub(super) fn of_syntax(text: &str, error: &toml::de::Error) -> String {
     }
 }
 
-/// Names a character that looks like TOML's syntax, or like nothing. They come with text copied from documents.
+/// Describes a character that is invisible or resembles TOML syntax. Such characters come with text
+/// copied from documents.
 fn lookalike(c: char) -> Option<String> {
     let (name, fix) = match c {
         '\u{a0}' | '\u{202f}' => ("a no-break space", "replace it with a normal space"),
@@ -49,7 +50,7 @@ fn lookalike(c: char) -> Option<String> {
 }
 
 /// Describes why a value does not fit its key. `quoted` is the value if a file has it as a string.
-pub(super) fn of_value(message: &str, quoted: Option<&str>) -> String {
+pub(super) fn value_error(message: &str, quoted: Option<&str>) -> String {
     let integers = ["usize", "u64", "u32"].map(|name| format!("expected {name}"));
     let message = integers
         .iter()

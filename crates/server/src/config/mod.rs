@@ -1,5 +1,7 @@
-//! A node's configuration: defaults < file < environment < flags. Read once, at the top; everything
-//! below gets plain structs. The doc comments are the manual.
+//! A node's configuration. Flags override the environment, which overrides the file, which
+//! overrides the defaults. It is read once at startup, and the other crates receive plain structs.
+//!
+//! `docs/configuration.md` documents each key for operators.
 
 mod addresses;
 mod auth;
@@ -15,7 +17,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fanfare_edge::config::SessionLimits;
+use fanfare_broker::BrokerOptions;
+use fanfare_edge::config::{EdgeConfig, PresenceConfig, PublishLimits, SessionLimits};
 use serde::{Deserialize, Serialize};
 
 pub use auth::{Allowed, Auth, Hidden, OneOrMany};
@@ -24,74 +27,76 @@ pub use size::bytes;
 pub use tls::{PeerTls, Tls};
 pub use validate::{Problem, Problems, Source, check_data};
 
-/// Everything a node can be told.
+/// The complete configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Name of the cluster. Nodes of another one are refused. Required.
+    /// Name of the cluster. Nodes of other clusters are refused. Required.
     pub cluster: String,
     /// Name of this node, unique in the cluster. Required.
     pub name: String,
     /// Directory of this node's data. Required.
     pub data: PathBuf,
-    /// Peer addresses (`HOST:PORT`) of the nodes that make the cluster, this one among them.
-    /// Required, unless the node makes a cluster of its own (`--single-node`).
+    /// Peer addresses (`HOST:PORT`) of the nodes that form the cluster, including this one.
+    /// Required unless the node forms a cluster of its own (`--single-node`).
     pub seeds: Vec<String>,
-    /// Serve callers without a credential everything. Default: `false`, and then a node without a key in
+    /// Allows callers without a credential to do everything. Without it, a node that has no key in
     /// `auth` refuses to start.
     pub insecure_open: bool,
-    /// Who may connect, and what they may do.
+    /// Authentication and permissions.
     pub auth: Auth,
-    /// The endpoint for browsers: HTTP/1.1 and HTTP/2.
+    /// The listener for browsers and other HTTP clients.
     pub edge: Edge,
-    /// The endpoint for backends: gRPC.
+    /// The gRPC listener for backends.
     pub grpc: Listen,
-    /// The endpoint for the other nodes of the cluster.
+    /// The listener for the other nodes of the cluster.
     pub peer: Peer,
-    /// The operator's endpoint: `/metrics`, `/healthz`, `/readyz`.
+    /// The listener for operators: `/metrics`, `/healthz` and `/readyz`.
     pub ops: Ops,
     /// The write-ahead log.
     pub log: Log,
-    /// How the groups of replicas agree.
+    /// Raft timing.
     pub raft: Raft,
-    /// Messages kept for readers that come later.
+    /// Messages retained for subscribers that resume or arrive later.
     pub history: History,
-    /// Who is in a topic.
+    /// Topic membership.
     pub presence: Presence,
-    /// How a node stops.
+    /// Graceful shutdown.
     pub shutdown: Shutdown,
-    /// What is written to stderr.
+    /// Logging to stderr.
     pub logs: Logs,
 }
 
-/// A listener.
+/// The settings of the gRPC listener.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Listen {
-    /// Address listened on. Port 0 takes a free one.
+    /// Address to listen on. Port 0 picks a free port.
     pub listen: SocketAddr,
-    /// How others reach this endpoint, `HOST:PORT`. Default: the address listened on.
+    /// The `HOST:PORT` at which others reach this listener. If empty, the listening address is
+    /// used.
     pub advertise: String,
-    /// Speak TLS.
+    /// The listener's TLS certificate.
     pub tls: Tls,
-    /// With `tls`, take connections without it too. Default: `false`.
+    /// Also accepts connections without TLS when `tls` is set.
     pub cleartext: bool,
 }
 
-/// The operator's listener.
+/// The settings of the listener for operators.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Ops {
-    /// Address listened on. Port 0 takes a free one.
+    /// Address to listen on. Port 0 picks a free port.
     pub listen: SocketAddr,
-    /// How others reach it, `HOST:PORT`. Default: the address listened on.
+    /// The `HOST:PORT` at which others reach this listener. If empty, the listening address is
+    /// used.
     pub advertise: String,
-    /// What callers must show, but for `/healthz` and `/readyz`: 16 bytes at least. Default: none, and then it
-    /// listens on loopback alone.
+    /// Bearer token of at least 16 bytes, required for all paths except `/healthz` and `/readyz`.
+    /// Without one, the node may only listen on loopback.
     pub token: Hidden,
-    /// Speak TLS.
+    /// The listener's TLS certificate.
     pub tls: Tls,
-    /// With `tls`, take connections without it too. Default: `false`.
+    /// Also accepts connections without TLS when `tls` is set.
     pub cleartext: bool,
 }
 
@@ -107,18 +112,19 @@ impl Default for Ops {
     }
 }
 
-/// The listener for the other nodes.
+/// The settings of the listener for other nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Peer {
-    /// Address listened on. Port 0 takes a free one.
+    /// Address to listen on. Port 0 picks a free port.
     pub listen: SocketAddr,
-    /// How others reach this endpoint, `HOST:PORT`. Default: the address listened on.
+    /// The `HOST:PORT` at which others reach this listener. If empty, the listening address is
+    /// used.
     pub advertise: String,
-    /// Take whoever reaches this port for a node of the cluster. Default: `false`, and then a node that is
-    /// not open to everybody listens on loopback alone.
+    /// Trusts anything that reaches this port as a node of the cluster. Without this, `tls` or
+    /// `insecure_open`, the node may only listen on loopback.
     pub cleartext: bool,
-    /// Have nodes prove who they are, over TLS. With `cleartext`, others are taken for nodes, too.
+    /// Mutual TLS between nodes. With `cleartext`, nodes without a certificate are accepted too.
     pub tls: PeerTls,
 }
 
@@ -133,106 +139,110 @@ impl Default for Peer {
     }
 }
 
-/// The public endpoint and its limits.
+/// The settings and limits of the listener for HTTP clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Edge {
-    /// Address listened on. Default: `127.0.0.1:8080`.
+    /// Address to listen on.
     pub listen: SocketAddr,
-    /// How clients reach this node, `HOST:PORT`. Default: the address listened on.
+    /// The `HOST:PORT` at which clients reach this node. If empty, the listening address is used.
     pub advertise: String,
-    /// Speak TLS.
+    /// The listener's TLS certificate.
     pub tls: Tls,
-    /// With `tls`, take connections without it too. Default: `false`.
+    /// Also accepts connections without TLS when `tls` is set.
     pub cleartext: bool,
-    /// Origins (`https://app.example`, `https://*.app.example`, `capacitor://localhost`) whose pages may connect.
-    /// Default: the same host only.
+    /// Origins whose pages may connect in addition to those of the same host, such as
+    /// `https://app.example`, `https://*.app.example` or `capacitor://localhost`.
     pub allowed_origins: Vec<String>,
-    /// `Host` names answered beside `localhost`, loopback, and the addresses listened on or advertised.
-    /// Default: none.
+    /// `Host` names that are accepted in addition to `localhost`, loopback addresses, and the
+    /// listening and advertised addresses.
     pub allowed_hosts: Vec<String>,
-    /// Most sessions of this node; one more is told `overloaded`. Default: `100000`.
+    /// Maximum number of sessions on this node. Further ones get `overloaded`.
     pub max_sessions: usize,
-    /// Most topics of a session or poll, 1–1000. Give all nodes the same. Default: `100`.
+    /// Maximum number of topics in a session or poll, from 1 to 1000. It should be the same on all
+    /// nodes.
     pub max_topics: usize,
-    /// Bytes of drafts in flight; more is told `overloaded`. Default: 64 MiB, or a 32nd of the memory limit if that is
-    /// less.
+    /// Maximum bytes of drafts in flight. Further publishes get `overloaded`. The default is capped
+    /// at 1/32 of the memory limit.
     #[serde(with = "size")]
     pub publish_bytes: usize,
-    /// Bytes of recent messages kept for subscribers, over all topics. Default: 128 MiB, or a 16th of the memory
-    /// limit if that is less.
+    /// Maximum bytes of recent messages kept for subscribers, across all topics. The default is
+    /// capped at 1/16 of the memory limit.
     #[serde(with = "size")]
     pub tail_bytes: usize,
-    /// Bytes that may wait for slow subscribers, over all of them. Beyond it each takes its messages a few at
-    /// a time; none is lost by it. Default: 128 MiB, or a 16th of the memory limit if that is less.
+    /// Maximum bytes queued for all slow subscribers together. Beyond it, each receives its
+    /// messages a few at a time, and none are lost. The default is capped at 1/16 of the memory
+    /// limit.
     #[serde(with = "size")]
     pub waiting_bytes: usize,
-    /// Time from accept to a whole first request head. Default: `5s`.
+    /// Maximum time from accepting a connection to its first complete request head.
     #[serde(with = "humantime_serde")]
     pub header_timeout: Duration,
-    /// Time without a request after which a connection is closed, on the gRPC port too. Default: `620s`,
-    /// longer than balancers keep theirs: who closes first must be they.
+    /// How long a connection may stay open without a request, also on the gRPC port. It should
+    /// exceed the idle timeout of a load balancer, so that the load balancer closes first.
     #[serde(with = "humantime_serde")]
     pub idle_timeout: Duration,
-    /// Time from the upgrade to `hello`. Default: `10s`.
+    /// Maximum time from a WebSocket upgrade to the `hello` frame.
     #[serde(with = "humantime_serde")]
     pub hello_timeout: Duration,
-    /// Time for the body of a publish, and between two pieces of a batch. Default: `15s`.
+    /// Maximum time for the body of a publish, and between two parts of a batch.
     #[serde(with = "humantime_serde")]
     pub body_timeout: Duration,
-    /// Time for which a client may take nothing of what it is sent; then its session ends. Default: `60s`.
+    /// How long a client may read nothing of what it is sent before its session ends.
     #[serde(with = "humantime_serde")]
     pub write_timeout: Duration,
-    /// Seconds for which a cache may keep polls that anybody may read, 1–60. Default: 0, off.
+    /// For how many seconds shared caches may keep polls of public topics, up to 60. Zero disables
+    /// this.
     pub public_polls: u32,
-    /// Path under which a proxy offers this edge (`/push`), prefixed to the URLs it answers.
-    /// Default: none.
+    /// Path prefix under which a proxy exposes this edge, such as `/push`. It is added to the URLs
+    /// in responses.
     pub base_path: String,
-    /// Networks (`10.0.0.0/8`) of proxies whose `X-Forwarded-For` is believed. Default: none, and
-    /// then peers with loopback and private addresses have no limit by address.
+    /// Networks of proxies whose `X-Forwarded-For` is trusted, such as `10.0.0.0/8`. If there are
+    /// none, loopback and private addresses are exempt from the limits per address.
     pub trusted_proxies: Vec<String>,
-    /// Limits of one client's address.
+    /// Limits per client address.
     pub per_ip: PerIp,
-    /// Limits of one subject: the `sub` of a token.
+    /// Limits per subject, which is the `sub` claim of a token.
     pub per_subject: PerSubject,
 }
 
-/// What one address, behind trusted proxies the one they name, may do.
+/// Limits per client address. Behind a trusted proxy, that is the address which the proxy forwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct PerIp {
-    /// Requests a second, with twice as many at once after a rest; more is told `rate_limited`.
-    /// 0: no limit. Default: `200`.
+    /// Requests per second, with bursts of twice as many. Further ones get `rate_limited`. Zero
+    /// means no limit.
     pub requests: u32,
-    /// Sessions at once; one more is told `rate_limited`. Carriers have thousands of clients behind one
-    /// address. 0: no limit. Default: `10000`.
+    /// Concurrent sessions. Further ones get `rate_limited`. The default is high because mobile
+    /// carriers put thousands of clients behind one address. Zero means no limit.
     pub sessions: u32,
-    /// Connections at once; one more is closed. Those of proxies are not counted. Default: 0, which means
-    /// twice as many as sessions.
+    /// Concurrent connections, not counting those of proxies. Further ones are closed. Zero means
+    /// twice `sessions`.
     pub connections: u32,
 }
 
 impl Default for PerIp {
     fn default() -> Self {
+        let edge = EdgeConfig::default();
         Self {
-            requests: 200,
-            sessions: 10_000,
+            requests: edge.requests.map_or(0, |rate| rate.per_second),
+            sessions: edge.sessions.per_address,
             connections: 0,
         }
     }
 }
 
-/// What the tokens of one subject may do together on a node. Nothing is limited by default: whether a subject
-/// is a person or all visitors of a page, only the operator knows.
+/// Limits on all tokens of one subject together, per node. They are off by default, because only
+/// the operator knows whether a subject is one person or all visitors of a page.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct PerSubject {
-    /// Sessions at once; one more is told `rate_limited`. Default: 0, no limit.
+    /// Concurrent sessions. Further ones get `rate_limited`. Zero means no limit.
     pub sessions: u32,
-    /// Messages a second, with twice as many at once after a rest; more is told `rate_limited`. Default: 0,
-    /// no limit.
+    /// Messages per second, with bursts of twice as many. Further ones get `rate_limited`. Zero
+    /// means no limit.
     pub publishes: u32,
-    /// The same for their bytes.
+    /// Bytes per second, limited like `publishes`.
     #[serde(with = "size")]
     pub publish_bytes: u32,
 }
@@ -241,73 +251,73 @@ pub struct PerSubject {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Log {
-    /// Free bytes below which the node refuses drafts instead of filling its disk. Default: 0,
-    /// which means 256 MiB or 2 % of the volume, the larger.
+    /// Free disk space below which the node refuses publishes. Zero means 256 MiB or 2% of the
+    /// volume, whichever is larger.
     #[serde(with = "size")]
     pub reserve: u64,
-    /// Bytes of a segment. Default: 64 MiB.
+    /// Size of a log segment in bytes.
     #[serde(with = "size")]
     pub segment: u64,
-    /// Bytes a shard's log grows by before a snapshot takes its place, unless the last snapshot was
-    /// larger. Default: 64 MiB.
+    /// Bytes by which a shard's log grows before a snapshot replaces it, or the size of the last
+    /// snapshot if that is larger.
     #[serde(with = "size")]
     pub snapshot_after: u64,
-    /// Bytes of the whole log above which the shard that holds the oldest segment writes a
-    /// snapshot. Default: 2 GiB.
+    /// Total log size above which the shard that holds the oldest segment writes a snapshot.
     #[serde(with = "size")]
     pub budget: u64,
 }
 
-/// How the groups of replicas agree.
+/// Raft timing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Raft {
-    /// Silence of a leader after which a follower wants to lead; each draws up to twice as long.
-    /// Give all nodes the same. Default: `500ms`.
+    /// How long a follower waits without hearing from its leader before it starts an election. Each
+    /// follower picks a random time of up to twice this. It should be the same on all nodes.
     #[serde(with = "humantime_serde")]
     pub election: Duration,
 }
 
-/// Messages kept for readers that come later.
+/// Messages retained for subscribers that resume or arrive later.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct History {
-    /// Bytes of memory for history over all replicas of this node. Default: 1 GiB, or a quarter of the memory limit if
-    /// that is less.
+    /// Bytes of memory for history, across all replicas on this node. The default is capped at a
+    /// quarter of the memory limit.
     #[serde(with = "size")]
     pub budget: u64,
 }
 
-/// Who is in a topic.
+/// Topic membership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Presence {
-    /// Bytes of memory for the members that are connected to this node. As many again are for those of the shards that it
-    /// leads, and as many for their lists. Default: 64 MiB, or a 32nd of the memory limit if that is less.
+    /// Bytes of memory for the members connected to this node. The same amount applies again to the
+    /// members of the shards that it leads, and again to their lists. The default is capped at 1/32
+    /// of the memory limit.
     #[serde(with = "size")]
     pub bytes: u64,
 }
 
-/// How a node stops.
+/// Graceful shutdown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Shutdown {
-    /// Time over which sessions are sent away and stages end. Default: `10s`.
+    /// Time over which sessions are disconnected, and the upper bound for the stages of a shutdown.
     #[serde(with = "humantime_serde")]
     pub grace: Duration,
 }
 
-/// What is written to stderr.
+/// Logging to stderr.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Logs {
-    /// Directives such as `info` or `warn,fanfare::session=info`. Default: `info,openraft=error`.
+    /// Filter directives such as `info` or `warn,fanfare::session=info`.
     pub filter: String,
-    /// `text` or `json`. Default: `text`.
+    /// `text` or `json`.
     pub format: LogFormat,
 }
 
-/// How log lines are written.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LogFormat {
@@ -321,11 +331,17 @@ fn loopback(port: u16) -> SocketAddr {
 }
 
 impl Edge {
-    /// What clients are given time for, within what makes sense. A file may say otherwise that was written when nobody
-    /// minded: its node runs all the same.
-    pub(crate) fn fit_times(&mut self) {
-        const LEAST: Duration = Duration::from_secs(1);
-        const MOST: Duration = Duration::from_secs(3_600);
+    /// Returns how long writes to a client's socket may make no progress. It is slightly longer
+    /// than `write_timeout`, so that the session times out first and can end with an error code.
+    pub(crate) fn socket_write_timeout(&self) -> Duration {
+        self.write_timeout.saturating_add(Duration::from_secs(10))
+    }
+
+    /// Clamps the client timeouts to a sensible range, with a warning. They are not rejected, so
+    /// that a file written before they were checked still works.
+    pub(crate) fn clamp_timeouts(&mut self) {
+        const MIN: Duration = Duration::from_secs(1);
+        const MAX: Duration = Duration::from_secs(3_600);
         for (key, time) in [
             ("edge.header_timeout", &mut self.header_timeout),
             ("edge.hello_timeout", &mut self.hello_timeout),
@@ -333,7 +349,7 @@ impl Edge {
             ("edge.write_timeout", &mut self.write_timeout),
         ] {
             let wanted = *time;
-            *time = wanted.clamp(LEAST, MOST);
+            *time = wanted.clamp(MIN, MAX);
             if *time != wanted {
                 tracing::warn!(key, ?wanted, used = ?*time, "must be from 1s to 1h");
             }
@@ -362,9 +378,7 @@ impl Default for Config {
             raft: Raft::default(),
             history: History::default(),
             presence: Presence::default(),
-            shutdown: Shutdown {
-                grace: Duration::from_secs(10),
-            },
+            shutdown: Shutdown::default(),
             logs: Logs::default(),
         }
     }
@@ -381,16 +395,11 @@ impl Default for Listen {
     }
 }
 
-impl Edge {
-    /// Returns how long writes to a client's socket may make no progress. It is slightly longer than
-    /// `write_timeout`, so that the session times out first and can end with an error code.
-    pub(crate) fn socket_write_timeout(&self) -> Duration {
-        self.write_timeout.saturating_add(Duration::from_secs(10))
-    }
-}
-
 impl Default for Edge {
     fn default() -> Self {
+        // The edge defines the defaults of the limits that it enforces.
+        let (publish, sessions) = (PublishLimits::default(), SessionLimits::default());
+        let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
         Self {
             listen: loopback(8080),
             advertise: String::new(),
@@ -398,16 +407,16 @@ impl Default for Edge {
             cleartext: false,
             allowed_origins: Vec::new(),
             allowed_hosts: Vec::new(),
-            max_sessions: 100_000,
-            max_topics: SessionLimits::DEFAULT_TOPICS,
-            publish_bytes: 64 << 20,
-            tail_bytes: 128 << 20,
-            waiting_bytes: 128 << 20,
+            max_sessions: sessions.sessions,
+            max_topics: sessions.topics,
+            publish_bytes: bytes(publish.bytes.into()),
+            tail_bytes: bytes(sessions.tail_bytes),
+            waiting_bytes: bytes(sessions.waiting_bytes),
             header_timeout: Duration::from_secs(5),
             idle_timeout: Duration::from_secs(620),
-            hello_timeout: Duration::from_secs(10),
-            body_timeout: Duration::from_secs(15),
-            write_timeout: Duration::from_secs(60),
+            hello_timeout: sessions.hello_timeout,
+            body_timeout: publish.body_timeout,
+            write_timeout: sessions.write_stall,
             public_polls: 0,
             base_path: String::new(),
             trusted_proxies: Vec::new(),
@@ -431,20 +440,24 @@ impl Default for Log {
 impl Default for Raft {
     fn default() -> Self {
         Self {
-            election: Duration::from_millis(500),
+            election: BrokerOptions::default().election,
         }
     }
 }
 
 impl Default for History {
     fn default() -> Self {
-        Self { budget: 1 << 30 }
+        Self {
+            budget: BrokerOptions::default().history_budget,
+        }
     }
 }
 
 impl Default for Presence {
     fn default() -> Self {
-        Self { bytes: 64 << 20 }
+        Self {
+            bytes: PresenceConfig::default().bytes,
+        }
     }
 }
 
@@ -460,7 +473,7 @@ impl Default for Logs {
     fn default() -> Self {
         Self {
             filter: "info,openraft=error".to_owned(),
-            format: LogFormat::Text,
+            format: LogFormat::default(),
         }
     }
 }

@@ -1,9 +1,10 @@
-//! Brings the entries of `edge.allowed_origins` and `edge.allowed_hosts` into the form that browsers send.
+//! Normalizes the entries of `edge.allowed_origins` and `edge.allowed_hosts` to the form that
+//! browsers send.
 
 use super::Edge;
 
-/// An origin as `SCHEME://HOST[:PORT]` in lower case, without a default port or a path. An error says why no browser
-/// would send it.
+/// Returns an origin as `SCHEME://HOST[:PORT]` in lower case, without a default port or a path. The
+/// error explains why no browser would send it.
 pub(crate) fn origin(entry: &str) -> Result<String, &'static str> {
     let entry = entry.trim().to_ascii_lowercase();
     let is_scheme = |scheme: &str| {
@@ -33,7 +34,7 @@ pub(crate) fn origin(entry: &str) -> Result<String, &'static str> {
     })
 }
 
-/// A host name in lower case, without a scheme, a port, a path or a final dot.
+/// Returns a host name in lower case, without a scheme, port, path or trailing dot.
 pub(crate) fn host(entry: &str) -> Result<String, &'static str> {
     let entry = entry.trim().to_ascii_lowercase();
     if entry.parse::<std::net::IpAddr>().is_ok() {
@@ -77,15 +78,15 @@ fn is_top_level(domain: &str) -> bool {
     !domain.trim_end_matches('.').contains('.') && domain != "localhost"
 }
 
-/// Why an entry stops a node from starting. Existing configurations may have web origins that never match, so those
-/// only get a warning.
+/// Returns the reason if an entry must stop the node from starting. Existing configurations may
+/// have web origins that never match, so those only get a warning.
 pub(super) fn refused(entry: &str) -> Option<&'static str> {
     let is_web = entry.starts_with("http://") || entry.starts_with("https://");
     origin(entry).err().filter(|_| !is_web)
 }
 
 impl Edge {
-    /// Warnings about entries that can never match, or that allow more than they seem to.
+    /// Returns warnings about entries that can never match, or that allow more than they seem to.
     pub(super) fn origin_warnings(&self) -> Vec<String> {
         let never = |key, entry, why| format!("`{key}`: `{entry}` never matches: {why}");
         let mut warnings = Vec::new();

@@ -1,4 +1,4 @@
-//! Sizes as people write them: bytes as a number, or with a unit, `256MiB`.
+//! Parses sizes, written as a number of bytes or with a unit such as `256MiB`.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -7,15 +7,15 @@ use bytesize::ByteSize;
 use serde::de::{Deserializer, Error, Unexpected, Visitor};
 use serde::ser::{Serialize, Serializer};
 
-/// Bytes of a size: `268435456`, `256MiB`, `1.5 GiB`, `250MB`.
+/// Parses a size such as `268435456`, `256MiB`, `1.5 GiB` or `250MB` into bytes.
 pub fn bytes(text: &str) -> Result<u64, String> {
-    let wrong = |_| format!("`{text}` is not a size: write bytes (`268435456`) or `256MiB`");
+    let invalid = |_| format!("`{text}` is not a size: write bytes (`268435456`) or `256MiB`");
     text.parse()
         .map(|size: ByteSize| size.as_u64())
-        .map_err(wrong)
+        .map_err(invalid)
 }
 
-/// As a number of bytes, whatever was read.
+/// Serializes a size as a number of bytes, however it was written.
 pub(super) fn serialize<T: Serialize, S: Serializer>(size: &T, to: S) -> Result<S::Ok, S::Error> {
     size.serialize(to)
 }
@@ -28,23 +28,23 @@ pub(super) fn deserialize<'de, T: TryFrom<u64>, D: Deserializer<'de>>(
 
 struct Size<T>(PhantomData<T>);
 
-const WANTED: &str = "a size: a number of bytes, or text such as \"256MiB\"";
+const EXPECTED: &str = "a size: a number of bytes, or text such as \"256MiB\"";
 
 impl<T: TryFrom<u64>> Visitor<'_> for Size<T> {
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(WANTED)
+        f.write_str(EXPECTED)
     }
 
     fn visit_i64<E: Error>(self, bytes: i64) -> Result<T, E> {
-        let wrong = |_| E::invalid_value(Unexpected::Signed(bytes), &WANTED);
-        self.visit_u64(u64::try_from(bytes).map_err(wrong)?)
+        let invalid = |_| E::invalid_value(Unexpected::Signed(bytes), &EXPECTED);
+        self.visit_u64(u64::try_from(bytes).map_err(invalid)?)
     }
 
     fn visit_u64<E: Error>(self, bytes: u64) -> Result<T, E> {
-        let wrong = |_| E::invalid_value(Unexpected::Unsigned(bytes), &WANTED);
-        T::try_from(bytes).map_err(wrong)
+        let invalid = |_| E::invalid_value(Unexpected::Unsigned(bytes), &EXPECTED);
+        T::try_from(bytes).map_err(invalid)
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {

@@ -1,4 +1,4 @@
-//! Configurations as operators write them, well and badly.
+//! Tests of valid and invalid configurations.
 
 mod written;
 
@@ -69,7 +69,7 @@ fn an_unknown_key_is_refused_with_the_nearest_name() {
 }
 
 #[test]
-fn all_problems_are_told_at_once() {
+fn all_problems_are_reported_together() {
     let text = "name = \"n 1\"\nseeds = [\"nowhere\"]\n[edge]\nmax_sessions = \"many\"\nheader_timeout = \"soon\"";
     let keys: Vec<String> = problems(layers(text))
         .into_iter()
@@ -134,14 +134,14 @@ fn an_election_waits_for_a_few_heartbeats() {
 }
 
 #[test]
-fn a_node_without_authentication_says_so_or_does_not_start() {
+fn a_node_without_authentication_needs_insecure_open() {
     let found = problems(layers(&GOOD.replace("insecure_open = true", "")));
     assert_eq!(found.len(), 1);
     assert!(found[0].1.contains("--insecure-open"));
 }
 
 #[test]
-fn a_table_that_is_there_twice_is_named() {
+fn a_duplicate_table_is_named() {
     let twice = "[edge]\nlisten = \"0.0.0.0:8080\"\n\n[edge]\ncleartext = true\n";
     let told = layers(twice).resolve().unwrap_err().to_string();
     assert!(told.contains("line 4: ") && told.contains("edge"), "{told}");
@@ -149,7 +149,7 @@ fn a_table_that_is_there_twice_is_named() {
 }
 
 #[test]
-fn a_file_that_is_no_toml_is_a_problem_and_no_panic() {
+fn invalid_toml_is_reported_without_a_panic() {
     let found = problems(layers("cluster = "));
     assert_eq!(found[0].0, "node.toml");
     assert_eq!(
@@ -166,7 +166,7 @@ fn a_value_of_the_wrong_kind_is_one_problem() {
 }
 
 #[test]
-fn a_problem_says_where_it_stands() {
+fn a_problem_names_its_source() {
     let mut all = layers(&GOOD.replace("advertise", "advertize"));
     all.environment([("FANFARE_LOG__SEGMENT".to_owned(), "7".to_owned())]);
     let text = all.resolve().unwrap_err().to_string();
@@ -203,7 +203,7 @@ fn every_setting_has_its_value_and_where_it_came_from() {
 }
 
 #[test]
-fn secrets_are_told_from_files_that_hold_them() {
+fn secrets_are_distinguished_from_their_files() {
     use super::layers::is_secret;
     assert!(is_secret("auth.join_token") && is_secret("token") && is_secret("a.api_key"));
     assert!(!is_secret("join_token_file") && !is_secret("peer.tls.key") && !is_secret("name"));
@@ -221,7 +221,7 @@ fn every_key_is_on_the_operators_page() {
 }
 
 #[test]
-fn what_stands_before_the_edge_is_parsed() {
+fn proxy_settings_are_parsed() {
     let edge = "[edge]\nbase_path = \"/push\"\ntrusted_proxies = [\"10.0.0.0/8\", \"::1\"]\n";
     let config = layers(&format!("{GOOD}{edge}per_ip = {{ requests = 5 }}\n"));
     assert_eq!(config.resolve().unwrap().edge.per_ip.requests, 5);
@@ -232,14 +232,14 @@ fn what_stands_before_the_edge_is_parsed() {
 }
 
 #[test]
-fn what_is_wrong_is_said_as_the_logs_are_wanted() {
+fn log_settings_are_available_despite_other_problems() {
     let text = "name = \"n 1\"\n[logs]\nformat = \"json\"\nfilter = \"warn\"";
     let logs = layers(text).logs();
     assert_eq!(
         (logs.format, logs.filter.as_str()),
         (LogFormat::Json, "warn")
     );
-    // Nobody could say anything by a filter that is none.
+    // An invalid filter falls back to the default, so that the error can be logged.
     let bad = "[logs]\nformat = \"yaml\"\nfilter = \"a=b=c\"";
     assert_eq!(layers(bad).logs(), Logs::default());
     let keys: Vec<_> = problems(layers(bad))
@@ -264,7 +264,7 @@ fn a_node_that_listens_everywhere_is_known_by_one_name() {
         config.ops.advertise, "",
         "on loopback nobody else reaches it"
     );
-    // Other nodes may know it by no name.
+    // The peer address may be an IP address instead of a name.
     let peer = GOOD.replace("0.0.0.0:7070", "10.0.0.5:7070");
     let peer = peer.replace("advertise = \"n1:7070\"", "");
     let config = layers(&format!("{peer}{listens}")).resolve().unwrap();
@@ -272,7 +272,7 @@ fn a_node_that_listens_everywhere_is_known_by_one_name() {
 }
 
 #[test]
-fn several_seeds_in_one_text_are_several() {
+fn one_entry_may_hold_several_seeds() {
     let text = GOOD.replace(
         r#"["n1:7070", "n2:7070"]"#,
         r#"["n1:7070, n2:7070 n3:7070"]"#,
@@ -292,7 +292,7 @@ fn a_seed_may_look_like_a_url() {
 }
 
 #[test]
-fn a_seed_that_is_a_port_for_clients_is_doubted() {
+fn a_seed_that_is_a_client_port_causes_a_warning() {
     let text = GOOD.replace("n2:7070", "n1:8080");
     let edge = "[edge]\nlisten = \"0.0.0.0:8080\"\n";
     let doubts = layers(&format!("{text}{edge}")).resolve().unwrap().doubts();
@@ -317,17 +317,17 @@ fn two_endpoints_do_not_share_a_port() {
 }
 
 #[test]
-fn a_time_that_makes_no_sense_keeps_no_node_from_starting() {
+fn an_out_of_range_timeout_is_clamped() {
     let edge = "[edge]\nheader_timeout = \"500ms\"\nhello_timeout = \"2h\"\n";
     let mut edge = layers(&format!("{GOOD}{edge}")).resolve().unwrap().edge;
-    edge.fit_times();
+    edge.clamp_timeouts();
     let times = (edge.header_timeout, edge.hello_timeout);
     assert_eq!(times, (Duration::from_secs(1), Duration::from_secs(3_600)));
     assert_eq!(edge.write_timeout, Duration::from_secs(60));
 }
 
 #[test]
-fn what_kubernetes_says_of_a_service_is_no_setting() {
+fn kubernetes_service_variables_are_ignored() {
     let mut layers = layers(GOOD);
     let names = [
         "FANFARE_PORT",

@@ -1,27 +1,27 @@
-//! What a configuration says of certificates.
+//! The `tls` sections of the configuration.
 
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// The certificate that a listener shows, in PEM. Read again each minute.
+/// The PEM files of a listener's certificate, which are reread every minute.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Tls {
-    /// The certificate, then those of its issuers. Default: none, and then no TLS is spoken.
+    /// The certificate, followed by its chain. If empty, TLS is off.
     pub cert: PathBuf,
     /// Its private key.
     pub key: PathBuf,
 }
 
 impl Tls {
-    /// True if TLS is spoken.
+    /// Returns true if TLS is enabled.
     pub fn is_on(&self) -> bool {
         !self.cert.as_os_str().is_empty()
     }
 
-    /// The one of its two files that is not named, though the other is.
-    pub(super) fn lacks(&self) -> Option<&'static str> {
+    /// Returns the missing setting if only one of the two is set.
+    pub(super) fn missing_key(&self) -> Option<&'static str> {
         match (self.is_on(), self.key.as_os_str().is_empty()) {
             (true, true) => Some("key"),
             (false, false) => Some("cert"),
@@ -30,27 +30,28 @@ impl Tls {
     }
 }
 
-/// What nodes prove to each other who they are with, in PEM. Read again each minute.
+/// The PEM files for mutual TLS between nodes, which are reread every minute.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct PeerTls {
-    /// This node's certificate, then those of its issuers, but for the authority. Default: none, and then nodes
-    /// speak in cleartext and prove nothing.
+    /// This node's certificate, followed by its chain without the root. If empty, nodes use
+    /// cleartext and do not authenticate each other.
     pub cert: PathBuf,
     /// Its private key.
     pub key: PathBuf,
-    /// The authorities that sign for nodes of the cluster: whoever has a certificate of theirs for it is one.
+    /// The certificate authorities for this cluster. Any holder of a certificate that they issued
+    /// for the cluster is trusted as a node.
     pub ca: PathBuf,
 }
 
 impl PeerTls {
-    /// True if nodes have to prove who they are.
+    /// Returns true if mutual TLS is enabled.
     pub fn is_on(&self) -> bool {
         !self.cert.as_os_str().is_empty()
     }
 
-    /// The first of its files that is not named, though another is.
-    pub(super) fn lacks(&self) -> Option<&'static str> {
+    /// Returns the first missing setting if only some of the three are set.
+    pub(super) fn missing_key(&self) -> Option<&'static str> {
         let files = [("cert", &self.cert), ("key", &self.key), ("ca", &self.ca)];
         let missing = files.map(|(name, file)| file.as_os_str().is_empty().then_some(name));
         let some = missing.iter().any(Option::is_none);

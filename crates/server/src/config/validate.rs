@@ -1,4 +1,4 @@
-//! What must hold of a configuration: all problems are told at once, each with its key.
+//! Validates a configuration. All problems are reported together, each with its key.
 
 use std::error::Error as _;
 use std::fmt;
@@ -14,14 +14,14 @@ use tracing_subscriber::EnvFilter;
 
 use super::{Config, origins};
 use crate::codec;
-use crate::keys::{DEV_SECRET, KNOWN_TO_ALL, check_url};
+use crate::keys::{DEV_SECRET, DEV_SECRET_ERROR, check_url};
 use crate::tls::is_label;
 
-/// Where a value came from, for the operator.
+/// The layer that a value came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
     Default,
-    /// The file's name and the line in it, from 1.
+    /// The file's name, and the 1-based line in it.
     File {
         name: String,
         line: usize,
@@ -42,7 +42,7 @@ impl fmt::Display for Source {
     }
 }
 
-/// One thing that is wrong.
+/// One problem with a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// The key as it is written in the file.
@@ -70,7 +70,7 @@ impl Problem {
     }
 }
 
-/// All that is wrong with a configuration.
+/// All problems with a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problems(pub Vec<Problem>);
 
@@ -95,7 +95,7 @@ impl fmt::Display for Problems {
 
 impl std::error::Error for Problems {}
 
-/// Whether the data that the node has are its own.
+/// Checks that the data directory belongs to this cluster and this node.
 pub fn check_data(config: &Config, disk: &dyn Disk) -> Result<(), Problem> {
     let Config {
         data,
@@ -118,24 +118,24 @@ pub fn check_data(config: &Config, disk: &dyn Disk) -> Result<(), Problem> {
 }
 
 pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
-    out.extend(config.taken_twice());
-    let mut must = |holds: bool, key: &str, what: &str| {
-        if !holds {
+    out.extend(config.port_conflicts());
+    let mut require = |condition: bool, key: &str, what: &str| {
+        if !condition {
             out.push(Problem::new(key, what));
         }
     };
     let names = [("cluster", &config.cluster), ("name", &config.name)];
     for (key, name) in names {
         let what = "required: 1 to 64 of a-z, A-Z, 0-9, `_`, `-`, and no spaces";
-        must(is_name(name), key, what);
+        require(is_name(name), key, what);
     }
-    must(
+    require(
         !config.data.as_os_str().is_empty(),
         "data",
         "required: the directory for this node's data",
     );
     for seed in &config.seeds {
-        must(
+        require(
             is_address(seed.trim_end_matches('/')),
             "seeds",
             &format!("`{seed}` is not HOST:PORT"),
@@ -148,7 +148,7 @@ pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
         ("ops.advertise", &config.ops.advertise),
     ];
     for (key, advertise) in listeners {
-        must(
+        require(
             advertise.is_empty() || is_address(advertise),
             key,
             "is not HOST:PORT",
@@ -160,23 +160,23 @@ pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
         ("ops.tls", &config.ops.tls),
     ];
     for (table, tls) in certificates {
-        let lacks = tls.lacks();
-        let key = format!("{table}.{}", lacks.unwrap_or_default());
-        must(
-            lacks.is_none(),
+        let missing_key = tls.missing_key();
+        let key = format!("{table}.{}", missing_key.unwrap_or_default());
+        require(
+            missing_key.is_none(),
             &key,
             "required: TLS needs a certificate (`cert`) and its private key (`key`)",
         );
     }
-    let lacks = config.peer.tls.lacks();
-    must(
-        lacks.is_none(),
-        &format!("peer.tls.{}", lacks.unwrap_or_default()),
+    let missing_key = config.peer.tls.missing_key();
+    require(
+        missing_key.is_none(),
+        &format!("peer.tls.{}", missing_key.unwrap_or_default()),
         "required: nodes prove their identity with a certificate (`cert`), its private key (`key`) and the \
          authorities that they trust (`ca`); `fanfare cluster cert` creates all of them",
     );
     for (key, name) in names {
-        must(
+        require(
             !config.peer.tls.is_on() || !is_name(name) || is_label(name),
             key,
             "with `peer.tls` this is part of the names in certificates: at most 63 characters, and no `-` at \
@@ -184,20 +184,20 @@ pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
         );
     }
     let reached = !config.peer.listen.ip().is_unspecified() || !config.peer.advertise.is_empty();
-    must(
+    require(
         reached,
         "peer.advertise",
         "required when `peer.listen` is 0.0.0.0 or [::]: the address where other nodes reach this one",
     );
-    must(
+    require(
         config.insecure_open || config.auth.has_key(),
         "insecure_open",
-        "nobody could connect: give the node a key to check tokens with, such as `auth.secret` (`openssl rand \
+        "no client could connect: give the node a key to check tokens with, such as `auth.secret` (`openssl rand \
          -hex 32` creates one), or set `insecure_open = true` (or --insecure-open) to let anybody who can \
          reach the ports publish and subscribe",
     );
     let closed = !config.insecure_open && config.auth.has_key();
-    must(
+    require(
         !closed
             || config.peer.tls.is_on()
             || config.peer.cleartext
@@ -208,13 +208,13 @@ pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
          and set `peer.cleartext = true`, or listen on a loopback address",
     );
     let token = &config.ops.token.0;
-    must(
+    require(
         config.ops.listen.ip().is_loopback() || !token.is_empty(),
         "ops.token",
         "required when `ops.listen` is not a loopback address: anybody who can reach it can read metrics and \
          create a cluster. `openssl rand -hex 32` creates one",
     );
-    must(
+    require(
         token.is_empty() || token.len() >= 16 && token.bytes().all(|b| b.is_ascii_graphic()),
         "ops.token",
         "must have at least 16 printable ASCII characters, without spaces",
@@ -222,88 +222,88 @@ pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
     for origin in &config.edge.allowed_origins {
         if let Some(why) = origins::refused(origin) {
             let what = format!("`{origin}` is not an origin: {why}");
-            must(false, "edge.allowed_origins", &what);
+            require(false, "edge.allowed_origins", &what);
         }
     }
-    must(
+    require(
         (1..=SessionLimits::MAX_TOPICS).contains(&config.edge.max_topics),
         "edge.max_topics",
         &format!("must be from 1 to {}", SessionLimits::MAX_TOPICS),
     );
-    must(
+    require(
         config.edge.max_sessions > 0,
         "edge.max_sessions",
         "must be at least 1",
     );
-    must(
+    require(
         (Duration::from_secs(1)..=Duration::from_secs(86_400)).contains(&config.edge.idle_timeout),
         "edge.idle_timeout",
         "must be from 1s to 1d",
     );
-    must(
+    require(
         config.edge.publish_bytes >= 1 << 20,
         "edge.publish_bytes",
         "must be at least 1 MiB (1048576)",
     );
-    must(
+    require(
         config.edge.tail_bytes >= 1 << 16,
         "edge.tail_bytes",
         "must be at least 64 KiB (65536)",
     );
-    must(
+    require(
         config.edge.waiting_bytes >= 1 << 16,
         "edge.waiting_bytes",
         "must be at least 64 KiB (65536)",
     );
-    must(
+    require(
         config.edge.public_polls <= 60,
         "edge.public_polls",
         "must be from 0 to 60 seconds",
     );
     let base = &config.edge.base_path;
-    must(
+    require(
         base.is_empty() || is_path(base),
         "edge.base_path",
         "must be empty, or a path such as /push without a `/` at the end",
     );
     for network in &config.edge.trusted_proxies {
-        must(
+        require(
             network.parse::<Network>().is_ok(),
             "edge.trusted_proxies",
             &format!("`{network}` is not a network such as 10.0.0.0/8"),
         );
     }
-    must(
+    require(
         (1 << 20..=1 << 30).contains(&config.log.segment),
         "log.segment",
         "must be from 1 MiB to 1 GiB",
     );
-    must(
+    require(
         (Duration::from_millis(500)..=Duration::from_secs(60)).contains(&config.raft.election),
         "raft.election",
         "must be from 500ms to 60s",
     );
-    must(
+    require(
         config.history.budget >= 64 << 10,
         "history.budget",
         "must be at least 64 KiB (65536)",
     );
-    must(
+    require(
         config.presence.bytes >= 64 << 10,
         "presence.bytes",
         "must be at least 64 KiB (65536)",
     );
-    must(
+    require(
         config.log.snapshot_after >= 64 << 10,
         "log.snapshot_after",
         "must be at least 64 KiB (65536)",
     );
-    must(
+    require(
         config.log.budget / 4 >= config.log.segment,
         "log.budget",
         "must be at least 4 segments (4 × log.segment)",
     );
-    must(
+    require(
         is_filter(&config.logs.filter),
         "logs.filter",
         "is not a list of log filters such as `info` or `warn,fanfare::session=info`",
@@ -311,54 +311,54 @@ pub(super) fn check(config: &Config, out: &mut Vec<Problem>) {
     check_auth(config, out);
 }
 
-/// What must hold of `auth`.
+/// Validates the `auth` section.
 pub(super) fn check_auth(config: &Config, out: &mut Vec<Problem>) {
     let auth = &config.auth;
-    let mut must = |holds: bool, key: &str, what: &str| {
-        if !holds {
+    let mut require = |condition: bool, key: &str, what: &str| {
+        if !condition {
             out.push(Problem::new(key, what));
         }
     };
     if !auth.secret.0.is_empty() {
         let read = Keys::secrets(&auth.secret.0);
         let one = auth.secret.0.lines().count() == 1;
-        must(one, "auth.secret", "must be one line");
+        require(one, "auth.secret", "must be one line");
         let why = read.map_or_else(|why| why.to_string(), |_| String::new());
-        // There is one line: its number says nothing.
+        // The secret has only one line, so the line number is noise.
         let why = why.strip_prefix("line 1: ").unwrap_or(&why);
-        must(!one || why.is_empty(), "auth.secret", why);
-        must(auth.secret.0 != DEV_SECRET, "auth.secret", KNOWN_TO_ALL);
+        require(!one || why.is_empty(), "auth.secret", why);
+        require(auth.secret.0 != DEV_SECRET, "auth.secret", DEV_SECRET_ERROR);
     }
     if !auth.jwks_url.is_empty() {
         let why = check_url(&auth.jwks_url).err().unwrap_or_default();
-        must(why.is_empty(), "auth.jwks_url", why);
+        require(why.is_empty(), "auth.jwks_url", why);
         for (key, value) in [
             ("auth.issuer", &auth.issuer),
             ("auth.audience", &auth.audience),
         ] {
             let why = "required with `auth.jwks_url`: otherwise tokens that this issuer made for other \
                        services would be accepted here";
-            must(!value.0.is_empty(), key, why);
+            require(!value.0.is_empty(), key, why);
         }
     }
-    must(
+    require(
         auth.max_lifetime >= Duration::from_secs(60),
         "auth.max_lifetime",
         "must be at least 1m",
     );
-    must(
+    require(
         auth.clock_skew <= Duration::from_secs(3_600),
         "auth.clock_skew",
         "must be at most 1h",
     );
     let claim = &auth.claim;
-    must(
+    require(
         !auth.subject_claim.is_empty() && (auth.subject_claim != *claim || claim == "sub"),
         "auth.subject_claim",
         "must be the name of the claim that identifies the user, such as `sub`, `oid` or `uid`",
     );
     let registered = ["iss", "sub", "aud", "exp", "nbf", "iat", "jti"];
-    must(
+    require(
         !claim.is_empty() && !registered.contains(&claim.as_str()),
         "auth.claim",
         "must be the name of a claim that has no other meaning",
@@ -373,14 +373,14 @@ pub(super) fn check_auth(config: &Config, out: &mut Vec<Problem>) {
                                see `auth.user`"
                 );
             }
-            must(why.is_empty(), &key, &why);
+            require(why.is_empty(), &key, &why);
         }
     }
     for (key, list) in auth.user.lists("auth.user") {
         for template in list {
             let good = is_template(template);
             let why = format!("`{template}` is not a pattern such as user.{{sub}}.>");
-            must(good, &key, &why);
+            require(good, &key, &why);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Which pages and programs may control the nodes of a dev cluster. Any web page can send a request to it, also under
-//! a name of its own that it has pointed at this machine (DNS rebinding), so `Host` and `Origin` are checked.
+//! Decides which pages and programs may control the nodes of a dev cluster. Any web page can send
+//! it a request, even under its own name with DNS rebinding, so `Host` and `Origin` are checked.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ impl Callers {
         Self { remote, names }
     }
 
-    /// The host that a request names, without its port, if it is one of this cluster.
+    /// Returns the request's host without the port, if it is a name or address of this cluster.
     pub(super) fn host(&self, uri: &Uri, headers: &HeaderMap) -> Option<String> {
         let named = || headers.get(header::HOST)?.to_str().ok()?.parse().ok();
         let authority: Authority = uri.authority().cloned().or_else(named)?;
@@ -41,8 +41,8 @@ impl Callers {
         (is_local(&host) || is_listed || (self.remote && is_address)).then_some(host)
     }
 
-    /// True for programs, pages on loopback, and pages of the same host. A page may come from any port, because it goes
-    /// on when its own node is killed.
+    /// Returns true for programs, pages on loopback, and pages from the same host. Any port is
+    /// allowed, because a page switches to another node when its own is killed.
     pub(super) fn allow(&self, uri: &Uri, headers: &HeaderMap) -> bool {
         let host = match self.host(uri, headers) {
             Some(host) => host,

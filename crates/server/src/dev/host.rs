@@ -1,4 +1,5 @@
-//! One node on a runtime of its own, over a disk that forgets what was not synced.
+//! Runs one node on its own runtime, with a disk that discards unsynced writes when the node is
+//! killed.
 
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -16,12 +17,12 @@ use super::Phase;
 use crate::config::Config;
 use crate::node::{Deps, Listeners, Look, Mode, Node, Removed};
 
-/// How long a node may take to be ready.
-const READY: Duration = Duration::from_secs(60);
-/// How long dropping a runtime waits for what blocks in it.
-const DROP: Duration = Duration::from_secs(2);
+/// How long a node may take to become ready.
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long to wait for blocking work when a runtime is dropped.
+const DROP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A place for a node: running, paused or not.
+/// Starts, pauses and stops one node.
 pub(super) struct Host {
     config: Config,
     mode: Mode,
@@ -37,7 +38,7 @@ struct Running {
     paused: Option<Arc<Gate>>,
 }
 
-/// Where the threads of a paused node wait.
+/// Blocks the worker threads of a paused node.
 #[derive(Default)]
 struct Gate {
     open: Mutex<bool>,
@@ -99,7 +100,7 @@ impl Host {
             Ok(node) => node,
             Err(why) => {
                 power_off(&disk);
-                runtime.shutdown_timeout(DROP);
+                runtime.shutdown_timeout(DROP_TIMEOUT);
                 return Err(why);
             }
         };
@@ -116,11 +117,14 @@ impl Host {
         let running = self.running()?;
         let ready = running
             .runtime
-            .block_on(async { tokio::time::timeout(READY, running.node.ready()).await });
+            .block_on(async { tokio::time::timeout(READY_TIMEOUT, running.node.ready()).await });
         match ready {
             Ok(Ok(())) => Ok(()),
             Ok(Err(fatal)) => bail!("{} ended: {:#}", self.config.name, fatal.0),
-            Err(_) => bail!("{} is still not ready after {READY:?}", self.config.name),
+            Err(_) => bail!(
+                "{} is still not ready after {READY_TIMEOUT:?}",
+                self.config.name
+            ),
         }
     }
 
@@ -140,9 +144,10 @@ impl Host {
             ..
         } = running;
         runtime.block_on(node.shutdown(self.config.shutdown.grace));
-        // Whatever has not ended by now writes nothing any more: the next start may come.
+        // Tasks that are still running must not write any more, because the node may be started
+        // again.
         power_off(&disk);
-        runtime.shutdown_timeout(DROP);
+        runtime.shutdown_timeout(DROP_TIMEOUT);
         Ok(())
     }
 
@@ -150,7 +155,7 @@ impl Host {
         Ok(self.running()?.node.transfer(shard, to))
     }
 
-    /// The metadata as the node has it; an error until it is a member.
+    /// Returns the node's handle to the metadata, or an error if it has not joined yet.
     pub(super) fn metadata(&self) -> Result<ClusterHandle> {
         let handle = self.running()?.node.metadata();
         handle.with_context(|| format!("{} has not joined yet", self.config.name))
@@ -186,7 +191,7 @@ impl Host {
         Ok(())
     }
 
-    /// What the node is doing, once nothing is being done to it.
+    /// Returns the node's phase between actions.
     pub(super) fn phase(&self) -> Phase {
         match &self.running {
             None => Phase::Down,
@@ -195,13 +200,14 @@ impl Host {
         }
     }
 
-    /// Its eye on the cluster, unless its threads stand still.
+    /// Returns a handle to the node's state, unless the node is down or paused.
     pub(super) fn look(&self) -> Option<Look> {
         let running = self.running.as_ref()?;
         running.paused.is_none().then(|| running.node.look())
     }
 
-    /// Why the node ended by itself, if it has and was not removed from its cluster.
+    /// Returns the reason if the node has stopped by itself, unless it was removed from its
+    /// cluster.
     pub(super) fn ended(&self) -> Option<String> {
         use futures_util::FutureExt as _;
         let running = self.running.as_ref()?;
@@ -227,21 +233,21 @@ impl Drop for Host {
     }
 }
 
-/// The power goes. A real disk that hangs is not waited for: the directory stays locked then.
+/// Simulates a power loss. If the real disk hangs, this gives up and the directory stays locked.
 fn power_off(disk: &VolatileDisk) {
     let (done, is_off) = mpsc::sync_channel(1);
     let disk = disk.clone();
     std::thread::spawn(move || {
         disk.kill();
-        // Nobody waits any more if it took too long.
+        // The receiver is gone if this took too long.
         done.send(()).ok();
     });
-    if is_off.recv_timeout(DROP).is_err() {
+    if is_off.recv_timeout(DROP_TIMEOUT).is_err() {
         tracing::warn!("the disk hangs: the node's data directory stays locked");
     }
 }
 
-/// The power goes, and the node with its runtime, as it is.
+/// Kills a node: cuts its power and drops its runtime without a shutdown.
 fn end(running: Running) {
     let Running {
         runtime,
@@ -254,5 +260,5 @@ fn end(running: Running) {
         gate.open();
     }
     drop(node);
-    runtime.shutdown_timeout(DROP);
+    runtime.shutdown_timeout(DROP_TIMEOUT);
 }

@@ -1,5 +1,5 @@
-//! The metadata of a cluster as one of its nodes has it, read and changed from outside: for tests,
-//! which have a shard moved where they want it.
+//! Reads and changes the metadata of a dev cluster through one of its nodes, so that tests can
+//! control shard placement.
 
 use std::sync::Arc;
 
@@ -11,25 +11,26 @@ use fanfare_core::view::{Command, Outcome, View};
 use super::Cluster;
 
 impl Cluster {
-    /// The newest view that the i-th node, from 0, has applied. An error if it does not run or is
-    /// no member yet.
+    /// Returns the newest view that node `at`, counted from 0, has applied. Fails if the node is
+    /// not running or has not joined yet.
     pub fn view(&self, at: usize) -> Result<Arc<View>> {
         let handle = self.slot(at)?.host.lock().metadata()?;
         Ok(Arc::clone(&handle.view().borrow()))
     }
 
-    /// Whom the i-th node takes for the leader of the metadata group.
+    /// Returns the metadata leader according to node `at`.
     pub fn metadata_leader(&self, at: usize) -> Result<NodeId> {
         let handle = self.slot(at)?.host.lock().metadata()?;
         handle.leader().context("no leader is known")
     }
 
-    /// The metadata group as the i-th node's replica sees it.
+    /// Returns the status of the metadata group according to node `at`.
     pub fn metadata_status(&self, at: usize) -> Result<Status> {
         Ok(self.slot(at)?.host.lock().metadata()?.status())
     }
 
-    /// Proposes to the metadata group from the i-th node. Blocks.
+    /// Proposes a command to the metadata group through node `at`, and blocks until it has a
+    /// result.
     pub fn propose(&self, at: usize, command: &Command) -> Result<Outcome> {
         self.slot(at)?.host.lock().propose(command)
     }

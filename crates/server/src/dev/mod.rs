@@ -1,12 +1,12 @@
-//! Whole nodes in one process, each with a runtime of its own, to be killed and started again: for
-//! `fanfare dev` and for tests. No other mode has this.
+//! Runs a cluster in one process, for `fanfare dev` and for tests. Each node has its own runtime,
+//! so that it can be killed, paused and restarted.
 
 mod callers;
 mod host;
 mod metadata;
 mod page;
-mod picture;
 mod routes;
+mod status;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -26,12 +26,12 @@ use crate::node::{Budgets, Look, Mode};
 use callers::Callers;
 use host::Host;
 
-/// Shards of a dev cluster.
+/// The number of shards in a dev cluster.
 pub const SHARDS: u32 = 16;
-/// A directory with this file is one of `dev`, and may be emptied.
-const MARK: &str = "fanfare-dev";
+/// The file that marks a directory as belonging to `fanfare dev`, which may then empty it.
+const MARKER_FILE: &str = "fanfare-dev";
 
-/// Where one node of a dev cluster listens.
+/// The listening addresses of one node in a dev cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Addresses {
     pub edge: SocketAddr,
@@ -41,8 +41,8 @@ pub struct Addresses {
 }
 
 impl Addresses {
-    /// The ports of the i-th node, from 1: edge 8079+i, grpc 9089+i, peer 7069+i, ops 9099+i, plus
-    /// an offset. `None` if there is no such port.
+    /// Returns the addresses of node `i`, counted from 1: edge 8079+i, grpc 9089+i, peer 7069+i and
+    /// ops 9099+i, each plus `offset`. Returns `None` if a port would be out of range.
     pub fn of(i: u16, offset: u16) -> Option<Self> {
         let local = |base: u16| {
             let port = base.checked_add(i)?.checked_add(offset)?;
@@ -56,7 +56,7 @@ impl Addresses {
         })
     }
 
-    /// The same with the ports for clients on another address. Those for nodes and operators stay on loopback.
+    /// Moves the client ports to `ip`. The peer and ops ports stay on loopback.
     #[must_use]
     pub fn listening_on(mut self, ip: IpAddr) -> Self {
         self.edge.set_ip(ip);
@@ -64,7 +64,8 @@ impl Addresses {
         self
     }
 
-    /// The addresses to connect to: a port that listens on all addresses is reached on loopback.
+    /// Returns the addresses to connect to. A port that listens on all interfaces is reached on
+    /// loopback.
     #[must_use]
     pub fn reachable(mut self) -> Self {
         for address in [&mut self.edge, &mut self.grpc] {
@@ -78,43 +79,44 @@ impl Addresses {
     }
 }
 
-/// What a dev cluster is made of.
+/// The settings of a dev cluster.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub nodes: Vec<Addresses>,
-    /// How many of the nodes, the last ones, are no seeds: they join when they are started.
+    /// How many of the last nodes are not seeds. They join the cluster when they are started.
     pub spare: usize,
     pub dir: PathBuf,
     pub shards: u32,
     /// Worker threads of each node.
     pub workers: usize,
-    /// How long a stop may take.
+    /// The grace period of a shutdown.
     pub grace: Duration,
-    /// Bytes of history of each node; `None`: the default.
+    /// Overrides `history.budget`.
     pub history_budget: Option<u64>,
-    /// `raft.election` of each node; `None`: the default.
+    /// Overrides `raft.election`.
     pub election: Option<Duration>,
-    /// Sizes of each node's log; `None`: those of a laptop.
+    /// Overrides the log sizes, which by default suit a laptop.
     pub logs: Option<Logs>,
-    /// Times of membership; `None`: the usual ones.
+    /// Overrides the membership timeouts.
     pub times: Option<Times>,
-    /// Keys that a shard knows at a time, for tests; `None`: the usual number.
+    /// Overrides how many idempotency keys a shard remembers, for tests.
     pub shard_keys: Option<usize>,
-    /// Where tests stop a change of members, a node each; none by default.
+    /// For each node, the points at which tests pause a membership change. May be empty.
     pub barriers: Vec<Barriers>,
-    /// What the disk of each node is to fail, for tests; nothing by default.
+    /// For each node, the disk faults that tests inject. May be empty.
     pub faults: Vec<Faults>,
-    /// Which tasks and actors of each node are to fail, for tests; none by default.
+    /// For each node, the task and actor failures that tests inject. May be empty.
     pub trials: Vec<Trials>,
-    /// Keys of tokens, and what callers may do.
+    /// Token keys and default permissions.
     pub auth: Auth,
-    /// Callers without a credential may do nothing but what `auth.anonymous` says.
+    /// Whether callers without a credential are restricted to `auth.anonymous`.
     pub closed: bool,
-    /// Limits of each node's edge. Where it listens stands above.
+    /// The edge settings of every node, except for the listening address, which comes from `nodes`.
     pub edge: Edge,
 }
 
-/// When the log of a node gives way to snapshots, in bytes (`log.*` of the configuration).
+/// The sizes that decide when snapshots replace a node's log, as in the `log` section of the
+/// configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Logs {
     pub segment: u64,
@@ -122,26 +124,27 @@ pub struct Logs {
     pub budget: u64,
 }
 
-/// Nodes in this process. Dropping it kills them.
+/// A cluster whose nodes run in this process. Dropping it kills them.
 pub struct Cluster {
     nodes: Vec<Slot>,
 }
 
-/// A place for a node, and what can be seen of it while something is done to it.
+/// One node of the cluster. Its status has a separate lock, so that it can be read during a slow
+/// action.
 struct Slot {
     edge: SocketAddr,
     host: Mutex<Host>,
-    seen: Mutex<Seen>,
+    seen: Mutex<SlotStatus>,
 }
 
 #[derive(Clone)]
-struct Seen {
+struct SlotStatus {
     phase: Phase,
-    /// `None` while the node does not run, or is told to do something else.
+    /// `None` while the node is down or paused, or while an action is changing its phase.
     look: Option<Look>,
 }
 
-/// What a node is doing.
+/// The lifecycle phase of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Starting,
@@ -152,21 +155,22 @@ enum Phase {
     Down,
 }
 
-/// What can be done to a node.
+/// An action on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
-    /// As if the power went: what was not synced is forgotten.
+    /// Simulates a power loss, which discards data that was not synced.
     Kill,
     Start,
-    /// Drains first.
+    /// Shuts the node down gracefully.
     Stop,
-    /// Its threads stand still, its connections stay.
+    /// Blocks the node's threads, while its connections stay open.
     Pause,
     Resume,
 }
 
 impl Cluster {
-    /// Starts all nodes and waits until they are ready. Blocks: not for async code.
+    /// Starts the seed nodes and waits until they are ready. This blocks, so async code must not
+    /// call it.
     pub fn start(plan: &Plan) -> Result<Arc<Self>> {
         let founders = plan.nodes.len().saturating_sub(plan.spare);
         let seeds = plan.nodes.iter().take(founders);
@@ -199,7 +203,7 @@ impl Cluster {
                 Slot {
                     edge: page::address(addresses.edge),
                     host: Mutex::new(host),
-                    seen: Mutex::new(Seen {
+                    seen: Mutex::new(SlotStatus {
                         phase: Phase::Down,
                         look: None,
                     }),
@@ -210,24 +214,24 @@ impl Cluster {
             }
         });
         for slot in cluster.nodes.iter().take(founders) {
-            slot.shows(Phase::Starting);
+            slot.set_phase(Phase::Starting);
             slot.host.lock().start()?;
         }
         for slot in cluster.nodes.iter().take(founders) {
             let host = slot.host.lock();
             host.ready()?;
-            slot.shows_as_is(&host);
+            slot.refresh(&host);
         }
         Ok(cluster)
     }
 
-    /// Does something to the i-th node, from 0. Blocks until it is done; a start, until the node
-    /// is ready.
+    /// Performs an action on node `at`, counted from 0. Blocks until it is done, which for a start
+    /// means that the node is ready.
     pub fn act(&self, at: usize, act: Act) -> Result<()> {
         let slot = self.slot(at)?;
         let mut host = slot.host.lock();
-        if let Some(phase) = act.shown_as(host.phase()) {
-            slot.shows(phase);
+        if let Some(phase) = act.transitional_phase(host.phase()) {
+            slot.set_phase(phase);
         }
         let done = match act {
             Act::Kill => host.kill(),
@@ -236,22 +240,22 @@ impl Cluster {
             Act::Pause => host.pause(),
             Act::Resume => host.resume(),
         };
-        slot.shows_as_is(&host);
+        slot.refresh(&host);
         done
     }
 
-    /// Hands a shard from the i-th node, from 0, to the node with this id; false if it cannot be
-    /// begun.
+    /// Starts transferring a shard from node `at`, counted from 0, to the node with id `to`.
+    /// Returns false if the transfer cannot start.
     pub fn transfer(&self, at: usize, shard: ShardId, to: NodeId) -> Result<bool> {
         self.slot(at)?.host.lock().transfer(shard, to)
     }
 
-    /// Stops all nodes, draining them at the same time.
+    /// Shuts down all nodes gracefully and concurrently.
     pub fn stop(&self) {
         std::thread::scope(|scope| {
             for slot in &self.nodes {
                 scope.spawn(|| {
-                    slot.shows(Phase::Stopping);
+                    slot.set_phase(Phase::Stopping);
                     if let Err(why) = slot.host.lock().stop() {
                         tracing::debug!(%why, "not stopped");
                     }
@@ -260,7 +264,7 @@ impl Cluster {
         });
     }
 
-    /// Why a node ended by itself, if one has.
+    /// Returns the reason if a node has stopped by itself.
     pub fn ended(&self) -> Option<String> {
         let mut hosts = self.nodes.iter().map(|slot| &slot.host);
         hosts.find_map(|host| host.lock().ended())
@@ -274,13 +278,14 @@ impl Cluster {
 }
 
 impl Slot {
-    /// Shows what the node is going to be; whoever looked lets go of what it was.
-    fn shows(&self, phase: Phase) {
-        *self.seen.lock() = Seen { phase, look: None };
+    /// Publishes a transitional phase, and drops the handle that would keep the old node's state
+    /// alive.
+    fn set_phase(&self, phase: Phase) {
+        *self.seen.lock() = SlotStatus { phase, look: None };
     }
 
-    fn shows_as_is(&self, host: &Host) {
-        *self.seen.lock() = Seen {
+    fn refresh(&self, host: &Host) {
+        *self.seen.lock() = SlotStatus {
             phase: host.phase(),
             look: host.look(),
         };
@@ -288,8 +293,9 @@ impl Slot {
 }
 
 impl Act {
-    /// What is seen of a node in `phase` while this is done to it; `None`: nothing new.
-    fn shown_as(self, phase: Phase) -> Option<Phase> {
+    /// Returns the phase to show while this action runs on a node in `phase`, or `None` to leave it
+    /// unchanged.
+    fn transitional_phase(self, phase: Phase) -> Option<Phase> {
         match self {
             Self::Kill | Self::Stop => (phase != Phase::Down).then_some(Phase::Stopping),
             Self::Start => (phase == Phase::Down).then_some(Phase::Starting),
@@ -318,13 +324,13 @@ fn config(number: usize, addresses: &Addresses, seeds: &[String], plan: &Plan) -
         config.edge.advertise = reachable.edge.to_string();
         config.grpc.advertise = reachable.grpc.to_string();
     }
-    // Nobody chose these limits, so they are fitted to the machine without a warning.
+    // The user did not choose these limits, so they are fitted to the machine without a warning.
     config.edge.max_sessions = config
         .edge
         .max_sessions
-        .min(DescriptorBudget::here().sessions);
+        .min(DescriptorBudget::for_process().sessions);
     Budgets::here(plan.nodes.len() as u64).lower(&mut config);
-    // Small segments: three logs of a laptop's dev cluster should not take half a gigabyte.
+    // Small segments keep the three logs of a dev cluster from taking half a gigabyte.
     config.log.segment = 8 << 20;
     if let Some(logs) = plan.logs {
         config.log.segment = logs.segment;
@@ -341,11 +347,12 @@ fn config(number: usize, addresses: &Addresses, seeds: &[String], plan: &Plan) -
     config
 }
 
-/// Makes the directory of a dev cluster, or checks that it is one; `fresh` empties it first.
+/// Creates the directory of a dev cluster, or checks that an existing one is marked as such.
+/// `fresh` empties it first.
 pub fn prepare(dir: &Path, fresh: bool) -> Result<()> {
     let disk = RealDisk;
     let shown = dir.display();
-    let mark = dir.join(MARK);
+    let mark = dir.join(MARKER_FILE);
     let empty = match disk.list(dir) {
         Ok(entries) => entries.is_empty(),
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => true,
@@ -356,7 +363,7 @@ pub fn prepare(dir: &Path, fresh: bool) -> Result<()> {
         bail!("{shown} is not a directory of `fanfare dev`: choose another one with --dir");
     }
     if fresh && !empty {
-        empty_out(&disk, dir).with_context(|| format!("cannot empty {shown}"))?;
+        remove_contents(&disk, dir).with_context(|| format!("cannot empty {shown}"))?;
     }
     disk.create_dir_all(dir)
         .with_context(|| format!("cannot create {shown}"))?;
@@ -369,11 +376,11 @@ pub fn prepare(dir: &Path, fresh: bool) -> Result<()> {
     Ok(())
 }
 
-fn empty_out(disk: &RealDisk, dir: &Path) -> std::io::Result<()> {
+fn remove_contents(disk: &RealDisk, dir: &Path) -> std::io::Result<()> {
     for path in disk.list(dir)? {
         match disk.list(&path) {
             Ok(_) => {
-                empty_out(disk, &path)?;
+                remove_contents(disk, &path)?;
                 disk.remove_dir(&path)?;
             }
             Err(_) => disk.remove(&path)?,
@@ -387,7 +394,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_those_of_the_manual() {
+    fn ports_match_the_documentation() {
         let first = Addresses::of(1, 0).unwrap();
         assert_eq!((first.edge.port(), first.grpc.port()), (8080, 9090));
         assert_eq!((first.peer.port(), first.ops.port()), (7070, 9100));
@@ -407,10 +414,10 @@ mod tests {
     #[test]
     fn only_a_directory_of_dev_is_emptied() {
         let dir = tempfile::tempdir().unwrap();
-        let strange = dir.path().join("photos");
-        RealDisk.create_dir_all(&strange.join("2026")).unwrap();
-        assert!(prepare(&strange, true).is_err());
-        assert_eq!(RealDisk.list(&strange).unwrap().len(), 1);
+        let foreign = dir.path().join("photos");
+        RealDisk.create_dir_all(&foreign.join("2026")).unwrap();
+        assert!(prepare(&foreign, true).is_err());
+        assert_eq!(RealDisk.list(&foreign).unwrap().len(), 1);
 
         let own = dir.path().join("dev");
         prepare(&own, false).unwrap();

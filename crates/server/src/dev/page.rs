@@ -1,5 +1,5 @@
-//! The page that each edge of a dev cluster serves at `/`, and its files. They are in the binary and
-//! fetch nothing from elsewhere; what the page does is in `page/`.
+//! Serves the demo page at `/` on each edge of a dev cluster. Its files, in `page/`, are embedded
+//! in the binary and load nothing from elsewhere.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ struct File {
 const HTML: &str = "text/html; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const STYLE: &str = "text/css; charset=utf-8";
-const PICTURE: &str = "image/svg+xml";
+const SVG: &str = "image/svg+xml";
 
 macro_rules! files {
     ($($name:literal: $kind:ident),+ $(,)?) => {
@@ -38,7 +38,7 @@ const INDEX: File = File {
 const FILES: &[File] = files! {
     "page.css": STYLE,
     "stories.css": STYLE,
-    "icon.svg": PICTURE,
+    "icon.svg": SVG,
     "htmx.js": SCRIPT,
     "main.js": SCRIPT,
     "nodes.js": SCRIPT,
@@ -55,7 +55,7 @@ const FILES: &[File] = files! {
     "say.js": SCRIPT,
 };
 
-/// `/` and `/dev/page/NAME`. The page may talk to these edges and to nobody else.
+/// Returns the routes `/` and `/dev/page/NAME`. The page may connect only to `edges`.
 pub(super) fn router(edges: &[SocketAddr], callers: Callers) -> Router {
     let edges = edges.into();
     Router::new()
@@ -64,7 +64,8 @@ pub(super) fn router(edges: &[SocketAddr], callers: Callers) -> Router {
         .with_state(Site { edges, callers })
 }
 
-/// An edge's address as the page is told it. The page takes 127.0.0.1 to mean the host that it was loaded from.
+/// Returns an edge's address for the page, which reads 127.0.0.1 as the host that it was loaded
+/// from.
 pub(super) fn address(edge: SocketAddr) -> SocketAddr {
     match edge.ip().is_unspecified() {
         true => SocketAddr::from(([127, 0, 0, 1], edge.port())),
@@ -119,8 +120,8 @@ fn serve(file: &File, policy: Option<HeaderValue>) -> Response {
     response
 }
 
-/// No inline script or style, nothing of other machines, and no frame around it: another page must
-/// not trick a hand into its buttons. `own` is the host under which the page was requested.
+/// Returns the Content Security Policy. It forbids inline scripts and styles, other hosts, and
+/// framing, which would allow clickjacking. `own` is the host under which the page was requested.
 fn policy(edges: &[SocketAddr], own: Option<&str>) -> String {
     let mut policy = String::from(
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -147,7 +148,7 @@ fn policy(edges: &[SocketAddr], own: Option<&str>) -> String {
 mod tests {
     use super::*;
 
-    /// Names after `before` and up to the next quote.
+    /// Returns the text between each occurrence of `before` and the next quote.
     fn named<'a>(text: &'a str, before: &'a str) -> impl Iterator<Item = &'a str> {
         text.split(before)
             .skip(1)
@@ -165,7 +166,7 @@ mod tests {
             assert!(FILES.iter().any(|file| file.name == *name), "{name}");
         }
         for file in FILES {
-            assert!(wanted.contains(&file.name), "nobody uses {}", file.name);
+            assert!(wanted.contains(&file.name), "{} is unused", file.name);
         }
     }
 
@@ -189,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn the_policy_names_the_edges_and_nobody_else() {
+    fn the_policy_allows_only_the_edges() {
         let policy = policy(&["127.0.0.1:8080".parse().unwrap()], Some("localhost"));
         assert!(policy.ends_with(
             "connect-src 'self' http://127.0.0.1:8080 ws://127.0.0.1:8080 \

@@ -1,5 +1,5 @@
-//! `GET /dev/cluster` and `POST /dev/nodes/{i}/{kill,start,stop,pause,resume}`: only in `dev`, only
-//! for its own pages and for programs.
+//! The control API of `fanfare dev`: `GET /dev/cluster` and `POST
+//! /dev/nodes/{i}/{kill,start,stop,pause,resume}`. Only its own pages and programs may use it.
 
 use std::sync::Weak;
 
@@ -11,19 +11,19 @@ use axum::{Json, Router};
 use http::{HeaderValue, StatusCode, header};
 use serde::Deserialize;
 
-use super::{Act, Callers, Cluster, picture};
+use super::{Act, Callers, Cluster, status};
 
-/// The routes, which act on a cluster as long as it is there.
+/// Returns the routes, which work for as long as the cluster exists.
 pub(super) fn router(cluster: Weak<Cluster>, callers: Callers) -> Router {
     Router::new()
-        .route("/dev/cluster", get(cluster_now))
+        .route("/dev/cluster", get(cluster_status))
         .route("/dev/nodes/{node}/{act}", post(act))
         .with_state(cluster)
-        .route_layer(middleware::from_fn_with_state(callers, only_here))
+        .route_layer(middleware::from_fn_with_state(callers, guard))
 }
 
-/// Refuses foreign pages.
-async fn only_here(State(callers): State<Callers>, request: Request, next: Next) -> Response {
+/// Middleware that refuses requests from foreign pages.
+async fn guard(State(callers): State<Callers>, request: Request, next: Next) -> Response {
     let origin = request.headers().get(header::ORIGIN).cloned();
     if !callers.allow(request.uri(), request.headers()) {
         let why = "origin_not_allowed: only pages and programs on this machine may do this; \
@@ -42,15 +42,18 @@ async fn only_here(State(callers): State<Callers>, request: Request, next: Next)
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Asked {
-    /// Names with commas between them.
+struct StatusQuery {
+    /// Comma-separated topic names.
     #[serde(default)]
     topics: String,
 }
 
-async fn cluster_now(State(cluster): State<Weak<Cluster>>, Query(asked): Query<Asked>) -> Response {
+async fn cluster_status(
+    State(cluster): State<Weak<Cluster>>,
+    Query(query): Query<StatusQuery>,
+) -> Response {
     match cluster.upgrade() {
-        Some(cluster) => Json(picture::take(&cluster, &asked.topics)).into_response(),
+        Some(cluster) => Json(status::collect(&cluster, &query.topics)).into_response(),
         None => (StatusCode::SERVICE_UNAVAILABLE, "the cluster is stopping\n").into_response(),
     }
 }
@@ -72,10 +75,11 @@ async fn act(
         let how = "POST /dev/nodes/NUMBER/kill, start, stop, pause or resume\n";
         return (StatusCode::NOT_FOUND, how).into_response();
     };
-    // On a thread of its own: the node acted on may be the one that answers.
+    // This needs its own thread, because the action may kill or pause the node that serves this
+    // request.
     let (done, result) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || {
-        // Whoever asked may be gone, killed by what was asked.
+        // The action may have killed the task that waits for the result.
         drop(done.send(cluster.act(number - 1, act)));
     });
     match result.await {

@@ -1,5 +1,5 @@
-//! Where an issuer publishes its keys, and how they are fetched: from the one address that the configuration names,
-//! within bounds. Nothing that a token or a response says leads anywhere else.
+//! Fetches an issuer's key set, with limits on time and size. Only the configured URL is ever
+//! contacted: neither a token nor a response can redirect the request.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use hyper_util::rt::TokioIo;
 use super::proxy::Proxied;
 use crate::text;
 
-/// How long a fetch may take, and a request wait for one.
-pub(super) const WITHIN: Duration = Duration::from_secs(5);
-/// Most bytes of a set.
-const LARGEST: usize = 256 << 10;
+/// Maximum duration of a fetch, and of a request's wait for one.
+pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum size of a key set.
+const MAX_BYTES: usize = 256 << 10;
 
-/// An address that keys are fetched from.
+/// The location of an issuer's key set.
 #[derive(Clone)]
 pub(super) struct Endpoint {
     at: Uri,
@@ -56,7 +56,8 @@ fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
 }
 
-/// The connector for a key set's URL. Cleartext must not leave this machine, so it never goes through a proxy.
+/// Returns the connector for a key set's URL. Cleartext must not leave this machine, so it never
+/// goes through a proxy.
 pub(super) fn connector(url: &str, direct: Arc<dyn Connector>) -> TlsConnector {
     let has_tls = check_url(url).is_ok_and(|(at, _)| at.scheme() == Some(&uri::Scheme::HTTPS));
     match has_tls {
@@ -66,7 +67,7 @@ pub(super) fn connector(url: &str, direct: Arc<dyn Connector>) -> TlsConnector {
 }
 
 impl Endpoint {
-    /// `url` was checked with the configuration.
+    /// Fails only for a URL that validation of the configuration would reject.
     pub(super) fn new(url: &str, connector: TlsConnector) -> Result<Self, &'static str> {
         let (at, address) = check_url(url)?;
         Ok(Self {
@@ -76,23 +77,23 @@ impl Endpoint {
         })
     }
 
-    /// The keys that are published now, and what was passed over.
+    /// Returns the published keys, and descriptions of those that were skipped.
     pub(super) async fn fetch(&self, clock: &dyn Clock) -> Result<(Keys, Vec<String>), String> {
         let text = tokio::select! { biased;
             text = self.text() => text?,
-            () = clock.sleep(WITHIN) => {
-                return Err(format!("no response within {} s", WITHIN.as_secs()));
+            () = clock.sleep(FETCH_TIMEOUT) => {
+                return Err(format!("no response within {} s", FETCH_TIMEOUT.as_secs()));
             }
         };
         Keys::set(&text).map_err(|why| why.to_string())
     }
 
     async fn text(&self) -> Result<String, String> {
-        let told = |why: hyper::Error| why.to_string();
+        let to_message = |why: hyper::Error| why.to_string();
         let stream = self.connector.connect(&self.address).await;
         let stream = stream.map_err(|why| why.to_string())?;
-        let shaken = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-        let (mut requests, connection) = shaken.map_err(told)?;
+        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
+        let (mut requests, connection) = handshake.map_err(to_message)?;
         let path = self.at.path_and_query().map_or("/", |path| path.as_str());
         let host = self.at.authority().map_or("", uri::Authority::as_str);
         let request = Request::get(path)
@@ -102,8 +103,9 @@ impl Endpoint {
             .header(header::USER_AGENT, format!("fanfare/{}", crate::VERSION))
             .body(Empty::<Bytes>::new())
             .map_err(|why| why.to_string())?;
-        let response = async { body_of(requests.send_request(request).await.map_err(told)?).await };
-        // What ends the connection ends the response, too.
+        let response =
+            async { read_body(requests.send_request(request).await.map_err(to_message)?).await };
+        // If the connection ends, the response fails too and gives the better error.
         let connection = connection.then(|_| std::future::pending::<()>());
         tokio::select! { biased;
             text = response => text,
@@ -112,10 +114,10 @@ impl Endpoint {
     }
 }
 
-async fn body_of(response: Response<Incoming>) -> Result<String, String> {
+async fn read_body(response: Response<Incoming>) -> Result<String, String> {
     match response.status() {
         StatusCode::OK => {}
-        // Where it would lead is not for the other end to say.
+        // The server must not be able to choose where keys come from.
         other if other.is_redirection() => {
             return Err(format!(
                 "{other}: redirects are not followed, use the final address"
@@ -129,7 +131,9 @@ async fn body_of(response: Response<Incoming>) -> Result<String, String> {
             "the response is compressed ({encoding:?}), although the request had `Accept-Encoding: identity`"
         ));
     }
-    let body = Limited::new(response.into_body(), LARGEST).collect().await;
+    let body = Limited::new(response.into_body(), MAX_BYTES)
+        .collect()
+        .await;
     let body = body.map_err(|why| match why.is::<LengthLimitError>() {
         true => "the response is too large: at most 256 KiB are accepted".to_owned(),
         false => format!("the response was cut off: {why}"),

@@ -1,5 +1,5 @@
-//! Connects through the proxy that `HTTPS_PROXY` names, unless `NO_PROXY` excludes the host. The proxy only relays a
-//! tunnel (CONNECT), so TLS still ends at the issuer.
+//! Connects through the proxy that `HTTPS_PROXY` names, unless `NO_PROXY` excludes the host. The
+//! proxy only relays a tunnel (CONNECT), so TLS still ends at the issuer.
 
 use std::io;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use tower::{ServiceExt as _, service_fn};
 
 /// A connector for `HOST:PORT` that uses a proxy where the rules ask for one.
 pub(super) struct Proxied {
-    /// Reaches the proxy, which may use TLS itself, and the hosts that need none.
+    /// Connects to the proxy, which may itself use TLS, and to hosts that need no proxy.
     direct: TlsConnector,
     rules: Matcher,
 }
@@ -25,7 +25,8 @@ impl Proxied {
         Self { direct, rules }
     }
 
-    /// The proxy for an address, and how `direct` reaches it. SOCKS proxies are not used.
+    /// Returns the proxy for a target, and the address at which `direct` reaches it. SOCKS proxies
+    /// are ignored.
     fn proxy_for(&self, target: &Uri) -> Option<(Intercept, String)> {
         let proxy = self.rules.intercept(target)?;
         let (host, port) = (proxy.uri().host()?, proxy.uri().port_u16());

@@ -1,6 +1,7 @@
-//! Fetches on behalf of tokens whose key is unknown. An issuer may sign with a new key at any time, so such a token is
-//! only rejected after a fetch that began later has succeeded without its key. Anybody can make up keys, so these
-//! fetches are rate limited, and clients are asked to retry in the meantime.
+//! Triggers fetches for tokens whose key is unknown. An issuer may sign with a new key at any time,
+//! so such a token is rejected only after a later fetch has succeeded without its key. Anyone can
+//! invent key names, so these fetches are rate limited, and clients are asked to retry in the
+//! meantime.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -14,14 +15,15 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::issuer::WITHIN;
+use super::issuer::FETCH_TIMEOUT;
 
 /// The shortest time between two fetches that tokens have caused.
-pub(super) const PAUSE: Duration = Duration::from_secs(5);
+pub(super) const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(5);
 /// How many missing keys are remembered. A forgotten one only has to wait for another fetch.
 const MAX_MISSING: usize = 256;
 
-/// The state shared by the requests that need a fetch and the task that makes it. Fetches are numbered from 1.
+/// The state shared by the requests that need a fetch and the task that makes it. Fetches are
+/// numbered from 1.
 pub(super) struct FetchRequests {
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
@@ -40,12 +42,14 @@ struct State {
     scheduled: Option<Duration>,
     /// The earliest time for which another one may be scheduled.
     next_allowed: Duration,
-    /// For the hash of each missing key's name, the first fetch whose result decides about it. Oldest first.
+    /// For the hash of each missing key's name, the first fetch whose result decides about it.
+    /// Oldest first.
     missing: VecDeque<(u64, u64)>,
 }
 
 impl State {
-    /// The first fetch that decides about a key. For a key that is not remembered yet, that is `fetch`.
+    /// Returns the first fetch whose result decides whether a key exists. For a new key, that is
+    /// `fetch`.
     fn deciding_fetch(&mut self, key: &str, fetch: u64) -> u64 {
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
@@ -82,15 +86,15 @@ impl FetchRequests {
         }
     }
 
-    /// A fetch begins, for whatever reason. It serves all tokens that have been seen so far.
+    /// Records that a fetch has started, for whatever reason. It serves all tokens seen so far.
     pub(super) fn begin(&self) {
         let mut state = self.state.lock();
         state.begun += 1;
         state.scheduled = None;
     }
 
-    /// The fetch has succeeded, and its keys are in use. `previous` are the names of the keys before it: any of them
-    /// that is gone now was withdrawn, and needs no further fetch.
+    /// Records that the fetch has succeeded and its keys are in use. `previous` are the names of
+    /// the keys before it: any of them that is now gone was withdrawn, and needs no further fetch.
     pub(super) fn succeeded<'a>(&self, previous: impl Iterator<Item = &'a str>) {
         let mut state = self.state.lock();
         let fetch = state.begun;
@@ -117,11 +121,12 @@ impl Issuer for FetchRequests {
             state.begun
         } else {
             let at = now.max(state.next_allowed);
-            // A key that is known to be missing may still come back, but nobody is waiting for that.
+            // A key that is known to be missing may still appear, but that does not justify
+            // queueing a fetch.
             let is_wanted = at == now || deciding > state.succeeded;
             if state.scheduled.is_none() && is_wanted {
                 state.scheduled = Some(at);
-                state.next_allowed = at.saturating_add(PAUSE);
+                state.next_allowed = at.saturating_add(MIN_FETCH_INTERVAL);
                 self.scheduled.notify_one();
             }
             if state.scheduled.is_none_or(|at| at > now) {
@@ -129,7 +134,7 @@ impl Issuer for FetchRequests {
             }
             next
         };
-        let (mut ended, timeout) = (self.ended.subscribe(), self.clock.sleep(WITHIN));
+        let (mut ended, timeout) = (self.ended.subscribe(), self.clock.sleep(FETCH_TIMEOUT));
         async move {
             tokio::select! { biased;
                 _ = ended.wait_for(|ended| *ended >= awaited) => {}

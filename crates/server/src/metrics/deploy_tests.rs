@@ -1,5 +1,5 @@
-//! What others name of the metrics: the operator's page, the alerts, the dashboard. A name that no
-//! node shows would never alarm anybody.
+//! Tests that the documentation, the alerts and the dashboard use only metrics that exist. An alert
+//! on a missing metric would never fire.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,8 @@ const ALERTS: &str = include_str!("../../../../deploy/prometheus/alerts.yml");
 const STORIES: &str = include_str!("../../../../deploy/prometheus/alerts_test.yml");
 const DASHBOARD: &str = include_str!("../../../../deploy/grafana/fanfare.json");
 
-/// The names of a scrape, without labels, and those of histograms and of gauges that nothing has yet.
+/// Returns the metric names in a scrape without their labels, including those of histograms and of
+/// gauges that have no value yet.
 fn shown() -> BTreeSet<String> {
     let text = Exposition::new(Arc::default()).text();
     let name = |line: &str| {
@@ -29,7 +30,7 @@ fn shown() -> BTreeSet<String> {
     text.lines().filter_map(name).collect()
 }
 
-/// The words of a text that look like a metric's name.
+/// Returns the words in `text` that look like metric names.
 fn named(text: &str) -> BTreeSet<String> {
     let part_of_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
     text.split(|c| !part_of_name(c))
@@ -38,7 +39,7 @@ fn named(text: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// The values of every member of this name, however deep.
+/// Collects the values of all JSON members called `name`, at any depth.
 fn members<'a>(value: &'a Value, name: &str, out: &mut Vec<&'a str>) {
     match value {
         Value::Object(object) => {
@@ -82,7 +83,7 @@ fn every_alert_names_metrics_that_are_there_and_a_section_that_says_what_to_do()
     };
     let records: BTreeSet<_> = of("record:").into_iter().collect();
     let (alerts, mut rules) = (of("alert:"), of("expr:"));
-    // What is recorded comes first, and is there for alerts alone.
+    // Recording rules come first, and only alerts use them.
     for rule in rules.drain(..rules.len() - alerts.len()) {
         all_shown(&named(rule), "a record");
     }
@@ -107,7 +108,7 @@ fn every_alert_names_metrics_that_are_there_and_a_section_that_says_what_to_do()
     }
 }
 
-/// Prometheus' own tool compares them too, where there is one.
+/// `promtool` also checks this, if it is installed.
 #[test]
 fn the_stories_expect_what_the_alerts_say() {
     for key in ["summary: ", "description: ", "do: ", "section: "] {
@@ -117,7 +118,7 @@ fn the_stories_expect_what_the_alerts_say() {
         };
         for expected in said(STORIES) {
             let as_said = |alert: &str| {
-                // What a label or a number stands for may be anything.
+                // A placeholder for a label or a number matches anything.
                 let mut rest = expected;
                 let fixed = alert.split("{{");
                 let mut fixed =
@@ -154,8 +155,8 @@ fn every_panel_asks_for_metrics_that_are_there() {
     all_shown(&names, "the dashboard");
 }
 
-/// Grafana counts the range of a rate in steps of the data source, 15 s unless somebody says so: with
-/// nodes that are scraped every minute there would be one number in it.
+/// Grafana derives the range of a rate from the data source's scrape interval, which defaults to 15
+/// s. If nodes are scraped every minute, that range would hold only one sample.
 #[test]
 fn every_rate_has_a_range_of_several_scrapes() {
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();

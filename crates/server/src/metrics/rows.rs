@@ -1,12 +1,12 @@
-//! What each number of a node is called, and what it says.
+//! The public name and help text of each metric.
 
-use super::{Metrics, Row, Value, numbered};
+use super::{Metrics, Row, Value, metric_rows};
 use crate::gauges::NodeGauges;
 use crate::telemetry;
 use fanfare_http::ConnectionMetrics;
 
 fn broker(metrics: &fanfare_broker::Metrics) -> Vec<Row> {
-    numbered!(metrics, fanfare_broker::Metrics {
+    metric_rows!(metrics, fanfare_broker::Metrics {
         placed: Counter "published", "Messages acknowledged by this node's shards, repeated keys included";
         ephemeral: Counter "published_ephemeral", "Of these, messages of ephemeral topics";
         acks: Times "ack_seconds",
@@ -35,7 +35,7 @@ fn broker(metrics: &fanfare_broker::Metrics) -> Vec<Row> {
         members: Gauge "presence_members", "Members of the topics whose `$members` this node leads";
         member_bytes: Gauge "presence_leader_bytes", "Bytes of memory for them";
         member_list_bytes: Gauge "presence_list_bytes", "Bytes of memory for their lists and changes";
-        members_left_out: Counter "presence_left_out", "Times that a member was left out of lists for want of memory";
+        members_left_out: Counter "presence_left_out", "Times that a member was left out of lists for lack of memory";
         delivery_links: Gauge "delivery_links", "Open delivery links to this node's shards";
         publish_links: Gauge "publish_links", "Open publish links to this node's shards";
         confirmations: Counter "confirmations", "Times that a leader asked a majority to confirm it";
@@ -55,7 +55,7 @@ fn broker(metrics: &fanfare_broker::Metrics) -> Vec<Row> {
 }
 
 fn edge(metrics: &fanfare_edge::Metrics) -> Vec<Row> {
-    numbered!(metrics, fanfare_edge::Metrics {
+    metric_rows!(metrics, fanfare_edge::Metrics {
         requests: Counter "requests", "HTTP requests of clients to this node";
         requests_refused: Counter "requests_refused",
             "Of these, refused because of their route, method, host, origin or rate";
@@ -75,7 +75,7 @@ fn edge(metrics: &fanfare_edge::Metrics) -> Vec<Row> {
         publishing: Gauge "publishing_bytes", "Bytes of messages of this node's clients that are not \
                                                acknowledged yet";
         publishing_budget: Gauge "publishing_budget_bytes",
-            "Most bytes of them: beyond that, publishers get `overloaded`";
+            "Limit for these bytes: beyond it, publishers get `overloaded`";
         publish_links_lost: Counter "publish_links_lost", "Connections for publishing from this node to \
                                                            leaders that broke";
         leader_searches: Counter "leader_searches", "Times that this node asked a shard's replicas which one \
@@ -88,18 +88,18 @@ fn edge(metrics: &fanfare_edge::Metrics) -> Vec<Row> {
                                                of this node had them";
         waiting: Gauge "waiting_bytes", "Bytes waiting for slow subscribers";
         waiting_budget: Gauge "waiting_budget_bytes",
-            "Most bytes of them: beyond that, each gets a few messages at a time";
+            "Limit for these bytes: beyond it, each gets a few messages at a time";
         behind: Gauge "sessions_behind", "Sessions that do not have all messages of their topics yet";
-        furthest_behind: Gauge "session_lag_messages", "Most messages that one of them is missing";
+        furthest_behind: Gauge "session_lag_messages", "Largest number of messages that one of them is missing";
         tails: Gauge "tail_bytes", "Bytes of recent messages that this node keeps for its subscribers";
         tails_budget: Gauge "tail_budget_bytes",
-            "Most bytes of them: beyond that, subscribers who are behind read from history";
+            "Limit for these bytes: beyond it, subscribers who are behind read from history";
         held_back: Counter "held_back",
             "Times that a slow subscriber was paused because too many bytes were waiting for all of them";
         joined: Gauge "presence_joins", "Joins of this node's sessions and waiting polls";
         joined_bytes: Gauge "presence_bytes", "Bytes of memory for the members that are connected to this node";
         joined_budget: Gauge "presence_budget_bytes",
-            "Most bytes of them: beyond that, joins get `overloaded`.";
+            "Limit for these bytes: beyond it, joins get `overloaded`";
         gaps: Counter "gaps", "Gaps reported to subscribers";
         resumes: Counter "resumes", "Subscriptions that continued from a position";
         reattached: Counter "reattached", "Topics subscribed to again after a leader, a connection or a \
@@ -111,7 +111,7 @@ fn edge(metrics: &fanfare_edge::Metrics) -> Vec<Row> {
 }
 
 fn store(metrics: &fanfare_consensus::Metrics) -> Vec<Row> {
-    numbered!(metrics, fanfare_consensus::Metrics {
+    metric_rows!(metrics, fanfare_consensus::Metrics {
         log_bytes: Gauge "log_bytes", "Bytes of the write-ahead log on disk";
         log_budget: Gauge "log_budget_bytes", "Bytes of the log beyond which a snapshot replaces the oldest \
                                                part";
@@ -120,7 +120,7 @@ fn store(metrics: &fanfare_consensus::Metrics) -> Vec<Row> {
         log_index_budget: Gauge "log_index_budget_bytes", "Bytes of the index beyond which snapshots replace \
                                                            entries";
         log_cache_bytes: Gauge "log_cache_bytes", "Bytes of memory used by recent entries of the log";
-        log_cache_budget: Gauge "log_cache_budget_bytes", "Most bytes of them";
+        log_cache_budget: Gauge "log_cache_budget_bytes", "Limit for these bytes";
         syncs: Times "log_sync_seconds", "Time until a buffer of the log is safe on disk";
         log_full: Gauge "log_full", "1 while the free space is below the reserve: messages are refused";
         log_slow: Gauge "log_slow", "1 while the disk is much slower than those of most nodes: other nodes \
@@ -141,7 +141,7 @@ fn store(metrics: &fanfare_consensus::Metrics) -> Vec<Row> {
 }
 
 fn node(gauges: &NodeGauges) -> Vec<Row> {
-    numbered!(gauges, NodeGauges {
+    metric_rows!(gauges, NodeGauges {
         ready: Gauge "ready", "1 while clients should be sent to this node";
         draining: Gauge "draining", "1 while this node is stopping, is leaving for good, or was drained by an \
                                      operator";
@@ -150,16 +150,16 @@ fn node(gauges: &NodeGauges) -> Vec<Row> {
         shards: Gauge "shards", "Shards of the cluster";
         replicas: Gauge "replicas", "Replicas of shards on this node";
         shards_led: Gauge "shards_led", "Of these, those that lead and can reach a majority";
-        replica_lag: Gauge "replica_lag_entries", "Most entries that a replica of a shard led here is missing";
+        replica_lag: Gauge "replica_lag_entries", "Largest number of entries that a replica of a shard led here is missing";
         clock_off: Gauge "clock_off_milliseconds", "How far this node's clock is from those of most nodes";
         shards_halted: Gauge "shards_halted",
-            "Shards led here that serve nobody, because no majority of replicas has the state of their leader";
+            "Shards led here that have halted, because no majority of replicas has the state of their leader";
         topics_led: Gauge "topics_led", "Topics of the shards led here, except ephemeral ones that were \
                                          created automatically";
         topics_forgotten: Gauge "topics_forgotten", "Forgotten topics";
         history: Gauge "history_bytes", "Bytes of retained messages on this node";
-        history_budget: Gauge "history_budget_bytes", "Most bytes of retained messages on this node";
-        sessions_limit: Gauge "sessions_limit", "Most sessions of this node";
+        history_budget: Gauge "history_budget_bytes", "Maximum bytes of retained messages on this node";
+        sessions_limit: Gauge "sessions_limit", "Maximum number of sessions on this node";
         memory: Gauge "memory_bytes", "Resident memory of the process";
         memory_limit: Gauge "memory_limit_bytes", "Memory that the process may use";
         remarks: Gauge "remarks", "Problems that this node has noticed and an operator should look at";
@@ -167,17 +167,17 @@ fn node(gauges: &NodeGauges) -> Vec<Row> {
 }
 
 fn connections(counts: &ConnectionMetrics) -> Vec<Row> {
-    numbered!(counts, ConnectionMetrics {
+    metric_rows!(counts, ConnectionMetrics {
         closed: Counter "connections_closed",
             "Connections of clients that were closed because there were too many";
         open: Gauge "connections", "Connections of clients, with or without a session";
-        max: Gauge "connections_limit", "Most connections of clients";
+        max: Gauge "connections_limit", "Maximum number of client connections";
     })
 }
 
 impl Metrics {
     pub(super) fn rows(&self) -> Vec<Row> {
-        let rest = numbered! {
+        let rest = metric_rows! {
             self.cleartext.open.get() => Gauge "cleartext_connections",
                 "Connections without TLS at ports that use it";
             self.certificates.get() => ByPort "certificate_left_seconds", "Time until the certificate of a port expires";
@@ -195,7 +195,7 @@ impl Metrics {
             broker(&self.broker),
             edge(&self.edge),
             store(&self.store),
-            self.room.rows(),
+            self.capacity.rows(),
             node(&self.gauges),
             connections(&self.connections),
             rest,

@@ -1,4 +1,4 @@
-//! Names of numbers: none twice, and a scrape shows the numbers of now.
+//! Tests that metric names are unique and documented, and that a scrape shows current values.
 
 use super::*;
 
@@ -19,7 +19,7 @@ fn every_metric_is_on_the_operators_page() {
 }
 
 #[test]
-fn no_name_stands_for_two_numbers() {
+fn metric_names_are_unique() {
     let mut names: Vec<_> = Metrics::default()
         .rows()
         .iter()
@@ -32,7 +32,7 @@ fn no_name_stands_for_two_numbers() {
 }
 
 #[test]
-fn a_scrape_shows_the_numbers_of_now() {
+fn a_scrape_shows_current_values() {
     let metrics = Arc::new(Metrics::default());
     let exposition = Exposition::new(Arc::clone(&metrics));
     assert!(exposition.text().contains("fanfare_published_total 0\n"));
@@ -45,7 +45,7 @@ fn a_scrape_shows_the_numbers_of_now() {
 }
 
 #[test]
-fn times_are_a_histogram_that_adds_up() {
+fn histogram_buckets_are_cumulative() {
     let metrics = Arc::new(Metrics::default());
     for millis in [3, 4, 700, 90_000] {
         metrics.store.syncs.add(Duration::from_millis(millis));

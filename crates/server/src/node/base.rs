@@ -1,4 +1,4 @@
-//! What a node has from its first moment to its last, and why it must end.
+//! The state that exists for a node's whole lifetime, and the recording of fatal errors.
 
 use std::sync::Arc;
 
@@ -12,20 +12,20 @@ use crate::health::Health;
 use crate::metrics::Metrics;
 use fanfare_http::ListenerContext;
 
-/// See the module.
+/// Clock, health, metrics, task trackers and shutdown signals of a node.
 pub(crate) struct Base {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) rng: Arc<dyn Rng>,
     pub(crate) health: Health,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) fatal: watch::Sender<Option<Fatal>>,
-    /// Every task of the node, but those of its endpoints.
+    /// Tracks all tasks of the node except those of its listeners.
     pub(crate) tracker: Tasks,
-    /// Accept loops and the connections they accepted.
+    /// Tracks the accept loops and their connections.
     pub(crate) connections: TaskTracker,
-    /// Close the endpoints; what is in flight goes on.
+    /// Cancelled to close the listeners. Requests in flight may finish.
     pub(crate) close: CancellationToken,
-    /// End every task.
+    /// Cancelled to end every task.
     pub(crate) stop: CancellationToken,
 }
 
@@ -41,7 +41,7 @@ impl Base {
         Self {
             clock,
             rng,
-            health: Health::of(metrics.remarks.clone()),
+            health: Health::new(metrics.remarks.clone()),
             metrics,
             fatal,
             tracker: Tasks::new(mode.trials.clone(), move |why| fail(&ends, failed(why))),
@@ -51,18 +51,19 @@ impl Base {
         }
     }
 
-    /// Runs a task that ends with the node, if not before.
+    /// Spawns a task that is cancelled when the node stops.
     #[track_caller]
     pub(crate) fn run(&self, task: impl Future<Output = ()> + Send + 'static) {
         let stop = self.stop.clone();
-        // `run_until_cancelled` asks the task first: it would still take what ends with the node for a fault.
+        // `run_until_cancelled` would poll the task first, which could then mistake the shutdown of
+        // another part for a failure.
         self.tracker.spawn(async move {
             tokio::select! { biased; () = stop.cancelled() => {}, () = task => {} }
         });
     }
 
-    /// What its endpoints stand on.
-    pub(crate) fn ground(&self) -> ListenerContext {
+    /// Returns the context for the node's listeners.
+    pub(crate) fn listener_context(&self) -> ListenerContext {
         ListenerContext {
             clock: Arc::clone(&self.clock),
             tracker: self.connections.clone(),
@@ -72,7 +73,7 @@ impl Base {
     }
 }
 
-/// A part of the node that nobody below could begin anew has failed.
+/// Returns the fatal error for a panic in a part that cannot be restarted.
 fn failed(why: Panicked) -> anyhow::Error {
     anyhow::Error::new(why).context(
         "a part of the node failed and cannot continue. This is a bug: please report it with the log. The \
@@ -80,12 +81,13 @@ fn failed(why: Panicked) -> anyhow::Error {
     )
 }
 
+/// Records and logs why the node has to stop. Only the first reason is kept.
 pub(super) fn fail(fatal: &watch::Sender<Option<Fatal>>, why: anyhow::Error) {
     fatal.send_if_modified(|fatal| {
         let first = fatal.is_none();
         if first {
             match why.is::<PowerLost>() {
-                // Killed, as it was meant.
+                // A simulated power loss is intentional, so it is not an error.
                 true => tracing::debug!("the node stops as if it lost power"),
                 false => tracing::error!(why = format!("{why:#}"), "the node has to stop"),
             }

@@ -1,4 +1,5 @@
-//! The endpoints that are open all the time: while there is nothing behind them yet, they say so.
+//! Opens the edge, gRPC and ops ports at the beginning of startup. They respond with `not_ready`
+//! until their services exist.
 
 use std::sync::Arc;
 
@@ -8,12 +9,14 @@ use axum::extract::Request;
 use axum::response::Response;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
+use fanfare_gateway::Gateway;
+use fanfare_gateway::config::GatewayDeps;
 use fanfare_host::Listener;
 use fanfare_http::ConnectionLimit;
 use fanfare_rpc::server::refused;
 
 use super::base::Base;
-use super::behind::Behind;
+use super::deferred_router::DeferredRouter;
 use super::grpc_guard::guarded;
 use super::{Mode, listeners, settings};
 use crate::config::Config;
@@ -21,19 +24,20 @@ use crate::descriptors::DescriptorBudget;
 use crate::health::Health;
 use crate::ops;
 
-/// Connections beside those of sessions: publishers, polls, operators.
-const OTHERS: usize = 2_048;
-/// When to ask a node again that is starting, in ms.
-const SOON: u64 = 1_000;
+/// Connections allowed in addition to sessions, for publishers, polls and operators.
+const EXTRA_CONNECTIONS: usize = 2_048;
+/// The retry delay that a starting node suggests, in milliseconds.
+const RETRY_AFTER_MS: u64 = 1_000;
 
-/// The public endpoints.
+/// The routers of the public ports.
 pub(crate) struct Public {
-    pub(crate) edge: Behind,
-    pub(crate) grpc: Behind,
+    pub(crate) edge: DeferredRouter,
+    pub(crate) grpc: DeferredRouter,
+    pub(crate) gateway: Gateway,
 }
 
 impl Public {
-    /// Opens them: from now on whoever comes is told that the node is starting.
+    /// Opens the public ports, which report that the node is starting.
     pub(crate) fn open(
         base: &Base,
         config: &Config,
@@ -41,40 +45,53 @@ impl Public {
         edge: Box<dyn Listener>,
         grpc: Box<dyn Listener>,
     ) -> Result<Self> {
-        let settings = settings::edge(config, mode)?;
+        let settings = settings::edge(config)?;
         let (rng, health) = (Arc::clone(&base.rng), base.health.clone());
-        let (of_edge, of_grpc) = (health.clone(), health.clone());
-        // Strangers are not told where the other nodes are.
-        let missing = Arc::new(move || {
-            if of_edge.no_cluster().is_some() {
+        let (edge_health, grpc_health) = (health.clone(), health.clone());
+        // Unauthenticated clients must not learn the addresses of other nodes.
+        let refusal = Box::new(move || {
+            if edge_health.no_cluster().is_some() {
                 let why = "this node is running but does not belong to a cluster yet: its operator can create \
                            one with `fanfare cluster init`, or correct its `seeds`";
                 return without_cluster(why.to_owned());
             }
-            let why = of_edge.ready().err().map(|why| why.to_string());
-            waits(&why.unwrap_or_else(about_to_serve))
+            let why = edge_health.ready().err().map(|why| why.to_string());
+            not_ready(&why.unwrap_or_else(about_to_serve))
         });
-        let ready = Arc::new(move || health.ready());
-        let edges = fanfare_edge::early(settings, rng, missing, ready);
+        let deps = GatewayDeps {
+            rng,
+            ready: Box::new(move || health.ready()),
+            starting: refusal,
+        };
+        let gateway = Gateway::new(settings::gateway(config, mode), &settings, deps);
         let public = Self {
-            edge: Behind::new(|_| edges),
-            grpc: Behind::new(|_| {
+            edge: DeferredRouter::new(|_| gateway.router()),
+            grpc: DeferredRouter::new(|_| {
                 guarded(
                     Router::new().fallback(async move |request: Request| -> Response {
-                        refused(request.uri().path(), starting(&of_grpc))
+                        refused(request.uri().path(), starting(&grpc_health))
                     }),
                 )
             }),
+            gateway,
         };
         let sessions = config.edge.max_sessions;
-        let limits = listeners::public_limits(sessions.saturating_add(OTHERS), &config.edge);
+        let limits =
+            listeners::public_limits(sessions.saturating_add(EXTRA_CONNECTIONS), &config.edge);
         let limit = ConnectionLimit::new(
-            DescriptorBudget::here().connections,
+            DescriptorBudget::for_process().connections,
             Arc::clone(&base.metrics.connections),
         );
-        let open = |name, listener, behind: &Behind| {
-            let (ground, tasks) = (base.ground(), &base.tracker);
-            listeners::open(ground, tasks, name, listener, behind.clone(), limits);
+        let open = |name, listener, router: &DeferredRouter| {
+            let (listener_context, tasks) = (base.listener_context(), &base.tracker);
+            listeners::open(
+                listener_context,
+                tasks,
+                name,
+                listener,
+                router.clone(),
+                limits,
+            );
         };
         let addresses = settings::connections(&config.edge)?;
         open(
@@ -82,32 +99,43 @@ impl Public {
             limit.apply(edge, move |ip| addresses.admit(ip)),
             &public.edge,
         );
-        // Backends share an address.
+        // There is no limit per address, because backends often share one.
         open("grpc", limit.apply(grpc, |_| Some(())), &public.grpc);
         Ok(public)
     }
 }
 
-/// Opens the operator's endpoint: from now on it says whether the node lives.
-pub(crate) fn operators(base: &Base, config: &Config, listener: Box<dyn Listener>) -> Behind {
+/// Opens the ops port, which serves health checks from now on.
+pub(crate) fn operators(
+    base: &Base,
+    config: &Config,
+    listener: Box<dyn Listener>,
+) -> DeferredRouter {
     let gate = ops::Gate::new(&config.ops);
-    let behind = Behind::new(|later| ops::early(base.health.clone(), later, gate));
-    let limits = listeners::public_limits(DescriptorBudget::here().operators, &config.edge);
-    let (ground, tasks) = (base.ground(), &base.tracker);
-    listeners::open(ground, tasks, "ops", listener, behind.clone(), limits);
-    behind
+    let router = DeferredRouter::new(|later| ops::early(base.health.clone(), later, gate));
+    let limits = listeners::public_limits(DescriptorBudget::for_process().operators, &config.edge);
+    let (listener_context, tasks) = (base.listener_context(), &base.tracker);
+    listeners::open(
+        listener_context,
+        tasks,
+        "ops",
+        listener,
+        router.clone(),
+        limits,
+    );
+    router
 }
 
 fn starting(health: &Health) -> Refusal {
     if let Some(none) = health.no_cluster() {
         return without_cluster(none);
     }
-    waits(&health.explain().err().unwrap_or_else(about_to_serve))
+    not_ready(&health.explain().err().unwrap_or_else(about_to_serve))
 }
 
-/// Who only wants to know how it stands need not wait.
+/// The field `cluster` lets a caller that only wants the status know that waiting will not help.
 fn without_cluster(why: String) -> Refusal {
-    let refusal = Refusal::new(Code::NotReady, why).retry_after(SOON);
+    let refusal = Refusal::new(Code::NotReady, why).retry_after(RETRY_AFTER_MS);
     refusal.field("cluster")
 }
 
@@ -115,6 +143,7 @@ fn about_to_serve() -> String {
     "it is almost ready".to_owned()
 }
 
-fn waits(why: &str) -> Refusal {
-    Refusal::new(Code::NotReady, format!("this node is starting: {why}")).retry_after(SOON)
+fn not_ready(why: &str) -> Refusal {
+    Refusal::new(Code::NotReady, format!("this node is starting: {why}"))
+        .retry_after(RETRY_AFTER_MS)
 }

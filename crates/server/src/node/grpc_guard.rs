@@ -1,5 +1,5 @@
-//! Keeps web pages away from the gRPC and peer ports. A page may POST to any address without a preflight, and
-//! tonic would carry out such a request whatever its HTTP version and content type.
+//! Keeps web pages away from the gRPC and peer ports. A page may POST to any address without a
+//! preflight, and tonic would carry out such a request whatever its HTTP version and content type.
 
 use axum::Router;
 use axum::extract::Request;
@@ -10,7 +10,7 @@ use fanfare_core::receipt::Refusal;
 use fanfare_rpc::server::refused;
 use http::{HeaderValue, Method, StatusCode, Version, header};
 
-/// Lets only gRPC calls reach the router.
+/// Wraps a router so that only gRPC calls reach it.
 pub(super) fn guarded(router: Router) -> Router {
     router.layer(middleware::from_fn(
         async |request: Request, next: Next| match reject(&request) {
@@ -20,14 +20,15 @@ pub(super) fn guarded(router: Router) -> Router {
     ))
 }
 
-/// The response to a request that is not a gRPC call, or that a browser has sent.
+/// Returns an error response if the request is not a gRPC call or comes from a browser.
 fn reject(request: &Request) -> Option<Response> {
     let (headers, path) = (request.headers(), request.uri().path());
     let (status, code, detail) = if headers.contains_key(header::ORIGIN) {
         let detail = "the gRPC port does not serve web pages: use the HTTP port";
         (StatusCode::FORBIDDEN, Code::OriginNotAllowed, detail)
     } else if request.method() != Method::POST {
-        // Commands recognize this port by an empty 200 to a GET, and balancers may probe it in the same way.
+        // The CLI recognizes this port by an empty 200 response to a GET, and load balancers may
+        // probe it the same way.
         (StatusCode::OK, Code::NoRoute, "a gRPC call is a POST")
     } else if request.version() != Version::HTTP_2 {
         let status = StatusCode::HTTP_VERSION_NOT_SUPPORTED;

@@ -1,5 +1,5 @@
-//! A node that the view sends away: it is drained by an operator, departs, or was removed. Its own
-//! stop is not in here.
+//! Reacts when the view takes this node out of service because it is drained, departing or removed.
+//! A shutdown of the node's own accord is in `stop`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,13 +8,13 @@ use fanfare_cluster::StartError;
 use fanfare_core::view::{NodeState, Refusal, StoreState, View};
 use futures_util::future::maybe_done;
 
+use super::running::RunningNode;
 use super::shared::Shared;
-use super::up::Up;
 
-/// How long the sessions of a node that was removed are given to go.
-const REMOVED: Duration = Duration::from_secs(10);
+/// How long the sessions of a removed node get to disconnect.
+const REMOVED_GRACE: Duration = Duration::from_secs(10);
 
-/// The node ends because it was removed: nothing is wrong with it.
+/// The node stops because it was removed from its cluster. This is not a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "this node was removed from its cluster; to use the machine again, start it with an empty data \
@@ -22,16 +22,17 @@ const REMOVED: Duration = Duration::from_secs(10);
 )]
 pub struct Removed;
 
-/// The node ends because an operator said that its data is lost, and the cluster went on without it.
+/// The node stops because an operator declared its data lost, and the cluster continued without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "an operator gave up this node's data, and the cluster continued without it; to use the machine again, \
      start it with an empty data directory and another name"
 )]
-pub(crate) struct GivenUp;
+pub(crate) struct DataGivenUp;
 
-/// What is said of a node that must end by what its membership found. `what`: that it could not do.
-pub(crate) fn ended(why: StartError, what: &'static str) -> anyhow::Error {
+/// Converts a membership error into the reason why the node stops. `what` describes the step that
+/// failed.
+pub(crate) fn fatal_error(why: StartError, what: &'static str) -> anyhow::Error {
     use StartError::Refused;
     if matches!(
         why,
@@ -40,70 +41,71 @@ pub(crate) fn ended(why: StartError, what: &'static str) -> anyhow::Error {
         return Removed.into();
     }
     if matches!(why, Refused(Refusal::DataLoss { .. })) {
-        return GivenUp.into();
+        return DataGivenUp.into();
     }
     anyhow::Error::new(why).context(what)
 }
 
-/// What the view wants of this node.
+/// What the view requires of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Desired {
     Serve,
-    SendAway,
-    End,
+    Drain,
+    Stop,
 }
 
-/// Does what the view wants of this node, until the node ends.
-pub(crate) async fn follow(shared: Arc<Shared>, up: Arc<Up>) {
-    let mut views = up.handle.view();
-    let desired = |view: &View| desired(view, up.handle.identity());
+/// Follows the view: drains the node's sessions when it is taken out of service, and stops the node
+/// once it is removed.
+pub(crate) async fn follow(shared: Arc<Shared>, running: Arc<RunningNode>) {
+    let mut views = running.handle.view();
+    let desired = |view: &View| desired(view, running.handle.identity());
     let first = tokio::select! { biased;
-        // A node that is alone, or ends for a fault of its own, is not told to go.
+        // A node that is alone, or that stops because of its own failure, never sees such a view.
         () = shared.stop.cancelled() => return,
         first = views.wait_for(|view| desired(view) > Desired::Serve) => first.map(|view| desired(&view)),
     };
     let Ok(first) = first else {
         return;
     };
-    if first == Desired::SendAway && shared.health.is_draining() {
-        // It stops by itself, and has told the cluster so.
+    if first == Desired::Drain && shared.health.is_draining() {
+        // The node is already shutting down, and announced the drain itself.
         return;
     }
-    if first == Desired::SendAway {
+    if first == Desired::Drain {
         tracing::info!("an operator is draining this node: clients are moved to other nodes");
     }
     shared.health.drain();
-    up.grpc.set(false).await;
+    running.grpc.set(false).await;
     let grace = shared.config.shutdown.grace;
-    // Waited for twice, the second time if the first was too short.
-    let sent_away = maybe_done(up.edge.drain(grace.mul_f64(0.8)));
-    tokio::pin!(sent_away);
+    // This future is awaited again below if the grace period was too short for it.
+    let drained = maybe_done(running.edge.drain(grace.mul_f64(0.8)));
+    tokio::pin!(drained);
     let ended = async {
-        // An error: the node stops.
+        // An error means that the node is stopping.
         views
-            .wait_for(|view| desired(view) == Desired::End)
+            .wait_for(|view| desired(view) == Desired::Stop)
             .await
             .is_ok()
     };
     let gone = async {
-        let (_, ended) = tokio::join!(within(&shared, &mut sent_away, grace), ended);
+        let (_, ended) = tokio::join!(within(&shared, &mut drained, grace), ended);
         ended
     };
     tokio::select! { biased;
         () = shared.stop.cancelled() => {}
         ended = gone => if ended {
-            within(&shared, &mut sent_away, REMOVED.min(grace)).await;
-            let view = up.handle.view().borrow().clone();
-            let row = view.nodes.get(&up.handle.identity().node);
+            within(&shared, &mut drained, REMOVED_GRACE.min(grace)).await;
+            let view = running.handle.view().borrow().clone();
+            let row = view.nodes.get(&running.handle.identity().node);
             match row.is_some_and(|row| row.store == StoreState::DataLoss) {
-                true => shared.fail(GivenUp.into()),
+                true => shared.fail(DataGivenUp.into()),
                 false => shared.fail(Removed.into()),
             }
         },
     }
 }
 
-/// Waits for `work`, at most so long.
+/// Waits for `work`, but no longer than `time`.
 async fn within(shared: &Shared, work: impl Future<Output = ()>, time: Duration) {
     let over = shared.clock.sleep(time);
     tokio::select! { biased; () = work => {}, () = over => {} }
@@ -111,14 +113,15 @@ async fn within(shared: &Shared, work: impl Future<Output = ()>, time: Duration)
 
 fn desired(view: &View, me: fanfare_consensus::Identity) -> Desired {
     match view.nodes.get(&me.node) {
-        Some(row) if row.state == NodeState::Gone => Desired::End,
-        // One that was only missed says that it is there.
+        Some(row) if row.state == NodeState::Gone => Desired::Stop,
+        // If the node was only marked because it was absent, it reports that it is back instead of
+        // stopping.
         Some(row) if row.store == StoreState::DataLoss && !view.missed.contains(&row.id) => {
-            Desired::End
+            Desired::Stop
         }
-        _ if view.departing.contains_key(&me.node) => Desired::SendAway,
+        _ if view.departing.contains_key(&me.node) => Desired::Drain,
         Some(row) if row.state == NodeState::Draining && row.generation == me.generation => {
-            Desired::SendAway
+            Desired::Drain
         }
         Some(_) | None => Desired::Serve,
     }

@@ -1,4 +1,4 @@
-//! Opens the endpoints of a node: each is an accept loop over a tower service.
+//! Starts the accept loops of a node's listeners.
 
 use std::sync::Arc;
 
@@ -6,8 +6,8 @@ use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::{self, Next};
 use axum::response::Response;
-use fanfare_edge::Shortcut;
 use fanfare_edge::config::SessionLimits;
+use fanfare_gateway::PollShortcut;
 use fanfare_host::{Listener, Shown, Tasks};
 use fanfare_http::{ClientLimits, Limits, ListenerContext, accept};
 use fanfare_rpc::client::ClientSettings;
@@ -17,22 +17,22 @@ use fanfare_rpc::public::Remote;
 use fanfare_rpc::server::{PeerServices, Routes, peer_routes};
 use std::net::SocketAddr;
 
-use super::behind::Behind;
+use super::deferred_router::DeferredRouter;
 use super::grpc_guard::guarded;
 use super::shared::Shared;
 use crate::config::Edge;
 use crate::descriptors::DescriptorBudget;
 use crate::metrics::{Exposition, Metrics};
 use crate::ops::{self, Ops};
+use crate::raft_transport::RaftService;
 use crate::tls::Names;
-use crate::wire::RaftService;
 
-/// Serves peers and the operator, whom a node needs before it is a member.
-pub(crate) fn serve_inner(
-    ground: ListenerContext,
+/// Serves the peer and ops ports, which a node needs before it has joined a cluster.
+pub(crate) fn serve_internal(
+    listener_context: ListenerContext,
     shared: &Arc<Shared>,
     peer: Box<dyn Listener>,
-    operators: &Behind,
+    operators: &DeferredRouter,
     extra: Router,
 ) {
     let peers = peer_routes(PeerServices {
@@ -44,13 +44,20 @@ pub(crate) fn serve_inner(
         close: shared.close.clone(),
     });
     let (tasks, limits) = (&shared.tracker, peer_limits());
-    let judge = Judge {
+    let check = PeerIdentityCheck {
         cluster: shared.config.cluster.clone(),
         local: shared.local.clone(),
         metrics: Arc::clone(&shared.metrics),
     };
-    let peers = router(peers).layer(middleware::from_fn_with_state(Arc::new(judge), proven));
-    open(ground, tasks, "peer", peer, Behind::new(|_| peers), limits);
+    let peers = router(peers).layer(middleware::from_fn_with_state(Arc::new(check), verify_peer));
+    open(
+        listener_context,
+        tasks,
+        "peer",
+        peer,
+        DeferredRouter::new(|_| peers),
+        limits,
+    );
     let state = Ops {
         health: shared.health.clone(),
         metrics: Exposition::new(Arc::clone(&shared.metrics)),
@@ -61,38 +68,44 @@ pub(crate) fn serve_inner(
     operators.serve(ops::router(Arc::new(state), extra, gate));
 }
 
-/// Compares what nodes say with what their certificates do.
-struct Judge {
+/// What is needed to check a peer's claimed name against its certificate.
+struct PeerIdentityCheck {
     cluster: String,
     local: Local,
     metrics: Arc<Metrics>,
 }
 
-/// Takes calls from whom they say they are from, where nodes prove that.
-async fn proven(State(judge): State<Arc<Judge>>, mut request: Request, next: Next) -> Response {
+/// Rejects a call whose claimed sender does not match the certificate of its connection. Calls
+/// without mutual TLS pass unchecked.
+async fn verify_peer(
+    State(check): State<Arc<PeerIdentityCheck>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let Some(shown) = request.extensions().get::<Shown>().cloned() else {
         return next.run(request).await;
     };
-    let of_call = Arc::clone(&judge);
+    let call_check = Arc::clone(&check);
     let proof = Proof(Arc::new(move |node| {
-        let is = shown.is_for(&Names::of(&of_call.cluster, node).node);
-        if !is {
-            of_call.metrics.impostors.inc();
+        let matches = shown.is_for(&Names::of(&call_check.cluster, node).node);
+        if !matches {
+            call_check.metrics.impostors.inc();
             tracing::warn!(
                 node,
                 "a request claimed to come from a node, but its certificate belongs to another one"
             );
         }
-        is
+        matches
     }));
-    if let Some(refused) = judge.local.impostor(request.headers(), &proof) {
+    if let Some(refused) = check.local.impostor(request.headers(), &proof) {
         return refused;
     }
     request.extensions_mut().insert(proof);
     next.run(request).await
 }
 
-/// A tonic service as a router that tells its calls where they come from.
+/// Converts tonic routes to a router that accepts only gRPC calls and gives them the caller's
+/// address.
 pub(crate) fn router(routes: Routes) -> Router {
     let remote = |mut request: Request| async move {
         let from = request
@@ -122,28 +135,28 @@ fn client_limits(edge: &Edge) -> ClientLimits {
 }
 
 fn peer_limits() -> Limits {
-    // A calling node sends no ping while it receives data. If only its own bytes are stuck, as during
-    // TCP retransmission, this end must detect that, and as quickly as the caller would.
+    // A calling node sends no ping while it receives data. If only its own bytes are stuck, as
+    // during TCP retransmission, this end must detect that, and as quickly as the caller would.
     let caller = ClientSettings::default();
     Limits::peers(
-        DescriptorBudget::here().peers,
+        DescriptorBudget::for_process().peers,
         caller.keep_alive,
         caller.keep_alive_timeout,
     )
 }
 
-/// Runs an accept loop.
+/// Spawns an accept loop.
 pub(crate) fn open(
-    ground: ListenerContext,
+    listener_context: ListenerContext,
     tasks: &Tasks,
     name: &'static str,
     listener: Box<dyn Listener>,
-    service: Behind,
+    service: DeferredRouter,
     limits: Limits,
 ) {
-    let connections = ground.tracker.clone();
-    // A connection that fails is its own; an endpoint must stay open.
-    let accepting = accept::<_, Shortcut>(name, listener, service, limits, ground);
+    let connections = listener_context.tracker.clone();
+    // A panic in a connection ends only that connection, but one in the accept loop stops the node.
+    let accepting = accept::<_, PollShortcut>(name, listener, service, limits, listener_context);
     connections.spawn(tasks.watch(accepting));
 }
 

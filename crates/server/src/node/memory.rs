@@ -1,5 +1,5 @@
-//! Measures how much memory the process takes. A node that is near its limit refuses what would take more, and has
-//! its history trimmed, before the system kills it.
+//! Monitors the memory use of the process. Near its limit, a node refuses work and has its history
+//! trimmed, so that the system does not kill it.
 
 mod budgets;
 mod guard;
@@ -12,13 +12,13 @@ use super::shared::Shared;
 pub use budgets::Budgets;
 use guard::{Decision, Guard};
 
-/// The percentage of the limit at which the log reports recovery. It is lower than that of the warning, so that a node
-/// that stays near its limit does not flood the log.
-const RECOVERED: u64 = 85;
+/// The percentage of the limit below which recovery is logged. It is lower than the warning
+/// threshold, so that a node that stays near its limit does not flood the log.
+const RECOVERED_PERCENT: u64 = 85;
 
-/// Measures as long as the node runs.
+/// Monitors memory use until the node stops.
 pub(super) async fn watch(shared: Arc<Shared>) {
-    // Nothing is known of it on some systems.
+    // Some systems do not report memory use.
     let Some(mut memory) = memory_use() else {
         return;
     };
@@ -51,7 +51,7 @@ fn apply(shared: &Shared, MemoryUse { resident, most }: MemoryUse, decision: Dec
     shared.pressure.set(decision.high);
 }
 
-/// Logs when memory gets short and when that is over, and returns whether the warning still stands.
+/// Logs when memory runs short and when it recovers. Returns whether the warning still applies.
 fn report(warned: bool, high: bool, MemoryUse { resident, most }: MemoryUse) -> bool {
     let (mib, of) = (resident >> 20, most >> 20);
     if high && !warned {
@@ -63,7 +63,7 @@ fn report(warned: bool, high: bool, MemoryUse { resident, most }: MemoryUse) -> 
         );
         return true;
     }
-    if warned && resident < most / 100 * RECOVERED {
+    if warned && resident < most / 100 * RECOVERED_PERCENT {
         tracing::info!(mib, of, "memory is available again");
         return false;
     }

@@ -1,8 +1,8 @@
-//! A whole node: composed from its parts, started, ready, stopped in stages. What it takes from its
-//! machine (clock, chance, disk, listeners, connector) are arguments.
+//! A node: its startup, readiness and staged shutdown. The clock, random number generator, disk,
+//! listeners and connector are arguments.
 
 mod base;
-mod behind;
+mod deferred_router;
 mod early;
 mod grpc_guard;
 mod leave;
@@ -10,11 +10,11 @@ mod listeners;
 mod memory;
 mod pauses;
 mod readiness;
-mod rise;
+mod running;
 mod settings;
 mod shared;
+mod startup;
 mod stop;
-mod up;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,10 +30,10 @@ use fanfare_rpc::public::ShardStatus;
 use tokio::sync::watch;
 
 use crate::admin::leaders;
-pub use crate::bound::{Deps, Listeners};
 use crate::config::Config;
+pub use crate::deps::{Deps, Listeners};
 use crate::descriptors::DescriptorBudget;
-use crate::gauges::told;
+use crate::gauges::replica_report;
 use crate::health::Health;
 use crate::keys;
 use crate::tls;
@@ -43,63 +43,65 @@ pub use leave::Removed;
 pub use memory::Budgets;
 use shared::Shared;
 
-/// What a mode adds to a node (`dev`).
+/// Additions to a normal node, for `fanfare dev`, `--single-node` and tests.
 #[derive(Clone, Default)]
 pub struct Mode {
-    /// More routes of the edge and of the operator's endpoint.
+    /// Additional routes for both the edge and the ops port.
     pub routes: Option<Router>,
-    /// More routes of the edge alone; they may take the place of its plain page.
+    /// Additional routes for the edge only. They may replace its home page.
     pub page: Option<Router>,
-    /// Pages of any loopback origin may connect.
+    /// Whether pages from any loopback origin may connect.
     pub loopback_origins: bool,
-    /// Make a cluster of the seeds if the disk is empty, with so many shards.
+    /// If the disk is empty, creates a cluster of the seeds with this many shards.
     pub init: Option<u32>,
-    /// Times of membership instead of the usual ones.
+    /// Overrides the membership timeouts.
     pub times: Option<fanfare_cluster::Times>,
-    /// Bytes of the log in memory instead of the usual ones, for tests that have it read.
+    /// Overrides the size of the log cache in bytes, so that tests can force reads from disk.
     pub log_cache: Option<usize>,
-    /// Keys that a shard knows at a time instead of the usual number, for tests; of all nodes the same.
+    /// Overrides how many idempotency keys a shard remembers, for tests. It must be the same on all
+    /// nodes.
     pub shard_keys: Option<usize>,
-    /// Where tests stop a change of members.
+    /// Points at which tests pause a membership change.
     pub barriers: Barriers,
-    /// Which tasks and actors tests have fail.
+    /// Points at which tests make tasks and actors fail.
     pub trials: Trials,
 }
 
-/// Why a node must end.
+/// The reason why a node has to stop.
 #[derive(Clone, Debug)]
 pub struct Fatal(pub Arc<anyhow::Error>);
 
-/// A running node. Dropping it leaves its tasks to their runtime; stop it with
-/// [`Node::shutdown`].
+/// A running node. Dropping it does not stop its tasks; call [`Node::shutdown`] for that.
 pub struct Node {
     shared: Arc<Shared>,
     addresses: Addresses,
     fatal: watch::Receiver<Option<Fatal>>,
-    up: watch::Receiver<Option<Arc<up::Up>>>,
+    running: watch::Receiver<Option<Arc<running::RunningNode>>>,
     reload: watch::Sender<()>,
 }
 
 impl Node {
-    /// Recovers the log, opens the endpoint for peers, and goes on to join its cluster in the background:
-    /// [`Node::ready`] and [`Node::ended`] say what becomes of it. Operators and clients that come early are
-    /// told so. The data directory is this process's from now on, until it is gone or the disk that was given
-    /// has lost its power.
+    /// Opens the listeners, recovers the log and starts joining the cluster in the background.
+    /// [`Node::ready`] and [`Node::ended`] report the result. Until then, requests get `not_ready`.
+    ///
+    /// The data directory stays locked until the process exits or the given disk simulates a power
+    /// loss.
     pub async fn start(mut config: Config, deps: Deps, mode: Mode) -> Result<Self> {
         fit_descriptors(&mut config);
-        config.edge.fit_times();
+        config.edge.clamp_timeouts();
         for doubt in config.doubts() {
             tracing::warn!("{doubt}");
         }
         let addresses = shared::addresses(&config, &deps.listeners)?;
         let (fatal_tx, fatal) = watch::channel(None);
-        let (up_tx, up) = watch::channel(None);
+        let (running_tx, running) = watch::channel(None);
         let (clock, rng) = (Arc::clone(&deps.clock), Arc::clone(&deps.rng));
         let base = Base::new(clock, rng, &mode, fatal_tx);
-        let (of_keys, dials) = (Arc::clone(&deps.disk), Arc::clone(&deps.connector));
+        let (keys_disk, keys_connector) = (Arc::clone(&deps.disk), Arc::clone(&deps.connector));
         let (clock, metrics) = (Arc::clone(&deps.clock), Arc::clone(&base.metrics));
-        let (tokens, follow) = keys::of(&config.auth, of_keys, clock, dials, metrics)?.unzip();
-        let (deps, certificates) = tls::over(deps, &config, Arc::clone(&base.metrics))?;
+        let (tokens, key_reloader) =
+            keys::load(&config.auth, keys_disk, clock, keys_connector, metrics)?.unzip();
+        let (deps, certificates) = tls::enable(deps, &config, Arc::clone(&base.metrics))?;
         let Deps {
             disk,
             connector,
@@ -112,7 +114,7 @@ impl Node {
             peer,
             ops,
         } = listeners;
-        let ground = base.ground();
+        let listener_context = base.listener_context();
         let public = Public::open(&base, &config, &mode, edge, grpc)?;
         let operators = early::operators(&base, &config, ops);
         let shared = Shared::build(
@@ -126,63 +128,63 @@ impl Node {
         )
         .await;
         let shared = Arc::new(shared.inspect_err(|_| {
-            ground.stop.cancel();
-            ground.abort.cancel();
+            listener_context.stop.cancel();
+            listener_context.abort.cancel();
         })?);
         shared.run(pauses::watch(Arc::clone(&shared)));
         shared.run(memory::watch(Arc::clone(&shared)));
         let reload = watch::Sender::new(());
-        if let Some(follow) = follow {
-            shared.run(follow.run(reload.subscribe()));
+        if let Some(key_reloader) = key_reloader {
+            shared.run(key_reloader.run(reload.subscribe()));
         }
         shared.run(certificates.run(reload.subscribe()));
         let extra = mode.routes.clone().unwrap_or_default();
-        shared.health.knows(shared.cluster.clone());
-        listeners::serve_inner(ground, &shared, peer, &operators, extra);
+        shared.health.set_cluster(shared.cluster.clone());
+        listeners::serve_internal(listener_context, &shared, peer, &operators, extra);
         shared
             .tracker
-            .spawn(rise::rise(Arc::clone(&shared), mode, public, up_tx));
+            .spawn(startup::run(Arc::clone(&shared), mode, public, running_tx));
         Ok(Self {
             shared,
             addresses,
             fatal,
-            up,
+            running,
             reload,
         })
     }
 
-    /// Rereads certificates, secrets and keys now, and fetches `auth.jwks_url`. It returns at once; the log has the
-    /// results. Whatever cannot be read stays as it was.
+    /// Rereads certificates, secrets and keys, and fetches `auth.jwks_url`. Returns immediately and
+    /// logs the results. Anything that cannot be read keeps its old value.
     pub fn reload(&self) {
         tracing::info!("reloading certificates and token keys");
         self.reload.send_replace(());
     }
 
-    /// Where the node is reached.
+    /// Returns the addresses that the node advertises.
     pub fn addresses(&self) -> &Addresses {
         &self.addresses
     }
 
-    /// Whether clients should be sent here.
+    /// Returns the node's health, which decides whether clients should be sent here.
     pub fn health(&self) -> &Health {
         &self.shared.health
     }
 
-    /// Its membership in the cluster.
+    /// Returns the node's cluster membership.
     pub fn cluster(&self) -> &Cluster {
         &self.shared.cluster
     }
 
-    /// Waits until the node is ready, or until it must end.
+    /// Waits until the node is ready, or returns the reason why it has to stop.
     pub async fn ready(&self) -> Result<(), Fatal> {
-        let mut up = self.up.clone();
+        let mut running = self.running.clone();
         tokio::select! { biased;
             fatal = self.ended() => Err(fatal),
-            _ = up.wait_for(Option::is_some) => Ok(()),
+            _ = running.wait_for(Option::is_some) => Ok(()),
         }
     }
 
-    /// Waits until the node must end, and says why.
+    /// Waits until the node has to stop, and returns the reason.
     pub async fn ended(&self) -> Fatal {
         let mut fatal = self.fatal.clone();
         let ended = fatal
@@ -196,72 +198,78 @@ impl Node {
         }
     }
 
-    /// What this node knows of the cluster, to be asked from outside its runtime. It keeps what the
-    /// node has in memory until it is dropped.
+    /// Returns a handle for inspecting the node from outside its runtime. The handle keeps the
+    /// node's state in memory until it is dropped.
     pub fn look(&self) -> Look {
-        Look(self.up.clone())
+        Look(self.running.clone())
     }
 
-    /// The cluster's metadata, as this node has it; `None` until it is a member.
+    /// Returns this node's handle to the cluster metadata, or `None` until it has joined.
     pub fn metadata(&self) -> Option<ClusterHandle> {
-        Some(self.up.borrow().as_ref()?.handle.clone())
+        Some(self.running.borrow().as_ref()?.handle.clone())
     }
 
-    /// Hands a shard that this node leads to its replica on another; false if it does not lead it,
-    /// or the other has none. The broker says what becomes of it.
+    /// Starts transferring the leadership of a shard to node `to`, without waiting for the result.
+    /// Returns false if this node does not lead the shard or `to` has no replica of it.
     pub fn transfer(&self, shard: ShardId, to: NodeId) -> bool {
-        let up = self.up.borrow().clone();
-        up.is_some_and(|up| {
-            let view = up.handle.view();
+        let running = self.running.borrow().clone();
+        running.is_some_and(|running| {
+            let view = running.handle.view();
             let successor = view.borrow().shard(shard).and_then(|row| row.on(to));
-            successor.is_some_and(|successor| up.broker.transfer(shard, successor))
+            successor.is_some_and(|successor| running.broker.transfer(shard, successor))
         })
     }
 
-    /// Stops in stages: not ready, leaderships handed over, sessions sent away, streams closed,
-    /// groups stopped, log closed. Each stage has a deadline within `grace`. A node that is still
-    /// starting goes no further and ends what it has begun.
+    /// Stops the node in stages: it becomes not ready, hands over leaderships, disconnects
+    /// sessions, closes streams, stops its raft groups and closes the log. Each stage has a
+    /// deadline within `grace`. If the node is still starting, startup is cancelled and the parts
+    /// that exist are stopped.
     pub async fn shutdown(self, grace: Duration) {
-        stop::stop(&self.shared, self.up, grace).await;
+        stop::stop(&self.shared, self.running, grace).await;
     }
 }
 
-/// Has the node take no more sessions than it has descriptors for.
+/// Lowers `edge.max_sessions` to what the file descriptor limit allows.
 fn fit_descriptors(config: &mut Config) {
     let Some(limit) = descriptor_limit() else {
         return;
     };
-    let sessions = DescriptorBudget::of(limit).sessions;
-    let most = &mut config.edge.max_sessions;
-    if *most > sessions {
+    let sessions = DescriptorBudget::new(limit).sessions;
+    let max_sessions = &mut config.edge.max_sessions;
+    if *max_sessions > sessions {
         tracing::warn!(
             open_files = limit,
-            wanted = *most,
+            wanted = *max_sessions,
             sessions,
             "the limit on open files is too low for `edge.max_sessions`, so this node accepts fewer sessions. \
              Raise LimitNOFILE (systemd), `nofile` (containers) or `ulimit -n`"
         );
-        *most = sessions;
+        *max_sessions = sessions;
     }
 }
 
-/// An eye on the cluster as one node sees it.
+/// A read-only handle to one node's state.
 #[derive(Clone)]
-pub struct Look(watch::Receiver<Option<Arc<up::Up>>>);
+pub struct Look(watch::Receiver<Option<Arc<running::RunningNode>>>);
 
 impl Look {
-    /// The replicas of shards that run on the node.
+    /// Returns the status of the shard replicas on the node.
     pub fn replicas(&self) -> Vec<fanfare_broker::ShardStatus> {
-        let up = self.0.borrow().clone();
-        up.map_or_else(Vec::new, |up| up.broker.status())
+        let running = self.0.borrow().clone();
+        running.map_or_else(Vec::new, |running| running.broker.status())
     }
 
-    /// The view, and for each of its shards who leads it; `None` while the node is no member.
+    /// Returns the view and the leader of each shard, or `None` until the node has joined.
     pub(crate) fn view(&self) -> Option<(Arc<View>, Vec<ShardStatus>)> {
-        let up = self.0.borrow().clone()?;
-        let view = Arc::clone(&up.handle.view().borrow());
-        let own: Vec<_> = up.broker.status().into_iter().map(told).collect();
-        let shards = leaders(&up.handle, &own, &view);
+        let running = self.0.borrow().clone()?;
+        let view = Arc::clone(&running.handle.view().borrow());
+        let own: Vec<_> = running
+            .broker
+            .status()
+            .into_iter()
+            .map(replica_report)
+            .collect();
+        let shards = leaders(&running.handle, &own, &view);
         Some((view, shards))
     }
 }

@@ -1,5 +1,5 @@
-//! Looks at what the node can serve, several times a second, and tells who sends clients: the operator's
-//! endpoint, the metric, gRPC health, the other nodes. The verdict is that of `core::readiness`.
+//! Checks readiness several times a second, and publishes the result to the ops port, the metrics,
+//! gRPC health and the other nodes. `core::readiness` makes the decision.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,17 +11,16 @@ use fanfare_rpc::server;
 use super::shared::Shared;
 use crate::admin::leaders;
 
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Looks as long as the node runs.
+/// Checks readiness until the node stops.
 pub(super) async fn follow(shared: Arc<Shared>, handle: ClusterHandle, grpc: server::Health) {
     let mut readiness = Readiness::new(shared.config.raft.election);
-    let mut told = None;
+    let mut published = None;
     loop {
         let facts = facts(&shared, &handle);
-        let trouble = readiness.look(shared.clock.now(), &facts);
-        shared.health.judge(trouble);
+        let problem = readiness.look(shared.clock.now(), &facts);
+        shared.health.set_problem(problem);
         let verdict = shared.health.ready();
         let gauges = &shared.metrics.gauges;
         gauges.ready.set(u64::from(verdict.is_ok()));
@@ -35,19 +34,19 @@ pub(super) async fn follow(shared: Arc<Shared>, handle: ClusterHandle, grpc: ser
         shared
             .reach
             .send_replace(verdict.ok().map(|()| facts.reach));
-        if told != Some(verdict) {
+        if published != Some(verdict) {
             match verdict {
                 Ok(()) => tracing::info!("ready"),
-                Err(why) if told == Some(Ok(())) => {
+                Err(why) if published == Some(Ok(())) => {
                     tracing::warn!(%why, "not ready: clients should use other nodes");
                 }
-                // It starts, or has another reason now.
+                // The node is starting, or the reason has changed.
                 Err(why) => tracing::info!(%why, "not ready"),
             }
             grpc.set(verdict.is_ok()).await;
-            told = Some(verdict);
+            published = Some(verdict);
         }
-        shared.clock.sleep(LOOK).await;
+        shared.clock.sleep(CHECK_INTERVAL).await;
     }
 }
 
@@ -57,7 +56,7 @@ fn facts(shared: &Shared, handle: &ClusterHandle) -> Facts {
     let own = shared.replicas.borrow().clone();
     let shards = leaders(handle, &own, &view);
     let led = shards.iter().filter(|shard| shard.leader.is_some());
-    let heard = handle.seen().into_values().filter(|seen| seen.alive);
+    let reachable = handle.seen().into_values().filter(|seen| seen.alive);
     let log = shared.groups.store.log();
     Facts {
         store: log.store(),
@@ -67,7 +66,7 @@ fn facts(shared: &Shared, handle: &ClusterHandle) -> Facts {
             led: count(led.count()),
             informed: handle.is_informed(),
         },
-        others: heard
+        others: reachable
             .map(|seen| Other {
                 takes: !seen.heartbeat.full,
                 reach: seen.heartbeat.reach,

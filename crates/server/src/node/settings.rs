@@ -1,4 +1,4 @@
-//! The settings of a node's edge, by the node's configuration and mode.
+//! Derives the settings of the edge from a node's configuration and mode.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,29 +6,20 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use fanfare_core::grant::Grants;
 use fanfare_edge::config::{
-    AuthConfig, EdgeConfig, Hosts, Origins, PresenceConfig, PublishLimits, SessionLimits, Tokens,
+    AuthConfig, EdgeConfig, PresenceConfig, PublishLimits, SessionLimits, Tokens,
 };
 use fanfare_edge::limits::{Connections, Network, Rate};
 use fanfare_edge::token::Keys;
+use fanfare_gateway::config::{GatewayConfig, Hosts, Origins};
 
 use super::Mode;
 use crate::config::{Allowed, Auth, Config, Edge, OneOrMany, origins};
 
-/// All but the keys that tokens are checked with.
-pub(super) fn edge(config: &Config, mode: &Mode) -> Result<EdgeConfig> {
-    let auth = AuthConfig {
-        open: config.insecure_open,
-        anonymous: grants(&config.auth.anonymous)?,
-        tokens: None,
-        author: config.auth.author,
-        revoker: None,
-    };
-    // A page of a stranger that has another name lead here does what its visitor may do without a credential.
+/// Returns the settings of the HTTP API.
+pub(super) fn gateway(config: &Config, mode: &Mode) -> GatewayConfig {
+    // With DNS rebinding, a foreign page can do whatever needs no credential. `Host` is therefore
+    // checked whenever anonymous clients may do anything.
     let open = config.insecure_open || config.auth.anonymous != Allowed::default();
-    let presence = PresenceConfig {
-        bytes: config.presence.bytes,
-        ..PresenceConfig::default()
-    };
     let config = &config.edge;
     let hosts = match open || !config.allowed_hosts.is_empty() {
         true => Hosts::Listed(hosts(config)),
@@ -39,13 +30,31 @@ pub(super) fn edge(config: &Config, mode: &Mode) -> Result<EdgeConfig> {
         (false, true) => Origins::SameHost,
         (false, false) => Origins::Listed(normalized(&config.allowed_origins, origins::origin)),
     };
-    Ok(EdgeConfig {
-        auth,
-        presence,
+    GatewayConfig {
         origins,
         hosts,
         public_polls: u8::try_from(config.public_polls).ok().filter(|s| *s > 0),
         base_path: config.base_path.clone(),
+    }
+}
+
+/// Returns the edge's settings, except for the keys that verify tokens.
+pub(super) fn edge(config: &Config) -> Result<EdgeConfig> {
+    let auth = AuthConfig {
+        open: config.insecure_open,
+        anonymous: grants(&config.auth.anonymous)?,
+        tokens: None,
+        author: config.auth.author,
+        revoker: None,
+    };
+    let presence = PresenceConfig {
+        bytes: config.presence.bytes,
+        ..PresenceConfig::default()
+    };
+    let config = &config.edge;
+    Ok(EdgeConfig {
+        auth,
+        presence,
         trusted_proxies: networks(&config.trusted_proxies)?,
         requests: Rate::of(config.per_ip.requests),
         publish: PublishLimits {
@@ -69,12 +78,13 @@ pub(super) fn edge(config: &Config, mode: &Mode) -> Result<EdgeConfig> {
     })
 }
 
-/// A number that nodes have in common which let in the same clients, now and after a change of keys.
+/// Returns a function that computes a fingerprint of the access settings and the current keys.
+/// Nodes that admit the same clients have the same fingerprint.
 pub(super) fn access(
     config: &Config,
     tokens: Option<&Tokens>,
 ) -> Arc<dyn Fn() -> u32 + Send + Sync> {
-    let settings = who_is_let_in(config);
+    let settings = access_settings(config);
     let with_public = config.auth.jwks_url.is_empty();
     let keys = tokens.map(|tokens| tokens.keys.clone());
     Arc::new(move || match &keys {
@@ -83,8 +93,9 @@ pub(super) fn access(
     })
 }
 
-/// All settings but the keys that say who may do what, the same text for the same meaning.
-fn who_is_let_in(config: &Config) -> String {
+/// Returns a canonical text of the access settings other than the keys. Equivalent settings give
+/// the same text.
+fn access_settings(config: &Config) -> String {
     let Auth {
         secret: _,
         secret_file: _,
@@ -111,7 +122,7 @@ fn who_is_let_in(config: &Config) -> String {
             config.insecure_open,
             max_lifetime.as_secs()
         ),
-        // Each site may have its own way to one issuer.
+        // Nodes at different sites may reach the same issuer through different URLs.
         (!jwks_url.is_empty()).to_string(),
         sorted(issuer),
         sorted(audience),
@@ -124,14 +135,15 @@ fn who_is_let_in(config: &Config) -> String {
             history,
             presence,
         } = allowed;
-        // Without any, the text is that of releases which have no presence.
+        // An empty list is left out, so that the text matches that of releases without presence.
         let presence = Some(presence).filter(|list| !list.is_empty());
         for list in [subscribe, publish, history].into_iter().chain(presence) {
             let list: BTreeSet<&str> = list.iter().map(String::as_str).collect();
             all.push(list.into_iter().collect::<Vec<_>>().join(" "));
         }
     }
-    // With the defaults, the text is that of releases which do not have these settings.
+    // Default values are left out, so that the text matches that of releases without these
+    // settings.
     let defaults = Auth::default();
     if (subject_claim, clock_skew) != (&defaults.subject_claim, &defaults.clock_skew) {
         all.push(format!("{subject_claim} {}", clock_skew.as_millis()));
@@ -139,8 +151,8 @@ fn who_is_let_in(config: &Config) -> String {
     all.join("\n")
 }
 
-/// How many connections an address may have. A session needs one, and clients keep others open between
-/// requests.
+/// Returns the limit on connections per address. The default is twice the session limit, because
+/// clients also keep idle connections open between requests.
 pub(super) fn connections(config: &Edge) -> Result<Connections> {
     let most = match config.per_ip.connections {
         0 => config.per_ip.sessions.saturating_mul(2),
@@ -170,15 +182,15 @@ fn networks(list: &[String]) -> Result<Vec<Network>> {
         .context("edge.trusted_proxies")
 }
 
-/// The entries that can match. [`Config::doubts`] reports the others.
+/// Normalizes the entries and drops those that can never match. [`Config::doubts`] reports them.
 fn normalized(list: &[String], normalize: fn(&str) -> Result<String, &'static str>) -> Vec<String> {
     list.iter()
         .filter_map(|entry| normalize(entry).ok())
         .collect()
 }
 
-/// The hosts that requests may name beside loopback: those that are allowed, and the node's own. Operators and
-/// the other nodes know it by these, whatever name its clients use.
+/// Returns the hosts that requests may name in addition to loopback: the configured ones, and the
+/// node's own addresses, which operators and other nodes use.
 fn hosts(config: &Edge) -> Vec<String> {
     let name = |address: &str| {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
@@ -197,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_order_of_patterns_lets_in_nobody_else() {
+    fn the_fingerprint_ignores_the_order_of_patterns() {
         let config = |subscribe: [&str; 2], open| {
             let mut config = Config::default();
             config.auth.anonymous.subscribe = subscribe.map(str::to_owned).to_vec();
@@ -212,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_behind_a_public_name_still_answers_to_its_own() {
+    fn allowed_hosts_include_the_advertised_name() {
         let config = Edge {
             allowed_hosts: vec!["Push.example".to_owned()],
             advertise: "N1:8080".to_owned(),

@@ -1,5 +1,5 @@
-//! The parts of a node that are there before it is a member of a cluster: store, wire, connections,
-//! membership, counters.
+//! The parts of a node that exist before it joins a cluster: the store, the raft transport, peer
+//! connections, membership and metrics.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -29,54 +29,54 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::base::{Base, fail};
+use super::running::StartedParts;
 use super::settings::access;
-use super::up::Begun;
 use super::{Budgets, Listeners, Mode};
 use crate::codec;
 use crate::config::Config;
+use crate::deferred_peer::DeferredPeer;
 use crate::health::Condition;
-use crate::late::LatePeer;
-use crate::wire::RaftWire;
+use crate::raft_transport::RaftTransport;
 
-/// The log's index may take this part of `log.budget` in memory...
-const INDEX_SHARE: u64 = 32;
-/// ...and at least this.
-const LEAST_INDEX: u64 = 8 << 20;
+/// The log's index may use `log.budget` divided by this number, in bytes of memory.
+const INDEX_DIVISOR: u64 = 32;
+/// Minimum memory budget of the log's index.
+const MIN_INDEX_BYTES: u64 = 8 << 20;
 
-/// Highest feature level this binary understands.
+/// The highest feature level that this binary supports.
 pub(crate) const LEVEL: u32 = fanfare_core::level::KNOWN;
 
-/// What a node stands on.
+/// The state that the tasks of a node share.
 pub(crate) struct Shared {
     base: Base,
     pub(crate) config: Config,
-    /// How tokens are checked; `None`: no key is named.
+    /// How tokens are verified, or `None` if no key is configured.
     pub(crate) tokens: Option<Tokens>,
-    /// How long requests may have lain unread.
+    /// Estimates how long requests have waited unread.
     pub(crate) backlog: Arc<Backlog>,
-    /// Whether it is short of memory.
+    /// Whether the node is short of memory.
     pub(crate) pressure: Arc<Pressure>,
     pub(crate) groups: GroupDeps,
     pub(crate) cluster: Cluster,
     pub(crate) barriers: Barriers,
     pub(crate) shard_keys: Option<usize>,
     pub(crate) clients: PeerClients,
-    /// This node's broker, once there is one.
-    pub(crate) own: LatePeer,
+    /// This node's broker, once it exists.
+    pub(crate) own: DeferredPeer,
     pub(crate) local: Local,
     pub(crate) identity: watch::Sender<Option<Identity>>,
     pub(crate) views: watch::Sender<Arc<View>>,
     pub(crate) replicas: watch::Sender<Vec<ReplicaStatus>>,
     pub(crate) copies: watch::Sender<Vec<Copy>>,
     pub(crate) reach: watch::Sender<Option<Reach>>,
-    /// How long what comes to this node waits for its process to run, on average; `None`: it has never stood still.
+    /// The average delay that process pauses cause, or `None` if the process has never paused.
     pub(crate) standstill: watch::Sender<Option<Duration>>,
-    /// Nodes whose disk has no room.
+    /// The nodes whose disks are full.
     pub(crate) full: watch::Sender<BTreeSet<NodeId>>,
-    /// What other nodes tell of the state of their replicas.
+    /// What other nodes report about the state of their replicas.
     pub(crate) reports: watch::Sender<Arc<Reports>>,
-    pub(crate) begun: Begun,
-    /// The node leaves: a start that is under way goes no further.
+    pub(crate) started: StartedParts,
+    /// Cancelled when shutdown begins, which aborts a startup that is in progress.
     pub(crate) leave: CancellationToken,
 }
 
@@ -89,7 +89,7 @@ impl Deref for Shared {
 }
 
 impl Shared {
-    /// Opens the store and builds what stands on it; nothing is served yet.
+    /// Opens the store and builds the parts that depend on it. Nothing is served yet.
     pub(crate) async fn build(
         base: Base,
         config: Config,
@@ -101,11 +101,11 @@ impl Shared {
     ) -> Result<Self> {
         let options = StoreOptions::new(Arc::clone(&base.clock), Arc::clone(&base.rng));
         let store = open_store(&config, mode, options, &disk, &base).await?;
-        base.health.met(Condition::Recovered);
+        base.health.complete(Condition::Recovered);
 
         let routes = Routes::new();
         let clients = Arc::new(OnceLock::new());
-        let wire = RaftWire {
+        let wire = RaftTransport {
             routes: routes.clone(),
             clients: Arc::clone(&clients),
             tasks: base.tracker.apart(),
@@ -124,7 +124,7 @@ impl Shared {
             identity: identities,
             view: seen,
         };
-        let own = LatePeer::default();
+        let own = DeferredPeer::default();
         let peers = PeerClients::new(
             Arc::new(own.clone()),
             local.clone(),
@@ -134,10 +134,10 @@ impl Shared {
         );
         let peers = clients.get_or_init(|| peers).clone();
 
-        let (replicas, reported) = watch::channel(Vec::new());
-        let (copies, told) = watch::channel(Vec::new());
-        let (reach, reached) = watch::channel(None);
-        let (standstill, stood) = watch::channel(None);
+        let (replicas, replicas_rx) = watch::channel(Vec::new());
+        let (copies, copies_rx) = watch::channel(Vec::new());
+        let (reach, reach_rx) = watch::channel(None);
+        let (standstill, standstill_rx) = watch::channel(None);
         let seeds = match mode.init.is_some() && config.seeds.is_empty() {
             true => Vec::new(),
             false => config.seeds.clone(),
@@ -151,10 +151,10 @@ impl Shared {
             views: codec::views(),
             rng: Arc::clone(&base.rng),
             routes,
-            replicas: reported,
-            copies: told,
-            reach: reached,
-            standstill: stood,
+            replicas: replicas_rx,
+            copies: copies_rx,
+            reach: reach_rx,
+            standstill: standstill_rx,
             access: access(&config, tokens.as_ref()),
             barriers: mode.barriers.clone(),
             stop: base.stop.clone(),
@@ -166,11 +166,11 @@ impl Shared {
         membership.version = crate::VERSION.to_owned();
         membership.group = membership.group.electing_after(config.raft.election);
         membership.times = mode.times.unwrap_or_default();
-        // Who reaches the port is believed: he has proven who he is, or the configuration says that nobody else
-        // reaches it.
-        let alone = config.peer.listen.ip().is_loopback();
-        let proven = config.peer.tls.is_on();
-        if config.insecure_open || config.peer.cleartext || alone || proven {
+        // Any node that reaches the peer port may join, because it has presented a certificate or
+        // the configuration states that only nodes can reach the port.
+        let is_loopback = config.peer.listen.ip().is_loopback();
+        let has_tls = config.peer.tls.is_on();
+        if config.insecure_open || config.peer.cleartext || is_loopback || has_tls {
             membership.admission = Admission::Open;
         }
         Ok(Self {
@@ -194,12 +194,12 @@ impl Shared {
             standstill,
             full: watch::Sender::new(BTreeSet::new()),
             reports: watch::Sender::new(Arc::default()),
-            begun: Begun::default(),
+            started: StartedParts::default(),
             leave: CancellationToken::new(),
         })
     }
 
-    /// The node must end. The first reason stays.
+    /// Records why the node has to stop. Only the first reason is kept.
     pub(crate) fn fail(&self, why: anyhow::Error) {
         fail(&self.fatal, why);
     }
@@ -215,7 +215,7 @@ async fn open_store(
     options.segment_bytes = config.log.segment;
     options.snapshot_after = config.log.snapshot_after;
     options.log_budget = config.log.budget;
-    let index = (config.log.budget / INDEX_SHARE).max(LEAST_INDEX);
+    let index = (config.log.budget / INDEX_DIVISOR).max(MIN_INDEX_BYTES);
     let budgets = Budgets::here(1);
     options.index_bytes = budgets.log_index(usize::try_from(index).unwrap_or(usize::MAX));
     options.metrics = Arc::clone(&base.metrics.store);
@@ -239,25 +239,25 @@ async fn open_store(
         );
         fail(&fatal, why);
     });
-    let (of_store, dir): (_, PathBuf) = (Arc::clone(disk), config.data.clone());
+    let (store_disk, dir): (_, PathBuf) = (Arc::clone(disk), config.data.clone());
     let open = move || {
         let shown = dir.display().to_string();
-        let made = of_store.create_dir_all(&dir);
+        let made = store_disk.create_dir_all(&dir);
         made.with_context(|| format!("cannot create {shown}"))?;
-        match of_store.lock(&dir, true) {
+        match store_disk.lock(&dir, true) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => anyhow::bail!(
                 "the data directory {shown} is in use: another node or `fanfare doctor` has it open"
             ),
             held => held.with_context(|| format!("cannot lock {shown}"))?.keep(),
         }
-        let opened = Store::open(of_store, dir, options, on_poison);
+        let opened = Store::open(store_disk, dir, options, on_poison);
         opened.with_context(|| format!("cannot use the data directory {shown}"))
     };
     let opened = beside_of(&**disk, Operation::Read, &config.data, open).await;
     opened.context("opening the store")?
 }
 
-/// How a node is reached: as advertised, or at the addresses its endpoints are bound to.
+/// Returns the advertised address of each listener, or its bound address if none is configured.
 pub(crate) fn addresses(config: &Config, listeners: &Listeners) -> Result<Addresses> {
     let of = |advertised: &str, listener: &dyn Listener| -> Result<String> {
         let bound: SocketAddr = listener.local_addr()?;

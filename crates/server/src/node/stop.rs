@@ -1,4 +1,4 @@
-//! How a node stops: in stages, each with a deadline, and a line for the one that overran.
+//! Graceful shutdown. It runs in stages, each with a deadline, and logs a stage that overruns.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,55 +6,56 @@ use std::time::Duration;
 use fanfare_host::Clock;
 use tokio::sync::watch;
 
+use super::running::{RunningNode, StartedParts};
 use super::shared::Shared;
-use super::up::{Begun, Up};
-use crate::admin::closed_by_stop;
+use crate::admin::leaderless_after_stop;
 
-/// How long handing leaderships over may take.
-const HAND_OVER: Duration = Duration::from_secs(3);
-/// How long telling the cluster may take.
-const TELL: Duration = Duration::from_secs(1);
-/// How long streams may take to end after their sessions have.
-const CLOSE: Duration = Duration::from_secs(2);
-/// How long snapshots may take that make the next start short.
-const SNAPSHOTS: Duration = Duration::from_secs(5);
-/// How long groups and tasks may take to end.
-const END: Duration = Duration::from_secs(5);
+/// Time allowed for handing over leaderships.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time allowed for announcing the shutdown to the cluster.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time allowed for streams to close after their sessions have ended.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time allowed for the snapshots that speed up the next start.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time allowed for raft groups and tasks to end.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn stop(
     shared: &Shared,
-    mut start: watch::Receiver<Option<Arc<Up>>>,
+    mut start: watch::Receiver<Option<Arc<RunningNode>>>,
     grace: Duration,
 ) {
     let clock = &*shared.clock;
     shared.health.drain();
     shared.leave.cancel();
-    // Its sender goes when it has ended.
+    // The startup task drops the sender when it ends.
     let started = async { while start.changed().await.is_ok() {} };
-    stage(clock, "cancelling the start", END, started).await;
-    let up = start.borrow().clone();
-    let Begun {
+    stage(clock, "cancelling the start", STOP_TIMEOUT, started).await;
+    let running = start.borrow().clone();
+    let StartedParts {
         handle,
         broker,
         edge,
-    } = &shared.begun;
+    } = &shared.started;
     let view = Arc::clone(&shared.local.view.borrow());
     let has_others = view.nodes.len() > 1;
-    // A drain would have refused. Whoever stops the process is not asked, but can read why.
+    // `fanfare cluster drain` would refuse in this case. A signal cannot be refused, so it gets a
+    // warning.
     if let (Some(handle), Some(broker)) = (handle.get(), broker.get())
         && view.living().count() > 1
-        && let Some(why) = closed_by_stop(handle, broker)
+        && let Some(why) = leaderless_after_stop(handle, broker)
     {
         tracing::warn!(
             why,
             "some shards will have no leader while this node is stopped"
         );
     }
-    if let Some(up) = &up {
-        up.grpc.set(false).await;
+    if let Some(running) = &running {
+        running.grpc.set(false).await;
         if has_others {
-            let told = async { drop(up.handle.drain().await) };
-            stage(clock, "telling the cluster", TELL, told).await;
+            let announced = async { drop(running.handle.drain().await) };
+            stage(clock, "notifying the cluster", ANNOUNCE_TIMEOUT, announced).await;
         }
     }
     if let (true, Some(handle), Some(broker)) = (has_others, handle.get(), broker.get()) {
@@ -62,7 +63,7 @@ pub(crate) async fn stop(
             broker.hand_all_over().await;
             handle.hand_over().await;
         };
-        let within = HAND_OVER.min(grace);
+        let within = HANDOVER_TIMEOUT.min(grace);
         stage(clock, "handing over leadership", within, handed).await;
     }
     if let Some(edge) = edge.get() {
@@ -80,30 +81,60 @@ pub(crate) async fn stop(
     shared.tracker.close();
     if let Some(broker) = broker.get() {
         let snapshots = broker.snapshot_to_stop();
-        stage(clock, "writing snapshots", SNAPSHOTS.min(grace), snapshots).await;
-        stage(clock, "stopping the shards", END, broker.shutdown()).await;
+        stage(
+            clock,
+            "writing snapshots",
+            SNAPSHOT_TIMEOUT.min(grace),
+            snapshots,
+        )
+        .await;
+        stage(
+            clock,
+            "stopping the shards",
+            STOP_TIMEOUT,
+            broker.shutdown(),
+        )
+        .await;
     }
     if let Some(handle) = handle.get() {
-        stage(clock, "stopping the metadata group", END, handle.stop()).await;
+        stage(
+            clock,
+            "stopping the metadata group",
+            STOP_TIMEOUT,
+            handle.stop(),
+        )
+        .await;
     }
     let replicas = shared.groups.server.close();
-    stage(clock, "stopping the remaining groups", END, replicas).await;
+    stage(
+        clock,
+        "stopping the remaining groups",
+        STOP_TIMEOUT,
+        replicas,
+    )
+    .await;
     let closed = shared.connections.wait();
-    stage(clock, "closing connections", CLOSE, closed).await;
+    stage(clock, "closing connections", CLOSE_TIMEOUT, closed).await;
     shared.stop.cancel();
     shared.clients.close();
     let ended = async {
         shared.connections.wait().await;
         shared.tracker.wait().await;
     };
-    stage(clock, "ending tasks", END, ended).await;
-    // If that takes too long, something may still be on its way to the disk: the directory stays locked
-    // until the process is gone.
-    stage(clock, "closing the log", END, shared.groups.store.close()).await;
+    stage(clock, "ending tasks", STOP_TIMEOUT, ended).await;
+    // If this times out, a write may still be in flight, so the directory stays locked until the
+    // process exits.
+    stage(
+        clock,
+        "closing the log",
+        STOP_TIMEOUT,
+        shared.groups.store.close(),
+    )
+    .await;
     tracing::info!("stopped");
 }
 
-/// Runs a stage within its time; a line in the log if it took longer.
+/// Runs one stage, and abandons it with a warning if it takes longer than `within`.
 async fn stage(
     clock: &dyn Clock,
     name: &'static str,

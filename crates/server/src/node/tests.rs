@@ -1,5 +1,5 @@
-//! A node that is still starting: it stops in order and at once whenever it is told to, and tells whoever
-//! comes early to come back.
+//! Tests of a node that is still starting: it can be stopped promptly at any step, and it asks
+//! early clients to retry.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,18 +18,17 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;
 
-/// What a stop may take in which nobody has to be waited for.
-const AT_ONCE: Duration = Duration::from_millis(500);
+/// Maximum duration of a shutdown that has nothing to wait for.
+const PROMPT_STOP: Duration = Duration::from_millis(500);
 const GRACE: Duration = Duration::from_secs(10);
-/// Far above what anything here takes.
-const SOON: Duration = Duration::from_secs(60);
+/// Far longer than any step of a test takes.
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A disk in memory whose calls take no time and no thread: a story has one thread, and its clock stands
-/// still while anything is done. With the process its power goes. A directory of the machine is locked in
-/// place of its own, if there is one.
-struct Quick(VolatileDisk, Option<PathBuf>);
+/// An in-memory disk whose calls need no time and no thread, so that a test stays on one thread
+/// with paused time. If a real directory is given, that one is locked instead of its own.
+struct InstantDisk(VolatileDisk, Option<PathBuf>);
 
-impl Disk for Quick {
+impl Disk for InstantDisk {
     fn lag(&self) -> Option<Duration> {
         Some(Duration::ZERO)
     }
@@ -68,14 +67,14 @@ impl Disk for Quick {
     }
 }
 
-/// A node's process.
+/// A node with the disk that loses power when its process ends.
 struct Process {
     node: Node,
     disk: VolatileDisk,
 }
 
 impl Process {
-    /// Stops it, and says how long that took.
+    /// Stops the node and returns how long that took.
     async fn stopped(self) -> Duration {
         let clock = RealClock::new();
         self.node.shutdown(GRACE).await;
@@ -107,7 +106,7 @@ async fn start(disk: &MemDisk, seeds: &[String], mode: Mode) -> Process {
     let deps = Deps {
         clock: Arc::new(RealClock::new()),
         rng: Arc::new(SeededRng::new(7)),
-        disk: Arc::new(Quick(disk.clone(), None)),
+        disk: Arc::new(InstantDisk(disk.clone(), None)),
         connector: Arc::new(TcpConnector),
         listeners: Listeners::bind(&config).await.unwrap(),
     };
@@ -115,23 +114,23 @@ async fn start(disk: &MemDisk, seeds: &[String], mode: Mode) -> Process {
     Process { node, disk }
 }
 
-/// The whole answer of a node's endpoint to a `GET`.
+/// Returns the raw response to a `GET` request.
 async fn get(listener: &str, path: &str) -> String {
     let mut stream = TcpConnector.connect(listener).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    let read = stream.read_to_string(&mut answer);
-    let read = tokio::time::timeout(SOON, read).await;
-    read.unwrap_or_else(|_| panic!("{path}: no answer"))
+    let mut response = String::new();
+    let read = stream.read_to_string(&mut response);
+    let read = tokio::time::timeout(TEST_TIMEOUT, read).await;
+    read.unwrap_or_else(|_| panic!("{path}: no response"))
         .unwrap();
-    answer
+    response
 }
 
-/// Stops a node whose start has come so far; true if that was its end.
+/// Stops a node after `step` steps of its startup. Returns true if startup had completed by then.
 async fn stopped_at(step: u32, disk: &MemDisk) -> bool {
     let (steps, mut taken) = watch::channel(0_u32);
-    // Nothing fails: only the steps of the start are counted.
+    // No failure is injected. The hook only counts the steps of startup.
     let trials = Trials::new(move |at| {
         if at.file().ends_with("node/mod.rs") {
             steps.send_modify(|steps| *steps += 1);
@@ -152,7 +151,7 @@ async fn stopped_at(step: u32, disk: &MemDisk) -> bool {
         taken = taken.wait_for(|taken| *taken >= step) => taken.is_err(),
     };
     let took = process.stopped().await;
-    assert!(took < AT_ONCE, "{took:?} after {step} steps");
+    assert!(took < PROMPT_STOP, "{took:?} after {step} steps");
     is_up
 }
 
@@ -172,41 +171,41 @@ async fn a_node_can_be_stopped_at_every_step_of_a_later_start() {
     while !stopped_at(step, &disk).await {
         step += 1;
     }
-    // What was begun is gone on with, and ends as well.
+    // The interrupted startup resumes and completes.
     assert!(stopped_at(u32::MAX, &disk).await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_waits_for_its_cluster_can_be_stopped() {
-    // A seed that takes connections and says nothing.
+    // This seed accepts connections but never responds.
     let seed = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let seeds = [seed.local_addr().unwrap().to_string()];
     let process = start(&MemDisk::new(), &seeds, Mode::default()).await;
     let ready = process.node.ready();
     let waits = tokio::time::timeout(Duration::from_secs(60), ready).await;
     assert!(waits.is_err(), "it has no cluster");
-    // That seed may have one: to make another would part them.
+    // That seed may have a cluster, and creating another would split the nodes.
     let why = process.node.health().explain().unwrap_err();
     let whom = format!("cannot reach {}: if they have one", seeds[0]);
     assert!(why.contains(&whom), "{why}");
-    // Clients are told the same, but not where the other nodes are.
+    // Clients get the same advice, but without the addresses of other nodes.
     let edge = process.node.addresses().edge.clone();
-    let told = get(&edge, "/v1/poll?topic=news").await;
-    assert!(told.contains("\"field\":\"cluster\""), "{told}");
+    let response = get(&edge, "/v1/poll?topic=news").await;
+    assert!(response.contains("\"field\":\"cluster\""), "{response}");
     assert!(
-        told.contains("fanfare cluster init") && !told.contains(&seeds[0]),
-        "{told}"
+        response.contains("fanfare cluster init") && !response.contains(&seeds[0]),
+        "{response}"
     );
     let took = process.stopped().await;
-    assert!(took < AT_ONCE, "{took:?}");
+    assert!(took < PROMPT_STOP, "{took:?}");
 }
 
-/// Its last write may land on what another process has written by then.
+/// Otherwise its last write could overwrite what another process has written since.
 #[tokio::test(start_paused = true)]
-async fn a_node_that_goes_before_its_log_is_closed_keeps_its_directory() {
+async fn a_node_whose_log_does_not_close_keeps_its_directory_locked() {
     let (dir, faults) = (tempfile::tempdir().unwrap(), Faults::default());
     let volatile = VolatileDisk::new(Arc::new(MemDisk::new()));
-    let quick = Quick(volatile, Some(dir.path().to_owned()));
+    let quick = InstantDisk(volatile, Some(dir.path().to_owned()));
     let config = config(&[]);
     let deps = Deps {
         clock: Arc::new(RealClock::new()),
@@ -221,16 +220,16 @@ async fn a_node_that_goes_before_its_log_is_closed_keeps_its_directory() {
     };
     let node = Node::start(config, deps, mode).await.unwrap();
     node.ready().await.map_err(|fatal| fatal.0).unwrap();
-    // Longer than anybody waits for it.
+    // This is longer than any shutdown deadline.
     faults.slow(Operation::Sync, Duration::from_secs(3_600));
     node.shutdown(GRACE).await;
     let other = RealDisk.lock(dir.path(), true);
-    let refused = other.expect_err("somebody else has it").kind();
+    let refused = other.expect_err("the directory is not locked").kind();
     assert_eq!(refused, io::ErrorKind::WouldBlock);
 }
 
 #[tokio::test]
-async fn who_comes_to_a_node_that_is_starting_is_told_when_to_come_back() {
+async fn a_starting_node_asks_clients_to_retry() {
     let seed = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let seeds = [seed.local_addr().unwrap().to_string()];
     let process = start(&MemDisk::new(), &seeds, Mode::default()).await;
@@ -253,16 +252,16 @@ async fn who_comes_to_a_node_that_is_starting_is_told_when_to_come_back() {
     let asked = refusal(client.overview().await.unwrap_err());
     let draft = Draft::new("a".parse().unwrap(), ContentType::default(), "hi");
     let published = refusal(client.publish(draft, GRACE).await.unwrap_err());
-    for told in [&changed, &asked, &published] {
-        assert_eq!(told.code, Code::NotReady);
-        assert_eq!(told.retry_after_ms, Some(1_000));
+    for response in [&changed, &asked, &published] {
+        assert_eq!(response.code, Code::NotReady);
+        assert_eq!(response.retry_after_ms, Some(1_000));
     }
     assert_eq!(published.outcome, Outcome::NotPlaced);
     process.stopped().await;
 }
 
 #[tokio::test]
-async fn a_node_that_reads_its_log_lives_and_is_not_ready() {
+async fn a_recovering_node_is_live_but_not_ready() {
     let faults = Faults::default();
     let hung = faults.hold(Operation::Create);
     let config = config(&[]);
@@ -287,7 +286,7 @@ async fn a_node_that_reads_its_log_lives_and_is_not_ready() {
                 "{ready}"
             );
         }
-        // Who wants to know more waits until it can be said.
+        // Requests for other paths wait until recovery has finished.
         let counts = get(&ops, "/metrics");
         let ((), counts) = tokio::join!(async { drop(hung) }, counts);
         assert!(counts.contains("fanfare_ready 0"), "{counts}");

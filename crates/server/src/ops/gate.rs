@@ -1,4 +1,5 @@
-//! Who may use the operator's listener: no pages of browsers, and off loopback whoever has its token.
+//! Access control for the ops port. Web pages are refused, and a token is required if one is
+//! configured, as it must be off loopback.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,29 +11,31 @@ use http::{HeaderMap, StatusCode, header};
 
 use crate::config::Ops;
 
-/// What it asks of everybody. A clone is the same.
+/// The access rules of the ops port. It is cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct Gate(Arc<Rules>);
 
 #[derive(Default)]
 struct Rules {
-    /// Empty: none is asked for.
+    /// The required bearer token, or empty if none is required.
     token: String,
-    /// Whom requests may name beside this machine, if others reach it; then addresses always may be.
+    /// If the port is reachable from other machines, the host names that requests may use in
+    /// addition to local names and IP addresses.
     names: Option<Vec<String>>,
 }
 
 impl Gate {
     pub(crate) fn new(config: &Ops) -> Self {
-        let far = !config.listen.ip().is_loopback();
-        let names = far.then(|| vec![name(&config.advertise).to_lowercase()]);
+        let remote = !config.listen.ip().is_loopback();
+        let names = remote.then(|| vec![name(&config.advertise).to_lowercase()]);
         let token = config.token.0.clone();
         Self(Arc::new(Rules { token, names }))
     }
 
-    /// A page may have sent what names another host (DNS rebinding): an address is none.
+    /// Returns true if the `Host` header names this node. Any other name may come from a page that
+    /// uses DNS rebinding, which is impossible with an IP address.
     fn is_known(&self, headers: &HeaderMap) -> bool {
-        // HTTP/2 has it in the URI: absent here.
+        // HTTP/2 has the host in the URI instead.
         let Some(host) = headers.get(header::HOST) else {
             return true;
         };
@@ -40,49 +43,49 @@ impl Gate {
             return false;
         };
         let name = name(host);
-        let far = |names: &Vec<String>| {
+        let remote = |names: &Vec<String>| {
             name.parse::<IpAddr>().is_ok() || names.contains(&name.to_lowercase())
         };
-        is_local(host) || self.0.names.as_ref().is_some_and(far)
+        is_local(host) || self.0.names.as_ref().is_some_and(remote)
     }
 
     fn has_token(&self, headers: &HeaderMap) -> bool {
         let Rules { token, .. } = &*self.0;
-        let shown = headers.get(header::AUTHORIZATION);
-        let shown = shown.and_then(|value| value.as_bytes().split_at_checked(7));
-        let shown = shown.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"bearer "));
-        let same = |shown: &[u8]| {
-            // In the same time wherever they differ.
-            let bytes = shown.iter().zip(token.as_bytes());
+        let presented = headers.get(header::AUTHORIZATION);
+        let presented = presented.and_then(|value| value.as_bytes().split_at_checked(7));
+        let presented = presented.filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"bearer "));
+        let same = |presented: &[u8]| {
+            // Compare in constant time, so that timing does not reveal where the tokens differ.
+            let bytes = presented.iter().zip(token.as_bytes());
             let differ = bytes.fold(0, |differ, (a, b)| differ | (a ^ b));
-            shown.len() == token.len() && differ == 0
+            presented.len() == token.len() && differ == 0
         };
-        token.is_empty() || shown.is_some_and(|(_, shown)| same(shown))
+        token.is_empty() || presented.is_some_and(|(_, presented)| same(presented))
     }
 }
 
-/// Lets a request pass, or says why not.
+/// Middleware that rejects requests from web pages or without the token.
 pub(crate) async fn guard(State(gate): State<Gate>, request: Request, next: Next) -> Response {
     let headers = request.headers();
     let path = request.uri().path();
     let page = headers.contains_key(header::ORIGIN) || !gate.is_known(headers);
     if page && !path.starts_with("/dev/") {
-        let why = "origin_not_allowed: the admin address does not answer web pages, and only answers requests \
+        let why = "origin_not_allowed: the admin address does not serve web pages, and only accepts requests \
                    for an IP address, localhost or the name in `ops.advertise`\n";
         return (StatusCode::FORBIDDEN, why).into_response();
     }
-    // Whoever restarts nodes and balances clients need know no secret.
+    // Supervisors and load balancers should not need a secret.
     let open = matches!(path, "/healthz" | "/readyz");
     if !open && !gate.has_token(headers) {
         let why = "unauthenticated: send `ops.token` of this node as `Authorization: Bearer`; fanfare \
                    commands read it from FANFARE_OPS_TOKEN\n";
-        let asks = [(header::WWW_AUTHENTICATE, "Bearer")];
-        return (StatusCode::UNAUTHORIZED, asks, why).into_response();
+        let challenge = [(header::WWW_AUTHENTICATE, "Bearer")];
+        return (StatusCode::UNAUTHORIZED, challenge, why).into_response();
     }
     next.run(request).await
 }
 
-/// The host of `HOST[:PORT]`.
+/// Returns the host part of `HOST[:PORT]`.
 fn name(host: &str) -> &str {
     match host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         Some((inside, _)) => inside,
@@ -90,12 +93,12 @@ fn name(host: &str) -> &str {
     }
 }
 
-/// True if the `Host` is `localhost` or a loopback address, or is in the URI (HTTP/2).
+/// Returns true if `Host` is `localhost`, a loopback address or absent, as it is in HTTP/2.
 pub(crate) fn host_is_local(headers: &HeaderMap) -> bool {
     Gate::default().is_known(headers)
 }
 
-/// True if `HOST[:PORT]` names this machine.
+/// Returns true if `HOST[:PORT]` names this machine.
 pub(crate) fn is_local(host: &str) -> bool {
     let name = name(host);
     name == "localhost" || name.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
@@ -117,14 +120,14 @@ mod tests {
         ] {
             assert!(is_local(local), "{local}");
         }
-        for strange in [
+        for foreign in [
             "evil.example",
             "localhost.evil.example:80",
             "10.0.0.1",
             "[2001::1]:80",
             "",
         ] {
-            assert!(!is_local(strange), "{strange}");
+            assert!(!is_local(foreign), "{foreign}");
         }
     }
 
@@ -133,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn off_loopback_a_node_is_known_by_its_address_and_the_name_it_tells() {
+    fn off_loopback_the_host_may_be_an_address_or_the_advertised_name() {
         let gate = Gate::new(&Ops {
             listen: ([0, 0, 0, 0], 9100).into(),
             advertise: "N1.example:9100".to_owned(),
@@ -150,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn the_token_is_asked_for_as_it_stands() {
+    fn the_token_must_match_exactly() {
         let gate = Gate::new(&Ops {
             token: Hidden("0123456789abcdef".to_owned()),
             ..Ops::default()

@@ -1,5 +1,5 @@
-//! Lines on their way to stderr. Whoever writes one neither waits nor fails: they are queued within a
-//! bound, and a thread of their own writes them. What cannot be written is counted and forgotten.
+//! A log writer that never blocks or fails. Lines go into a bounded queue, and a dedicated thread
+//! writes them. Lines that cannot be queued or written are dropped and counted.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -10,95 +10,96 @@ use fanfare_host::Counter;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tracing_subscriber::fmt::MakeWriter;
 
-/// Bytes that may wait; a line without room is lost. A reader that stands still holds no node up.
-const ROOM: usize = 1 << 20;
-/// How long a full pipe rests that refuses to be waited for.
-const REST: Duration = Duration::from_millis(50);
+/// Maximum number of queued bytes. Further lines are dropped, so that a stalled reader cannot stall
+/// the node.
+const MAX_QUEUED_BYTES: usize = 1 << 20;
+/// Delay before retrying a write to a full non-blocking pipe.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// The way to one stream. A clone is the same.
+/// A handle to the queue of one output stream. Clones share the queue.
 #[derive(Clone)]
-pub(super) struct Lines(Arc<Shared>);
+pub(super) struct LineWriter(Arc<Shared>);
 
 struct Shared {
-    waiting: Mutex<Waiting>,
-    moved: Condvar,
+    queue: Mutex<Queue>,
+    changed: Condvar,
     lost: Counter,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct Queue {
     bytes: Vec<u8>,
-    /// The thread has taken some and is not done with them.
+    /// Whether the thread is still writing bytes that it took from the queue.
     writing: bool,
 }
 
-impl Lines {
-    /// Begins the thread that writes to `out`. It calls `mend` with the number of lines that were lost
-    /// once there is somebody again who takes them.
-    pub(super) fn to(
+impl LineWriter {
+    /// Starts the thread that writes to `out`. When writing works again after a loss, the thread
+    /// calls `report_loss` with the number of dropped lines.
+    pub(super) fn spawn(
         out: impl Write + Send + 'static,
-        mend: impl Fn(u64) + Send + 'static,
+        report_loss: impl Fn(u64) + Send + 'static,
     ) -> io::Result<Self> {
         let lines = Self(Arc::new(Shared {
-            waiting: Mutex::default(),
-            moved: Condvar::new(),
+            queue: Mutex::default(),
+            changed: Condvar::new(),
             lost: Counter::default(),
         }));
         let shared = Arc::clone(&lines.0);
-        let write = move || shared.write_all(out, mend);
+        let write = move || shared.write_all(out, report_loss);
         thread::Builder::new()
             .name("stderr".to_owned())
             .spawn(write)?;
         Ok(lines)
     }
 
-    /// Queues whole lines, or counts them as lost.
+    /// Queues whole lines, or counts them as lost if the queue is full.
     pub(super) fn put(&self, text: &[u8]) {
-        let mut waiting = self.0.lock();
-        if waiting.bytes.len() + text.len() > ROOM {
+        let mut queue = self.0.lock();
+        if queue.bytes.len() + text.len() > MAX_QUEUED_BYTES {
             return self.0.lost.add(count(text));
         }
-        waiting.bytes.extend_from_slice(text);
-        drop(waiting);
-        self.0.moved.notify_all();
+        queue.bytes.extend_from_slice(text);
+        drop(queue);
+        self.0.changed.notify_all();
     }
 
-    /// Lines that nobody will ever read.
+    /// Returns the number of dropped lines.
     pub(super) fn lost(&self) -> u64 {
         self.0.lost.get()
     }
 
-    /// Waits until all is written that was put, at most so long.
+    /// Waits until the queue has been written, but no longer than `within`.
     pub(super) fn flush(&self, within: Duration) {
-        let busy = |waiting: &mut Waiting| waiting.writing || !waiting.bytes.is_empty();
-        let mut waiting = self.0.lock();
-        // Whether it was in time says nothing that could be told to anybody.
-        self.0.moved.wait_while_for(&mut waiting, busy, within);
+        let busy = |queue: &mut Queue| queue.writing || !queue.bytes.is_empty();
+        let mut queue = self.0.lock();
+        // A timeout is ignored, because there is nowhere to report it.
+        self.0.changed.wait_while_for(&mut queue, busy, within);
     }
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock()
+    fn lock(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock()
     }
 
     fn take(&self) -> Vec<u8> {
-        let mut waiting = self.lock();
-        waiting.writing = false;
-        self.moved.notify_all();
-        let idle = |waiting: &mut Waiting| waiting.bytes.is_empty();
-        self.moved.wait_while(&mut waiting, idle);
-        waiting.writing = true;
-        std::mem::take(&mut waiting.bytes)
+        let mut queue = self.lock();
+        queue.writing = false;
+        self.changed.notify_all();
+        let idle = |queue: &mut Queue| queue.bytes.is_empty();
+        self.changed.wait_while(&mut queue, idle);
+        queue.writing = true;
+        std::mem::take(&mut queue.bytes)
     }
 
-    fn write_all(&self, mut out: impl Write, mend: impl Fn(u64)) {
-        let (mut torn, mut known) = (false, 0);
+    fn write_all(&self, mut out: impl Write, report_loss: impl Fn(u64)) {
+        let (mut torn, mut reported_lost) = (false, 0);
         loop {
             let text = self.take();
-            // What was cut off in the middle of a line does not spoil the next one.
-            let begun = !torn || write(&mut out, b"\n").is_empty();
-            let left = match begun {
+            // Terminate a partly written line, so that it does not corrupt the next one.
+            let at_line_start = !torn || write(&mut out, b"\n").is_empty();
+            let left = match at_line_start {
                 true => write(&mut out, &text),
                 false => &text,
             };
@@ -108,23 +109,23 @@ impl Shared {
             }
             self.lost.add(count(left));
             let lost = self.lost.get();
-            if left.is_empty() && lost > known {
-                mend(lost - known);
-                known = lost;
+            if left.is_empty() && lost > reported_lost {
+                report_loss(lost - reported_lost);
+                reported_lost = lost;
             }
         }
     }
 }
 
-/// Writes what can be written; gives back the rest.
+/// Writes as much as possible, and returns the rest.
 fn write<'a>(out: &mut impl Write, mut text: &'a [u8]) -> &'a [u8] {
     while !text.is_empty() {
         match out.write(text) {
             Ok(0) => break,
             Ok(taken) => text = text.get(taken..).unwrap_or_default(),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            // Somebody who shares the pipe wants nobody to wait for it.
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => thread::sleep(REST),
+            // Another process that shares the pipe has made it non-blocking.
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => thread::sleep(RETRY_DELAY),
             Err(_) => break,
         }
     }
@@ -135,8 +136,7 @@ fn count(text: &[u8]) -> u64 {
     text.iter().filter(|byte| **byte == b'\n').count() as u64
 }
 
-/// What a subscriber of `tracing` writes its lines with.
-impl<'a> MakeWriter<'a> for Lines {
+impl<'a> MakeWriter<'a> for LineWriter {
     type Writer = Self;
 
     fn make_writer(&'a self) -> Self {
@@ -144,7 +144,7 @@ impl<'a> MakeWriter<'a> for Lines {
     }
 }
 
-impl Write for Lines {
+impl Write for LineWriter {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         self.put(text);
         Ok(text.len())
@@ -161,28 +161,29 @@ mod tests {
 
     use super::*;
 
-    const SOON: Duration = Duration::from_secs(60);
+    const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-    /// What the stream does with what it is given, in turn; then it takes all.
-    enum Turn {
-        Takes(usize),
+    /// The outcome of one write to the fake stream. After the last one, the stream accepts
+    /// everything.
+    enum WriteOutcome {
+        Accepts(usize),
         Fails(io::ErrorKind),
-        /// Until the test lets go.
-        StandsStill(mpsc::Receiver<()>),
+        /// Blocks until the test sends a message.
+        Blocks(mpsc::Receiver<()>),
     }
 
     struct Stream {
-        turns: std::vec::IntoIter<Turn>,
+        outcomes: std::vec::IntoIter<WriteOutcome>,
         read: Arc<Mutex<String>>,
     }
 
     impl Write for Stream {
         fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-            let taken = match self.turns.next() {
-                Some(Turn::Takes(bytes)) => bytes.min(text.len()),
-                Some(Turn::Fails(kind)) => return Err(kind.into()),
-                Some(Turn::StandsStill(go_on)) => {
-                    go_on.recv().ok();
+            let taken = match self.outcomes.next() {
+                Some(WriteOutcome::Accepts(bytes)) => bytes.min(text.len()),
+                Some(WriteOutcome::Fails(kind)) => return Err(kind.into()),
+                Some(WriteOutcome::Blocks(resume)) => {
+                    resume.recv().ok();
                     text.len()
                 }
                 None => text.len(),
@@ -196,58 +197,58 @@ mod tests {
         }
     }
 
-    fn lines(turns: Vec<Turn>) -> (Lines, Arc<Mutex<String>>, mpsc::Receiver<u64>) {
+    fn lines(outcomes: Vec<WriteOutcome>) -> (LineWriter, Arc<Mutex<String>>, mpsc::Receiver<u64>) {
         let read = Arc::new(Mutex::new(String::new()));
         let stream = Stream {
-            turns: turns.into_iter(),
+            outcomes: outcomes.into_iter(),
             read: Arc::clone(&read),
         };
-        let (tell, told) = mpsc::channel();
-        let lines = Lines::to(stream, move |lost| tell.send(lost).unwrap()).unwrap();
-        (lines, read, told)
+        let (report, reported) = mpsc::channel();
+        let lines = LineWriter::spawn(stream, move |lost| report.send(lost).unwrap()).unwrap();
+        (lines, read, reported)
     }
 
     #[test]
-    fn a_line_that_cannot_be_written_is_counted_and_said_once_somebody_reads_again() {
-        let full = || Turn::Fails(io::ErrorKind::StorageFull);
-        let (lines, read, told) = lines(vec![full(), full()]);
+    fn lost_lines_are_counted_and_reported_once_writing_works_again() {
+        let full = || WriteOutcome::Fails(io::ErrorKind::StorageFull);
+        let (lines, read, reported) = lines(vec![full(), full()]);
         for line in ["one\n", "two\nand more of it\n", "three\n"] {
             lines.put(line.as_bytes());
-            lines.flush(SOON);
+            lines.flush(TEST_TIMEOUT);
         }
         assert_eq!(lines.lost(), 3);
         assert_eq!(*read.lock(), "three\n");
-        assert_eq!(told.recv_timeout(SOON), Ok(3));
+        assert_eq!(reported.recv_timeout(TEST_TIMEOUT), Ok(3));
     }
 
     #[test]
-    fn half_a_line_does_not_spoil_the_next() {
-        let full = Turn::Fails(io::ErrorKind::StorageFull);
-        let (lines, read, _told) = lines(vec![Turn::Takes(2), full]);
+    fn a_partly_written_line_does_not_corrupt_the_next() {
+        let full = WriteOutcome::Fails(io::ErrorKind::StorageFull);
+        let (lines, read, _told) = lines(vec![WriteOutcome::Accepts(2), full]);
         lines.put(b"one\n");
-        lines.flush(SOON);
+        lines.flush(TEST_TIMEOUT);
         lines.put(b"two\n");
-        lines.flush(SOON);
+        lines.flush(TEST_TIMEOUT);
         assert_eq!(*read.lock(), "on\ntwo\n");
         assert_eq!(lines.lost(), 1);
     }
 
     #[test]
-    fn a_reader_that_stands_still_holds_nobody_up() {
-        let (go_on, still) = mpsc::channel();
-        let (lines, read, told) = lines(vec![Turn::StandsStill(still)]);
+    fn a_stalled_reader_does_not_block_logging() {
+        let (resume, blocked) = mpsc::channel();
+        let (lines, read, reported) = lines(vec![WriteOutcome::Blocks(blocked)]);
         let line = [b'x'; 1023].iter().chain(b"\n").copied();
         let line: Vec<u8> = line.collect();
-        let many = 3 * ROOM / line.len();
+        let many = 3 * MAX_QUEUED_BYTES / line.len();
         for _ in 0..many {
             lines.put(&line);
         }
         lines.flush(Duration::from_millis(1));
         let lost = lines.lost();
         assert!(lost >= (many / 3) as u64, "{lost} of {many}");
-        go_on.send(()).unwrap();
-        assert_eq!(told.recv_timeout(SOON), Ok(lost));
-        lines.flush(SOON);
+        resume.send(()).unwrap();
+        assert_eq!(reported.recv_timeout(TEST_TIMEOUT), Ok(lost));
+        lines.flush(TEST_TIMEOUT);
         let read = read.lock().lines().count() as u64;
         assert_eq!(read + lost, many as u64);
     }

@@ -1,4 +1,4 @@
-//! Certificates end: whoever runs a node hears of it in time, and what to type.
+//! Warns of expiring certificates in good time, with the command that renews them.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
@@ -11,15 +11,16 @@ use crate::config::Config;
 use crate::metrics::Metrics;
 
 const DAY: Duration = Duration::from_secs(86_400);
-/// A certificate is reported this long before it expires, or in the last third of its lifetime if that is shorter.
-const SOON: Duration = Duration::from_secs(14 * 86_400);
+/// A certificate is reported this long before it expires, or in the last third of its lifetime if
+/// that is shorter.
+const WARNING_PERIOD: Duration = Duration::from_secs(14 * 86_400);
 
-/// Since 1970.
+/// Returns the wall clock time since the Unix epoch.
 pub(super) fn now(clock: &dyn Clock) -> Duration {
     Duration::from_millis(clock.wall_ms())
 }
 
-/// What is to be said of a certificate that has ended or soon will; `None`: nothing.
+/// Returns a warning if the certificate has expired or soon will.
 pub fn ends_soon(shown: &Shown, now: Duration) -> Option<String> {
     let ends = shown.ends()?;
     let date = || format_rfc3339_seconds(UNIX_EPOCH + ends);
@@ -29,7 +30,7 @@ pub fn ends_soon(shown: &Shown, now: Duration) -> Option<String> {
     let left = ends - now;
     let soon = shown
         .lifetime()
-        .map_or(SOON, |lifetime| SOON.min(lifetime / 3));
+        .map_or(WARNING_PERIOD, |lifetime| WARNING_PERIOD.min(lifetime / 3));
     (left < soon).then(|| match left.as_secs() / DAY.as_secs() {
         0 => format!("it expires within a day, on {}", date()),
         1 => format!("it expires in 1 day, on {}", date()),
@@ -37,20 +38,20 @@ pub fn ends_soon(shown: &Shown, now: Duration) -> Option<String> {
     })
 }
 
-/// The certificate of one port.
-pub(super) struct Ending {
-    /// The key of its table.
+/// Tracks the expiry of one port's certificate.
+pub(super) struct Expiry {
+    /// The configuration key of the port's `tls` section.
     pub(super) key: &'static str,
     pub(super) file: PathBuf,
     certificate: Certificate,
     cluster: String,
     node: String,
-    /// When it was told of last, by the clock that nobody sets.
-    pub(super) told: Option<Duration>,
+    /// Monotonic time of the last logged warning.
+    pub(super) last_warned: Option<Duration>,
 }
 
-impl Ending {
-    pub(super) fn of(
+impl Expiry {
+    pub(super) fn new(
         key: &'static str,
         file: &Path,
         certificate: &Certificate,
@@ -62,22 +63,22 @@ impl Ending {
             certificate: certificate.clone(),
             cluster: config.cluster.clone(),
             node: config.name.clone(),
-            told: None,
+            last_warned: None,
         }
     }
 
-    /// Another one has taken its place.
+    /// Replaces the certificate after a renewal.
     pub(super) fn renewed(&mut self, certificate: Certificate) {
-        (self.certificate, self.told) = (certificate, None);
+        (self.certificate, self.last_warned) = (certificate, None);
     }
 
-    pub(super) fn has_ended(&self, now: Duration) -> bool {
+    pub(super) fn has_expired(&self, now: Duration) -> bool {
         let ends = self.certificate.shown().and_then(|shown| shown.ends());
         ends.is_some_and(|ends| ends < now)
     }
 
-    /// The same as [`ends_soon`], and what to do.
-    pub(super) fn word(&self, now: Duration) -> Option<String> {
+    /// Returns the warning of [`ends_soon`] with instructions for renewal.
+    pub(super) fn warning(&self, now: Duration) -> Option<String> {
         let shown = self.certificate.shown()?;
         let when = ends_soon(&shown, now)?;
         let (cluster, node) = (&self.cluster, &self.node);
@@ -92,8 +93,8 @@ impl Ending {
         Some(format!("{when}: {what}, and replace this file"))
     }
 
-    /// Keeps the metric and the remark, and tells of a near end once a day.
-    pub(super) fn look(&mut self, clock: &dyn Clock, metrics: &Metrics) {
+    /// Updates the metrics and the remark, and logs an approaching expiry once a day.
+    pub(super) fn report(&mut self, clock: &dyn Clock, metrics: &Metrics) {
         let (now, at) = (now(clock), clock.now());
         let port = self.key.split('.').next().unwrap_or(self.key);
         let shown = self.certificate.shown();
@@ -103,17 +104,20 @@ impl Ending {
         if let Some(lifetime) = shown.as_ref().and_then(Shown::lifetime) {
             metrics.certificate_lifetimes.set(port, lifetime);
         }
-        let word = self.word(now);
-        let remark = word.as_ref();
+        let warning = self.warning(now);
+        let remark = warning.as_ref();
         let remark = remark.map(|why| format!("the certificate of `{port}`: {why}"));
-        metrics.remarks.note(self.key, remark);
-        if self.told.is_some_and(|told| at < told.saturating_add(DAY)) {
+        metrics.remarks.set(self.key, remark);
+        if self
+            .last_warned
+            .is_some_and(|last_warned| at < last_warned.saturating_add(DAY))
+        {
             return;
         }
-        let Some(why) = word else { return };
-        self.told = Some(at);
+        let Some(why) = warning else { return };
+        self.last_warned = Some(at);
         let (key, file) = (self.key, self.file.display());
-        match self.has_ended(now) {
+        match self.has_expired(now) {
             true => {
                 tracing::error!(key, %file, %why, "a certificate has expired: clients and nodes that check it \
                                                    refuse this node")

@@ -1,4 +1,4 @@
-//! Certificates in files, as operators replace and break them.
+//! Tests of certificate files that operators replace or break.
 
 mod files;
 
@@ -74,8 +74,9 @@ fn now_here() -> Arc<dyn Clock> {
     Arc::new(RealClock::new())
 }
 
-/// What a client says, and the certificate that it is shown.
-async fn heard(listener: &dyn Listener, scheme: &str) -> (String, Option<Shown>) {
+/// Returns the bytes that the listener receives from a client, and the certificate that the client
+/// sees.
+async fn handshake(listener: &dyn Listener, scheme: &str) -> (String, Option<Shown>) {
     let address = format!("{scheme}{}", listener.local_addr().unwrap());
     let connector = TlsConnector::trusting(Arc::new(TcpConnector), CA).unwrap();
     let asks = async {
@@ -86,12 +87,12 @@ async fn heard(listener: &dyn Listener, scheme: &str) -> (String, Option<Shown>)
     };
     let hears = async {
         let (mut stream, _) = listener.accept().await.unwrap();
-        let mut heard = String::new();
-        stream.read_to_string(&mut heard).await.unwrap();
-        heard
+        let mut handshake = String::new();
+        stream.read_to_string(&mut handshake).await.unwrap();
+        handshake
     };
-    let (shown, heard) = tokio::join!(asks, hears);
-    (heard, shown)
+    let (shown, handshake) = tokio::join!(asks, hears);
+    (handshake, shown)
 }
 
 #[tokio::test]
@@ -104,24 +105,24 @@ async fn a_certificate_is_renewed_by_its_files_and_stays_when_they_are_broken() 
         },
         ..Config::default()
     };
-    let node = over(machine(now_here()).await, &config, Arc::default());
-    let (Deps { listeners, .. }, mut follow) = node.unwrap();
-    let shown = async || heard(&*listeners.edge, "https://").await.1.unwrap();
+    let node = enable(machine(now_here()).await, &config, Arc::default());
+    let (Deps { listeners, .. }, mut reloader) = node.unwrap();
+    let shown = async || handshake(&*listeners.edge, "https://").await.1.unwrap();
     let old = shown().await;
     let [cert, key] = OTHER;
-    // Half of it is there: the new certificate is not for the old key.
+    // Only one file has been replaced, so the new certificate does not match the old key.
     files.put("cert", cert);
-    follow.look().await.unwrap();
+    reloader.reread().await.unwrap();
     assert_eq!(shown().await, old);
-    let wrong = follow.files[0].wrong.clone().unwrap().to_string();
-    assert!(wrong.starts_with("`edge.tls` ("), "{wrong}");
+    let error = reloader.files[0].error.clone().unwrap().to_string();
+    assert!(error.starts_with("`edge.tls` ("), "{error}");
     files.put("key", key);
-    follow.look().await.unwrap();
+    reloader.reread().await.unwrap();
     let new = shown().await;
     assert_ne!(new, old);
-    assert_eq!(follow.files[0].wrong, None);
+    assert_eq!(reloader.files[0].error, None);
     files.put("key", "");
-    follow.look().await.unwrap();
+    reloader.reread().await.unwrap();
     assert_eq!(shown().await, new);
 }
 
@@ -135,16 +136,16 @@ async fn a_port_without_a_certificate_speaks_no_tls() {
         },
         ..Config::default()
     };
-    let node = over(machine(now_here()).await, &config, Arc::default());
+    let node = enable(machine(now_here()).await, &config, Arc::default());
     let Deps { listeners, .. } = node.unwrap().0;
-    let (cleartext, none) = heard(&*listeners.edge, "").await;
-    let (secret, shown) = heard(&*listeners.ops, "https://").await;
+    let (cleartext, none) = handshake(&*listeners.edge, "").await;
+    let (secret, shown) = handshake(&*listeners.ops, "https://").await;
     assert_eq!((&*cleartext, &*secret), ("ping", "ping"));
     assert!(none.is_none() && shown.is_some());
 }
 
 #[test]
-fn what_a_certificate_lacks_is_told_before_a_node_starts() {
+fn certificate_problems_are_reported_before_a_node_starts() {
     let files = Pair::of([NODE[0], OTHER[1]]);
     let config = Config {
         grpc: Listen {
@@ -162,10 +163,10 @@ fn what_a_certificate_lacks_is_told_before_a_node_starts() {
     );
 }
 
-/// A clock that is turned by hand, by seconds since 1970.
-struct Turned(AtomicU64);
+/// A clock that the test sets, in seconds since the Unix epoch.
+struct SetClock(AtomicU64);
 
-impl Clock for Turned {
+impl Clock for SetClock {
     fn now(&self) -> Duration {
         Duration::from_secs(self.0.load(Ordering::Relaxed))
     }
@@ -180,7 +181,7 @@ impl Clock for Turned {
 }
 
 #[tokio::test]
-async fn a_certificate_that_ends_is_told_of_once_a_day_and_by_the_metrics() {
+async fn an_expiring_certificate_is_logged_daily_and_shown_in_metrics() {
     let files = Pair::of(NODE);
     let config = Config {
         edge: Edge {
@@ -192,33 +193,33 @@ async fn a_certificate_that_ends_is_told_of_once_a_day_and_by_the_metrics() {
     let node = Certificate::read(NODE[0], NODE[1]).unwrap();
     let ends = node.shown().unwrap().ends().unwrap().as_secs();
     let (hour, day) = (3_600, 86_400);
-    let clock = Arc::new(Turned((ends - 15 * day).into()));
+    let clock = Arc::new(SetClock((ends - 15 * day).into()));
     let metrics = Arc::new(Metrics::default());
     let of_node = Arc::clone(&metrics);
-    let (_, mut follow) = over(machine(clock.clone()).await, &config, of_node).unwrap();
-    let mut told = Vec::new();
+    let (_, mut reloader) = enable(machine(clock.clone()).await, &config, of_node).unwrap();
+    let mut last_warned = Vec::new();
     for hours in 0..72 {
-        follow.tell();
-        told.extend(follow.files[0].ending.told.map(|at| at.as_secs()));
+        reloader.report_expiry();
+        last_warned.extend(reloader.files[0].expiry.last_warned.map(|at| at.as_secs()));
         clock
             .0
             .store(ends - 15 * day + (hours + 1) * hour, Ordering::Relaxed);
     }
-    told.dedup();
-    // From 14 days on.
+    last_warned.dedup();
+    // Warnings start 14 days before expiry.
     assert_eq!(
-        told,
+        last_warned,
         [14 * day - hour, 13 * day - hour].map(|left| ends - left)
     );
     assert_eq!(metrics.certificates.get(), [("edge", 12 * day + hour)]);
     let same: Arc<dyn Clock> = clock.clone();
-    let word = |left| {
+    let warning = |left| {
         clock.0.store(ends - left, Ordering::Relaxed);
         check(&config, &RealDisk, &same).unwrap().join(" ")
     };
-    assert!(word(9 * day + hour).contains("it expires in 9 days, on 2"));
-    assert!(word(hour).contains("within a day"));
-    assert_eq!(word(15 * day), "");
+    assert!(warning(9 * day + hour).contains("it expires in 9 days, on 2"));
+    assert!(warning(hour).contains("within a day"));
+    assert_eq!(warning(15 * day), "");
     clock.0.store(ends + day, Ordering::Relaxed);
     let expired = check(&config, &RealDisk, &same).unwrap().join(" ");
     let file = files.path("cert").display().to_string();
@@ -226,23 +227,23 @@ async fn a_certificate_that_ends_is_told_of_once_a_day_and_by_the_metrics() {
         expired.contains(&file) && expired.contains("it expired on 2"),
         "{expired}"
     );
-    // A new one is asked for at the next look, not a day later.
+    // A warning about a new certificate comes at the next check, not a day later.
     let [cert, key] = OTHER;
     files.put("cert", cert);
     files.put("key", key);
-    follow.look().await.unwrap();
-    assert_eq!(follow.files[0].ending.told, None);
+    reloader.reread().await.unwrap();
+    assert_eq!(reloader.files[0].expiry.last_warned, None);
 }
 
-/// It looks whether it meets itself at its own address.
+/// A node connects to its own address to verify that it reaches itself there.
 #[tokio::test]
-async fn a_node_that_reaches_itself_alone_has_reached_nobody() {
+async fn a_connection_to_itself_does_not_count_as_reaching_a_node() {
     let bind = || fanfare_host::TcpListener::bind("127.0.0.1:0");
     let (own, other) = (bind().await.unwrap(), bind().await.unwrap());
     let address = |listener: &dyn Listener| listener.local_addr().unwrap().to_string();
     let reached = Arc::new(AtomicBool::new(false));
-    let way = Explained {
-        under: Arc::new(fanfare_host::TcpConnector),
+    let way = ReportingConnector {
+        inner: Arc::new(fanfare_host::TcpConnector),
         remarks: Remarks::default(),
         own: [String::new(), address(&own)],
         reached: Arc::clone(&reached),

@@ -1,6 +1,8 @@
-//! What a change of nodes must not do: close a shard, or send a node away whose replicas have no
-//! place to go. Of each shard its leader is believed, not its row: a replica that is planned may not
-//! vote yet, and one that is planned no more may still.
+//! Safety checks for node changes: no shard may lose its majority, and no node may leave unless
+//! others can take its replicas.
+//!
+//! The checks trust each shard's leader rather than the view, because a planned replica may not
+//! vote yet, and one that is no longer planned may still vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,20 +15,20 @@ use fanfare_rpc::public::ShardStatus;
 
 use super::{names, refusal};
 
-/// The cluster as this node sees it when a change is asked for.
+/// The cluster as this node sees it when a change is requested.
 #[derive(Clone, Copy)]
-pub(super) struct Sight<'a> {
+pub(super) struct ClusterState<'a> {
     pub(super) view: &'a View,
-    /// Nodes that are heard, for sure.
+    /// Nodes that are known to be reachable.
     pub(super) alive: &'a BTreeSet<NodeId>,
-    /// Nodes that are dead, as far as anybody can tell. What is neither may be either.
+    /// Nodes that are presumed dead. The state of a node in neither set is unknown.
     pub(super) suspected: &'a BTreeSet<NodeId>,
-    /// Who leads, by shard.
+    /// The status of each shard, in the order of the view.
     pub(super) shards: &'a [ShardStatus],
 }
 
-impl Sight<'_> {
-    /// A node that drains will be stopped: every shard must go on without it.
+impl ClusterState<'_> {
+    /// Checks that every shard can continue without `node`, because a drained node will be stopped.
     pub(super) fn can_drain(&self, node: &Node) -> Result<(), Refusal> {
         if !self.alive.contains(&node.id) {
             let why = format!(
@@ -35,26 +37,29 @@ impl Sight<'_> {
             );
             return Err(refusal(Code::InvalidArgument, why).field("node"));
         }
-        self.each_shard(node, |row, status| self.goes_on(row, status, node.id))
+        self.check_shards(node, |row, status| {
+            self.keeps_majority(row, status, node.id)
+        })
     }
 
-    /// A node that goes at once takes its replicas with it. Without a dead one a shard goes on if it
-    /// does now.
+    /// Checks that every shard survives the immediate loss of `node` and its replicas. If the node
+    /// is already dead, it is enough that the shard has a leader.
     pub(super) fn can_lose(&self, node: &Node) -> Result<(), Refusal> {
         let runs = !self.suspected.contains(&node.id);
-        self.each_shard(node, |row, status| match runs {
-            true => self.goes_on(row, status, node.id),
+        self.check_shards(node, |row, status| match runs {
+            true => self.keeps_majority(row, status, node.id),
             false => status.leader.is_some(),
         })
     }
 
-    /// Replicas move only in groups that have a leader, and to nodes that are there: one that is to
-    /// leave serves nobody from now on.
+    /// Checks that the replicas of `node` can move: their shards need a leader, and enough other
+    /// nodes must be available. A departing node stops serving clients at once, so the move must
+    /// not get stuck.
     pub(super) fn can_move(&self, node: &Node, successor: Option<NodeId>) -> Result<(), Refusal> {
         if self.view.departing.get(&node.id) == Some(&successor) {
             return Ok(());
         }
-        self.each_shard(node, |_, status| status.leader.is_some())?;
+        self.check_shards(node, |_, status| status.leader.is_some())?;
         let mut rows = self.view.shards.iter();
         let Some(absent) = rows.find_map(|row| self.absent(row, node.id)) else {
             return Ok(());
@@ -67,8 +72,9 @@ impl Sight<'_> {
         Err(refusal(Code::NoQuorum, why))
     }
 
-    /// The nodes that are missed if the row's replicas are to be had without `leaver`. `None` also if
-    /// there are too few nodes altogether: the metadata refuses that.
+    /// Returns the unavailable nodes that keep a shard from having all its replicas without
+    /// `leaver`. Also returns `None` if the cluster has too few nodes altogether, which the
+    /// metadata group rejects.
     fn absent(&self, row: &ShardRow, leaver: NodeId) -> Option<Vec<NodeId>> {
         row.on(leaver)?;
         let stays = |node: &&Node| {
@@ -76,7 +82,7 @@ impl Sight<'_> {
             counts && node.id != leaver && !self.view.departing.contains_key(&node.id)
         };
         let stay = self.view.living().filter(stays).map(|node| node.id);
-        // One that drains keeps what it has and gets nothing.
+        // A draining node keeps its replicas but gets no new ones.
         let there =
             |id: &NodeId| self.is_up(*id) || (self.alive.contains(id) && row.on(*id).is_some());
         let (there, absent): (Vec<_>, Vec<_>) = stay.partition(there);
@@ -84,9 +90,9 @@ impl Sight<'_> {
         (there.len() < wanted && there.len() + absent.len() >= wanted).then_some(absent)
     }
 
-    /// True if the shard's group has a majority without the node, whoever of those that come and go
-    /// votes by now.
-    fn goes_on(&self, row: &ShardRow, status: &ShardStatus, without: NodeId) -> bool {
+    /// Returns true if the shard keeps a majority without the node, whichever of its joining and
+    /// leaving replicas currently vote.
+    fn keeps_majority(&self, row: &ShardRow, status: &ShardStatus, without: NodeId) -> bool {
         let Some(leader) = status.leader else {
             return false;
         };
@@ -100,12 +106,13 @@ impl Sight<'_> {
         let known = |id| row.present().any(|replica| replica.id == id);
         let strays = status.behind.iter().filter(|(id, _)| !known(*id)).count();
         lacking + strays <= row.replicas.len().saturating_sub(1) / 2
-            && self.votes_on(row, status, without)
+            && self.voters_keep_majority(row, status, without)
     }
 
-    /// True if those that vote now are a majority without the node: a copy that is near may only be about
-    /// to. While the voters change, nobody is. An older binary does not tell who votes.
-    fn votes_on(&self, row: &ShardRow, status: &ShardStatus, without: NodeId) -> bool {
+    /// Returns true if the current voters have a majority without the node. A replica that has
+    /// nearly caught up may not vote yet. While the voters change, the list is empty and this is
+    /// false. Older binaries report no voters, and pass.
+    fn voters_keep_majority(&self, row: &ShardRow, status: &ShardStatus, without: NodeId) -> bool {
         let Some(voters) = &status.voters else {
             return true;
         };
@@ -114,7 +121,7 @@ impl Sight<'_> {
         row.present().filter(counts).count() > voters.len() / 2
     }
 
-    /// True if the node is heard, has its data and will not be stopped next.
+    /// Returns true if the node is reachable, has its data and is not about to be stopped.
     fn is_up(&self, id: NodeId) -> bool {
         let node = self.view.nodes.get(&id);
         let stays =
@@ -122,15 +129,15 @@ impl Sight<'_> {
         self.alive.contains(&id) && node.is_some_and(stays)
     }
 
-    /// Refuses if a shard with a replica on the node is not `well`.
-    fn each_shard(
+    /// Returns an error if a shard with a replica on `node` fails `is_safe`.
+    fn check_shards(
         &self,
         node: &Node,
-        well: impl Fn(&ShardRow, &ShardStatus) -> bool,
+        is_safe: impl Fn(&ShardRow, &ShardStatus) -> bool,
     ) -> Result<(), Refusal> {
         let rows = self.view.shards.iter().zip(self.shards);
         let mut has = rows.filter(|(row, _)| row.present().any(|r| r.node == node.id));
-        let Some((row, _)) = has.find(|(row, status)| !well(row, status)) else {
+        let Some((row, _)) = has.find(|(row, status)| !is_safe(row, status)) else {
             return Ok(());
         };
         let others = row.replicas.iter().map(|r| r.node);
@@ -150,7 +157,7 @@ impl Sight<'_> {
         Err(refusal(Code::NoQuorum, why))
     }
 
-    /// What to do about nodes that are not up.
+    /// Returns the action that would make these unavailable nodes available.
     fn remedy(&self, ids: &[NodeId]) -> String {
         let mut by_verb: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
         for id in ids {
@@ -162,10 +169,10 @@ impl Sight<'_> {
             };
             by_verb.entry(verb).or_default().push(*id);
         }
-        let told = |(verb, ids): (&str, Vec<NodeId>)| {
+        let describe = |(verb, ids): (&str, Vec<NodeId>)| {
             format!("{verb} {}", names(self.view, ids.into_iter()))
         };
-        let all: Vec<String> = by_verb.into_iter().map(told).collect();
+        let all: Vec<String> = by_verb.into_iter().map(describe).collect();
         all.join(" and ")
     }
 }

@@ -1,4 +1,4 @@
-//! What is refused at once, what is waited with, and what may be done.
+//! Tests of which changes are rejected at once, which are rechecked, and which are allowed.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::*;
 
-/// A cluster of so many nodes, named n1 on.
+/// Returns a cluster whose nodes are named n1, n2 and so on.
 fn cluster(nodes: u64) -> View {
     let ids: BTreeSet<NodeId> = (1..=nodes).map(NodeId).collect();
     let node = |id: &NodeId| NewNode {
@@ -48,7 +48,7 @@ fn done(view: &mut View, command: &Command) {
     assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
 }
 
-/// What a shard's leader, the first of its members, says of the others.
+/// Returns the status of a shard that is led by the first of `members`.
 fn status(members: &[Replica]) -> ShardStatus {
     ShardStatus {
         leader: Some(members[0].node),
@@ -58,7 +58,7 @@ fn status(members: &[Replica]) -> ShardStatus {
     }
 }
 
-/// Every shard is led by a node that is heard and has the replicas of its row.
+/// Returns a status for every shard, with a reachable leader and the replicas that the view plans.
 fn led(view: &View, alive: &BTreeSet<NodeId>) -> Vec<ShardStatus> {
     let of = |row: &view::ShardRow| {
         let mut members = row.replicas.clone();
@@ -68,43 +68,43 @@ fn led(view: &View, alive: &BTreeSet<NodeId>) -> Vec<ShardStatus> {
     view.shards.iter().map(of).collect()
 }
 
-/// The judgement of a cluster in which all shards have a leader.
-fn judged(
+/// Checks a change in a cluster where all shards have a leader.
+fn check(
     view: &View,
     alive: &BTreeSet<NodeId>,
     change: &ClusterChange,
-) -> Result<(NodeId, Command), Hindrance> {
-    judged_with(view, alive, &dead(view, alive), change)
+) -> Result<(NodeId, Command), Obstacle> {
+    check_with(view, alive, &dead(view, alive), change)
 }
 
-/// The same, where some are neither heard nor dead for sure.
-fn judged_with(
+/// Checks a change where some nodes are neither reachable nor presumed dead.
+fn check_with(
     view: &View,
     alive: &BTreeSet<NodeId>,
     suspected: &BTreeSet<NodeId>,
     change: &ClusterChange,
-) -> Result<(NodeId, Command), Hindrance> {
+) -> Result<(NodeId, Command), Obstacle> {
     let shards = &led(view, alive);
-    let sight = Sight {
+    let state = ClusterState {
         view,
         alive,
         suspected,
         shards,
     };
-    checked(sight, change)
+    check_change(state, change)
 }
 
-/// Who is not alive.
+/// Returns the nodes that are not in `alive`.
 fn dead(view: &View, alive: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let all = view.living().map(|node| node.id);
     all.filter(|id| !alive.contains(id)).collect()
 }
 
-/// Why it is waited with.
-fn hindered(judged: Result<(NodeId, Command), Hindrance>) -> String {
-    match judged {
-        Err(Hindrance::Unheard(why)) => why.detail,
-        Err(Hindrance::Refused(why)) => panic!("refused at once: {why:?}"),
+/// Returns the reason why a change has to wait.
+fn blocked_reason(check: Result<(NodeId, Command), Obstacle>) -> String {
+    match check {
+        Err(Obstacle::Unreachable(why)) => why.detail,
+        Err(Obstacle::Refused(why)) => panic!("refused at once: {why:?}"),
         Ok(done) => panic!("it may be done: {done:?}"),
     }
 }
@@ -139,7 +139,7 @@ fn place(view: &mut View, shard: ShardId, from: NodeId, to: NodeId) {
     done(view, &Command::Place { base, rows });
 }
 
-fn heard(nodes: &[u64]) -> BTreeSet<NodeId> {
+fn reachable(nodes: &[u64]) -> BTreeSet<NodeId> {
     nodes.iter().copied().map(NodeId).collect()
 }
 
@@ -151,14 +151,15 @@ fn replace(old: &str, new: &str) -> ClusterChange {
 }
 
 #[test]
-fn a_successor_that_is_not_heard_or_not_known_yet_is_waited_for() {
+fn an_unreachable_or_unknown_successor_is_waited_for() {
     let view = cluster(4);
-    let silent = judged(&view, &heard(&[1, 2, 3]), &replace("n2", "n4"));
+    let silent = check(&view, &reachable(&[1, 2, 3]), &replace("n2", "n4"));
     assert!(
-        matches!(silent, Err(Hindrance::Unheard(why)) if why.detail.contains("n4 does not respond"))
+        matches!(silent, Err(Obstacle::Unreachable(why)) if why.detail.contains("n4 does not respond"))
     );
-    // Typed the wrong way round.
-    let Err(Hindrance::Unheard(why)) = judged(&view, &heard(&[1, 2, 3]), &replace("n2", "n4"))
+    // The operator has swapped the two names.
+    let Err(Obstacle::Unreachable(why)) =
+        check(&view, &reachable(&[1, 2, 3]), &replace("n2", "n4"))
     else {
         panic!("n4 does not respond");
     };
@@ -167,9 +168,11 @@ fn a_successor_that_is_not_heard_or_not_known_yet_is_waited_for() {
         "{}",
         why.detail
     );
-    let unknown = judged(&view, &heard(&[1, 2, 3]), &replace("n2", "n5"));
-    assert!(matches!(unknown, Err(Hindrance::Unheard(why)) if why.field.as_deref() == Some("new")));
-    let done = judged(&view, &heard(&[1, 2, 3, 4]), &replace("n2", "n4"));
+    let unknown = check(&view, &reachable(&[1, 2, 3]), &replace("n2", "n5"));
+    assert!(
+        matches!(unknown, Err(Obstacle::Unreachable(why)) if why.field.as_deref() == Some("new"))
+    );
+    let done = check(&view, &reachable(&[1, 2, 3, 4]), &replace("n2", "n4"));
     let successor = Some(NodeId(4));
     assert!(
         matches!(done, Ok((NodeId(2), Command::Depart { successor: to, .. })) if to == successor)
@@ -177,27 +180,27 @@ fn a_successor_that_is_not_heard_or_not_known_yet_is_waited_for() {
 }
 
 #[test]
-fn a_majority_that_is_not_heard_is_waited_for() {
+fn an_unreachable_majority_is_waited_for() {
     let view = cluster(3);
     let remove = remove_now("n2");
-    let lacking = judged(&view, &heard(&[1, 2]), &remove);
+    let lacking = check(&view, &reachable(&[1, 2]), &remove);
     assert!(
-        matches!(lacking, Err(Hindrance::Unheard(why)) if why.detail.contains("start n3 first"))
+        matches!(lacking, Err(Obstacle::Unreachable(why)) if why.detail.contains("start n3 first"))
     );
-    assert!(judged(&view, &heard(&[1, 2, 3]), &remove).is_ok());
+    assert!(check(&view, &reachable(&[1, 2, 3]), &remove).is_ok());
 }
 
 #[test]
-fn a_name_that_nobody_has_is_not_waited_for() {
+fn an_unknown_name_is_rejected_at_once() {
     let view = cluster(3);
-    let unknown = judged(&view, &heard(&[1, 2, 3]), &remove("n9"));
-    assert!(matches!(unknown, Err(Hindrance::Refused(why)) if why.detail.contains("n1, n2, n3")));
+    let unknown = check(&view, &reachable(&[1, 2, 3]), &remove("n9"));
+    assert!(matches!(unknown, Err(Obstacle::Refused(why)) if why.detail.contains("n1, n2, n3")));
 }
 
 #[test]
-fn nobody_goes_while_a_shard_still_needs_who_is_dead_and_who_is_being_copied_to() {
+fn no_node_may_leave_while_a_dead_replica_is_being_replaced() {
     let mut view = cluster(4);
-    let (dead, alive) = (NodeId(1), heard(&[2, 3, 4]));
+    let (dead, alive) = (NodeId(1), reachable(&[2, 3, 4]));
     let mut shards = led(&view, &alive);
     let rows = view.shards.clone().into_iter().zip(&mut shards);
     for (row, status) in rows.filter(|(row, _)| row.on(dead).is_some()) {
@@ -207,88 +210,91 @@ fn nobody_goes_while_a_shard_still_needs_who_is_dead_and_who_is_being_copied_to(
         status.behind.push((copy.unwrap(), 50_000));
     }
     let may = |shards: &[ShardStatus], change: &ClusterChange| {
-        let sight = Sight {
+        let state = ClusterState {
             view: &view,
             alive: &alive,
             suspected: &BTreeSet::from([dead]),
             shards,
         };
-        checked(sight, change)
+        check_change(state, change)
     };
     for change in [remove_now("n2"), drain("n2")] {
-        let why = hindered(may(&shards, &change));
+        let why = blocked_reason(may(&shards, &change));
         assert!(why.contains("its replicas are moving"), "{why}");
     }
-    // The dead one itself may go, as long as the others have leaders without it.
+    // The dead node itself may be removed, as long as its shards have leaders without it.
     assert!(may(&shards, &remove_now("n1")).is_ok());
     let unled = vec![ShardStatus::default(); shards.len()];
-    hindered(may(&unled, &remove_now("n1")));
+    blocked_reason(may(&unled, &remove_now("n1")));
 
     for row in view.shards.clone() {
         let (shard, replicas) = (row.id, row.leaving.iter().map(|r| r.id).collect());
         done(&mut view, &Command::Left { shard, replicas });
     }
-    assert!(judged(&view, &alive, &remove_now("n2")).is_ok());
+    assert!(check(&view, &alive, &remove_now("n2")).is_ok());
 }
 
 #[test]
 fn a_node_is_not_drained_while_the_copies_of_its_shards_do_not_vote() {
-    let (view, all) = (cluster(3), heard(&[1, 2, 3]));
+    let (view, all) = (cluster(3), reachable(&[1, 2, 3]));
     let may = |shards: &[ShardStatus]| {
-        let sight = Sight {
+        let state = ClusterState {
             view: &view,
             alive: &all,
             suspected: &BTreeSet::new(),
             shards,
         };
-        checked(sight, &drain("n1"))
+        check_change(state, &drain("n1"))
     };
     let mut shards = led(&view, &all);
     assert!(may(&shards).is_ok());
     shards[1].voters = None;
     assert!(may(&shards).is_ok(), "an older binary does not tell");
-    // It has a vote, the others have but copied all; then all of them are about to.
+    // At first it votes while the others have only caught up. Then the voters are changing.
     shards[1].voters = view.shards[1].on(NodeId(1)).map(|own| vec![own]);
-    let why = hindered(may(&shards));
+    let why = blocked_reason(may(&shards));
     assert!(why.contains("its replicas are moving"), "{why}");
     shards[1].voters = Some(Vec::new());
-    hindered(may(&shards));
+    blocked_reason(may(&shards));
 }
 
 #[test]
 fn a_second_node_is_not_drained_before_the_first_one_is_started_again() {
     let mut view = cluster(3);
-    let all = heard(&[1, 2, 3]);
-    let (_, command) = judged(&view, &all, &drain("n1")).ok().unwrap();
+    let all = reachable(&[1, 2, 3]);
+    let (_, command) = check(&view, &all, &drain("n1")).ok().unwrap();
     done(&mut view, &command);
-    assert!(judged(&view, &all, &drain("n1")).is_ok(), "said again");
-    let why = hindered(judged(&view, &all, &drain("n2")));
+    assert!(
+        check(&view, &all, &drain("n1")).is_ok(),
+        "repeating it is allowed"
+    );
+    let why = blocked_reason(check(&view, &all, &drain("n2")));
     assert!(why.contains("restart n1 first"), "{why}");
 }
 
 #[test]
 fn a_node_stays_in_service_while_the_place_for_its_replicas_is_on_a_dead_one() {
     let mut view = cluster(4);
-    let (some, all) = (heard(&[1, 2, 3]), heard(&[1, 2, 3, 4]));
-    let why = hindered(judged(&view, &some, &remove("n1")));
+    let (some, all) = (reachable(&[1, 2, 3]), reachable(&[1, 2, 3, 4]));
+    let why = blocked_reason(check(&view, &some, &remove("n1")));
     assert!(why.contains("start n4 first, or add a node"), "{why}");
-    let (_, command) = judged(&view, &all, &remove("n1")).ok().unwrap();
+    let (_, command) = check(&view, &all, &remove("n1")).ok().unwrap();
     done(&mut view, &command);
-    let again = judged(&view, &some, &remove("n1"));
+    let again = check(&view, &some, &remove("n1"));
     assert!(again.is_ok(), "it is under way, and said again to wait on");
 }
 
 #[test]
-fn two_nodes_are_not_sent_from_one_refusal_to_the_other() {
+fn the_errors_in_a_cluster_of_two_do_not_refer_to_each_other() {
     let mut view = cluster(2);
-    let both = heard(&[1, 2]);
-    let (_, command) = judged(&view, &both, &remove("n2")).ok().unwrap();
+    let both = reachable(&[1, 2]);
+    let (_, command) = check(&view, &both, &remove("n2")).ok().unwrap();
     let Outcome::Refused(why) = view.apply(&command) else {
         panic!("one node cannot have two replicas of a shard");
     };
     let why = refused(&view, &why).detail;
     assert!(why.contains("--fewer-replicas does not help"), "{why}");
-    let why = hindered(judged(&view, &both, &remove_now("n2")));
+    let why = blocked_reason(check(&view, &both, &remove_now("n2")));
     assert!(
         why.contains("a cluster of two nodes cannot lose one"),
         "{why}"
@@ -296,11 +302,11 @@ fn two_nodes_are_not_sent_from_one_refusal_to_the_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_recorded_change_is_told_though_this_node_hears_of_nothing() {
+async fn a_recorded_change_succeeds_even_if_the_view_never_arrives() {
     let (_views, seen) = watch::channel(Arc::new(cluster(3)));
     let version = seen.borrow().version + 1;
-    let told = tokio::time::timeout(Duration::from_secs(60), seen_here(seen, version));
-    assert!(told.await.is_ok());
+    let waited = tokio::time::timeout(Duration::from_secs(60), wait_for_version(seen, version));
+    assert!(waited.await.is_ok());
 }
 
 #[test]
@@ -316,10 +322,10 @@ fn before_the_upgrade_an_api_key_waits_for_it() {
 }
 
 #[test]
-fn a_node_that_was_not_heard_just_now_is_not_taken_for_a_dead_one() {
-    let (view, heard) = (cluster(3), heard(&[1]));
+fn a_briefly_silent_node_is_not_presumed_dead() {
+    let (view, reachable) = (cluster(3), reachable(&[1]));
     let remove = remove_now("n3");
     let dead = BTreeSet::from([NodeId(2)]);
-    // Of shards that n1 leads, n3 has the other copy that is left.
-    hindered(judged_with(&view, &heard, &dead, &remove));
+    // For the shards that n1 leads, n3 has the only other remaining copy.
+    blocked_reason(check_with(&view, &reachable, &dead, &remove));
 }

@@ -1,4 +1,4 @@
-//! Settings as people write and paste them.
+//! Tests of settings as people type and paste them.
 
 use std::path::Path;
 

@@ -11,11 +11,11 @@ const phases = {
 };
 // What each button says, what it does, and of which nodes.
 const deeds = {
-  kill: ["Kill", "At once, as if the power went", ["up", "paused"]],
-  start: ["Start", "It recovers from its disk and catches up", ["down"]],
-  stop: ["Shut down", "It first sends its readers to other nodes", ["up"]],
-  pause: ["Freeze", "It stops answering, but its connections stay open", ["up"]],
-  resume: ["Unfreeze", "It goes on", ["paused"]],
+  kill: ["Kill", "Stops the node immediately, like a power failure", ["up", "paused"]],
+  start: ["Start", "Recovers the node from its disk and lets it catch up", ["down"]],
+  stop: ["Shut down", "Moves its clients to other nodes, then stops it", ["up"]],
+  pause: ["Freeze", "The node stops responding, but its connections stay open", ["up"]],
+  resume: ["Unfreeze", "The node responds again", ["paused"]],
 };
 
 export class Picture {
@@ -42,7 +42,7 @@ export class Picture {
   refresh() {
     const { picture, reachable, list } = this.nodes;
     at("alone").hidden = reachable;
-    if (!reachable) put(at("alone"), "No node answers. Is “fanfare dev” still running? The page reconnects when it is back.");
+    if (!reachable) put(at("alone"), "No node responds. Is “fanfare dev” still running? The page reconnects when it is back.");
     if (!picture) return;
     const up = this.nodes.up().length;
     const led = picture.shards.filter((shard) => shard.leader !== null).length;

@@ -45,7 +45,7 @@ export function gapWords({ reason, missed }) {
   const what = missed === null || missed === undefined ? "Some messages are" : count(Number(missed), "message is", "messages are");
   const why = {
     trimmed: "the topic no longer keeps them",
-    epoch_changed: "the topic has started again",
+    epoch_changed: "the topic was recreated",
     conflated: "this topic skips to the newest for slow readers",
     position_ahead: "the cluster has lost them",
     data_loss: "the cluster has lost them",
@@ -57,11 +57,11 @@ export function gapWords({ reason, missed }) {
 export function codeWords(code) {
   return {
     cut: "the connection broke",
-    silent: "it does not answer",
+    silent: "it does not respond",
     not_ready: "it cannot reach enough other nodes",
     no_quorum: "most nodes are stopped",
     draining: "it is shutting down",
-    overloaded: "it is full",
+    overloaded: "it is overloaded",
     rate_limited: "too many requests",
     internal: "it failed",
   }[code] ?? code.replaceAll("_", " ");

@@ -111,7 +111,7 @@ export class Story extends EventTarget {
     if (this.state === "away") return;
     this.leave("drop");
     this.state = "away";
-    this.say("Messages sent meanwhile are kept for it.");
+    this.say("Messages sent in the meantime are kept for this card.");
     this.paint();
     const turn = (this.turn += 1);
     await until;
@@ -135,7 +135,7 @@ export class Story extends EventTarget {
     this.leave("lost");
     if (stay) {
       this.state = "ended";
-      this.say(`The node refused it: ${codeWords(code)}.`);
+      this.say(`The node refused the connection: ${codeWords(code)}.`);
       this.paint();
       return;
     }

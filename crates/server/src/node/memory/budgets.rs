@@ -7,15 +7,16 @@ use crate::config::Config;
 /// The smallest default, which is also the smallest valid `edge.publish_bytes`.
 const MIN: u64 = 1 << 20;
 
-/// Default budgets in bytes. They add up to about half of a small limit, because messages take up to twice their
-/// budget in the allocator, and sessions need memory, too.
+/// Default budgets in bytes. They add up to about half of a small limit, because messages take up
+/// to twice their budget in the allocator, and sessions need memory, too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budgets {
     limit: u64,
 }
 
 impl Budgets {
-    /// For the limit of this process, shared by so many nodes. Without a known limit, the usual defaults apply.
+    /// Returns the budgets when `nodes` nodes share this process's memory limit. Without a known
+    /// limit, the normal defaults apply.
     #[must_use]
     pub fn here(nodes: u64) -> Self {
         let limit = memory_use().map_or(u64::MAX, |memory| memory.most);
@@ -24,7 +25,8 @@ impl Budgets {
         }
     }
 
-    /// The configuration keys whose defaults are too large for the limit, each with the value that fits.
+    /// Returns the configuration keys whose defaults are too large for the limit, each with a value
+    /// that fits.
     #[must_use]
     pub fn lowered(self) -> Vec<(&'static str, u64)> {
         let mut fitted = Config::default();
@@ -75,7 +77,7 @@ fn configured(config: &Config) -> [(&'static str, u64); 5] {
     ]
 }
 
-/// The warning for a configuration whose budgets add up to more than the limit.
+/// Returns a warning if the configured budgets add up to more than the limit.
 pub(super) fn exceeding(config: &Config, limit: u64) -> Option<String> {
     let budgets = configured(config);
     let sum = (budgets.iter()).fold(0_u64, |sum, (_, bytes)| sum.saturating_add(*bytes));

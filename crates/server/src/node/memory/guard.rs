@@ -1,37 +1,39 @@
 //! Decides what a node does near its memory limit.
 //!
-//! Refusing publishes is not enough: replicas also receive what is published through other nodes, and a full history
-//! would keep the node full for as long as messages are retained. So the node also lowers the history budget that it
-//! reports to the cluster, and the leaders of its shards trim them.
+//! Refusing publishes is not enough: replicas also receive what is published through other nodes,
+//! and a full history would keep the node full for as long as messages are retained. So the node
+//! also lowers the history budget that it reports to the cluster, and the leaders of its shards
+//! trim them.
 
 use std::time::Duration;
 
 use fanfare_host::MemoryUse;
 
 /// Above this percentage of the limit, new sessions are refused and the history budget shrinks.
-const HIGH: u64 = 90;
-/// Above this percentage, a history budget that exceeds the limit gives way to the default. It does so early, because
-/// the allocator reuses what a trim frees but returns little of it to the system.
-const EARLY: u64 = 70;
+const HIGH_PERCENT: u64 = 90;
+/// Above this percentage, a history budget that exceeds the limit is replaced by the default. This
+/// happens early, because the allocator reuses what a trim frees but returns little of it to the
+/// system.
+const EARLY_PERCENT: u64 = 70;
 /// Below this percentage, a lowered history budget grows again.
-const LOW: u64 = 60;
+const LOW_PERCENT: u64 = 60;
 /// The percentage that publishes must not take the node beyond.
-const CEILING: u64 = 95;
+const CEILING_PERCENT: u64 = 95;
 /// A published byte may take this many bytes of memory until it is stored and delivered.
 const COPIES: u64 = 4;
 /// With less room than this, memory is measured often and publishes are counted.
-const NEAR: u64 = 512 << 20;
-const OFTEN: Duration = Duration::from_millis(100);
-const SELDOM: Duration = Duration::from_secs(1);
-/// The time that a trim gets to show its effect.
+const NEAR_BYTES: u64 = 512 << 20;
+const FAST_INTERVAL: Duration = Duration::from_millis(100);
+const SLOW_INTERVAL: Duration = Duration::from_secs(1);
+/// How long to wait for a trim to take effect before shrinking the budget again.
 const SHRINK_EVERY: Duration = Duration::from_secs(2);
 const GROW_EVERY: Duration = Duration::from_secs(30);
 
-/// What applies until the next measurement.
+/// The limits that apply until the next measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Decision {
     pub(super) high: bool,
-    /// Bytes that may be published through this node; `None` for any number.
+    /// Bytes that may be published through this node, or `None` for no limit.
     pub(super) allowance: Option<u64>,
     pub(super) history_budget: u64,
     pub(super) next: Duration,
@@ -60,14 +62,15 @@ impl Guard {
         if budget != self.budget {
             (self.budget, self.changed) = (budget, Some(now));
         }
-        let room = (most / 100 * CEILING).saturating_sub(resident);
-        let near = room < NEAR;
+        let headroom = (most / 100 * CEILING_PERCENT).saturating_sub(resident);
+        let near = headroom < NEAR_BYTES;
         Decision {
-            high: percent >= HIGH,
-            // One message always passes, because the allocator may keep freed memory until it is used again.
-            allowance: near.then_some((room / COPIES).max(1)),
+            high: percent >= HIGH_PERCENT,
+            // One message always passes, because the allocator may keep freed memory until it is
+            // used again.
+            allowance: near.then_some((headroom / COPIES).max(1)),
             history_budget: budget,
-            next: if near { OFTEN } else { SELDOM },
+            next: if near { FAST_INTERVAL } else { SLOW_INTERVAL },
         }
     }
 
@@ -76,13 +79,14 @@ impl Guard {
             self.changed
                 .is_none_or(|at| now.saturating_sub(at) >= every)
         };
-        // History within its default share is not the cause, and a flood of sessions must not erase it.
+        // History within its default share is not the cause of the shortage, and a flood of
+        // sessions must not erase it.
         let floor = self.configured.min(limit / 4);
-        if percent >= EARLY && self.configured > limit {
+        if percent >= EARLY_PERCENT && self.configured > limit {
             floor
-        } else if percent >= HIGH && is_due(SHRINK_EVERY) {
+        } else if percent >= HIGH_PERCENT && is_due(SHRINK_EVERY) {
             floor.max((self.budget - self.budget / 4).min(limit / 2))
-        } else if percent < LOW && is_due(GROW_EVERY) {
+        } else if percent < LOW_PERCENT && is_due(GROW_EVERY) {
             self.configured
                 .min(self.budget.saturating_add(self.budget / 8))
         } else {

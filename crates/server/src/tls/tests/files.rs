@@ -1,4 +1,4 @@
-//! Certificate files that cannot be used as they are, and certificates with a short life.
+//! Tests of certificate files in the wrong format, and of short-lived certificates.
 
 use super::*;
 
@@ -53,13 +53,13 @@ fn a_short_certificate_is_reported_in_the_last_third_of_its_life() {
 }
 
 #[tokio::test]
-async fn a_reload_takes_a_new_certificate_without_waiting_for_the_next_look() {
+async fn a_reload_installs_a_new_certificate_immediately() {
     let files = Pair::of(NODE);
     let mut config = Config::default();
     config.edge.tls = files.tls();
     let metrics = Arc::new(Metrics::default());
-    let stopped = Arc::new(Turned(0.into()));
-    let (_deps, follow) = over(machine(stopped).await, &config, Arc::clone(&metrics)).unwrap();
+    let stopped = Arc::new(SetClock(0.into()));
+    let (_deps, reloader) = enable(machine(stopped).await, &config, Arc::clone(&metrics)).unwrap();
     files.put("cert", SHORT);
     let (reload, reloads) = watch::channel(());
     reload.send_replace(());
@@ -69,7 +69,7 @@ async fn a_reload_takes_a_new_certificate_without_waiting_for_the_next_look() {
         }
     };
     tokio::select! {
-        () = follow.run(reloads) => panic!("the task has ended"),
+        () = reloader.run(reloads) => panic!("the task has ended"),
         renewed = tokio::time::timeout(Duration::from_secs(60), renewed) => renewed.unwrap(),
     }
 }

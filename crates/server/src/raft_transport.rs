@@ -1,5 +1,5 @@
-//! Joins the opaque raft calls of `rpc` to the wire and the endpoint of `consensus`: neither knows the
-//! other. Which node holds a replica is looked up in the cluster's address book.
+//! Connects the raft transport traits of `consensus` to the opaque raft calls of `rpc`, so that
+//! neither crate depends on the other. The cluster's routes map each replica to its node.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -14,21 +14,21 @@ use fanfare_rpc::raft::{RaftCall, RaftError, RaftHandler, RaftRoute};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::mpsc;
 
-/// Longest time for a call; raft's own deadlines are shorter.
-const CALL: Duration = Duration::from_secs(5);
-/// The number of snapshots among the kinds of calls: these go over the bulk connection.
-const SNAPSHOT: u32 = 5;
+/// Upper bound on the duration of a call. Raft's own deadlines are shorter.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The wire value of the snapshot call kind. Snapshots use the bulk connection.
+const SNAPSHOT_KIND: u32 = 5;
 
-/// The way to other replicas. The connections come later than the wire: they need what is built
-/// on it.
+/// Sends raft messages to other replicas. `clients` is set later, because creating it requires
+/// parts that are built on this transport.
 #[derive(Clone)]
-pub(crate) struct RaftWire {
+pub(crate) struct RaftTransport {
     pub(crate) routes: Routes,
     pub(crate) clients: Arc<OnceLock<PeerClients>>,
     pub(crate) tasks: Tasks,
 }
 
-impl RaftWire {
+impl RaftTransport {
     fn find(&self, to: ReplicaId) -> Result<(&PeerClients, At), WireError> {
         let clients = self.clients.get().ok_or(WireError::NoAddress(to))?;
         let target = self.routes.replica(to).ok_or(WireError::NoAddress(to))?;
@@ -41,25 +41,25 @@ impl RaftWire {
     }
 }
 
-impl Wire for RaftWire {
+impl Wire for RaftTransport {
     fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, WireError>> {
         let Call { route, kind, body } = call;
-        let asked = self.find(route.to).map(|(clients, at)| {
+        let pending = self.find(route.to).map(|(clients, at)| {
             let call = RaftCall {
                 route: to_rpc(route, kind),
                 body,
                 bulk: false,
             };
-            clients.raft(&at, call, CALL)
+            clients.raft(&at, call, CALL_TIMEOUT)
         });
-        async move { asked?.await.map_err(from_rpc) }.boxed()
+        async move { pending?.await.map_err(from_rpc) }.boxed()
     }
 
     fn heartbeat(&self, route: Route, body: Bytes) -> BoxFuture<'static, Result<Bytes, WireError>> {
-        let asked = self.find(route.to).map(|(clients, at)| {
-            clients.raft_heartbeat(&at, to_rpc(route, Kind::Append), body, CALL)
+        let pending = self.find(route.to).map(|(clients, at)| {
+            clients.raft_heartbeat(&at, to_rpc(route, Kind::Append), body, CALL_TIMEOUT)
         });
-        async move { asked?.await.map_err(from_rpc) }.boxed()
+        async move { pending?.await.map_err(from_rpc) }.boxed()
     }
 
     fn appends(
@@ -79,14 +79,14 @@ impl Wire for RaftWire {
     }
 }
 
-impl RaftWire {
+impl RaftTransport {
     fn pipeline(
         &self,
         route: Route,
         kind: Kind,
         bodies: mpsc::Receiver<Bytes>,
     ) -> mpsc::Receiver<Result<Bytes, WireError>> {
-        let (answers, rx) = mpsc::channel(8);
+        let (responses, rx) = mpsc::channel(8);
         let found = self.find(route.to);
         let mut opened = match found {
             Ok((clients, at)) => {
@@ -94,19 +94,19 @@ impl RaftWire {
                 clients.raft_pipeline(&at, to_rpc(route, kind), bulk, bodies)
             }
             Err(error) => {
-                // The channel is new and empty.
-                drop(answers.try_send(Err(error)));
+                // This cannot fail, because the channel is new and empty.
+                drop(responses.try_send(Err(error)));
                 return rx;
             }
         };
         self.tasks.spawn(async move {
             loop {
-                let answer = tokio::select! { biased;
-                    () = answers.closed() => return,
-                    answer = opened.recv() => answer,
+                let response = tokio::select! { biased;
+                    () = responses.closed() => return,
+                    response = opened.recv() => response,
                 };
-                let Some(answer) = answer else { return };
-                if answers.send(answer.map_err(from_rpc)).await.is_err() {
+                let Some(response) = response else { return };
+                if responses.send(response.map_err(from_rpc)).await.is_err() {
                     return;
                 }
             }
@@ -115,7 +115,7 @@ impl RaftWire {
     }
 }
 
-/// The receiving end of this node.
+/// Passes incoming raft calls to the replicas of this node.
 pub(crate) struct RaftService(pub(crate) RaftServer);
 
 impl RaftHandler for RaftService {
@@ -141,20 +141,20 @@ impl RaftHandler for RaftService {
         _sender: NodeId,
         route: RaftRoute,
         bodies: mpsc::Receiver<Bytes>,
-        answers: mpsc::Sender<Result<Bytes, RaftError>>,
+        responses: mpsc::Sender<Result<Bytes, RaftError>>,
     ) -> BoxFuture<'static, ()> {
         let server = self.0.clone();
         async move {
             let (route, kind) = match from_route(route) {
                 Ok(known) => known,
-                // A caller that is gone needs no answer.
-                Err(error) => return drop(answers.send(Err(error)).await),
+                // The send fails only if the caller has disconnected.
+                Err(error) => return drop(responses.send(Err(error)).await),
             };
-            let (inner, mut given) = mpsc::channel::<Result<Bytes, WireError>>(8);
-            // Its end, when the caller is gone, is told to who serves.
+            let (inner, mut served) = mpsc::channel::<Result<Bytes, WireError>>(8);
+            // If the caller disconnects, this future drops its receiver, which stops the server.
             let forward = async move {
-                while let Some(answer) = given.recv().await {
-                    if answers.send(answer.map_err(to_error)).await.is_err() {
+                while let Some(response) = served.recv().await {
+                    if responses.send(response.map_err(to_error)).await.is_err() {
                         return;
                     }
                 }
@@ -183,7 +183,7 @@ fn to_rpc(route: Route, kind: Kind) -> RaftRoute {
         Kind::Vote => 2,
         Kind::PreVote => 3,
         Kind::Transfer => 4,
-        Kind::Snapshot => SNAPSHOT,
+        Kind::Snapshot => SNAPSHOT_KIND,
     };
     RaftRoute {
         shard,
@@ -199,7 +199,7 @@ fn from_route(route: RaftRoute) -> Result<(Route, Kind), RaftError> {
         2 => Kind::Vote,
         3 => Kind::PreVote,
         4 => Kind::Transfer,
-        SNAPSHOT => Kind::Snapshot,
+        SNAPSHOT_KIND => Kind::Snapshot,
         other => return Err(RaftError::Failed(format!("unknown kind of call: {other}"))),
     };
     let group = route
@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn routes_come_back_as_they_were_sent() {
+    fn routes_round_trip() {
         for group in [
             GroupId::Meta,
             GroupId::Shard(ShardId(0)),

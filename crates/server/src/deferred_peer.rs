@@ -1,5 +1,5 @@
-//! A peer that is there before the broker behind it: connections and listeners are made first.
-//! Until then every read is sent elsewhere and every link ends at once.
+//! A stand-in for this node's broker, because connections and listeners are created before it.
+//! Until the broker is set, reads are redirected and links close immediately.
 
 use std::sync::{Arc, OnceLock};
 
@@ -19,22 +19,22 @@ use fanfare_rpc::topics::{TopicCommand, TopicRow};
 use futures_util::future::{BoxFuture, FutureExt as _, ready};
 use tokio::sync::mpsc;
 
-/// The broker of this node, once there is one. A clone is the same.
+/// Forwards calls to this node's broker once it exists. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct LatePeer(Arc<OnceLock<Arc<dyn Peer>>>);
+pub(crate) struct DeferredPeer(Arc<OnceLock<Arc<dyn Peer>>>);
 
-impl LatePeer {
-    /// From now on calls go to `peer`. The first one stays.
+impl DeferredPeer {
+    /// Forwards all further calls to `peer`. Only the first call of this method has an effect.
     pub(crate) fn set(&self, peer: Arc<dyn Peer>) {
         self.0.get_or_init(|| peer);
     }
 }
 
-fn elsewhere() -> ReadError {
+fn redirect() -> ReadError {
     ReadError::Reroute(Redirect::default())
 }
 
-impl Peer for LatePeer {
+impl Peer for DeferredPeer {
     fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishAnswer> {
         match self.0.get() {
             Some(peer) => peer.publish(drafts),
@@ -63,7 +63,7 @@ impl Peer for LatePeer {
     fn members(&self, shard: ShardId, query: MemberQuery) -> Read<MemberList> {
         match self.0.get() {
             Some(peer) => peer.members(shard, query),
-            None => ready(Err(elsewhere())).boxed(),
+            None => ready(Err(redirect())).boxed(),
         }
     }
 
@@ -75,7 +75,7 @@ impl Peer for LatePeer {
     ) -> BoxFuture<'static, Vec<Result<Resumed, ReadError>>> {
         match self.0.get() {
             Some(peer) => peer.resume_from(shard, requests, wait_ms),
-            None => ready(requests.iter().map(|_| Err(elsewhere())).collect()).boxed(),
+            None => ready(requests.iter().map(|_| Err(redirect())).collect()).boxed(),
         }
     }
 
@@ -90,7 +90,7 @@ impl Peer for LatePeer {
     fn page(&self, request: PageRequest) -> Read<Page> {
         match self.0.get() {
             Some(peer) => peer.page(request),
-            None => ready(Err(elsewhere())).boxed(),
+            None => ready(Err(redirect())).boxed(),
         }
     }
 
@@ -104,14 +104,14 @@ impl Peer for LatePeer {
     fn topics(&self, shard: ShardId, command: TopicCommand) -> Read<Vec<TopicRow>> {
         match self.0.get() {
             Some(peer) => peer.topics(shard, command),
-            None => ready(Err(elsewhere())).boxed(),
+            None => ready(Err(redirect())).boxed(),
         }
     }
 
     fn weigh(&self, shard: ShardId, change: RuleChange) -> Read<Toll> {
         match self.0.get() {
             Some(peer) => peer.weigh(shard, change),
-            None => ready(Err(elsewhere())).boxed(),
+            None => ready(Err(redirect())).boxed(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a node takes from its machine, and the addresses at which it listens.
+//! The machine resources that a node uses, including its bound listeners.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use fanfare_host::{
 
 use crate::config::Config;
 
-/// What a node takes from its machine.
+/// The machine resources that a node uses. Tests and the simulation supply their own.
 pub struct Deps {
     pub clock: Arc<dyn Clock>,
     pub rng: Arc<dyn Rng>,
@@ -21,7 +21,7 @@ pub struct Deps {
 }
 
 impl Deps {
-    /// This machine's: real clock, chance and disk, TCP.
+    /// Returns the real clock, random number generator and disk, and binds TCP listeners.
     pub async fn real(config: &Config) -> Result<Self> {
         Ok(Self {
             clock: Arc::new(RealClock::new()),
@@ -41,12 +41,12 @@ pub struct Listeners {
     pub ops: Box<dyn Listener>,
 }
 
-/// Bytes that a connection of a client takes beyond those on their way: what is for a slow one waits in
-/// the topic's tail, where rules for slow subscribers hold, and not in the kernel.
-const UNSENT: u32 = 64 << 10;
+/// Maximum number of unsent bytes that the kernel buffers for a client. A slow subscriber's backlog
+/// should wait in the topic's tail, where the slow-subscriber rules apply.
+const MAX_UNSENT_BYTES: u32 = 64 << 10;
 
 impl Listeners {
-    /// Where they listen, whatever is told to others.
+    /// Returns the bound addresses, which may differ from the advertised ones.
     pub fn addresses(&self) -> Result<Addresses> {
         let of = |listener: &dyn Listener| listener.local_addr().map(|at| at.to_string());
         Ok(Addresses {
@@ -57,7 +57,7 @@ impl Listeners {
         })
     }
 
-    /// Binds the addresses of a configuration over TCP.
+    /// Binds TCP listeners to the configured addresses.
     pub async fn bind(config: &Config) -> Result<Self> {
         let bind = async |what: &str, address: std::net::SocketAddr| {
             let listener = TcpListener::bind(&address.to_string()).await;
@@ -66,7 +66,7 @@ impl Listeners {
             Ok::<TcpListener, anyhow::Error>(listener)
         };
         let public = |listener: TcpListener| -> Result<Box<dyn Listener>> {
-            let listener = listener.unsent(UNSENT);
+            let listener = listener.unsent(MAX_UNSENT_BYTES);
             let listener = listener
                 .and_then(|listener| listener.vanished_after(config.edge.socket_write_timeout()));
             Ok(Box::new(listener.context("cannot set up a listener")?))

@@ -1,5 +1,6 @@
-//! The keys of a running node: files are read again each minute, and an issuer is asked every few minutes, so that
-//! keys change without a restart. A source that fails keeps its old keys, and does not hold up the others.
+//! Reloads the token keys of a running node, so that they can change without a restart. Files are
+//! reread every minute, and an issuer's key set is fetched every few minutes. A source that fails
+//! keeps its old keys and does not delay the others.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,56 +12,59 @@ use tokio::sync::watch;
 
 use super::issuer::{self, Endpoint};
 use super::requests::FetchRequests;
-use super::{Found, KeyFile, Unusable, no_usable_key, rules, secret};
+use super::{InvalidKey, KeyFile, KeyFileContents, no_usable_key, rules, secret};
 use crate::config::Auth;
 use crate::metrics::Metrics;
 
-/// Between two looks at the files.
-const LOOK: Duration = Duration::from_secs(60);
-/// Between two fetches; after one that failed or found no key; and while there were no keys yet.
-const FETCH: Duration = Duration::from_secs(600);
-const AGAIN: Duration = Duration::from_secs(30);
-const FIRST: Duration = Duration::from_secs(4);
+/// Interval between rereads of the key files.
+const REREAD_INTERVAL: Duration = Duration::from_secs(60);
+/// Interval between fetches of an issuer's keys.
+const FETCH_INTERVAL: Duration = Duration::from_secs(600);
+/// Delay after a fetch that failed or found no key.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+/// Delay after a failed fetch while no fetch has succeeded yet.
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(4);
 const URL: &str = "auth.jwks_url";
 
-/// The keys of a node, now and later. Only this side is told of new ones.
-pub(crate) struct Follow {
+/// Watches the sources of a node's keys and publishes every change.
+pub(crate) struct KeyReloader {
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
     keys: watch::Sender<Arc<Keys>>,
     /// `auth.secret`, which never changes.
     secret: Keys,
-    files: Vec<Watched>,
-    issuer: Option<Issued>,
+    files: Vec<WatchedFile>,
+    issuer: Option<IssuerKeys>,
 }
 
-/// A file of keys.
-struct Watched {
+/// A key file and its last known contents.
+struct WatchedFile {
     file: KeyFile,
-    /// What it held when it could last be read.
+    /// The keys from the last successful read.
     keys: Keys,
-    /// The last look found no key in it.
+    /// Whether the last read found the file empty.
     was_empty: bool,
 }
 
-/// Keys of an issuer that are fetched.
-struct Issued {
+/// The state of the keys that are fetched from an issuer.
+struct IssuerKeys {
     from: Endpoint,
     requests: Arc<FetchRequests>,
-    /// Once a fetch has succeeded.
+    /// `None` until a fetch has succeeded.
     keys: Option<Keys>,
     due: Duration,
 }
 
-/// Reads the keys of a node that starts; `None`: it has none. Those of an issuer come later.
-pub(crate) fn of(
+/// Reads the key files at startup, or returns `None` if no key is configured. An issuer's keys are
+/// fetched later, by [`KeyReloader::run`].
+pub(crate) fn load(
     auth: &Auth,
     disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
     connector: Arc<dyn Connector>,
     metrics: Arc<Metrics>,
-) -> Result<Option<(Tokens, Follow)>, Unusable> {
+) -> Result<Option<(Tokens, KeyReloader)>, InvalidKey> {
     let connector = issuer::connector(&auth.jwks_url, connector);
     begin(auth, disk, clock, connector, metrics)
 }
@@ -71,7 +75,7 @@ fn begin(
     clock: Arc<dyn Clock>,
     connector: TlsConnector,
     metrics: Arc<Metrics>,
-) -> Result<Option<(Tokens, Follow)>, Unusable> {
+) -> Result<Option<(Tokens, KeyReloader)>, InvalidKey> {
     if !auth.has_key() {
         return Ok(None);
     }
@@ -79,8 +83,8 @@ fn begin(
     let mut files = Vec::new();
     for file in KeyFile::all(auth) {
         let (keys, skipped) = file.read_at_start(&*disk)?;
-        note_skipped(file.setting, &skipped);
-        files.push(Watched {
+        log_skipped(file.setting, &skipped);
+        files.push(WatchedFile {
             file,
             keys,
             was_empty: false,
@@ -96,8 +100,8 @@ fn begin(
         "" => None,
         url => {
             metrics.token_keys_age.restart(&clock);
-            Some(Issued {
-                from: Endpoint::new(url, connector).map_err(|why| Unusable::of(URL, why))?,
+            Some(IssuerKeys {
+                from: Endpoint::new(url, connector).map_err(|why| InvalidKey::new(URL, why))?,
                 requests: Arc::new(FetchRequests::new(Arc::clone(&clock))),
                 keys: None,
                 due: clock.now(),
@@ -110,7 +114,7 @@ fn begin(
         rules: rules(auth),
         issuer: issuer.as_ref().map(|one| Arc::clone(&one.requests) as _),
     };
-    let follow = Follow {
+    let reloader = KeyReloader {
         disk,
         clock,
         metrics,
@@ -119,60 +123,60 @@ fn begin(
         files,
         issuer,
     };
-    follow.keys.send_replace(Arc::new(follow.now()));
-    Ok(Some((tokens, follow)))
+    reloader.keys.send_replace(Arc::new(reloader.current()));
+    Ok(Some((tokens, reloader)))
 }
 
-fn note_skipped(setting: &str, skipped: &[String]) {
+fn log_skipped(setting: &str, skipped: &[String]) {
     for what in skipped {
         tracing::warn!("skipped in `{setting}`: {what}");
     }
 }
 
-impl Follow {
-    /// Takes new keys as long as the node runs, and at once whenever `reload` changes.
+impl KeyReloader {
+    /// Reloads keys periodically, and immediately whenever `reload` changes.
     pub(crate) async fn run(mut self, mut reload: watch::Receiver<()>) {
         let clock = Arc::clone(&self.clock);
-        let mut look = clock.now().saturating_add(LOOK);
+        let mut next_reread = clock.now().saturating_add(REREAD_INTERVAL);
         loop {
             tokio::select! { biased;
                 Ok(()) = reload.changed() => {
-                    self.look(true).await;
+                    self.reread(true).await;
                     self.fetch().await;
                 }
-                () = clock.sleep_until(look) => {
-                    self.look(false).await;
-                    look = clock.now().saturating_add(LOOK);
+                () = clock.sleep_until(next_reread) => {
+                    self.reread(false).await;
+                    next_reread = clock.now().saturating_add(REREAD_INTERVAL);
                 }
                 () = due(self.issuer.as_ref(), &*clock) => self.fetch().await,
             }
         }
     }
 
-    /// Reads the files again. An empty one may be in the middle of being written, so it only counts at the second look,
-    /// or if the operator has asked for this one (`requested`).
-    async fn look(&mut self, requested: bool) {
+    /// Rereads the key files. An empty file may be in the middle of being written, so it takes
+    /// effect only on the second read, or if the operator `requested` this one.
+    async fn reread(&mut self, requested: bool) {
         for watched in &mut self.files {
             let (file, disk) = (watched.file.clone(), Arc::clone(&self.disk));
             let setting = file.setting;
             let found = match beside(&*self.disk, move || file.read(&*disk)).await {
                 Ok(found) => found.map_err(|why| why.to_string()),
-                // The next look may be luckier, and fixing the file must not need a restart.
+                // The next read may succeed, and fixing the file must not require a restart.
                 Err(why) => Err(format!("{why}. This is a bug: please report it")),
             };
-            let is_empty = matches!(found, Ok(Found::Empty));
+            let is_empty = matches!(found, Ok(KeyFileContents::Empty));
             let was_empty = std::mem::replace(&mut watched.was_empty, is_empty);
             let problem = match found {
-                Ok(Found::Empty) if !was_empty && !requested => continue,
-                Ok(Found::Empty) => {
+                Ok(KeyFileContents::Empty) if !was_empty && !requested => continue,
+                Ok(KeyFileContents::Empty) => {
                     watched.keys = Keys::default();
                     Some(format!(
                         "`{setting}` is empty: tokens that were signed with its keys are refused"
                     ))
                 }
-                Ok(Found::Keys(keys, skipped)) => {
+                Ok(KeyFileContents::Keys(keys, skipped)) => {
                     if !keys.is_same(&watched.keys) {
-                        note_skipped(setting, &skipped);
+                        log_skipped(setting, &skipped);
                     }
                     watched.keys = keys;
                     all_withdrawn(setting, &watched.keys, &skipped)
@@ -183,10 +187,10 @@ impl Follow {
             };
             report(&self.metrics, setting, problem.as_deref());
         }
-        self.tell();
+        self.publish();
     }
 
-    /// Asks the issuer.
+    /// Fetches the issuer's keys and schedules the next fetch.
     async fn fetch(&mut self) {
         let Some(issuer) = &mut self.issuer else {
             return;
@@ -195,9 +199,9 @@ impl Follow {
         requests.begin();
         let fetched = issuer.from.fetch(&*self.clock).await;
         let pause = match (&fetched, &issuer.keys) {
-            (Ok((keys, _)), _) if !keys.is_empty() => FETCH,
-            (Ok(_), _) | (Err(_), Some(_)) => AGAIN,
-            (Err(_), None) => FIRST,
+            (Ok((keys, _)), _) if !keys.is_empty() => FETCH_INTERVAL,
+            (Ok(_), _) | (Err(_), Some(_)) => RETRY_DELAY,
+            (Err(_), None) => FIRST_RETRY_DELAY,
         };
         issuer.due = self.clock.now().saturating_add(pause);
         match fetched {
@@ -206,8 +210,8 @@ impl Follow {
                 report(&self.metrics, URL, problem.as_deref());
                 self.metrics.token_keys_age.restart(&self.clock);
                 let previous = issuer.keys.replace(keys).unwrap_or_default();
-                if self.tell() {
-                    note_skipped(URL, &skipped);
+                if self.publish() {
+                    log_skipped(URL, &skipped);
                 }
                 requests.succeeded(previous.ids());
             }
@@ -223,17 +227,17 @@ impl Follow {
         }
     }
 
-    /// All that there are now.
-    fn now(&self) -> Keys {
+    /// Returns the keys of all sources together.
+    fn current(&self) -> Keys {
         let files = self.files.iter().map(|watched| watched.keys.clone());
         let issued = self.issuer.as_ref();
         let issued = issued.map(|issuer| issuer.keys.clone().unwrap_or_else(Keys::awaited));
         files.chain(issued).fold(self.secret.clone(), Keys::and)
     }
 
-    /// Has tokens checked with them; false: nothing has changed.
-    fn tell(&self) -> bool {
-        let keys = self.now();
+    /// Publishes the current keys for token verification. Returns false if they have not changed.
+    fn publish(&self) -> bool {
+        let keys = self.current();
         let changed = self.keys.send_if_modified(|old| {
             let changed = !old.is_same(&keys);
             if changed {
@@ -248,7 +252,7 @@ impl Follow {
     }
 }
 
-/// The problem to report if a valid set has no key left.
+/// Returns the problem to report if a valid set has no usable key left.
 fn all_withdrawn(setting: &str, keys: &Keys, skipped: &[String]) -> Option<String> {
     keys.is_empty().then(|| {
         let why = no_usable_key(skipped);
@@ -256,9 +260,9 @@ fn all_withdrawn(setting: &str, keys: &Keys, skipped: &[String]) -> Option<Strin
     })
 }
 
-/// Keeps a remark for as long as a source of keys has a problem, and logs each problem once.
+/// Keeps a remark for as long as a key source has a problem, and logs each change once.
 fn report(metrics: &Metrics, setting: &str, problem: Option<&str>) {
-    if metrics.remarks.note(setting, problem.map(str::to_owned)) {
+    if metrics.remarks.set(setting, problem.map(str::to_owned)) {
         match problem {
             Some(problem) => tracing::error!("{problem}"),
             None => tracing::info!("the keys of `{setting}` are up to date again"),
@@ -266,8 +270,8 @@ fn report(metrics: &Metrics, setting: &str, problem: Option<&str>) {
     }
 }
 
-/// Completes when the issuer is to be asked.
-async fn due(issuer: Option<&Issued>, clock: &dyn Clock) {
+/// Completes when the issuer's keys should be fetched.
+async fn due(issuer: Option<&IssuerKeys>, clock: &dyn Clock) {
     let Some(issuer) = issuer else {
         return std::future::pending().await;
     };

@@ -5,14 +5,14 @@ use hyper_util::client::proxy::matcher::Matcher;
 use super::*;
 use crate::keys::check_url;
 use crate::keys::proxy::Proxied;
-use crate::keys::requests::PAUSE;
+use crate::keys::requests::MIN_FETCH_INTERVAL;
 
 const NO_KEYS: &str = r#"{"keys":[]}"#;
 
-/// An issuer with one key, `old`, and a node that has fetched it.
-async fn started() -> (Published, Node) {
+/// Returns an issuer with one key, `old`, and a node that has fetched it.
+async fn started() -> (FakeIssuer, Node) {
     let old = only("rsa", "old");
-    let issuer = Published::open(Some(answer("200 OK", &old))).await;
+    let issuer = FakeIssuer::open(Some(response("200 OK", &old))).await;
     let mut node = Node::begin(&issuer.auth(), Arc::new(RealDisk));
     node.has(&old).await;
     (issuer, node)
@@ -25,7 +25,7 @@ impl Node {
 
     /// Lets the rate limit pass, and waits for the fetch that a token of this key causes.
     async fn fetch_for(&self, key: &str) {
-        self.manual_clock.advance(PAUSE);
+        self.manual_clock.advance(MIN_FETCH_INTERVAL);
         self.issuer().ask(key).await;
     }
 }
@@ -34,7 +34,7 @@ impl Node {
 async fn s20_a_new_key_is_fetched_at_once_for_the_first_token_that_names_it() {
     let (issuer, node) = started().await;
     let new = only("p256", "new");
-    issuer.says(Some(answer("200 OK", &new)));
+    issuer.respond_with(Some(response("200 OK", &new)));
     futures_util::future::join_all((0..1_000).map(|_| node.issuer().ask("new"))).await;
     let keys = node.tokens.keys.borrow().clone();
     assert!(keys.is_same(&Keys::set(&new).unwrap().0));
@@ -48,14 +48,14 @@ async fn an_unknown_key_is_only_rejected_after_a_later_fetch_and_fetches_are_lim
     node.issuer().ask("made up").await;
     assert_eq!(node.issuer().retry_after("made up"), None);
     let new = only("p256", "new");
-    issuer.says(Some(answer("200 OK", &new)));
+    issuer.respond_with(Some(response("200 OK", &new)));
     for key in (0..1_000).map(|n| n.to_string()).chain(["new".to_owned()]) {
         node.issuer().ask(&key).await;
-        assert_eq!(node.issuer().retry_after(&key), Some(PAUSE));
+        assert_eq!(node.issuer().retry_after(&key), Some(MIN_FETCH_INTERVAL));
     }
     assert_eq!(issuer.times(), 2);
     // The fetch is made when the rate limit allows it, without another token.
-    node.manual_clock.advance(PAUSE);
+    node.manual_clock.advance(MIN_FETCH_INTERVAL);
     node.has(&new).await;
     assert_eq!(node.issuer().retry_after("999"), None);
     assert_eq!(issuer.times(), 3);
@@ -67,11 +67,11 @@ async fn a_failing_issuer_is_reported_and_its_new_key_is_not_rejected() {
     let cut = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n{\r\nx";
     let gzip = "HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\nContent-Length: 0\r\n\r\n";
     for (response, cause) in [
-        (answer("503 Service Unavailable", ""), "503"),
+        (response("503 Service Unavailable", ""), "503"),
         (cut.to_owned(), "cut off"),
         (gzip.to_owned(), "compressed"),
     ] {
-        issuer.says(Some(response));
+        issuer.respond_with(Some(response));
         node.fetch_for("new").await;
         assert!(node.issuer().retry_after("new").is_some());
         let remarks = node.remarks();
@@ -80,8 +80,11 @@ async fn a_failing_issuer_is_reported_and_its_new_key_is_not_rejected() {
             "{remarks}"
         );
     }
-    assert_eq!(node.metrics.token_keys_age.seconds(), 3 * PAUSE.as_secs());
-    issuer.says(Some(answer("200 OK", &only("p256", "new"))));
+    assert_eq!(
+        node.metrics.token_keys_age.seconds(),
+        3 * MIN_FETCH_INTERVAL.as_secs()
+    );
+    issuer.respond_with(Some(response("200 OK", &only("p256", "new"))));
     node.fetch_for("new").await;
     assert_eq!(node.remarks(), "");
     assert_eq!(node.metrics.token_keys_age.seconds(), 0);
@@ -91,7 +94,7 @@ async fn a_failing_issuer_is_reported_and_its_new_key_is_not_rejected() {
 async fn a_set_without_a_usable_key_withdraws_the_old_ones() {
     for set in [NO_KEYS.to_owned(), only("secret", "secret")] {
         let (issuer, mut node) = started().await;
-        issuer.says(Some(answer("200 OK", &set)));
+        issuer.respond_with(Some(response("200 OK", &set)));
         node.reload.send_replace(());
         node.has(NO_KEYS).await;
         assert!(node.remarks().contains("are refused"), "{}", node.remarks());
@@ -118,7 +121,7 @@ async fn a_reload_withdraws_the_keys_of_one_file_although_another_is_unreadable(
     node.reload.send_replace(());
     let left = Keys::secrets(&secret).unwrap();
     let withdrawn = node.tokens.keys.wait_for(|keys| keys.is_same(&left));
-    drop(tokio::time::timeout(SOON, withdrawn).await.unwrap());
+    drop(tokio::time::timeout(TEST_TIMEOUT, withdrawn).await.unwrap());
     assert!(node.remarks().contains("`auth.secret_file`"));
 }
 
@@ -138,7 +141,7 @@ async fn relay_once(proxy: &TcpListener, target: &str) -> String {
 #[tokio::test]
 async fn an_issuer_is_reached_through_a_proxy_unless_it_is_excluded() {
     let set = only("rsa", "only");
-    let issuer = Published::open(Some(answer("200 OK", &set))).await;
+    let issuer = FakeIssuer::open(Some(response("200 OK", &set))).await;
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://anna:pw@{}", proxy.local_addr().unwrap());
     let begin = |no_proxy: &str| {
@@ -146,11 +149,11 @@ async fn an_issuer_is_reached_through_a_proxy_unless_it_is_excluded() {
         let connector = Arc::new(Proxied::new(Arc::new(TcpConnector), rules));
         Node::begin_with(&issuer.auth(), Arc::new(RealDisk), connector)
     };
-    // Nobody serves the proxy yet, so this only works directly.
+    // The proxy accepts no tunnel yet, so this succeeds only over a direct connection.
     begin("127.0.0.0/8").has(&set).await;
     let mut node = begin("other.example");
     let both = async { tokio::join!(relay_once(&proxy, &issuer.address), node.has(&set)) };
-    let (request, ()) = tokio::time::timeout(SOON, both).await.unwrap();
+    let (request, ()) = tokio::time::timeout(TEST_TIMEOUT, both).await.unwrap();
     assert!(request.starts_with(&format!("CONNECT {} ", issuer.address)));
     assert!(request.contains("Basic YW5uYTpwdw=="), "{request}");
 }

@@ -1,4 +1,4 @@
-//! An issuer of the test's own on loopback, and a clock that is moved by hand.
+//! Tests of key reloading, with a fake issuer on loopback and a manual clock.
 
 mod rotation;
 
@@ -22,26 +22,26 @@ use super::*;
 
 const SET: &str = include_str!("../../../../edge/testdata/jwks.json");
 const CA: &str = include_str!("../../../../host/testdata/ca.pem");
-const SOON: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// An issuer that answers each request with what it holds then.
-struct Published {
+/// An issuer that sends its current response to each request.
+struct FakeIssuer {
     address: String,
-    answer: Arc<Mutex<Option<String>>>,
+    response: Arc<Mutex<Option<String>>>,
     asked: watch::Receiver<u64>,
-    /// Of these, answers that were looked at, or never came.
-    answered: watch::Receiver<u64>,
+    /// The number of requests that have been completed or deliberately left without a response.
+    responded: watch::Receiver<u64>,
     over: CancellationToken,
 }
 
-fn answer(status: &str, body: &str) -> String {
+fn response(status: &str, body: &str) -> String {
     let length = body.len();
     format!(
         "HTTP/1.1 {status}\r\nLocation: https://127.0.0.1:1/\r\nContent-Length: {length}\r\n\r\n{body}"
     )
 }
 
-/// A set with the one key that has this name, under another.
+/// Returns a key set with only the key `name`, renamed to `renamed`.
 fn only(name: &str, renamed: &str) -> String {
     let mut set: serde_json::Value = serde_json::from_str(SET).unwrap();
     let keys = set["keys"].as_array_mut().unwrap();
@@ -50,7 +50,7 @@ fn only(name: &str, renamed: &str) -> String {
     set.to_string()
 }
 
-impl Published {
+impl FakeIssuer {
     async fn open(first: Option<String>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -58,11 +58,11 @@ impl Published {
         let chain = include_str!("../../../../host/testdata/node.pem");
         let secured = Secured::new(&Certificate::read(chain, key).unwrap(), None).unwrap();
         let (count, asked) = watch::channel(0);
-        let (ended, answered) = watch::channel(0);
-        let answer = Arc::new(Mutex::new(first));
-        let (held, over) = (Arc::clone(&answer), CancellationToken::new());
+        let (ended, responded) = watch::channel(0);
+        let response = Arc::new(Mutex::new(first));
+        let (held, over) = (Arc::clone(&response), CancellationToken::new());
         let serve = async move {
-            // Whoever is not answered stays connected.
+            // A connection that gets no response is kept open.
             let mut silent = Vec::new();
             loop {
                 let (stream, from) = listener.accept().await.unwrap();
@@ -73,14 +73,15 @@ impl Published {
                         break;
                     };
                 }
-                // Whoever counts now knows what the next one will be told.
+                // The response is chosen before the count changes, so a test that sees the count
+                // can set the next one.
                 count.send_modify(|count| *count += 1);
-                let answer = held.lock().clone();
-                match answer {
-                    Some(answer) => {
-                        let sent = stream.write_all(answer.as_bytes()).await;
-                        // Whoever has seen enough of it leaves.
-                        while sent.is_ok() && !answer.is_empty() {
+                let response = held.lock().clone();
+                match response {
+                    Some(response) => {
+                        let sent = stream.write_all(response.as_bytes()).await;
+                        // The client may disconnect before it has read everything.
+                        while sent.is_ok() && !response.is_empty() {
                             let Ok(1..) = stream.read_buf(&mut head).await else {
                                 break;
                             };
@@ -94,26 +95,26 @@ impl Published {
         TaskTracker::new().spawn(over.clone().run_until_cancelled_owned(serve));
         Self {
             address,
-            answer,
+            response,
             asked,
-            answered,
+            responded,
             over,
         }
     }
 
-    fn says(&self, answer: Option<String>) {
-        *self.answer.lock() = answer;
+    fn respond_with(&self, response: Option<String>) {
+        *self.response.lock() = response;
     }
 
     fn times(&self) -> u64 {
         *self.asked.borrow()
     }
 
-    /// Lets time pass until it has answered with what it says now.
-    async fn asked_again(&self, node: &Node, what: &str) {
+    /// Advances the clock until the issuer has sent its current response.
+    async fn wait_for_fetch(&self, node: &Node, what: &str) {
         let wanted = self.times() + 1;
-        let answered = self.answered.clone();
-        node.advance_until(what, answered, |times| *times >= wanted)
+        let responded = self.responded.clone();
+        node.advance_until(what, responded, |times| *times >= wanted)
             .await;
     }
 
@@ -125,15 +126,15 @@ impl Published {
     }
 }
 
-impl Drop for Published {
+impl Drop for FakeIssuer {
     fn drop(&mut self) {
         self.over.cancel();
     }
 }
 
 impl Node {
-    /// Moves the clock on until something is seen. What is on its way then is given up, so a slow machine gets more
-    /// time for it each time.
+    /// Advances the clock until a watched value satisfies a condition. Each advance times out a
+    /// fetch in flight, so the real wait doubles every round to suit slow machines.
     async fn advance_until<T>(
         &self,
         what: &str,
@@ -141,18 +142,18 @@ impl Node {
         is: impl Fn(&T) -> bool,
     ) {
         for round in 0..10 {
-            self.manual_clock.advance(FETCH);
+            self.manual_clock.advance(FETCH_INTERVAL);
             let wait = Duration::from_millis(100 << round);
             let found = tokio::time::timeout(wait, seen.wait_for(&is)).await;
             if found.is_ok_and(|found| found.is_ok()) {
                 return;
             }
         }
-        panic!("waited in vain for {what}");
+        panic!("timed out waiting for {what}");
     }
 }
 
-/// A node's keys as they are followed.
+/// The key reloader of a node.
 struct Node {
     manual_clock: ManualClock,
     tokens: Tokens,
@@ -177,9 +178,12 @@ impl Node {
             connector,
             Arc::clone(&metrics),
         );
-        let (tokens, follow) = begun.unwrap().unwrap();
+        let (tokens, reloader) = begun.unwrap().unwrap();
         let over = CancellationToken::new();
-        TaskTracker::new().spawn(over.clone().run_until_cancelled_owned(follow.run(reloads)));
+        TaskTracker::new().spawn(
+            over.clone()
+                .run_until_cancelled_owned(reloader.run(reloads)),
+        );
         Self {
             manual_clock,
             tokens,
@@ -193,16 +197,16 @@ impl Node {
         self.tokens.issuer.as_deref().unwrap()
     }
 
-    /// Waits until its keys are these.
+    /// Waits until the node has these keys.
     async fn has(&mut self, set: &str) {
         let wanted = Keys::set(set).unwrap().0;
         let same = self.tokens.keys.wait_for(|keys| keys.is_same(&wanted));
-        let same = tokio::time::timeout(SOON, same).await;
+        let same = tokio::time::timeout(TEST_TIMEOUT, same).await;
         drop(same.expect("other keys").unwrap());
     }
 
-    /// Lets time pass until its keys are these.
-    async fn comes_to_have(&self, set: &str) {
+    /// Advances the clock until the node has these keys.
+    async fn advance_until_keys(&self, set: &str) {
         let (wanted, keys) = (Keys::set(set).unwrap().0, self.tokens.keys.clone());
         let same = |keys: &Arc<Keys>| keys.is_same(&wanted);
         self.advance_until("new keys", keys, same).await;
@@ -218,50 +222,50 @@ impl Drop for Node {
 #[tokio::test]
 async fn s21_the_old_keys_stay_in_use_while_an_issuer_sends_no_valid_set() {
     let good = only("rsa", "good");
-    let issuer = Published::open(Some(answer("200 OK", &good))).await;
+    let issuer = FakeIssuer::open(Some(response("200 OK", &good))).await;
     let mut node = Node::begin(&issuer.auth(), Arc::new(RealDisk));
     node.has(&good).await;
     let key: serde_json::Value = serde_json::from_str(&good).unwrap();
     let many = serde_json::json!({ "keys": vec![key["keys"][0].clone(); 65] }).to_string();
-    for (what, says) in [
-        ("a redirect", answer("302 Found", "")),
+    for (what, invalid) in [
+        ("a redirect", response("302 Found", "")),
         (
             "an error",
-            answer("500 Internal Server Error", &only("p256", "bad")),
+            response("500 Internal Server Error", &only("p256", "bad")),
         ),
         (
             "1 MiB",
-            answer("200 OK", &format!("{good}{}", " ".repeat(1 << 20))),
+            response("200 OK", &format!("{good}{}", " ".repeat(1 << 20))),
         ),
-        ("65 keys", answer("200 OK", &many)),
-        ("garbage", answer("200 OK", "<html>")),
+        ("65 keys", response("200 OK", &many)),
+        ("garbage", response("200 OK", "<html>")),
         ("nothing", String::new()),
     ] {
-        issuer.says(Some(says));
-        issuer.asked_again(&node, what).await;
+        issuer.respond_with(Some(invalid));
+        issuer.wait_for_fetch(&node, what).await;
     }
-    // It hangs, and is waited for no longer than 5 s.
-    issuer.says(None);
-    issuer.asked_again(&node, "garbage").await;
+    // The issuer hangs, and the fetch times out after 5 s.
+    issuer.respond_with(None);
+    issuer.wait_for_fetch(&node, "garbage").await;
     node.has(&good).await;
     let new = only("p256", "new");
-    issuer.says(Some(answer("200 OK", &new)));
-    node.comes_to_have(&new).await;
+    issuer.respond_with(Some(response("200 OK", &new)));
+    node.advance_until_keys(&new).await;
 }
 
 #[tokio::test]
-async fn keys_that_never_came_are_awaited_and_asked_for_again_soon() {
+async fn a_failed_first_fetch_is_retried_soon() {
     let set = only("rsa", "first");
-    let issuer = Published::open(Some(answer("503 Service Unavailable", ""))).await;
+    let issuer = FakeIssuer::open(Some(response("503 Service Unavailable", ""))).await;
     let node = Node::begin(&issuer.auth(), Arc::new(RealDisk));
     assert!(node.tokens.keys.borrow().is_same(&Keys::awaited()));
     let mut asked = issuer.asked.clone();
     drop(asked.wait_for(|times| *times == 1).await.unwrap());
-    issuer.says(Some(answer("200 OK", &set)));
-    node.comes_to_have(&set).await;
+    issuer.respond_with(Some(response("200 OK", &set)));
+    node.advance_until_keys(&set).await;
 }
 
-/// A disk that fails as no disk should.
+/// A disk that can be made to panic.
 struct Broken(AtomicBool);
 
 impl Disk for Broken {
@@ -299,7 +303,7 @@ impl Disk for Broken {
 }
 
 #[tokio::test]
-async fn a_look_that_fails_is_not_the_last() {
+async fn rereading_continues_after_a_failure() {
     let dir = TempDir::new().unwrap();
     let path = dir.path().join("jwks.json");
     let write = |text: &str| {
@@ -318,8 +322,8 @@ async fn a_look_that_fails_is_not_the_last() {
     node.has(&old).await;
     write(&new);
     disk.0.store(true, Ordering::Relaxed);
-    node.manual_clock.advance_to_timer(LOOK).await;
-    node.manual_clock.advance_to_timer(LOOK).await;
+    node.manual_clock.advance_to_timer(REREAD_INTERVAL).await;
+    node.manual_clock.advance_to_timer(REREAD_INTERVAL).await;
     node.has(&new).await;
     assert!(!disk.0.load(Ordering::Relaxed), "it has failed once");
 }
@@ -342,12 +346,12 @@ async fn the_last_secret_is_taken_out_like_any_other() {
     let mut keys = node.tokens.keys.clone();
     assert!(!keys.borrow_and_update().is_empty());
     write("# it has leaked\n");
-    node.manual_clock.advance_to_timer(LOOK).await;
+    node.manual_clock.advance_to_timer(REREAD_INTERVAL).await;
     assert!(
         !node.tokens.keys.borrow().is_empty(),
         "it may be written now"
     );
-    node.manual_clock.advance_to_timer(LOOK).await;
-    let none = tokio::time::timeout(SOON, keys.wait_for(|keys| keys.is_empty())).await;
+    node.manual_clock.advance_to_timer(REREAD_INTERVAL).await;
+    let none = tokio::time::timeout(TEST_TIMEOUT, keys.wait_for(|keys| keys.is_empty())).await;
     drop(none.expect("the old one counts").unwrap());
 }

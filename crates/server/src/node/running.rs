@@ -1,4 +1,4 @@
-//! A node that has risen, and how far one has that rises.
+//! A running node, and startup progress.
 
 use std::sync::{Arc, OnceLock};
 
@@ -7,17 +7,17 @@ use fanfare_cluster::ClusterHandle;
 use fanfare_edge::Edge;
 use fanfare_rpc::server;
 
-/// What a member has beside its parts.
-pub(crate) struct Up {
+/// The parts of a node that has joined its cluster.
+pub(crate) struct RunningNode {
     pub(crate) handle: ClusterHandle,
     pub(crate) broker: Arc<Broker>,
     pub(crate) edge: Arc<Edge>,
     pub(crate) grpc: server::Health,
 }
 
-/// What a start has begun, in this order: a stop at any moment ends it.
+/// The parts that startup has created so far, in order. A shutdown during startup stops these.
 #[derive(Default)]
-pub(crate) struct Begun {
+pub(crate) struct StartedParts {
     pub(crate) handle: OnceLock<ClusterHandle>,
     pub(crate) broker: OnceLock<Arc<Broker>>,
     pub(crate) edge: OnceLock<Arc<Edge>>,

@@ -1,5 +1,4 @@
-//! What a dev cluster shows of itself: its nodes, what each is doing, and who leads which shard, as
-//! the page at `/` draws it.
+//! The status of a dev cluster for the demo page: each node's phase and each shard's leader.
 
 use std::net::SocketAddr;
 
@@ -13,22 +12,22 @@ use std::sync::Arc;
 
 use super::{Cluster, Look, Phase};
 
-/// Topics that one picture may be asked about.
-const TOPICS: usize = 32;
+/// Maximum number of topics in one request.
+const MAX_TOPICS: usize = 32;
 
-/// A dev cluster at one moment. Nodes are numbered from 1, shards from 0.
+/// The status of a dev cluster. Nodes are numbered from 1, and shards from 0.
 #[derive(Debug, Serialize)]
-pub(super) struct Picture {
-    /// Of the newest view that any running node has; 0: none has one.
+pub(super) struct DevStatus {
+    /// The version of the newest view on any running node, or 0 if none has a view.
     version: u64,
-    nodes: Vec<NodeSeen>,
-    shards: Vec<ShardSeen>,
-    /// The shard of each topic that was asked about.
+    nodes: Vec<NodeStatus>,
+    shards: Vec<ShardLeadership>,
+    /// The shard of each requested topic.
     topics: BTreeMap<String, u32>,
 }
 
 #[derive(Debug, Serialize)]
-struct NodeSeen {
+struct NodeStatus {
     number: usize,
     name: String,
     edge: SocketAddr,
@@ -36,8 +35,8 @@ struct NodeSeen {
 }
 
 #[derive(Debug, Serialize)]
-struct ShardSeen {
-    /// `None` while an election goes on, or can not be won.
+struct ShardLeadership {
+    /// `None` during an election, or while none can be won.
     leader: Option<usize>,
     term: u64,
     replicas: Vec<usize>,
@@ -55,13 +54,13 @@ impl Serialize for Phase {
     }
 }
 
-/// The cluster, by all of its nodes that can be asked; `topics` have commas between them.
-pub(super) fn take(cluster: &Cluster, topics: &str) -> Picture {
+/// Collects the status from all nodes that can be inspected. `topics` is a comma-separated list.
+pub(super) fn collect(cluster: &Cluster, topics: &str) -> DevStatus {
     let mut nodes = Vec::new();
     let mut known = Vec::new();
     for (at, slot) in cluster.nodes.iter().enumerate() {
         let seen = slot.seen.lock().clone();
-        nodes.push(NodeSeen {
+        nodes.push(NodeStatus {
             number: at + 1,
             name: format!("n{}", at + 1),
             edge: slot.edge,
@@ -71,18 +70,18 @@ pub(super) fn take(cluster: &Cluster, topics: &str) -> Picture {
     }
     let newest = known.iter().map(|(view, _)| view);
     let Some(view) = newest.max_by_key(|view| view.version).map(Arc::clone) else {
-        return Picture {
+        return DevStatus {
             version: 0,
             nodes,
             shards: Vec::new(),
             topics: BTreeMap::new(),
         };
     };
-    let names = topics.split(',').take(TOPICS);
+    let names = topics.split(',').take(MAX_TOPICS);
     let names = names.filter_map(|name| name.parse::<TopicName>().ok());
     let topics = names.filter_map(|name| Some((name.to_string(), view.shard_of(&name)?.0)));
     let topics = topics.collect();
-    Picture {
+    DevStatus {
         version: view.version,
         shards: shards(&view, &known, &nodes),
         nodes,
@@ -90,24 +89,24 @@ pub(super) fn take(cluster: &Cluster, topics: &str) -> Picture {
     }
 }
 
-/// Of each shard the leader of the highest term anybody knows of, if that node runs.
+/// Returns each shard with the leader of the highest known term, if that node is running.
 fn shards(
     view: &View,
     known: &[(Arc<View>, Vec<ShardStatus>)],
-    nodes: &[NodeSeen],
-) -> Vec<ShardSeen> {
+    nodes: &[NodeStatus],
+) -> Vec<ShardLeadership> {
     let number = |id: NodeId| {
         let name = &view.nodes.get(&id)?.name;
         nodes.iter().find(|node| node.name == *name)
     };
     let rows = view.shards.iter().enumerate();
     rows.map(|(at, row)| {
-        let told = known.iter().filter_map(|(_, shards)| shards.get(at));
-        let best = told.max_by_key(|shard| (shard.term, shard.leader.is_some()));
+        let reported = known.iter().filter_map(|(_, shards)| shards.get(at));
+        let best = reported.max_by_key(|shard| (shard.term, shard.leader.is_some()));
         let leader = best.and_then(|shard| number(shard.leader?));
-        let runs = |node: &&NodeSeen| !matches!(node.phase, Phase::Down | Phase::Starting);
+        let runs = |node: &&NodeStatus| !matches!(node.phase, Phase::Down | Phase::Starting);
         let replicas = row.replicas.iter();
-        ShardSeen {
+        ShardLeadership {
             leader: leader.filter(runs).map(|node| node.number),
             term: best.map_or(0, |shard| shard.term.0),
             replicas: replicas

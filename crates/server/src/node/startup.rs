@@ -1,4 +1,5 @@
-//! From a recovered log to a node that serves: membership, broker, edge, public endpoints.
+//! Startup after log recovery: joins the cluster, builds the broker and the edge, and serves the
+//! public ports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,57 +16,61 @@ use fanfare_core::placement::meta_voters;
 use fanfare_core::view::{Command, Outcome};
 use fanfare_edge::Edge;
 use fanfare_edge::config::EdgeDeps;
+use fanfare_gateway::GrpcApi;
 use fanfare_rpc::identity::Identity;
 use fanfare_rpc::members::{HandOver, ReplicaStatus};
 use fanfare_rpc::server::{self, PublicServices, public_routes};
 use tokio::sync::watch;
 
 use super::early::Public;
+use super::running::RunningNode;
 use super::shared::Shared;
-use super::up::Up;
 use super::{Mode, leave, listeners, readiness, settings};
 use crate::admin::{Admin, Rules, SubjectRevoker, alive};
 use crate::codec;
-use crate::gauges::{applied, told};
+use crate::gauges::{applied, replica_report};
 use crate::health::Condition;
 
-/// Between two reports of this node's replicas to the rest of the cluster.
-const REPORT: Duration = Duration::from_millis(250);
-/// Rounds of reports between two looks at what other nodes tell of the state of their replicas.
-const COMPARED: u32 = 4;
-/// Rounds of reports between two looks at how far the replicas' logs go.
-const COPIES: u32 = 4;
-/// Largest message on the gRPC endpoint: a payload of the limit with everything around it.
+/// Interval between reports of this node's replicas to the rest of the cluster.
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+/// Number of reports between two comparisons with the state of other nodes' replicas.
+const COMPARE_EVERY: u32 = 4;
+/// Number of reports between two checks of how far the replicas' logs extend.
+const COPIES_EVERY: u32 = 4;
+/// Maximum size of a gRPC message: the largest payload plus its envelope.
 const MAX_MESSAGE: usize = 1 << 20;
 
-/// How long a closed node waits for its cluster before it takes an administrator's word as it last knew it.
-const ALONE: Duration = Duration::from_secs(10);
-const ADMINISTRATION: &str = "/fanfare.v1.ClusterAdmin/";
+/// How long a node that requires credentials waits for its cluster before it authorizes
+/// administrators by its last known view.
+const ADMISSION_WAIT: Duration = Duration::from_secs(10);
+const ADMIN_PATH: &str = "/fanfare.v1.ClusterAdmin/";
 
-/// Makes the node a member and serves at its public endpoints; a failure ends the node.
-pub(crate) async fn rise(
+/// Joins the cluster and starts serving the public ports. A failure stops the node.
+pub(crate) async fn run(
     shared: Arc<Shared>,
     mode: Mode,
     public: Public,
-    up: watch::Sender<Option<Arc<Up>>>,
+    running: watch::Sender<Option<Arc<RunningNode>>>,
 ) {
-    match member(&shared, &mode, &public).await {
-        Ok(Some(risen)) => {
-            let risen = Arc::new(risen);
+    match join(&shared, &mode, &public).await {
+        Ok(Some(node_parts)) => {
+            let node_parts = Arc::new(node_parts);
             shared
                 .tracker
-                .spawn(leave::follow(Arc::clone(&shared), Arc::clone(&risen)));
-            up.send_replace(Some(risen));
+                .spawn(leave::follow(Arc::clone(&shared), Arc::clone(&node_parts)));
+            running.send_replace(Some(node_parts));
         }
         Ok(None) => tracing::info!("stopped while starting"),
         Err(why) => shared.fail(why),
     }
 }
 
-/// `None`: the node left before it was up. Only what may wait for others is broken off for that.
-async fn member(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Option<Up>> {
+/// Runs the steps of startup. Returns `None` if the node began to shut down first; only steps that
+/// wait for other nodes are cancelled for that.
+async fn join(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Option<RunningNode>> {
     if let Some(shards) = mode.init {
-        // Beside the start: an empty node waits there until it is a member.
+        // This runs concurrently, because `start` below waits until an empty node has become a
+        // member.
         let (shared, leave) = (Arc::clone(shared), shared.leave.clone());
         shared
             .tracker
@@ -76,8 +81,9 @@ async fn member(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Op
     let Some(handle) = shared.leave.run_until_cancelled(starting).await else {
         return Ok(None);
     };
-    let handle = handle.map_err(|why| leave::ended(why, "the node cannot join its cluster"))?;
-    shared.begun.handle.get_or_init(|| handle.clone());
+    let handle =
+        handle.map_err(|why| leave::fatal_error(why, "the node cannot join its cluster"))?;
+    shared.started.handle.get_or_init(|| handle.clone());
     let own = handle.identity();
     shared.identity.send_replace(Some(Identity {
         cluster: own.cluster,
@@ -85,40 +91,44 @@ async fn member(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Op
         generation: own.generation,
         disk: own.disk,
     }));
-    shared.run(follow(Arc::clone(shared), handle.view()));
+    shared.run(forward_views(Arc::clone(shared), handle.view()));
     shared.run(watch_metadata(Arc::clone(shared), handle.clone()));
 
     let broker = Arc::new(broker(shared, &handle).await?);
-    shared.begun.broker.get_or_init(|| Arc::clone(&broker));
+    shared.started.broker.get_or_init(|| Arc::clone(&broker));
     shared.own.set(broker.peer());
     shared.run(report(
         Arc::clone(shared),
         Arc::clone(&broker),
         handle.clone(),
     ));
-    shared.run(give(handle.clone(), Arc::clone(&broker)));
-    let edge = Arc::new(edge(shared, mode, &handle).await?);
-    shared.begun.edge.get_or_init(|| Arc::clone(&edge));
+    shared.run(transfer_leaderships(handle.clone(), Arc::clone(&broker)));
+    let edge = Arc::new(edge(shared, &handle).await?);
+    shared.started.edge.get_or_init(|| Arc::clone(&edge));
     let extra = [&mode.routes, &mode.page].into_iter().flatten().cloned();
-    let router = match extra.reduce(Router::merge) {
-        Some(extra) => edge.pages(extra).fallback_service(edge.router()),
-        None => edge.router(),
-    };
+    let gateway = &public.gateway;
+    let pages = extra
+        .reduce(Router::merge)
+        .map(|pages| gateway.pages(pages));
     let (routes, health) = services(shared, &handle, &broker, &edge)?;
     let routes = listeners::router(routes);
-    let administered = routes.clone();
+    let admin_routes = routes.clone();
     let serve = || {
-        public.edge.serve(router);
+        if let Some(pages) = pages {
+            public.edge.serve(pages.fallback_service(gateway.router()));
+        }
+        gateway.start(Edge::clone(&edge));
         public.grpc.serve(routes);
     };
-    // What was taken back while this node was away it knows only once it is let in.
-    let waits = if shared.config.insecure_open {
+    // A node that checks credentials must not serve before it is admitted, because only then does
+    // it know what was revoked while it was down.
+    let deferred_serve = if shared.config.insecure_open {
         serve();
         None
     } else {
         Some(serve)
     };
-    shared.health.met(Condition::Accepting);
+    shared.health.complete(Condition::Accepting);
     shared.run(readiness::follow(
         Arc::clone(shared),
         handle.clone(),
@@ -127,25 +137,26 @@ async fn member(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Op
     let ready = async {
         tokio::select! { biased;
             ready = handle.ready() => return ready,
-            () = shared.clock.sleep(ALONE) => {}
+            () = shared.clock.sleep(ADMISSION_WAIT) => {}
         }
-        // Without a majority nobody lets it in, and whoever mends that needs it. With one, others know better who is
-        // an administrator by now.
+        // Without a majority the node is never admitted, and the operator needs its admin API to
+        // repair that. With a majority, other nodes have newer information about who is an
+        // administrator.
         let metadata = handle.clone();
-        let alone = move || !hears_majority(&metadata);
-        public.grpc.serve_first(ADMINISTRATION, administered, alone);
+        let alone = move || !reaches_majority(&metadata);
+        public.grpc.serve_interim(ADMIN_PATH, admin_routes, alone);
         handle.ready().await
     };
     let Some(ready) = shared.leave.run_until_cancelled(ready).await else {
         return Ok(None);
     };
-    ready.map_err(|why| leave::ended(why, "the cluster does not accept this node"))?;
-    if let Some(serve) = waits {
+    ready.map_err(|why| leave::fatal_error(why, "the cluster does not accept this node"))?;
+    if let Some(serve) = deferred_serve {
         serve();
     }
-    shared.health.met(Condition::Member);
+    shared.health.complete(Condition::Member);
     tracing::info!(node = %own.node, generation = %own.generation, "this node has joined the cluster");
-    Ok(Some(Up {
+    Ok(Some(RunningNode {
         handle,
         broker,
         edge,
@@ -153,14 +164,14 @@ async fn member(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Op
     }))
 }
 
-/// True if this node hears most of those who keep the view.
-fn hears_majority(handle: &ClusterHandle) -> bool {
+/// Returns true if this node can reach a majority of the metadata group's voters.
+fn reaches_majority(handle: &ClusterHandle) -> bool {
     let (voters, alive) = (meta_voters(&handle.newest_view()), alive(handle));
-    let heard = voters.iter().filter(|voter| alive.contains(&voter.node));
-    heard.count() * 2 > voters.len()
+    let reachable = voters.iter().filter(|voter| alive.contains(&voter.node));
+    reachable.count() * 2 > voters.len()
 }
 
-/// Makes a cluster if this node's disk is empty; a seed that is not up yet is waited for.
+/// Creates a cluster if this node's disk is empty, retrying until all seeds are up.
 async fn init(shared: Arc<Shared>, shards: u32) {
     loop {
         match shared.cluster.init(shards).await {
@@ -171,8 +182,11 @@ async fn init(shared: Arc<Shared>, shards: u32) {
     }
 }
 
-/// Hands the views on to those that were built before there was one.
-async fn follow(shared: Arc<Shared>, mut views: watch::Receiver<Arc<fanfare_core::view::View>>) {
+/// Forwards each view to the parts that were built before the node had one.
+async fn forward_views(
+    shared: Arc<Shared>,
+    mut views: watch::Receiver<Arc<fanfare_core::view::View>>,
+) {
     loop {
         let view = Arc::clone(&views.borrow_and_update());
         shared.views.send_replace(view);
@@ -182,17 +196,18 @@ async fn follow(shared: Arc<Shared>, mut views: watch::Receiver<Arc<fanfare_core
     }
 }
 
-/// A node without its replica of the metadata must end: it would not learn what becomes of it.
+/// Stops the node if its metadata replica fails, because it would no longer learn of changes to
+/// itself.
 async fn watch_metadata(shared: Arc<Shared>, handle: ClusterHandle) {
     let why = handle.failed().await;
-    shared.fail(leave::ended(
+    shared.fail(leave::fatal_error(
         why,
         "this node's replica of the metadata stopped",
     ));
 }
 
-/// Gives leaderships to whom the metadata leader wants to have them.
-async fn give(handle: ClusterHandle, broker: Arc<Broker>) {
+/// Carries out the leadership transfers that the metadata leader requests.
+async fn transfer_leaderships(handle: ClusterHandle, broker: Arc<Broker>) {
     let mut wanted = handle.handovers();
     loop {
         let request = *wanted.borrow_and_update();
@@ -210,7 +225,7 @@ async fn give(handle: ClusterHandle, broker: Arc<Broker>) {
     }
 }
 
-/// Tells the rest of the cluster how this node's replicas are.
+/// Periodically reports the state of this node's replicas to the cluster and to the metrics.
 async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle) {
     let most = u64::try_from(shared.config.edge.max_sessions);
     let limit = &shared.metrics.gauges.sessions_limit;
@@ -221,14 +236,14 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
     let mut known = BTreeMap::new();
     loop {
         let held = broker.status();
-        shared.metrics.gauges.note_held(&held);
-        if rounds.is_multiple_of(COMPARED) {
+        shared.metrics.gauges.update_usage(&held);
+        if rounds.is_multiple_of(COMPARE_EVERY) {
             let view = shared.views.borrow();
-            shared.metrics.room.note(&view, &held, budget);
-            shared.metrics.room.namesakes.set(handle.namesakes());
+            shared.metrics.capacity.update(&view, &held, budget);
+            shared.metrics.capacity.namesakes.set(handle.namesakes());
         }
-        let rows: Vec<ReplicaStatus> = held.into_iter().map(told).collect();
-        if rounds.is_multiple_of(COMPARED) {
+        let rows: Vec<ReplicaStatus> = held.into_iter().map(replica_report).collect();
+        if rounds.is_multiple_of(COMPARE_EVERY) {
             let others = handle.seen();
             shared
                 .reports
@@ -236,10 +251,10 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
             known = applied(others.values().flat_map(|seen| &seen.heartbeat.replicas));
         }
         let gauges = &shared.metrics.gauges;
-        gauges.note(&shared.views.borrow(), &rows, &known);
+        gauges.update(&shared.views.borrow(), &rows, &known);
         shared.replicas.send_replace(rows);
-        // Asked for by people, and only of groups that stand still.
-        if rounds.is_multiple_of(COPIES) {
+        // Only operators need this, and only for groups that make no progress, so it may be stale.
+        if rounds.is_multiple_of(COPIES_EVERY) {
             shared.copies.send_replace(broker.copies());
         }
         rounds = rounds.wrapping_add(1);
@@ -254,11 +269,11 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
             *known = full;
             changed
         });
-        shared.clock.sleep(REPORT).await;
+        shared.clock.sleep(REPORT_INTERVAL).await;
     }
 }
 
-/// What other nodes tell of the state of the replicas whose shards are here, too.
+/// Collects what other nodes report about their replicas of the shards that this node has.
 fn reports(others: &BTreeMap<NodeId, Seen>, own: &[ReplicaStatus]) -> Reports {
     let here: BTreeSet<ShardId> = own.iter().map(|row| row.shard).collect();
     let mut reports = Reports::default();
@@ -272,9 +287,9 @@ fn reports(others: &BTreeMap<NodeId, Seen>, own: &[ReplicaStatus]) -> Reports {
 }
 
 async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Broker> {
-    let asked = (Arc::clone(shared), handle.clone());
+    let captured = (Arc::clone(shared), handle.clone());
     let propose = Arc::new(move |command: Command| {
-        let (shared, handle) = &asked;
+        let (shared, handle) = &captured;
         let (handle, barriers) = (handle.clone(), shared.barriers.clone());
         shared.run(async move {
             match (&command, handle.propose(&command).await) {
@@ -286,12 +301,12 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Broker> 
                     tracing::warn!(%node, "replicas that cannot be trusted are copied again from other nodes");
                 }
                 (_, Ok(_)) => {}
-                // The broker asks again.
+                // The broker retries.
                 (_, Err(why)) => tracing::debug!(?command, %why, "not in the view yet"),
             }
         });
     });
-    let usual = BrokerOptions::default();
+    let defaults = BrokerOptions::default();
     let deps = BrokerDeps {
         node: handle.identity().node,
         groups: shared.groups.clone(),
@@ -308,8 +323,8 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Broker> 
             history_budget: shared.config.history.budget,
             presence_bytes: shared.config.presence.bytes,
             election: shared.config.raft.election,
-            shard_keys: shared.shard_keys.unwrap_or(usual.shard_keys),
-            ..usual
+            shard_keys: shared.shard_keys.unwrap_or(defaults.shard_keys),
+            ..defaults
         },
     };
     Broker::build(deps)
@@ -317,12 +332,11 @@ async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Broker> 
         .context("the broker failed to start")
 }
 
-async fn edge(shared: &Arc<Shared>, mode: &Mode, handle: &ClusterHandle) -> Result<Edge> {
-    let mut settings = settings::edge(&shared.config, mode)?;
+async fn edge(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Edge> {
+    let mut settings = settings::edge(&shared.config)?;
     settings.auth.tokens.clone_from(&shared.tokens);
     settings.auth.revoker = Some(Arc::new(revoker(shared, handle)));
     settings.presence.restarted = handle.identity().generation.0 > 1;
-    let health = shared.health.clone();
     let deps = EdgeDeps {
         clock: Arc::clone(&shared.clock),
         rng: Arc::clone(&shared.rng),
@@ -332,7 +346,6 @@ async fn edge(shared: &Arc<Shared>, mode: &Mode, handle: &ClusterHandle) -> Resu
         tracker: shared.tracker.clone(),
         stop: shared.stop.clone(),
         metrics: Arc::clone(&shared.metrics.edge),
-        ready: Arc::new(move || health.ready()),
         backlog: Arc::clone(&shared.backlog),
         pressure: Arc::clone(&shared.pressure),
     };
@@ -353,13 +366,14 @@ fn services(
     edge: &Edge,
 ) -> Result<(server::Routes, server::Health)> {
     let rules = Arc::new(Rules(handle.clone()));
-    let topics = edge.topic_admin(rules);
+    let api = Arc::new(GrpcApi::new(edge.clone()));
+    let topics = edge.topic_admin(api.admin_gate(), rules);
     let rng = Arc::clone(&shared.rng);
     let admin = Admin {
         handle: handle.clone(),
         broker: Arc::clone(broker),
         topics: Arc::clone(&topics),
-        gate: edge.admin_gate(),
+        gate: api.admin_gate(),
         tracker: shared.tracker.apart(),
         stop: shared.stop.clone(),
         roster: edge.roster(),
@@ -370,13 +384,13 @@ fn services(
         revoker: revoker(shared, handle),
     };
     let services = PublicServices {
-        publisher: edge.grpc_publisher(),
-        subscriber: edge.grpc_subscriber(),
-        history: edge.grpc_history(),
-        presence: edge.grpc_presence(),
+        publisher: api.clone(),
+        subscriber: api.clone(),
+        history: api.clone(),
+        presence: api.clone(),
         topics,
         cluster: Arc::new(admin),
-        gate: edge.grpc_gate(),
+        gate: api.gate(),
         request_ids: Arc::new(move || format!("r-{:016x}", rng.next_u64())),
         tasks: shared.tracker.unwatched(),
         max_message: MAX_MESSAGE,
