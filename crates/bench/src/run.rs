@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_client::{Address, Admin, AdminError, Endpoints, Machine, Stopped, Told};
+use fanfare_client::{Address, Admin, AdminError, Endpoints, Machine, ServerError, Stopped};
 use fanfare_core::name::TopicName;
 use fanfare_core::rule::RuleLayer;
 use futures_util::StreamExt as _;
@@ -48,7 +48,7 @@ pub enum BenchError {
     Unreachable(String),
     /// A node rejected a request that the run depends on. The error code gives the reason.
     #[error("{0}")]
-    Refused(Box<Told>),
+    Refused(Box<ServerError>),
     /// An operation on the local machine failed.
     #[error("this machine: {0}")]
     Machine(String),

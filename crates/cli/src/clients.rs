@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_client::{ClientOrder, ClientRow, ClientsPage, NodeOverview, Said};
+use fanfare_client::{ClientOrder, ClientRow, ClientsPage, NodeOverview, NodeResult};
 use serde_json::{Value, json};
 
 use crate::args::{ClientPart, Clients, ClientsBy};
@@ -47,7 +47,7 @@ struct ClientTotals {
 }
 
 impl ClientTotals {
-    fn sum(responses: Vec<Said<ClientsPage>>, by: Option<ClientPart>) -> Self {
+    fn sum(responses: Vec<NodeResult<ClientsPage>>, by: Option<ClientPart>) -> Self {
         let (mut node_errors, mut more) = (Vec::new(), false);
         let mut sums = BTreeMap::new();
         for (node, page) in responses {

@@ -5,8 +5,8 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use fanfare_client::{
-    Address, Admin, AdminError, Advice, Clock, Code, Endpoints, Error, FixedToken, Machine, Status,
-    Tokens, Told, ask_ops,
+    Address, Admin, AdminError, Advice, Clock, Code, Endpoints, Error, FixedToken, Machine,
+    ServerError, Status, Tokens, ask_ops,
 };
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -193,10 +193,10 @@ pub fn run_admin(
 /// Returns an admin client that waits for nodes that are starting, and prints a note when it does.
 pub fn admin_client(machine: Machine, endpoints: &Endpoints) -> Admin {
     let noted = Once::new();
-    let waits = move |told: &Told| {
+    let waits = move |told: &ServerError| {
         noted.call_once(|| output::note(&format!("waiting up to {STARTUP_TIMEOUT:?}: {told}")));
     };
-    Admin::new(machine, endpoints).patient(STARTUP_TIMEOUT, waits)
+    Admin::new(machine, endpoints).wait_for_startup(STARTUP_TIMEOUT, waits)
 }
 
 /// Interval between retries during an outage.
@@ -232,7 +232,7 @@ pub async fn retry_transient<T>(
 }
 
 /// Converts a node's error response into a failure with its code and explanation.
-pub fn refused(told: &Told) -> Failure {
+pub fn refused(told: &ServerError) -> Failure {
     let problem = &told.problem;
     let code = problem.code.as_str().to_owned();
     let title = problem.code.known().map(|known| known.title().to_owned());

@@ -34,7 +34,7 @@ pub fn run(args: &Members) -> Result<(), Failure> {
     connection::run_authenticated(&connection.token, async |machine| {
         let endpoints = connection::prefer_responsive(&machine, Endpoints { edges, grpc }).await;
         let addresses = [&endpoints.edges[..], &endpoints.grpc].concat();
-        let client = Client::with(machine.clone(), endpoints).patience(connection::CONNECT_TIMEOUT);
+        let client = Client::with(machine.clone(), endpoints).timeout(connection::CONNECT_TIMEOUT);
         let failed = |error| connection::failed(connection, port, error);
         let done = match args.follow {
             true => follow(&client, &topic, args.common.json, failed).await,

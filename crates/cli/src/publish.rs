@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fanfare_client::{
-    Acked, Address, Code, Machine, Patience, Pending, PublishError, PublishOptions, Publisher,
-    Told, Via,
+    Acked, Address, Code, Machine, Pending, PublishError, PublishOptions, PublishTimeouts,
+    Publisher, ServerError, Via,
 };
 use fanfare_core::receipt::Reached;
 use fanfare_host::Clock;
@@ -46,9 +46,9 @@ pub fn run(args: Publish) -> Result<(), Failure> {
     connection::run_authenticated(&token, async move |machine| {
         let options = PublishOptions {
             via,
-            patience: Patience {
+            patience: PublishTimeouts {
                 refused: Duration::from_secs(10),
-                ..Patience::default()
+                ..PublishTimeouts::default()
             },
             ..PublishOptions::default()
         };
@@ -329,7 +329,7 @@ impl Run {
 
     /// Returns true if the error only concerns this line's payload, so that later lines may
     /// succeed.
-    fn is_line_error(&self, told: &Told) -> bool {
+    fn is_line_error(&self, told: &ServerError) -> bool {
         let of_payload = [Code::PayloadTooLarge, Code::InvalidPayload];
         let code = told.problem.code.known();
         self.lines && code.is_some_and(|code| of_payload.contains(&code))

@@ -44,7 +44,7 @@ pub fn run(args: Subscribe) -> Result<(), Failure> {
         };
         let client = Client::with(machine.clone(), endpoints.clone())
             .transports(options.transports.clone())
-            .patience(connection::CONNECT_TIMEOUT);
+            .timeout(connection::CONNECT_TIMEOUT);
         let mut subscriber = Subscriber::new(machine.clone(), endpoints, options);
         let failed = |error| connection::failed(&args.connection, port, error);
         let printed = match wanted.join(&client).await {

@@ -1,4 +1,4 @@
-//! What the tests share: drafts, items, and a fake edge that speaks canned bytes.
+//! Shared test helpers: drafts, items, and a fake node with scripted responses.
 
 use std::sync::Arc;
 
@@ -18,6 +18,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use serde_json::Value;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::endpoint::Endpoints;
@@ -71,16 +72,16 @@ pub(crate) fn gap(topic: &str, reason: &str, from: &str, to: &str) -> Received {
     items.remove(0)
 }
 
-/// Real sockets, a clock on which a minute takes a second and a half, the same chance each time.
+/// Returns a machine with real sockets, seeded randomness, and a clock that runs 40 times as fast.
 pub(crate) fn machine() -> Machine {
     Machine {
         clock: Arc::new(FastClock::new(40)),
-        ..patient()
+        ..real_time()
     }
 }
 
-/// The same with the machine's clock: for stories in which nothing is waited for, however slow the machine is.
-pub(crate) fn patient() -> Machine {
+/// Like `machine`, with the real clock, for tests that must not time out on a slow machine.
+pub(crate) fn real_time() -> Machine {
     Machine {
         chance: Arc::new(SeededRng::new(7)),
         ..Machine::real()
@@ -89,19 +90,61 @@ pub(crate) fn patient() -> Machine {
 
 pub(crate) type Answer = Response<BoxBody<Bytes, std::io::Error>>;
 
-/// An edge that answers requests from a script and keeps what it was asked.
+/// A fake node that responds from a script and records the requests.
 pub(crate) struct FakeEdge {
     pub(crate) address: String,
-    pub(crate) asked: Arc<Mutex<Vec<Asked>>>,
+    pub(crate) asked: Arc<Mutex<Vec<Recorded>>>,
     _accepting: AbortOnDropHandle<()>,
 }
 
-/// A request, as far as the tests look.
+/// The parts of a request that tests check.
 #[derive(Clone, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct Recorded {
     pub(crate) uri: String,
     pub(crate) headers: http::HeaderMap,
     pub(crate) body: Bytes,
+}
+
+impl Recorded {
+    pub(crate) fn is_batch(&self) -> bool {
+        self.uri.starts_with("/v1/publish/batch")
+    }
+
+    /// Returns the lines of a batch.
+    pub(crate) fn lines(&self) -> Vec<Value> {
+        let lines = serde_json::Deserializer::from_slice(&self.body).into_iter();
+        lines.map(Result::unwrap).collect()
+    }
+
+    /// Returns the texts that this request publishes.
+    pub(crate) fn texts(&self) -> Vec<String> {
+        if !self.is_batch() {
+            return vec![String::from_utf8_lossy(&self.body).into_owned()];
+        }
+        let text = |line: &Value| line["data"].as_str().unwrap().to_owned();
+        self.lines().iter().map(text).collect()
+    }
+
+    /// Responds to a publish or a batch. `outcome` returns the ack or the problem for each text.
+    pub(crate) fn respond(&self, outcome: impl Fn(&str) -> Result<String, String>) -> Answer {
+        let mut outcomes = self.texts().into_iter().map(|text| outcome(&text));
+        if !self.is_batch() {
+            return match outcomes.next().unwrap() {
+                Ok(ack) => answer(200, &ack),
+                Err(problem) => answer(503, &problem),
+            };
+        }
+        let lines = outcomes.enumerate().map(|(index, outcome)| match outcome {
+            Ok(ack) => format!("{{\"index\":{index},\"ack\":{ack}}}\n"),
+            Err(problem) => format!("{{\"index\":{index},\"error\":{problem}}}\n"),
+        });
+        answer(200, &lines.collect::<String>())
+    }
+
+    /// Acks every message of a publish or a batch.
+    pub(crate) fn ack_all(&self) -> Answer {
+        self.respond(|_| Ok(ack_json("news", 45)))
+    }
 }
 
 impl FakeEdge {
@@ -113,6 +156,13 @@ impl FakeEdge {
     /// `script` is given the path and query, too.
     pub(crate) async fn routes(
         script: impl Fn(usize, &str) -> Answer + Send + Sync + 'static,
+    ) -> Self {
+        Self::requests(move |number, request| script(number, &request.uri)).await
+    }
+
+    /// Like `start`, but `script` is given the whole request, too.
+    pub(crate) async fn requests(
+        script: impl Fn(usize, &Recorded) -> Answer + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -127,18 +177,17 @@ impl FakeEdge {
                     let (script, asked) = (script.clone(), asked.clone());
                     async move {
                         let (parts, body) = request.into_parts();
-                        let uri = parts.uri.to_string();
-                        let body = body.collect().await?.to_bytes();
+                        let request = Recorded {
+                            uri: parts.uri.to_string(),
+                            headers: parts.headers,
+                            body: body.collect().await?.to_bytes(),
+                        };
                         let number = {
                             let mut asked = asked.lock();
-                            asked.push(Asked {
-                                uri: uri.clone(),
-                                headers: parts.headers,
-                                body,
-                            });
+                            asked.push(request.clone());
                             asked.len() - 1
                         };
-                        Ok::<_, hyper::Error>(script(number, &uri))
+                        Ok::<_, hyper::Error>(script(number, &request))
                     }
                 });
                 let served = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
@@ -160,24 +209,24 @@ impl FakeEdge {
         Endpoints::read(&urls, &[]).unwrap()
     }
 
-    pub(crate) fn asked(&self) -> Vec<Asked> {
+    pub(crate) fn asked(&self) -> Vec<Recorded> {
         self.asked.lock().clone()
     }
 }
 
-/// A whole answer.
+/// Returns a complete response.
 pub(crate) fn answer(status: u16, body: &str) -> Answer {
     let body = Full::new(Bytes::from(body.to_owned())).map_err(|never| match never {});
     let body = http_body_util::BodyExt::boxed_unsync(body);
     Response::builder().status(status).body(body).unwrap()
 }
 
-/// A stream of these pieces that is cut then.
+/// Returns a response that streams these chunks and is then cut.
 pub(crate) fn cut_after(pieces: &[&str]) -> Answer {
     stream(pieces, false)
 }
 
-/// A stream of these pieces on which nothing comes then.
+/// Returns a response that streams these chunks and then stays silent.
 pub(crate) fn silent_after(pieces: &[&str]) -> Answer {
     stream(pieces, true)
 }
@@ -202,7 +251,7 @@ fn stream(pieces: &[&str], silent: bool) -> Answer {
     )))
 }
 
-/// An address where nobody listens.
+/// Returns an address on which nothing listens.
 pub(crate) async fn nowhere() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     listener.local_addr().unwrap().to_string()

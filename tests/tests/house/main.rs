@@ -16,7 +16,12 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("consensus", &["core", "host"]),
     ("cluster", &["core", "host", "consensus", "rpc"]),
     ("broker", &["core", "host", "consensus", "rpc"]),
-    ("edge", &["core", "host", "protocol", "rpc"]),
+    ("http", &["host"]),
+    ("edge", &["core", "host", "rpc"]),
+    (
+        "gateway",
+        &["core", "host", "http", "protocol", "rpc", "edge"],
+    ),
     ("client", &["core", "host", "protocol", "rpc"]),
     ("checker", &["core"]),
     (
@@ -27,7 +32,9 @@ const LAYERS: &[(&str, &[&str])] = &[
             "consensus",
             "cluster",
             "broker",
+            "http",
             "edge",
+            "gateway",
             "rpc",
         ],
     ),
@@ -47,7 +54,7 @@ const WRAPPERS: &[(&str, &[&str])] = &[
     ("tonic-types", &["rpc"]),
     ("prost", &["rpc"]),
     ("prost-types", &["rpc"]),
-    ("axum", &["edge", "server"]),
+    ("axum", &["http", "gateway", "server"]),
     ("ractor", &["broker", "edge", "server"]),
     ("jsonwebtoken", &["edge"]),
     ("rustls", &["host"]),
@@ -233,6 +240,17 @@ fn the_protocol_of_core_and_checker_is_free_of_runtimes() {
         assert!(
             !banned.contains(&dependency.as_str()),
             "core must not import {dependency}"
+        );
+    }
+}
+
+#[test]
+fn the_edge_is_free_of_http_libraries() {
+    for dependency in dependencies("edge") {
+        let banned = ["axum", "http", "hyper", "tower", "tokio-tungstenite"];
+        assert!(
+            !banned.iter().any(|name| dependency.starts_with(name)),
+            "edge must not import {dependency}"
         );
     }
 }

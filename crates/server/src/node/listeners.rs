@@ -1,37 +1,38 @@
-//! Opens the endpoints of a node: each is an accept loop over a tower service.
+//! Starts the accept loops of a node's listeners.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::{self, Next};
 use axum::response::Response;
+use fanfare_edge::config::SessionLimits;
+use fanfare_gateway::PollShortcut;
 use fanfare_host::{Listener, Shown, Tasks};
+use fanfare_http::{ClientLimits, Limits, ListenerContext, accept};
+use fanfare_rpc::client::ClientSettings;
 use fanfare_rpc::identity::Local;
 use fanfare_rpc::proof::Proof;
 use fanfare_rpc::public::Remote;
 use fanfare_rpc::server::{PeerServices, Routes, peer_routes};
 use std::net::SocketAddr;
-use tower::Service;
 
-use super::behind::Behind;
+use super::deferred_router::DeferredRouter;
 use super::grpc_guard::guarded;
 use super::shared::Shared;
-use crate::accept::{Limits, accept};
-use crate::crowd::Room;
-use crate::ground::Ground;
+use crate::config::Edge;
+use crate::descriptors::DescriptorBudget;
 use crate::metrics::{Exposition, Metrics};
 use crate::ops::{self, Ops};
+use crate::raft_transport::RaftService;
 use crate::tls::Names;
-use crate::wire::RaftService;
 
-/// Serves peers and the operator, whom a node needs before it is a member.
-pub(crate) fn serve_inner(
-    ground: Ground,
+/// Serves the peer and ops ports, which a node needs before it has joined a cluster.
+pub(crate) fn serve_internal(
+    listener_context: ListenerContext,
     shared: &Arc<Shared>,
     peer: Box<dyn Listener>,
-    operators: &Behind,
+    operators: &DeferredRouter,
     extra: Router,
 ) {
     let peers = peer_routes(PeerServices {
@@ -42,14 +43,21 @@ pub(crate) fn serve_inner(
         tasks: shared.tracker.unwatched(),
         close: shared.close.clone(),
     });
-    let (tasks, limits) = (&shared.tracker, Limits::peers(Room::here().peers));
-    let judge = Judge {
+    let (tasks, limits) = (&shared.tracker, peer_limits());
+    let check = PeerIdentityCheck {
         cluster: shared.config.cluster.clone(),
         local: shared.local.clone(),
         metrics: Arc::clone(&shared.metrics),
     };
-    let peers = router(peers).layer(middleware::from_fn_with_state(Arc::new(judge), proven));
-    open(ground, tasks, "peer", peer, peers, limits);
+    let peers = router(peers).layer(middleware::from_fn_with_state(Arc::new(check), verify_peer));
+    open(
+        listener_context,
+        tasks,
+        "peer",
+        peer,
+        DeferredRouter::new(|_| peers),
+        limits,
+    );
     let state = Ops {
         health: shared.health.clone(),
         metrics: Exposition::new(Arc::clone(&shared.metrics)),
@@ -60,38 +68,44 @@ pub(crate) fn serve_inner(
     operators.serve(ops::router(Arc::new(state), extra, gate));
 }
 
-/// Compares what nodes say with what their certificates do.
-struct Judge {
+/// What is needed to check a peer's claimed name against its certificate.
+struct PeerIdentityCheck {
     cluster: String,
     local: Local,
     metrics: Arc<Metrics>,
 }
 
-/// Takes calls from whom they say they are from, where nodes prove that.
-async fn proven(State(judge): State<Arc<Judge>>, mut request: Request, next: Next) -> Response {
+/// Rejects a call whose claimed sender does not match the certificate of its connection. Calls
+/// without mutual TLS pass unchecked.
+async fn verify_peer(
+    State(check): State<Arc<PeerIdentityCheck>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let Some(shown) = request.extensions().get::<Shown>().cloned() else {
         return next.run(request).await;
     };
-    let of_call = Arc::clone(&judge);
+    let call_check = Arc::clone(&check);
     let proof = Proof(Arc::new(move |node| {
-        let is = shown.is_for(&Names::of(&of_call.cluster, node).node);
-        if !is {
-            of_call.metrics.impostors.inc();
+        let matches = shown.is_for(&Names::of(&call_check.cluster, node).node);
+        if !matches {
+            call_check.metrics.impostors.inc();
             tracing::warn!(
                 node,
                 "a request claimed to come from a node, but its certificate belongs to another one"
             );
         }
-        is
+        matches
     }));
-    if let Some(refused) = judge.local.impostor(request.headers(), &proof) {
+    if let Some(refused) = check.local.impostor(request.headers(), &proof) {
         return refused;
     }
     request.extensions_mut().insert(proof);
     next.run(request).await
 }
 
-/// A tonic service as a router that tells its calls where they come from.
+/// Converts tonic routes to a router that accepts only gRPC calls and gives them the caller's
+/// address.
 pub(crate) fn router(routes: Routes) -> Router {
     let remote = |mut request: Request| async move {
         let from = request
@@ -106,20 +120,48 @@ pub(crate) fn router(routes: Routes) -> Router {
     guarded(routes.into_axum_router()).layer(axum::middleware::map_request(remote))
 }
 
-/// Runs an accept loop.
-pub(crate) fn open<S>(
-    ground: Ground,
+/// Returns the limits of a listener that anyone can reach.
+pub(crate) fn public_limits(connections: usize, edge: &Edge) -> Limits {
+    Limits::public(connections, client_limits(edge))
+}
+
+fn client_limits(edge: &Edge) -> ClientLimits {
+    ClientLimits {
+        header_timeout: edge.header_timeout,
+        idle_timeout: edge.idle_timeout,
+        write_timeout: edge.socket_write_timeout(),
+        head_bytes: SessionLimits::head_bytes(edge.max_topics),
+    }
+}
+
+fn peer_limits() -> Limits {
+    // A calling node sends no ping while it receives data. If only its own bytes are stuck, as
+    // during TCP retransmission, this end must detect that, and as quickly as the caller would.
+    let caller = ClientSettings::default();
+    Limits::peers(
+        DescriptorBudget::for_process().peers,
+        caller.keep_alive,
+        caller.keep_alive_timeout,
+    )
+}
+
+/// Spawns an accept loop.
+pub(crate) fn open(
+    listener_context: ListenerContext,
     tasks: &Tasks,
     name: &'static str,
     listener: Box<dyn Listener>,
-    service: S,
+    service: DeferredRouter,
     limits: Limits,
-) where
-    S: Service<Request, Response = Response, Error = Infallible> + Clone + Send + 'static,
-    S::Future: Send,
-{
-    let connections = ground.tracker.clone();
-    // A connection that fails is its own; an endpoint must stay open.
-    let accepting = accept(name, listener, service, limits, ground);
+) {
+    let connections = listener_context.tracker.clone();
+    // A panic in a connection ends only that connection, but one in the accept loop stops the node.
+    let accepting = accept::<_, PollShortcut>(name, listener, service, limits, listener_context);
     connections.spawn(tasks.watch(accepting));
+}
+
+#[test]
+fn the_default_head_limit_fits_the_largest_token_and_cursor() {
+    let (query, token, other_headers) = (12_000, 16 << 10, 1_000);
+    assert!(client_limits(&Edge::default()).head_bytes > query + token + other_headers);
 }

@@ -1,0 +1,102 @@
+//! Tracks operations in progress in the order in which they began, so that a caller can wait for
+//! the earlier ones.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+/// A set of operations in progress. It has no limit of its own; its users enforce one.
+#[derive(Debug, Default)]
+pub(crate) struct Operations {
+    open: Mutex<Open>,
+    finished: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Open {
+    next: u64,
+    numbers: BTreeSet<u64>,
+}
+
+/// Marks an operation as finished when it is dropped.
+#[derive(Debug)]
+pub(crate) struct Ticket {
+    operations: Arc<Operations>,
+    number: u64,
+}
+
+impl Operations {
+    /// Registers a new operation.
+    pub(crate) fn begin(self: &Arc<Self>) -> Ticket {
+        let mut open = self.open.lock();
+        let number = open.next;
+        open.next += 1;
+        open.numbers.insert(number);
+        Ticket {
+            operations: self.clone(),
+            number,
+        }
+    }
+
+    /// Returns the number of operations in progress.
+    pub(crate) fn len(&self) -> usize {
+        self.open.lock().numbers.len()
+    }
+
+    /// Waits until fewer than `most` operations are in progress. Cancel safe.
+    pub(crate) async fn below(&self, most: usize) {
+        loop {
+            let over = self.finished.notified();
+            if self.len() < most {
+                return;
+            }
+            over.await;
+        }
+    }
+
+    /// Waits until all operations that began earlier have finished. Cancel safe.
+    pub(crate) async fn earlier(&self) {
+        let next = self.open.lock().next;
+        loop {
+            // This future receives notifications from its creation on, even before it is polled.
+            let over = self.finished.notified();
+            let first = self.open.lock().numbers.first().copied();
+            if first.is_none_or(|first| first >= next) {
+                return;
+            }
+            over.await;
+        }
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.operations.open.lock().numbers.remove(&self.number);
+        self.operations.finished.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_waiter_waits_only_for_earlier_operations() {
+        let operations = Arc::<Operations>::default();
+        let (first, second) = (operations.begin(), operations.begin());
+        let mut waiting = std::pin::pin!(operations.earlier());
+        assert!(waiting.as_mut().now_or_never().is_none());
+        let later = operations.begin();
+        drop(first);
+        assert!(waiting.as_mut().now_or_never().is_none());
+        drop(second);
+        assert!(waiting.as_mut().now_or_never().is_some());
+        assert_eq!(operations.len(), 1);
+        drop(later);
+        assert!(operations.earlier().now_or_never().is_some());
+    }
+}

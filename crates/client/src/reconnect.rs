@@ -1,0 +1,334 @@
+//! Decides when and where to reconnect: after a backoff, at the next address, with new credentials,
+//! or not at all (protocol section 11, rule 1). Time and randomness are arguments.
+
+use std::time::Duration;
+
+use fanfare_core::code::Advice;
+
+use crate::server_error::{Ending, ServerError};
+
+/// A session that lasts this long resets the backoff.
+const HEALTHY_AFTER: Duration = Duration::from_secs(30);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// How long a request to reconnect stays in effect: long enough to detect a dead session and make
+/// one attempt.
+const HURRY_WINDOW: Duration = Duration::from_secs(10);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
+/// The time that the last attempt before a deadline gets.
+const LAST_ATTEMPT: Duration = Duration::from_millis(500);
+/// The longest delay while this machine has no network, since attempts then put no load on any
+/// node.
+pub(crate) const OFFLINE_RETRY: Duration = Duration::from_secs(1);
+
+/// Returns a random delay of up to min(30 s, 0.5 s × 2^`tries`). `chance` is 64 random bits.
+pub fn back_off(tries: u32, chance: u64) -> Duration {
+    let factor = 1_u32.checked_shl(tries.min(31)).unwrap_or(u32::MAX);
+    let bound = INITIAL_BACKOFF.saturating_mul(factor).min(MAX_BACKOFF);
+    let bound_ms = u64::try_from(bound.as_millis()).unwrap_or(u64::MAX);
+    Duration::from_millis(chance % (bound_ms + 1))
+}
+
+/// Shortens the delay after `ending` so that a last attempt fits before the deadline. Returns
+/// `None` if no attempt fits.
+pub(crate) fn wait_before(
+    deadline: Duration,
+    now: Duration,
+    after: Duration,
+    ending: &Ending,
+) -> Option<Duration> {
+    let asked = match ending {
+        Ending::Told(error) => error.retry_after(),
+        Ending::NotConnected(_) | Ending::Cut(_) => Duration::ZERO,
+    };
+    let left = deadline.saturating_sub(now);
+    let after = match left > LAST_ATTEMPT {
+        true => after.min(left - LAST_ATTEMPT).max(asked.min(after)),
+        false => after,
+    };
+    (after < left).then_some(after)
+}
+
+/// What to do after a connection has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Next {
+    /// Reconnect after a delay.
+    Again {
+        after: Duration,
+        /// Whether to use the next known address.
+        elsewhere: bool,
+        /// Whether to fetch new credentials first.
+        renew: bool,
+    },
+    /// Report the error to the application.
+    GiveUp,
+}
+
+/// The reconnect state of one subscription or publish stream.
+#[derive(Clone, Debug, Default)]
+pub struct ReconnectPolicy {
+    tries: u32,
+    healthy_since: Option<Duration>,
+    rerouted: bool,
+    renewed: bool,
+    /// The number of known addresses, and of consecutive ones that were unreachable.
+    addresses: usize,
+    unreached: usize,
+    /// The application asked to reconnect: a failure before this time is retried without delay.
+    hurried: Option<Duration>,
+}
+
+impl ReconnectPolicy {
+    /// Creates a policy for this number of addresses. It backs off only after trying all of them.
+    pub fn among(addresses: usize) -> Self {
+        Self {
+            addresses,
+            ..Self::default()
+        }
+    }
+
+    /// Records that the node has responded, so that the session counts as healthy.
+    pub fn on_good(&mut self, now: Duration) {
+        self.healthy_since.get_or_insert(now);
+        self.renewed = false;
+    }
+
+    /// Records a request to reconnect now. It stays in effect for a while, because a connection
+    /// that looks open may be dead, and an unstable network may fail again.
+    pub(crate) fn on_hurry(&mut self, now: Duration) {
+        self.hurried = Some(now.saturating_add(HURRY_WINDOW));
+        self.tries = 0;
+    }
+
+    /// Returns what to do after an attempt has failed or a session has ended.
+    pub fn on_end(&mut self, ending: &Ending, now: Duration, chance: u64) -> Next {
+        let hurried = self.hurried.take().is_some_and(|until| now <= until);
+        // A delay that a node requests applies to every client.
+        let hurried = hurried && !matches!(ending, Ending::Told(_));
+        match self.after_end(ending, now, chance) {
+            Next::Again {
+                elsewhere, renew, ..
+            } if hurried => Next::Again {
+                after: Duration::ZERO,
+                elsewhere,
+                renew,
+            },
+            next @ (Next::Again { .. } | Next::GiveUp) => next,
+        }
+    }
+
+    fn after_end(&mut self, ending: &Ending, now: Duration, chance: u64) -> Next {
+        let lasted = self
+            .healthy_since
+            .take()
+            .map(|since| now.saturating_sub(since));
+        if lasted.is_some_and(|lasted| lasted >= HEALTHY_AFTER) {
+            *self = Self::among(self.addresses);
+        }
+        self.unreached = match ending {
+            Ending::NotConnected(_) => self.unreached + 1,
+            Ending::Cut(_) | Ending::Told(_) => 0,
+        };
+        match ending {
+            // Another node may be up, and a growing delay after each address would make it slow to
+            // find.
+            Ending::NotConnected(_) if self.unreached < self.addresses => Next::Again {
+                after: Duration::ZERO,
+                elsewhere: true,
+                renew: false,
+            },
+            Ending::NotConnected(_) if ending.is_local() => {
+                self.unreached = 0;
+                Next::Again {
+                    after: OFFLINE_RETRY - back_off(0, chance) / 2,
+                    elsewhere: true,
+                    renew: false,
+                }
+            }
+            // A node that does not respond may be down, so the next one is tried.
+            Ending::NotConnected(_) | Ending::Cut(_) => {
+                self.unreached = 0;
+                self.again(Duration::ZERO, true, chance)
+            }
+            Ending::Told(error) => self.after_error(error, chance),
+        }
+    }
+
+    fn after_error(&mut self, error: &ServerError, chance: u64) -> Next {
+        match error.advice() {
+            Advice::GiveUp => Next::GiveUp,
+            Advice::Reauthenticate if self.renewed => Next::GiveUp,
+            Advice::Reauthenticate => {
+                self.renewed = true;
+                // The node is healthy, so this does not increase the backoff.
+                Next::Again {
+                    after: back_off(0, chance).saturating_add(error.retry_after()),
+                    elsewhere: false,
+                    renew: true,
+                }
+            }
+            Advice::Reroute if !self.rerouted => {
+                self.rerouted = true;
+                Next::Again {
+                    after: Duration::ZERO,
+                    elsewhere: true,
+                    renew: false,
+                }
+            }
+            Advice::Reroute => self.again(error.retry_after(), true, chance),
+            Advice::RetryLater | Advice::RetrySameKey => {
+                self.again(error.retry_after(), false, chance)
+            }
+        }
+    }
+
+    fn again(&mut self, asked: Duration, elsewhere: bool, chance: u64) -> Next {
+        let after = back_off(self.tries, chance).saturating_add(asked);
+        self.tries = self.tries.saturating_add(1);
+        Next::Again {
+            after,
+            elsewhere,
+            renew: false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const S: Duration = Duration::from_secs(1);
+
+    fn told(json: &str) -> Ending {
+        ServerError::from_http(503, json.as_bytes()).into()
+    }
+
+    fn cut() -> Ending {
+        Ending::Cut("reset".to_owned())
+    }
+
+    fn waits(next: Next) -> Duration {
+        match next {
+            Next::Again { after, .. } => after,
+            Next::GiveUp => panic!("gave up"),
+        }
+    }
+
+    #[test]
+    fn back_off_doubles_up_to_half_a_minute_and_is_random() {
+        let longest = |tries: u32| (0..=40_000).map(|chance| back_off(tries, chance)).max();
+        assert_eq!(longest(0), Some(S / 2));
+        assert_eq!(longest(3), Some(4 * S));
+        assert_eq!(longest(6), Some(30 * S));
+        assert_eq!(longest(1_000), Some(30 * S));
+        assert_eq!(back_off(5, 0), Duration::ZERO);
+        assert_ne!(back_off(5, 1_234), back_off(5, 4_321));
+    }
+
+    #[test]
+    fn each_cut_waits_longer_until_half_a_minute_was_good() {
+        let mut reconnect = ReconnectPolicy::default();
+        let chance = 500;
+        assert_eq!(waits(reconnect.on_end(&cut(), S, chance)), S / 2);
+        reconnect.on_good(2 * S);
+        assert_eq!(reconnect.tries, 1);
+        reconnect.on_end(&cut(), 31 * S, chance);
+        assert_eq!(reconnect.tries, 2, "29 s were not enough");
+        reconnect.on_good(40 * S);
+        reconnect.on_end(&cut(), 70 * S, chance);
+        assert_eq!(reconnect.tries, 1, "30 s begin anew");
+    }
+
+    #[test]
+    fn all_known_addresses_are_tried_before_it_waits() {
+        let mut reconnect = ReconnectPolicy::among(3);
+        let refused = Ending::NotConnected("refused".to_owned());
+        let mut ends = || waits(reconnect.on_end(&refused, S, 500));
+        let rounds: Vec<_> = (0..6).map(|_| ends()).collect();
+        let none = Duration::ZERO;
+        assert_eq!(rounds, [none, none, S / 2, none, none, S / 2]);
+        assert_eq!(reconnect.tries, 2, "one for each round");
+    }
+
+    #[test]
+    fn a_node_that_leaves_sends_us_elsewhere_at_once_but_only_once() {
+        let draining = told(r#"{"code":"draining","advice":"reroute","retry_after_ms":800}"#);
+        let mut reconnect = ReconnectPolicy::default();
+        let at_once = Next::Again {
+            after: Duration::ZERO,
+            elsewhere: true,
+            renew: false,
+        };
+        assert_eq!(reconnect.on_end(&draining, S, 77), at_once);
+        let later = reconnect.on_end(&draining, 2 * S, 77);
+        assert_eq!(
+            later,
+            Next::Again {
+                after: Duration::from_millis(877),
+                elsewhere: true,
+                renew: false
+            }
+        );
+    }
+
+    #[test]
+    fn the_delay_that_a_node_requests_is_added() {
+        let busy = told(r#"{"code":"overloaded","retry_after_ms":1500}"#);
+        let mut reconnect = ReconnectPolicy::default();
+        let next = reconnect.on_end(&busy, S, 100);
+        assert_eq!(
+            next,
+            Next::Again {
+                after: Duration::from_millis(1600),
+                elsewhere: false,
+                renew: false
+            }
+        );
+    }
+
+    #[test]
+    fn credentials_are_renewed_once_before_giving_up() {
+        let expired = told(r#"{"code":"token_expired"}"#);
+        let mut reconnect = ReconnectPolicy::default();
+        assert!(matches!(
+            reconnect.on_end(&expired, S, 0),
+            Next::Again { renew: true, .. }
+        ));
+        assert_eq!(reconnect.on_end(&expired, S, 0), Next::GiveUp);
+        reconnect.on_good(S);
+        assert!(matches!(
+            reconnect.on_end(&expired, 2 * S, 0),
+            Next::Again { renew: true, .. }
+        ));
+    }
+
+    #[test]
+    fn a_long_back_off_leaves_room_for_a_last_attempt() {
+        let wait = |now, after| wait_before(10 * S, now, after, &cut());
+        assert_eq!(wait(S, 2 * S), Some(2 * S));
+        assert_eq!(wait(S, 30 * S), Some(17 * S / 2));
+        assert_eq!(wait(19 * S / 2, 30 * S), None);
+        let busy = told(r#"{"code":"overloaded","retry_after_ms":20000}"#);
+        assert_eq!(wait_before(10 * S, S, 21 * S, &busy), None);
+    }
+
+    #[test]
+    fn without_a_network_it_tries_every_second() {
+        let offline = Ending::NotConnected("n1:80: Network is unreachable (os error 101)".into());
+        let mut reconnect = ReconnectPolicy::among(1);
+        for chance in 0..100 {
+            let after = waits(reconnect.on_end(&offline, S, chance * 7_919));
+            assert!(S / 2 < after && after <= S, "{after:?}");
+        }
+    }
+
+    #[test]
+    fn a_permanent_refusal_is_not_retried() {
+        let mut reconnect = ReconnectPolicy::default();
+        assert_eq!(
+            reconnect.on_end(&told(r#"{"code":"forbidden"}"#), S, 0),
+            Next::GiveUp
+        );
+        let close = Ending::from(ServerError::from_close(4_700, ""));
+        assert_eq!(reconnect.on_end(&close, S, 0), Next::GiveUp);
+    }
+}

@@ -1,0 +1,133 @@
+//! Sends a read-only request to one node after another, until one responds or the timeout expires.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fanfare_core::name::TopicName;
+use http::Request;
+use http_body_util::Full;
+
+use crate::credential::{Cause, Credential};
+use crate::endpoint::{Address, Endpoints};
+use crate::error::Error;
+use crate::http::Http;
+use crate::machine::Machine;
+use crate::reconnect::{Next, ReconnectPolicy, wait_before};
+use crate::server_error::{Ending, ServerError};
+use crate::tokens::{Need, Store};
+use crate::transport::malformed;
+
+/// The timeout for one attempt.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The addresses, tokens and timeout for a client's single requests.
+pub(crate) struct Requester {
+    pub(crate) machine: Machine,
+    pub(crate) endpoints: Endpoints,
+    pub(crate) timeout: Duration,
+    pub(crate) tokens: Arc<Store>,
+}
+
+impl Requester {
+    /// Retries `ask` until it succeeds or fails permanently. It receives one of the `addresses`,
+    /// and the value of the `authorization` header.
+    pub(crate) async fn ask<T, F: Future<Output = Result<T, Ending>>>(
+        &self,
+        topic: &TopicName,
+        addresses: &[Address],
+        ask: impl Fn(Address, Option<String>) -> F,
+    ) -> Result<T, Error> {
+        let machine = &self.machine;
+        let limit = machine.clock.now().saturating_add(self.timeout);
+        let mut reconnect = ReconnectPolicy::among(addresses.len());
+        let mut credential = Credential::new(self.tokens.clone(), machine.clock.clone());
+        let interest = self.tokens.interest(topic, Need::Request);
+        // The refusal that a newer token may lift, and the call of the token that got it.
+        let mut denied: Option<(Ending, u64)> = None;
+        let mut node = 0_usize;
+        loop {
+            let at = node.checked_rem(addresses.len());
+            let address = at.and_then(|at| addresses.get(at));
+            let address =
+                address.ok_or_else(|| Error::Unreachable("there is no address".into()))?;
+            let denied_call = denied.as_ref().map_or(0, |(_, call)| *call);
+            let token = tokio::select! { biased;
+                token = self.tokens.token(|token| token.call > denied_call) => {
+                    token.map_err(Error::Refused)?
+                }
+                () = machine.clock.sleep_until(limit) => {
+                    let denial = denied.as_ref().map(|(why, _)| why);
+                    return Err(self.tokens.why_missing(denial).into());
+                }
+            };
+            let header = token.header();
+            credential.on_connect(token);
+            let late = machine
+                .clock
+                .now()
+                .saturating_add(ATTEMPT_TIMEOUT)
+                .min(limit);
+            let ending = tokio::select! { biased;
+                response = ask(address.clone(), header) => match response {
+                    Ok(response) => {
+                        credential.on_accepted();
+                        return Ok(response);
+                    }
+                    Err(ending) => ending,
+                },
+                () = machine.clock.sleep_until(late) => {
+                    Ending::Cut(format!("{address}: no answer in time"))
+                }
+            };
+            denied = None;
+            match credential.on_error(&ending) {
+                Cause::Token => continue,
+                Cause::Denied if credential.may_retry(&interest) => {
+                    denied = Some((ending, credential.call()));
+                    continue;
+                }
+                Cause::Denied => return Err(ending.into()),
+                // The same URL would be too long again.
+                Cause::Other if matches!(&ending, Ending::Told(error) if error.is_url_too_long()) =>
+                {
+                    return Err(ending.into());
+                }
+                Cause::Other => {}
+            }
+            let now = machine.clock.now();
+            let next = reconnect.on_end(&ending, now, machine.chance.next_u64());
+            let Next::Again {
+                after, elsewhere, ..
+            } = next
+            else {
+                return Err(ending.into());
+            };
+            let Some(after) = wait_before(limit, now, after, &ending) else {
+                machine.clock.sleep_until(limit).await;
+                return Err(ending.into());
+            };
+            node = node.wrapping_add(usize::from(elsewhere));
+            machine.clock.sleep(after).await;
+        }
+    }
+
+    /// Sends a `GET`, and returns the body of a successful response.
+    pub(crate) async fn get(
+        &self,
+        http: &mut Http,
+        path: &[u8],
+        token: Option<&str>,
+    ) -> Result<Bytes, Ending> {
+        let mut request = Request::get(path);
+        if let Some(token) = token {
+            request = request.header(http::header::AUTHORIZATION, token);
+        }
+        let request = request.body(Full::<Bytes>::default()).map_err(malformed)?;
+        let response = http.ask(request).await?;
+        match response.status() {
+            http::StatusCode::OK => Ok(response.into_body()),
+            _ => Err(ServerError::from_response(&response, self.machine.clock.wall_ms()).into()),
+        }
+    }
+}

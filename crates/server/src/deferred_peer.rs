@@ -1,0 +1,117 @@
+//! A stand-in for this node's broker, because connections and listeners are created before it.
+//! Until the broker is set, reads are redirected and links close immediately.
+
+use std::sync::{Arc, OnceLock};
+
+use fanfare_core::gap::{Page, Resumed};
+use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::link::{
+    EdgeMessage, LeaderMessage, PageRequest, PublishAnswer, PublishRequest, ReadError, Redirect,
+    ResumeRequest,
+};
+use fanfare_core::message::Draft;
+use fanfare_core::presence::link::{Question, Report};
+use fanfare_core::presence::{MemberList, MemberQuery};
+use fanfare_core::receipt::Receipt;
+use fanfare_core::shard::{RuleChange, Toll};
+use fanfare_rpc::peer::{Peer, Read};
+use fanfare_rpc::topics::{TopicCommand, TopicRow};
+use futures_util::future::{BoxFuture, FutureExt as _, ready};
+use tokio::sync::mpsc;
+
+/// Forwards calls to this node's broker once it exists. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct DeferredPeer(Arc<OnceLock<Arc<dyn Peer>>>);
+
+impl DeferredPeer {
+    /// Forwards all further calls to `peer`. Only the first call of this method has an effect.
+    pub(crate) fn set(&self, peer: Arc<dyn Peer>) {
+        self.0.get_or_init(|| peer);
+    }
+}
+
+fn redirect() -> ReadError {
+    ReadError::Reroute(Redirect::default())
+}
+
+impl Peer for DeferredPeer {
+    fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishAnswer> {
+        match self.0.get() {
+            Some(peer) => peer.publish(drafts),
+            None => mpsc::channel(1).1,
+        }
+    }
+
+    fn deliver(
+        &self,
+        edge: NodeId,
+        messages: mpsc::Receiver<EdgeMessage>,
+    ) -> mpsc::Receiver<LeaderMessage> {
+        match self.0.get() {
+            Some(peer) => peer.deliver(edge, messages),
+            None => mpsc::channel(1).1,
+        }
+    }
+
+    fn presence(&self, edge: NodeId, reports: mpsc::Receiver<Report>) -> mpsc::Receiver<Question> {
+        match self.0.get() {
+            Some(peer) => peer.presence(edge, reports),
+            None => mpsc::channel(1).1,
+        }
+    }
+
+    fn members(&self, shard: ShardId, query: MemberQuery) -> Read<MemberList> {
+        match self.0.get() {
+            Some(peer) => peer.members(shard, query),
+            None => ready(Err(redirect())).boxed(),
+        }
+    }
+
+    fn resume_from(
+        &self,
+        shard: ShardId,
+        requests: Vec<ResumeRequest>,
+        wait_ms: u32,
+    ) -> BoxFuture<'static, Vec<Result<Resumed, ReadError>>> {
+        match self.0.get() {
+            Some(peer) => peer.resume_from(shard, requests, wait_ms),
+            None => ready(requests.iter().map(|_| Err(redirect())).collect()).boxed(),
+        }
+    }
+
+    fn look(&self, shard: ShardId, request: &ResumeRequest) -> Option<Resumed> {
+        self.0.get()?.look(shard, request)
+    }
+
+    fn place(&self, shard: ShardId, draft: &Draft) -> Option<Receipt> {
+        self.0.get()?.place(shard, draft)
+    }
+
+    fn page(&self, request: PageRequest) -> Read<Page> {
+        match self.0.get() {
+            Some(peer) => peer.page(request),
+            None => ready(Err(redirect())).boxed(),
+        }
+    }
+
+    fn leader(&self, shard: ShardId) -> BoxFuture<'static, Redirect> {
+        match self.0.get() {
+            Some(peer) => peer.leader(shard),
+            None => ready(Redirect::default()).boxed(),
+        }
+    }
+
+    fn topics(&self, shard: ShardId, command: TopicCommand) -> Read<Vec<TopicRow>> {
+        match self.0.get() {
+            Some(peer) => peer.topics(shard, command),
+            None => ready(Err(redirect())).boxed(),
+        }
+    }
+
+    fn weigh(&self, shard: ShardId, change: RuleChange) -> Read<Toll> {
+        match self.0.get() {
+            Some(peer) => peer.weigh(shard, change),
+            None => ready(Err(redirect())).boxed(),
+        }
+    }
+}

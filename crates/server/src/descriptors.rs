@@ -1,0 +1,77 @@
+//! Divides the file descriptors of the process among clients, peers, operators and the disk.
+
+use fanfare_host::descriptor_limit;
+
+/// Maximum and minimum number of descriptors that sessions may not use.
+const MAX_RESERVED: u64 = 4_096;
+const MIN_RESERVED: u64 = 128;
+/// Minimum number of descriptors kept for the log, snapshots and outgoing connections. A node that
+/// cannot open a log file has to stop.
+const MIN_INTERNAL: u64 = 40;
+/// Maximum number of connections from other nodes, and from operators.
+const MAX_PEERS: u64 = 1_024;
+const MAX_OPERATORS: u64 = 256;
+
+/// The number of descriptors that each kind of connection may use, so that a flood on one port
+/// cannot starve the other ports or the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct DescriptorBudget {
+    pub(crate) sessions: usize,
+    /// Client connections. They exceed `sessions` because some clients only poll, publish or are
+    /// about to be refused.
+    pub(crate) connections: usize,
+    pub(crate) peers: usize,
+    pub(crate) operators: usize,
+}
+
+impl DescriptorBudget {
+    /// Returns the budget for this process's descriptor limit, or an unlimited one if it is
+    /// unknown.
+    pub(crate) fn for_process() -> Self {
+        Self::new(descriptor_limit().unwrap_or(u64::MAX))
+    }
+
+    /// Divides `descriptors` among the kinds of connection.
+    pub(crate) fn new(descriptors: u64) -> Self {
+        let reserved = MAX_RESERVED
+            .min((descriptors / 4).max(MIN_RESERVED))
+            .min(descriptors / 2);
+        let (peers, operators) = (
+            MAX_PEERS.min(reserved / 3),
+            MAX_OPERATORS.min(reserved / 16),
+        );
+        let internal = MIN_INTERNAL.max(reserved / 4);
+        let count = |left: u64| usize::try_from(left).unwrap_or(usize::MAX).max(1);
+        Self {
+            sessions: count(descriptors - reserved),
+            connections: count(descriptors.saturating_sub(peers + operators + internal)),
+            peers: count(peers),
+            operators: count(operators),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn descriptors_are_reserved_for_peers_operators_and_the_disk() {
+        let budget = |descriptors| {
+            let budget = DescriptorBudget::new(descriptors);
+            let all = budget.connections + budget.peers + budget.operators;
+            assert!(budget.sessions <= budget.connections);
+            assert!(all + 40 <= usize::try_from(descriptors).unwrap());
+            (
+                budget.sessions,
+                budget.connections,
+                budget.peers,
+                budget.operators,
+            )
+        };
+        assert_eq!(budget(1_048_576), (1_044_480, 1_046_272, 1_024, 256));
+        assert_eq!(budget(16_384), (12_288, 14_080, 1_024, 256));
+        assert_eq!(budget(1_024), (768, 859, 85, 16));
+        assert_eq!(budget(256), (128, 166, 42, 8));
+    }
+}

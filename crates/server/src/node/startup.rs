@@ -1,0 +1,399 @@
+//! Startup after log recovery: joins the cluster, builds the broker and the edge, and serves the
+//! public ports.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use axum::Router;
+use fanfare_broker::{Broker, BrokerDeps, BrokerOptions};
+use fanfare_cluster::{ClusterHandle, InitError, Seen};
+use fanfare_consensus::barrier::Barrier;
+use fanfare_core::id::{NodeId, ShardId};
+use fanfare_core::likeness::Reports;
+use fanfare_core::placement::meta_voters;
+use fanfare_core::view::{Command, Outcome};
+use fanfare_edge::Edge;
+use fanfare_edge::config::EdgeDeps;
+use fanfare_gateway::GrpcApi;
+use fanfare_rpc::identity::Identity;
+use fanfare_rpc::members::{HandOver, ReplicaStatus};
+use fanfare_rpc::server::{self, PublicServices, public_routes};
+use tokio::sync::watch;
+
+use super::early::Public;
+use super::running::RunningNode;
+use super::shared::Shared;
+use super::{Mode, leave, listeners, readiness, settings};
+use crate::admin::{Admin, Rules, SubjectRevoker, alive};
+use crate::codec;
+use crate::gauges::{applied, replica_report};
+use crate::health::Condition;
+
+/// Interval between reports of this node's replicas to the rest of the cluster.
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+/// Number of reports between two comparisons with the state of other nodes' replicas.
+const COMPARE_EVERY: u32 = 4;
+/// Number of reports between two checks of how far the replicas' logs extend.
+const COPIES_EVERY: u32 = 4;
+/// Maximum size of a gRPC message: the largest payload plus its envelope.
+const MAX_MESSAGE: usize = 1 << 20;
+
+/// How long a node that requires credentials waits for its cluster before it authorizes
+/// administrators by its last known view.
+const ADMISSION_WAIT: Duration = Duration::from_secs(10);
+const ADMIN_PATH: &str = "/fanfare.v1.ClusterAdmin/";
+
+/// Joins the cluster and starts serving the public ports. A failure stops the node.
+pub(crate) async fn run(
+    shared: Arc<Shared>,
+    mode: Mode,
+    public: Public,
+    running: watch::Sender<Option<Arc<RunningNode>>>,
+) {
+    match join(&shared, &mode, &public).await {
+        Ok(Some(node_parts)) => {
+            let node_parts = Arc::new(node_parts);
+            shared
+                .tracker
+                .spawn(leave::follow(Arc::clone(&shared), Arc::clone(&node_parts)));
+            running.send_replace(Some(node_parts));
+        }
+        Ok(None) => tracing::info!("stopped while starting"),
+        Err(why) => shared.fail(why),
+    }
+}
+
+/// Runs the steps of startup. Returns `None` if the node began to shut down first; only steps that
+/// wait for other nodes are cancelled for that.
+async fn join(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Option<RunningNode>> {
+    if let Some(shards) = mode.init {
+        // This runs concurrently, because `start` below waits until an empty node has become a
+        // member.
+        let (shared, leave) = (Arc::clone(shared), shared.leave.clone());
+        shared
+            .tracker
+            .clone()
+            .spawn(leave.run_until_cancelled_owned(init(shared, shards)));
+    }
+    let starting = Box::pin(shared.cluster.start());
+    let Some(handle) = shared.leave.run_until_cancelled(starting).await else {
+        return Ok(None);
+    };
+    let handle =
+        handle.map_err(|why| leave::fatal_error(why, "the node cannot join its cluster"))?;
+    shared.started.handle.get_or_init(|| handle.clone());
+    let own = handle.identity();
+    shared.identity.send_replace(Some(Identity {
+        cluster: own.cluster,
+        node: own.node,
+        generation: own.generation,
+        disk: own.disk,
+    }));
+    shared.run(forward_views(Arc::clone(shared), handle.view()));
+    shared.run(watch_metadata(Arc::clone(shared), handle.clone()));
+
+    let broker = Arc::new(broker(shared, &handle).await?);
+    shared.started.broker.get_or_init(|| Arc::clone(&broker));
+    shared.own.set(broker.peer());
+    shared.run(report(
+        Arc::clone(shared),
+        Arc::clone(&broker),
+        handle.clone(),
+    ));
+    shared.run(transfer_leaderships(handle.clone(), Arc::clone(&broker)));
+    let edge = Arc::new(edge(shared, &handle).await?);
+    shared.started.edge.get_or_init(|| Arc::clone(&edge));
+    let extra = [&mode.routes, &mode.page].into_iter().flatten().cloned();
+    let gateway = &public.gateway;
+    let pages = extra
+        .reduce(Router::merge)
+        .map(|pages| gateway.pages(pages));
+    let (routes, health) = services(shared, &handle, &broker, &edge)?;
+    let routes = listeners::router(routes);
+    let admin_routes = routes.clone();
+    let serve = || {
+        if let Some(pages) = pages {
+            public.edge.serve(pages.fallback_service(gateway.router()));
+        }
+        gateway.start(Edge::clone(&edge));
+        public.grpc.serve(routes);
+    };
+    // A node that checks credentials must not serve before it is admitted, because only then does
+    // it know what was revoked while it was down.
+    let deferred_serve = if shared.config.insecure_open {
+        serve();
+        None
+    } else {
+        Some(serve)
+    };
+    shared.health.complete(Condition::Accepting);
+    shared.run(readiness::follow(
+        Arc::clone(shared),
+        handle.clone(),
+        health.clone(),
+    ));
+    let ready = async {
+        tokio::select! { biased;
+            ready = handle.ready() => return ready,
+            () = shared.clock.sleep(ADMISSION_WAIT) => {}
+        }
+        // Without a majority the node is never admitted, and the operator needs its admin API to
+        // repair that. With a majority, other nodes have newer information about who is an
+        // administrator.
+        let metadata = handle.clone();
+        let alone = move || !reaches_majority(&metadata);
+        public.grpc.serve_interim(ADMIN_PATH, admin_routes, alone);
+        handle.ready().await
+    };
+    let Some(ready) = shared.leave.run_until_cancelled(ready).await else {
+        return Ok(None);
+    };
+    ready.map_err(|why| leave::fatal_error(why, "the cluster does not accept this node"))?;
+    if let Some(serve) = deferred_serve {
+        serve();
+    }
+    shared.health.complete(Condition::Member);
+    tracing::info!(node = %own.node, generation = %own.generation, "this node has joined the cluster");
+    Ok(Some(RunningNode {
+        handle,
+        broker,
+        edge,
+        grpc: health,
+    }))
+}
+
+/// Returns true if this node can reach a majority of the metadata group's voters.
+fn reaches_majority(handle: &ClusterHandle) -> bool {
+    let (voters, alive) = (meta_voters(&handle.newest_view()), alive(handle));
+    let reachable = voters.iter().filter(|voter| alive.contains(&voter.node));
+    reachable.count() * 2 > voters.len()
+}
+
+/// Creates a cluster if this node's disk is empty, retrying until all seeds are up.
+async fn init(shared: Arc<Shared>, shards: u32) {
+    loop {
+        match shared.cluster.init(shards).await {
+            Ok(_) | Err(InitError::Member { .. }) => return,
+            Err(why) => tracing::debug!(why = %why, "the cluster was not created yet"),
+        }
+        shared.clock.sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Forwards each view to the parts that were built before the node had one.
+async fn forward_views(
+    shared: Arc<Shared>,
+    mut views: watch::Receiver<Arc<fanfare_core::view::View>>,
+) {
+    loop {
+        let view = Arc::clone(&views.borrow_and_update());
+        shared.views.send_replace(view);
+        if views.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Stops the node if its metadata replica fails, because it would no longer learn of changes to
+/// itself.
+async fn watch_metadata(shared: Arc<Shared>, handle: ClusterHandle) {
+    let why = handle.failed().await;
+    shared.fail(leave::fatal_error(
+        why,
+        "this node's replica of the metadata stopped",
+    ));
+}
+
+/// Carries out the leadership transfers that the metadata leader requests.
+async fn transfer_leaderships(handle: ClusterHandle, broker: Arc<Broker>) {
+    let mut wanted = handle.handovers();
+    loop {
+        let request = *wanted.borrow_and_update();
+        if let Some(HandOver {
+            shard,
+            term,
+            successor,
+        }) = request
+        {
+            broker.transfer_in(shard, term, successor);
+        }
+        if wanted.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Periodically reports the state of this node's replicas to the cluster and to the metrics.
+async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle) {
+    let most = u64::try_from(shared.config.edge.max_sessions);
+    let limit = &shared.metrics.gauges.sessions_limit;
+    limit.set(most.unwrap_or(u64::MAX));
+    let budget = shared.config.history.budget;
+    shared.metrics.gauges.history_budget.set(budget);
+    let mut rounds = 0_u32;
+    let mut known = BTreeMap::new();
+    loop {
+        let held = broker.status();
+        shared.metrics.gauges.update_usage(&held);
+        if rounds.is_multiple_of(COMPARE_EVERY) {
+            let view = shared.views.borrow();
+            shared.metrics.capacity.update(&view, &held, budget);
+            shared.metrics.capacity.namesakes.set(handle.namesakes());
+        }
+        let rows: Vec<ReplicaStatus> = held.into_iter().map(replica_report).collect();
+        if rounds.is_multiple_of(COMPARE_EVERY) {
+            let others = handle.seen();
+            shared
+                .reports
+                .send_replace(Arc::new(reports(&others, &rows)));
+            known = applied(others.values().flat_map(|seen| &seen.heartbeat.replicas));
+        }
+        let gauges = &shared.metrics.gauges;
+        gauges.update(&shared.views.borrow(), &rows, &known);
+        shared.replicas.send_replace(rows);
+        // Only operators need this, and only for groups that make no progress, so it may be stale.
+        if rounds.is_multiple_of(COPIES_EVERY) {
+            shared.copies.send_replace(broker.copies());
+        }
+        rounds = rounds.wrapping_add(1);
+        let me = handle.identity().node;
+        let ahead = handle.clocks().get(&me).copied().unwrap_or_default();
+        shared.metrics.gauges.clock_off.set(ahead.unsigned_abs());
+        let slow = handle.slow().contains(&me);
+        shared.metrics.store.log_slow.set(u64::from(slow));
+        let full = handle.full();
+        shared.full.send_if_modified(|known| {
+            let changed = *known != full;
+            *known = full;
+            changed
+        });
+        shared.clock.sleep(REPORT_INTERVAL).await;
+    }
+}
+
+/// Collects what other nodes report about their replicas of the shards that this node has.
+fn reports(others: &BTreeMap<NodeId, Seen>, own: &[ReplicaStatus]) -> Reports {
+    let here: BTreeSet<ShardId> = own.iter().map(|row| row.shard).collect();
+    let mut reports = Reports::default();
+    for seen in others.values().filter(|seen| seen.alive) {
+        let rows = seen.heartbeat.replicas.iter();
+        for row in rows.filter(|row| here.contains(&row.shard)) {
+            reports.add(row.replica, seen.heartbeat.rules, row.likeness.clone());
+        }
+    }
+    reports
+}
+
+async fn broker(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Broker> {
+    let captured = (Arc::clone(shared), handle.clone());
+    let propose = Arc::new(move |command: Command| {
+        let (shared, handle) = &captured;
+        let (handle, barriers) = (handle.clone(), shared.barriers.clone());
+        shared.run(async move {
+            match (&command, handle.propose(&command).await) {
+                (_, Ok(Outcome::Refused(why))) => tracing::warn!(?command, %why, "refused"),
+                (Command::Left { shard, .. }, Ok(_)) => {
+                    barriers.pass(Barrier::ViewRecorded, Some(*shard)).await;
+                }
+                (Command::ReplicasLost { node, .. }, Ok(_)) => {
+                    tracing::warn!(%node, "replicas that cannot be trusted are copied again from other nodes");
+                }
+                (_, Ok(_)) => {}
+                // The broker retries.
+                (_, Err(why)) => tracing::debug!(?command, %why, "not in the view yet"),
+            }
+        });
+    });
+    let defaults = BrokerOptions::default();
+    let deps = BrokerDeps {
+        node: handle.identity().node,
+        groups: shared.groups.clone(),
+        rng: Arc::clone(&shared.rng),
+        view: handle.view(),
+        entries: codec::entries(),
+        blocks: codec::blocks(),
+        propose,
+        full: shared.full.subscribe(),
+        reports: shared.reports.subscribe(),
+        barriers: shared.barriers.clone(),
+        metrics: Arc::clone(&shared.metrics.broker),
+        options: BrokerOptions {
+            history_budget: shared.config.history.budget,
+            presence_bytes: shared.config.presence.bytes,
+            election: shared.config.raft.election,
+            shard_keys: shared.shard_keys.unwrap_or(defaults.shard_keys),
+            ..defaults
+        },
+    };
+    Broker::build(deps)
+        .await
+        .context("the broker failed to start")
+}
+
+async fn edge(shared: &Arc<Shared>, handle: &ClusterHandle) -> Result<Edge> {
+    let mut settings = settings::edge(&shared.config)?;
+    settings.auth.tokens.clone_from(&shared.tokens);
+    settings.auth.revoker = Some(Arc::new(revoker(shared, handle)));
+    settings.presence.restarted = handle.identity().generation.0 > 1;
+    let deps = EdgeDeps {
+        clock: Arc::clone(&shared.clock),
+        rng: Arc::clone(&shared.rng),
+        node: handle.identity().node,
+        view: handle.view(),
+        peers: Arc::new(shared.clients.clone()),
+        tracker: shared.tracker.clone(),
+        stop: shared.stop.clone(),
+        metrics: Arc::clone(&shared.metrics.edge),
+        backlog: Arc::clone(&shared.backlog),
+        pressure: Arc::clone(&shared.pressure),
+    };
+    Edge::build(settings, deps)
+        .await
+        .context("the edge failed to start")
+}
+
+fn revoker(shared: &Shared, handle: &ClusterHandle) -> SubjectRevoker {
+    let clock = Arc::clone(&shared.clock);
+    SubjectRevoker::new(handle.clone(), clock, &shared.config.auth)
+}
+
+fn services(
+    shared: &Arc<Shared>,
+    handle: &ClusterHandle,
+    broker: &Arc<Broker>,
+    edge: &Edge,
+) -> Result<(server::Routes, server::Health)> {
+    let rules = Arc::new(Rules(handle.clone()));
+    let api = Arc::new(GrpcApi::new(edge.clone()));
+    let topics = edge.topic_admin(api.admin_gate(), rules);
+    let rng = Arc::clone(&shared.rng);
+    let admin = Admin {
+        handle: handle.clone(),
+        broker: Arc::clone(broker),
+        topics: Arc::clone(&topics),
+        gate: api.admin_gate(),
+        tracker: shared.tracker.apart(),
+        stop: shared.stop.clone(),
+        roster: edge.roster(),
+        metrics: Arc::clone(&shared.metrics),
+        clock: Arc::clone(&shared.clock),
+        health: shared.health.clone(),
+        rng: Arc::clone(&shared.rng),
+        revoker: revoker(shared, handle),
+    };
+    let services = PublicServices {
+        publisher: api.clone(),
+        subscriber: api.clone(),
+        history: api.clone(),
+        presence: api.clone(),
+        topics,
+        cluster: Arc::new(admin),
+        gate: api.gate(),
+        request_ids: Arc::new(move || format!("r-{:016x}", rng.next_u64())),
+        tasks: shared.tracker.unwatched(),
+        max_message: MAX_MESSAGE,
+    };
+    public_routes(services).context("the gRPC services")
+}

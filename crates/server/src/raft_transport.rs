@@ -1,0 +1,276 @@
+//! Connects the raft transport traits of `consensus` to the opaque raft calls of `rpc`, so that
+//! neither crate depends on the other. The cluster's routes map each replica to its node.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use fanfare_cluster::Routes;
+use fanfare_consensus::{Call, GroupId, Kind, RaftServer, Route, Wire, WireError};
+use fanfare_core::id::{NodeId, ReplicaId, ShardId};
+use fanfare_host::Tasks;
+use fanfare_rpc::client::{At, PeerClients};
+use fanfare_rpc::raft::{RaftCall, RaftError, RaftHandler, RaftRoute};
+use futures_util::future::{BoxFuture, FutureExt as _};
+use tokio::sync::mpsc;
+
+/// Upper bound on the duration of a call. Raft's own deadlines are shorter.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The wire value of the snapshot call kind. Snapshots use the bulk connection.
+const SNAPSHOT_KIND: u32 = 5;
+
+/// Sends raft messages to other replicas. `clients` is set later, because creating it requires
+/// parts that are built on this transport.
+#[derive(Clone)]
+pub(crate) struct RaftTransport {
+    pub(crate) routes: Routes,
+    pub(crate) clients: Arc<OnceLock<PeerClients>>,
+    pub(crate) tasks: Tasks,
+}
+
+impl RaftTransport {
+    fn find(&self, to: ReplicaId) -> Result<(&PeerClients, At), WireError> {
+        let clients = self.clients.get().ok_or(WireError::NoAddress(to))?;
+        let target = self.routes.replica(to).ok_or(WireError::NoAddress(to))?;
+        let at = At {
+            node: target.node,
+            generation: target.generation,
+            address: target.address,
+        };
+        Ok((clients, at))
+    }
+}
+
+impl Wire for RaftTransport {
+    fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, WireError>> {
+        let Call { route, kind, body } = call;
+        let pending = self.find(route.to).map(|(clients, at)| {
+            let call = RaftCall {
+                route: to_rpc(route, kind),
+                body,
+                bulk: false,
+            };
+            clients.raft(&at, call, CALL_TIMEOUT)
+        });
+        async move { pending?.await.map_err(from_rpc) }.boxed()
+    }
+
+    fn heartbeat(&self, route: Route, body: Bytes) -> BoxFuture<'static, Result<Bytes, WireError>> {
+        let pending = self.find(route.to).map(|(clients, at)| {
+            clients.raft_heartbeat(&at, to_rpc(route, Kind::Append), body, CALL_TIMEOUT)
+        });
+        async move { pending?.await.map_err(from_rpc) }.boxed()
+    }
+
+    fn appends(
+        &self,
+        route: Route,
+        bodies: mpsc::Receiver<Bytes>,
+    ) -> mpsc::Receiver<Result<Bytes, WireError>> {
+        self.pipeline(route, Kind::Append, bodies)
+    }
+
+    fn snapshot(
+        &self,
+        route: Route,
+        bodies: mpsc::Receiver<Bytes>,
+    ) -> mpsc::Receiver<Result<Bytes, WireError>> {
+        self.pipeline(route, Kind::Snapshot, bodies)
+    }
+}
+
+impl RaftTransport {
+    fn pipeline(
+        &self,
+        route: Route,
+        kind: Kind,
+        bodies: mpsc::Receiver<Bytes>,
+    ) -> mpsc::Receiver<Result<Bytes, WireError>> {
+        let (responses, rx) = mpsc::channel(8);
+        let found = self.find(route.to);
+        let mut opened = match found {
+            Ok((clients, at)) => {
+                let bulk = kind == Kind::Snapshot;
+                clients.raft_pipeline(&at, to_rpc(route, kind), bulk, bodies)
+            }
+            Err(error) => {
+                // This cannot fail, because the channel is new and empty.
+                drop(responses.try_send(Err(error)));
+                return rx;
+            }
+        };
+        self.tasks.spawn(async move {
+            loop {
+                let response = tokio::select! { biased;
+                    () = responses.closed() => return,
+                    response = opened.recv() => response,
+                };
+                let Some(response) = response else { return };
+                if responses.send(response.map_err(from_rpc)).await.is_err() {
+                    return;
+                }
+            }
+        });
+        rx
+    }
+}
+
+/// Passes incoming raft calls to the replicas of this node.
+pub(crate) struct RaftService(pub(crate) RaftServer);
+
+impl RaftHandler for RaftService {
+    fn serve(
+        &self,
+        _sender: NodeId,
+        route: RaftRoute,
+        body: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, RaftError>> {
+        let server = self.0.clone();
+        async move {
+            let (route, kind) = from_route(route)?;
+            server
+                .serve(Call { route, kind, body })
+                .await
+                .map_err(to_error)
+        }
+        .boxed()
+    }
+
+    fn serve_pipeline(
+        &self,
+        _sender: NodeId,
+        route: RaftRoute,
+        bodies: mpsc::Receiver<Bytes>,
+        responses: mpsc::Sender<Result<Bytes, RaftError>>,
+    ) -> BoxFuture<'static, ()> {
+        let server = self.0.clone();
+        async move {
+            let (route, kind) = match from_route(route) {
+                Ok(known) => known,
+                // The send fails only if the caller has disconnected.
+                Err(error) => return drop(responses.send(Err(error)).await),
+            };
+            let (inner, mut served) = mpsc::channel::<Result<Bytes, WireError>>(8);
+            // If the caller disconnects, this future drops its receiver, which stops the server.
+            let forward = async move {
+                while let Some(response) = served.recv().await {
+                    if responses.send(response.map_err(to_error)).await.is_err() {
+                        return;
+                    }
+                }
+            };
+            let serve = async {
+                match kind {
+                    Kind::Snapshot => server.serve_snapshot(route, bodies, inner).await,
+                    Kind::Append | Kind::Vote | Kind::PreVote | Kind::Transfer => {
+                        server.serve_appends(route, bodies, inner).await;
+                    }
+                }
+            };
+            tokio::join!(serve, forward);
+        }
+        .boxed()
+    }
+}
+
+fn to_rpc(route: Route, kind: Kind) -> RaftRoute {
+    let shard = match route.group {
+        GroupId::Meta => None,
+        GroupId::Shard(shard) => Some(shard.0),
+    };
+    let kind = match kind {
+        Kind::Append => 1,
+        Kind::Vote => 2,
+        Kind::PreVote => 3,
+        Kind::Transfer => 4,
+        Kind::Snapshot => SNAPSHOT_KIND,
+    };
+    RaftRoute {
+        shard,
+        from: route.from.0,
+        to: route.to.0,
+        kind,
+    }
+}
+
+fn from_route(route: RaftRoute) -> Result<(Route, Kind), RaftError> {
+    let kind = match route.kind {
+        1 => Kind::Append,
+        2 => Kind::Vote,
+        3 => Kind::PreVote,
+        4 => Kind::Transfer,
+        SNAPSHOT_KIND => Kind::Snapshot,
+        other => return Err(RaftError::Failed(format!("unknown kind of call: {other}"))),
+    };
+    let group = route
+        .shard
+        .map_or(GroupId::Meta, |shard| GroupId::Shard(ShardId(shard)));
+    Ok((
+        Route {
+            group,
+            from: ReplicaId(route.from),
+            to: ReplicaId(route.to),
+        },
+        kind,
+    ))
+}
+
+fn from_rpc(error: RaftError) -> WireError {
+    match error {
+        RaftError::NotHere => WireError::NotHere,
+        RaftError::Timeout => WireError::Timeout,
+        other @ (RaftError::UnknownNode
+        | RaftError::Misdirected(_)
+        | RaftError::Unreachable(_)
+        | RaftError::Failed(_)) => WireError::Unreachable(other.to_string()),
+    }
+}
+
+fn to_error(error: WireError) -> RaftError {
+    match error {
+        WireError::NotHere => RaftError::NotHere,
+        WireError::Timeout => RaftError::Timeout,
+        WireError::NoAddress(_) => RaftError::UnknownNode,
+        WireError::Unreachable(why) => RaftError::Failed(why),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn routes_round_trip() {
+        for group in [
+            GroupId::Meta,
+            GroupId::Shard(ShardId(0)),
+            GroupId::Shard(ShardId(7)),
+        ] {
+            for kind in [
+                Kind::Append,
+                Kind::Vote,
+                Kind::PreVote,
+                Kind::Transfer,
+                Kind::Snapshot,
+            ] {
+                let route = Route {
+                    group,
+                    from: ReplicaId(1),
+                    to: ReplicaId(2),
+                };
+                assert_eq!(from_route(to_rpc(route, kind)), Ok((route, kind)));
+            }
+        }
+    }
+
+    #[test]
+    fn an_unknown_kind_is_refused() {
+        let route = RaftRoute {
+            shard: None,
+            from: 1,
+            to: 2,
+            kind: 9,
+        };
+        assert!(from_route(route).is_err());
+    }
+}
