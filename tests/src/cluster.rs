@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_core::grant::Grants;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::position::Position;
-use fanfare_host::{Clock as _, Faults, RealClock, Trials};
+use fanfare_host::{Clock as _, FailPoints, Faults, RealClock};
 use fanfare_server::barrier::Barriers;
 use fanfare_server::config::{Auth, Edge};
 use fanfare_server::dev::{self, Act, Addresses, Logs, Plan, Times};
@@ -56,7 +56,7 @@ pub struct Setup {
     /// What the disk of each node is to fail; the story keeps clones.
     pub faults: Vec<Faults>,
     /// Which tasks and actors of each node are to fail.
-    pub trials: Vec<Trials>,
+    pub trials: Vec<FailPoints>,
     /// Keys of tokens, and what callers may do; by default there is no key.
     pub auth: Auth,
     /// Callers without a credential may do nothing but what `auth.anonymous` says.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use fanfare_consensus::Status;
+use fanfare_core::checksums::StateChecksums;
 use fanfare_core::id::{ReplicaId, ShardId, Term};
-use fanfare_core::likeness::Likeness;
 use fanfare_core::repair::Copy;
 use fanfare_core::shard::{At, TopicDump};
 use fanfare_rpc::peer::Peer;
@@ -51,7 +51,7 @@ pub struct ShardStatus {
     /// same index have diverged.
     pub chain: u128,
     /// The checksums that are compared with other replicas, and the result of the comparison.
-    pub likeness: Likeness,
+    pub checksums: StateChecksums,
     /// Whether this replica leads but has stopped serving, because its state does not match a
     /// majority.
     pub halted: bool,
@@ -95,7 +95,7 @@ impl Broker {
         let stop = shared.stop.clone();
         // No shard is managed without the supervisor, so the node must stop if it ends early.
         let tasks = shared.deps.tasks();
-        tasks.must_last(running, move || stop.is_cancelled());
+        tasks.monitor_actor(running, move || stop.is_cancelled());
         let service = Arc::new(Service::new(Arc::clone(&shared)));
         Ok(Self {
             shared,
@@ -126,7 +126,7 @@ impl Broker {
             let leader = local.leader.as_ref();
             let acts =
                 leader.is_some_and(|leader| ACTIVE_STATES.contains(&leader.actor.get_status()));
-            let leads = acts && group.role.serves && local.group.hears_majority();
+            let leads = acts && group.role.serves && local.group.has_quorum_contact();
             let lead = leader.map(|leader| &leader.lead);
             let halted = lead.is_some_and(|lead| lead.is_halted());
             let unlike = lead.map_or_else(Vec::new, |lead| lead.unlike());
@@ -146,7 +146,7 @@ impl Broker {
                 bytes: state.bytes(),
                 ephemeral_bytes,
                 chain: state.chain(),
-                likeness: Likeness {
+                checksums: StateChecksums {
                     marks: local.replica.chains(&state, 1),
                     unlike,
                 },
@@ -170,7 +170,7 @@ impl Broker {
                     term: at.term,
                     index: at.index,
                 }),
-                serves: status.role.serves && local.group.hears_majority(),
+                serves: status.role.serves && local.group.has_quorum_contact(),
                 voters: status.voters,
             }
         };
@@ -222,12 +222,12 @@ impl Broker {
 
     /// Writes snapshots of the replicas with large logs, largest first, so that the next start
     /// replays little. This is meant for shutdown: drop the future when the deadline passes.
-    pub async fn snapshot_to_stop(&self) {
+    pub async fn snapshot_for_shutdown(&self) {
         let mut grown = self.shared.directory.all();
         grown.retain(|(_, local)| local.group.logged() >= SMALL_LOG);
         grown.sort_by_key(|(_, local)| std::cmp::Reverse(local.group.logged()));
         for (shard, local) in grown {
-            if let Err(error) = local.group.snapshot_to_stop().await {
+            if let Err(error) = local.group.snapshot_for_shutdown().await {
                 tracing::warn!(%shard, replica = %local.id, %error, "no snapshot of a shard was written");
             }
         }

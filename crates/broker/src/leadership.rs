@@ -85,7 +85,7 @@ impl Leadership {
 
     /// Returns the shard's current running time in milliseconds.
     pub(crate) fn running_ms(&self) -> u64 {
-        let (now, hears) = (self.clock.now(), self.hears_majority());
+        let (now, hears) = (self.clock.now(), self.has_quorum_contact());
         self.running.lock().at(now, hears)
     }
 
@@ -99,7 +99,7 @@ impl Leadership {
     /// Returns whether this replica leads and is in contact with a majority. Only then may it
     /// accept drafts and report head positions.
     pub(crate) fn serves(&self) -> bool {
-        self.holds() && self.hears_majority()
+        self.holds() && self.has_quorum_contact()
     }
 
     /// Appends a message to an ephemeral topic on the fast path. Returns `None` if the draft must
@@ -111,8 +111,8 @@ impl Leadership {
     }
 
     /// Returns whether a majority responds and agrees on the state.
-    pub(crate) fn hears_majority(&self) -> bool {
-        self.group.hears_majority() && !self.halted.load(Ordering::Acquire)
+    pub(crate) fn has_quorum_contact(&self) -> bool {
+        self.group.has_quorum_contact() && !self.halted.load(Ordering::Acquire)
     }
 
     /// Records which replicas have diverged, and whether the shard must halt.
@@ -169,7 +169,7 @@ impl Leadership {
     pub(crate) fn standing(&self) -> Standing {
         Standing {
             leads: self.holds(),
-            has_majority: self.hears_majority(),
+            has_majority: self.has_quorum_contact(),
             replicas_differ: self.is_halted(),
             has_room: self.has_room(),
         }
@@ -212,11 +212,11 @@ impl RunningTime {
     }
 
     /// Returns the running time at `now`, in milliseconds.
-    pub(crate) fn at(&mut self, now: Duration, hears_majority: bool) -> u64 {
+    pub(crate) fn at(&mut self, now: Duration, has_quorum_contact: bool) -> u64 {
         let step = now.saturating_sub(self.seen).min(Self::MAX_STEP);
         // Concurrent callers can arrive in a different order than they read the clock.
         self.seen = self.seen.max(now);
-        if hears_majority {
+        if has_quorum_contact {
             self.passed += step;
         }
         u64::try_from(self.passed.as_millis()).unwrap_or(u64::MAX)

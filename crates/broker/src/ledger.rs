@@ -68,7 +68,7 @@ impl Ledger {
         let rows = self.rows.lock();
         let mut wanted = bytes;
         let mut all = Vec::new();
-        for owner in rows.order.giving_way(share).take(limit) {
+        for owner in rows.order.eviction_candidates(share).take(limit) {
             if wanted == 0 {
                 break;
             }

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use fanfare_consensus::barrier::Barriers;
 use fanfare_consensus::{Codec, FrozenState, LogPosition, Malformed, StateMachine};
+use fanfare_core::checksums::{self, Mark};
 use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::injected::bug;
-use fanfare_core::likeness::{self, Mark};
 use fanfare_core::shard::{At, Block, Entry, Frozen, Outcome, Restore, Shard};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::watch;
@@ -151,7 +151,7 @@ impl StateMachine for ShardMachine {
             }
         };
         self.barriers.applied(self.ids.0, self.ids.1, &mut shard);
-        if likeness::is_common(at.index) {
+        if checksums::is_checksum_index(at.index) {
             let mut marks = self.replica.marks.lock();
             marks.push_front(Mark {
                 index: at.index,

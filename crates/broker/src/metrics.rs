@@ -54,9 +54,9 @@ pub struct Metrics {
     /// Requests for a position beyond the head that a majority confirmed (C17). Each indicates lost
     /// data.
     pub positions_ahead: Counter,
-    /// Leaderships started on this node. `abdications` counts those that ended.
+    /// Leaderships started on this node. `leaderships_ended` counts those that ended.
     pub leaderships: Counter,
-    pub abdications: Counter,
+    pub leaderships_ended: Counter,
     /// Leaderships won without a handover, because the previous leader stopped responding.
     pub elections: Counter,
     /// Trims for the node's history budget, and the messages that they dropped before their

@@ -132,10 +132,10 @@ mod tests {
         let mut row = row(&[2, 3, 4]);
         row.preferred = Some(NodeId(3));
         let mut all = status(&[1, 2, 3, 4], &[], &[(2, 0), (3, 0), (4, 0)]);
-        all.pass_over(|id| id != ReplicaId(3));
+        all.exclude_unready(|id| id != ReplicaId(3));
         let step = next_step(&row, &all, ReplicaId(1));
         assert_eq!(step, Some(Step::HandOver(ReplicaId(2))));
-        all.pass_over(|_| false);
+        all.exclude_unready(|_| false);
         assert_eq!(next_step(&row, &all, ReplicaId(1)), None, "nobody answers");
     }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use fanfare_consensus::barrier::{Barrier, Barriers};
 use fanfare_consensus::{Codec, GroupDeps};
+use fanfare_core::checksums::Reports;
 use fanfare_core::dedup::Dedup;
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
-use fanfare_core::likeness::Reports;
 use fanfare_core::shard::{Block, Entry};
 use fanfare_core::view::{Command, View};
 use fanfare_host::{Rng, Tasks};

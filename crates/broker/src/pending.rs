@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fanfare_core::attach::LinkId;
 use fanfare_core::gap::{Page, Resumed};
-use fanfare_core::leader::{Request, Unserved, Use};
+use fanfare_core::leader::{Request, TopicRejection, Use};
 use fanfare_core::link::{
     AttachId, Ended, PageRequest, ReadError, Redirect, ResumeRequest, Verdict,
 };
@@ -74,7 +74,7 @@ impl Pending {
         }
     }
 
-    pub(crate) fn refuse(self, why: Unserved) {
+    pub(crate) fn refuse(self, why: TopicRejection) {
         let topic = self.topic().clone();
         let to_reader = ReadError::Refused(why.to_reader(topic.clone()));
         let to_publisher = Verdict::Refused(why.to_publisher(topic));

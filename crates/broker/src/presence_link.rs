@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::presence::link::{Claimant, Claims, HEARTBEAT, LEASE, Question, Report};
+use fanfare_core::presence::link::{ClaimRequest, Claimant, Claims, HEARTBEAT, LEASE, Report};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -23,7 +23,7 @@ const MAX_QUEUED_QUESTIONS: usize = 8_192;
 pub(crate) struct PresenceLink {
     shared: Arc<Shared>,
     node: NodeId,
-    questions: mpsc::Sender<Question>,
+    questions: mpsc::Sender<ClaimRequest>,
     asked: BTreeMap<ShardId, OpenQuestion>,
 }
 
@@ -46,7 +46,7 @@ impl PresenceLink {
         shared: &Arc<Shared>,
         node: NodeId,
         reports: mpsc::Receiver<Report>,
-    ) -> mpsc::Receiver<Question> {
+    ) -> mpsc::Receiver<ClaimRequest> {
         let (questions, asked) = mpsc::channel(MAX_QUEUED_QUESTIONS);
         let closed = shared.links.child_token();
         if let Some(before) = shared.presence_links.lock().insert(node, closed.clone()) {
@@ -76,7 +76,7 @@ impl PresenceLink {
                 Ok(()) = leaders.changed() => self.ask(),
                 () = clock.sleep_until(next_heartbeat) => {
                     next_heartbeat = clock.now() + HEARTBEAT;
-                    self.ask() && self.send(Question::Heartbeat)
+                    self.ask() && self.send(ClaimRequest::Heartbeat)
                 }
                 report = reports.recv() => {
                     last_report = clock.now();
@@ -114,7 +114,8 @@ impl PresenceLink {
         let over = self
             .asked
             .extract_if(.., |shard, _| !leads.contains_key(shard));
-        let mut questions: Vec<Question> = over.map(|(shard, _)| Question::Stop(shard)).collect();
+        let mut questions: Vec<ClaimRequest> =
+            over.map(|(shard, _)| ClaimRequest::Stop(shard)).collect();
         for (shard, lead) in leads {
             let round = lead.presence.round();
             let claimant = match self.asked.get_mut(&shard) {
@@ -135,12 +136,12 @@ impl PresenceLink {
                     claimant
                 }
             };
-            questions.push(Question::Ask(shard, claimant));
+            questions.push(ClaimRequest::Ask(shard, claimant));
         }
         questions.into_iter().all(|question| self.send(question))
     }
 
-    fn send(&self, question: Question) -> bool {
+    fn send(&self, question: ClaimRequest) -> bool {
         self.questions.try_send(question).is_ok()
     }
 }

@@ -358,7 +358,7 @@ mod tests {
             };
             link.work(request, Duration::ZERO)
         };
-        let full = Refusal::of_publish(Code::StorageFull, "full");
+        let full = Refusal::for_publish(Code::StorageFull, "full");
         work(1, 1).ticket.refuse(full);
         assert!(work(2, 1).ticket.check_order().is_err());
         // Another node has led in the meantime and appended those drafts.

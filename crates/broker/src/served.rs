@@ -129,7 +129,7 @@ impl Served {
             .max(shard.epoch(topic).unwrap_or_default());
         history.epoch() > over
             && shard.usable_as(topic) == Some(Class::Ephemeral)
-            && (draft.key.is_none() || !shard.key_is_past(topic, draft.key_age_ms))
+            && (draft.key.is_none() || !shard.key_has_expired(topic, draft.key_age_ms))
     }
 }
 

@@ -20,7 +20,7 @@ use fanfare_core::link::{
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
-use fanfare_core::presence::link::{Question, Report};
+use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::shard::{Command, Entry, Outcome, RuleChange, Toll, Unreadable};
@@ -84,8 +84,8 @@ impl Peer for Service {
                 () = read => {}
             }
         };
-        tasks.spawn_for(reading, move |_| read.close());
-        tasks.spawn_for(link.write(verdicts), move |_| written.gone.cancel());
+        tasks.spawn_with_callback(reading, move |_| read.close());
+        tasks.spawn_with_callback(link.write(verdicts), move |_| written.gone.cancel());
         answers
     }
 
@@ -109,7 +109,11 @@ impl Peer for Service {
         from_leader
     }
 
-    fn presence(&self, edge: NodeId, reports: mpsc::Receiver<Report>) -> mpsc::Receiver<Question> {
+    fn presence(
+        &self,
+        edge: NodeId,
+        reports: mpsc::Receiver<Report>,
+    ) -> mpsc::Receiver<ClaimRequest> {
         PresenceLink::open(&self.shared, edge, reports)
     }
 

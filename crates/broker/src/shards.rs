@@ -228,7 +228,7 @@ impl State {
         let replica = Arc::new(Replica::new(shards, self.shared.deps.options.shard_keys));
         let (shared, me) = (Arc::clone(&self.shared), me.clone());
         let config = GroupConfig::new(GroupId::Shard(shard), id);
-        let config = config.electing_after(shared.deps.options.election);
+        let config = config.with_election_timeout(shared.deps.options.election);
         let repair = view.shard(shard).and_then(|row| row.repaired);
         let repair = repair.filter(|repaired| repaired.to == id);
         let machine = ShardMachine::new(&shared.deps, (shard, id), Arc::clone(&replica));
@@ -248,14 +248,17 @@ impl State {
             started
         };
         let start = self.shared.stop.clone().run_until_cancelled_owned(start);
-        self.shared.deps.tasks().spawn_for(start, move |started| {
-            let failed = |why: Panicked| Some(Err(StartError::Stored(why.to_string())));
-            // `None` means that the node is shutting down.
-            if let Some(started) = started.unwrap_or_else(failed) {
-                let started = Msg::Started(shard, id, replica, Box::new(started));
-                me.cast(started).ok();
-            }
-        });
+        self.shared
+            .deps
+            .tasks()
+            .spawn_with_callback(start, move |started| {
+                let failed = |why: Panicked| Some(Err(StartError::Stored(why.to_string())));
+                // `None` means that the node is shutting down.
+                if let Some(started) = started.unwrap_or_else(failed) {
+                    let started = Msg::Started(shard, id, replica, Box::new(started));
+                    me.cast(started).ok();
+                }
+            });
     }
 
     fn on_started(
@@ -407,7 +410,7 @@ impl State {
         leader.lead.replica.watch(None);
         // An actor that has failed has already answered its requests.
         leader.tell(messages::Msg::StepDown);
-        self.shared.deps.metrics.abdications.inc();
+        self.shared.deps.metrics.leaderships_ended.inc();
         let (term, leader) = (leader.lead.term, self.shared.directory.leader_name(shard));
         tracing::info!(%shard, %term, leader, "this node no longer leads the shard");
         Some(ended)

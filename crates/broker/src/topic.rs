@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fanfare_core::attach::LinkId;
 use fanfare_core::ephemeral::Ephemeral;
-use fanfare_core::leader::{Ticket as _, Unserved, Unused, refusals};
+use fanfare_core::leader::{Ticket as _, TopicRejection, Unused, refusals};
 use fanfare_core::link::{AttachId, Ended, ReadError, ResumeRequest};
 use fanfare_core::name::TopicName;
 use fanfare_core::rule::Class;
@@ -171,7 +171,7 @@ impl State {
         if !is_ephemeral || !self.lead.holds() || work.ticket.must_reroute() {
             return self.give_draft_back(work);
         }
-        if !self.lead.hears_majority() {
+        if !self.lead.has_quorum_contact() {
             return work
                 .ticket
                 .refuse(refusals::no_quorum(self.lead.is_halted()));
@@ -200,7 +200,7 @@ impl State {
         }
         let mut served = self.served.lock();
         let stream = served.fanout.feed.stream(self.lead.running_ms());
-        let refused = || Unserved::Durable.to_reader(self.topic.clone());
+        let refused = || TopicRejection::Durable.to_reader(self.topic.clone());
         stream
             .map(read)
             .ok_or_else(|| ReadError::Refused(refused()))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fanfare_client::{
     Admin, AdminError, Advice, Machine, NodeOverview, Overview, ShardOverview, Survey,
 };
-use fanfare_core::likeness::UNLIKE;
+use fanfare_core::checksums::DIVERGED_LAG;
 use fanfare_core::membership::CAUGHT_UP;
 use fanfare_core::view::{NodeState, StoreState};
 
@@ -152,7 +152,7 @@ fn shard_problem(
             return Some(format!("shard {id} still has a replica on {on}"));
         }
         match replica.behind {
-            Some(UNLIKE) => {
+            Some(DIVERGED_LAG) => {
                 return Some(format!(
                     "shard {id} on {on} differs from the other replicas"
                 ));

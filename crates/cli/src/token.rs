@@ -256,7 +256,7 @@ fn shown(rights: &Rights, now: u64) -> String {
     if grants.admin {
         text.push_str("\nadmin      the cluster and its topics");
     }
-    if grants.is_nothing() {
+    if grants.allows_nothing() {
         text.push_str("\nallows nothing: it names no topics, and `auth.user` adds none");
     }
     text

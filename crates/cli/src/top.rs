@@ -6,8 +6,8 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use fanfare_client::{Admin, NodeCounts, NodeOverview, Overview, ShardOverview};
+use fanfare_core::checksums::DIVERGED_LAG;
 use fanfare_core::id::NodeId;
-use fanfare_core::likeness::UNLIKE;
 use fanfare_core::view::NodeState;
 use serde_json::{Value, json};
 
@@ -224,7 +224,7 @@ impl Frame {
 fn lag<'a>(shards: impl Iterator<Item = &'a ShardOverview>) -> u64 {
     let replicas = shards.flat_map(|shard| &shard.replicas);
     let behind = replicas.filter_map(|replica| replica.behind);
-    behind.filter(|entries| *entries != UNLIKE).sum()
+    behind.filter(|entries| *entries != DIVERGED_LAG).sum()
 }
 
 fn totals(before: Option<&NodeCounts>, now: &NodeCounts) -> Totals {
@@ -376,7 +376,7 @@ mod tests {
             behind,
             votes: None,
         };
-        let behind = [Some(UNLIKE), Some(7), None, Some(UNLIKE)];
+        let behind = [Some(DIVERGED_LAG), Some(7), None, Some(DIVERGED_LAG)];
         let shard = ShardOverview {
             replicas: behind.map(replica).into(),
             ..ShardOverview::default()

@@ -39,8 +39,8 @@ impl Cluster {
     /// Describes a suspected problem with this node's advertised address. Returns `None` if the
     /// node can reach itself there.
     #[must_use]
-    pub fn not_met(&self) -> Option<String> {
-        self.shared.not_met.borrow().clone()
+    pub fn address_warning(&self) -> Option<String> {
+        self.shared.address_warning.borrow().clone()
     }
 
     /// Returns warnings for the operator, which can apply even if the node is ready.

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use fanfare_consensus::{IdentityError, Misplaced};
+use fanfare_consensus::{IdentityError, StoreMismatch};
 use fanfare_host::{Disk, beside};
 
 use crate::HintError;
@@ -47,7 +47,7 @@ impl From<Interrupted> for IdentityError {
     }
 }
 
-impl From<Interrupted> for Misplaced {
+impl From<Interrupted> for StoreMismatch {
     fn from(interrupted: Interrupted) -> Self {
         IdentityError::from(interrupted).into()
     }

@@ -37,7 +37,7 @@ impl Shared {
         let mut ahead = self.ahead.lock().clone();
         ahead.retain(|node, _| detector.is_alive(*node, now));
         ahead.insert(me.node, 0);
-        clocks::ahead_of_most(&ahead)
+        clocks::offsets_from_median(&ahead)
     }
 
     /// Logs the nodes whose clocks have become skewed or have recovered. Every node runs this

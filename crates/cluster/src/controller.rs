@@ -61,7 +61,7 @@ pub(crate) async fn control(shared: Arc<Shared>) {
             writing = write_snapshot(&shared, &group);
         }
         // A leader without a majority may already have been replaced, so it must not act.
-        let leads = group.role().borrow().serves && group.hears_majority();
+        let leads = group.role().borrow().serves && group.has_quorum_contact();
         if !leads || !view.is_bootstrapped() {
             away.clear();
             led_since = None;
@@ -79,7 +79,7 @@ pub(crate) async fn control(shared: Arc<Shared>) {
         let calm = now.saturating_sub(since) >= shared.config.times.calm;
         let rebuilt = if calm { &now_away } else { &NO_NODES };
         let mut status = group.status();
-        status.pass_over(|id| group.could_take_over(id, CAUGHT_UP));
+        status.exclude_unready(|id| group.could_take_over(id, CAUGHT_UP));
         let unresponsive = Unresponsive {
             silent: &shared.silent(&view),
             away: rebuilt,
@@ -132,8 +132,8 @@ impl Shared {
     /// Replaces metadata replicas that have lost acknowledged entries and no longer receive the
     /// log. It replaces one at a time, so that the rest remain a majority.
     async fn replace_lost_replicas(&self, view: &View, group: &Group<MetaMachine>) {
-        let went_back = group.went_back();
-        let Some(lost) = view.meta.iter().find(|row| went_back.contains(&row.id)) else {
+        let regressed = group.regressed();
+        let Some(lost) = view.meta.iter().find(|row| regressed.contains(&row.id)) else {
             return;
         };
         let planned = |id: &ReplicaId| view.meta.iter().any(|row| row.id == *id);
@@ -141,7 +141,7 @@ impl Shared {
             node: lost.node,
             replicas: vec![lost.id],
         };
-        if view.level < level::SUCCEEDED || !group.status().voters.iter().all(planned) {
+        if view.level < level::SUCCESSORS || !group.status().voters.iter().all(planned) {
             return;
         }
         match self.propose(&command, self.config.times.propose).await {

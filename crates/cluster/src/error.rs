@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use fanfare_consensus::{IdentityError, Misplaced};
+use fanfare_consensus::{IdentityError, StoreMismatch};
 use fanfare_core::id::{ClusterId, Generation, NodeId};
 use fanfare_core::view::Refusal;
 use fanfare_rpc::members::{AdoptError, CallError};
@@ -36,7 +36,7 @@ pub enum StartError {
     LogLost {
         dir: PathBuf,
         #[source]
-        why: Misplaced,
+        why: StoreMismatch,
     },
     /// A seed belongs to a cluster with a different name.
     #[error(

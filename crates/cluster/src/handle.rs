@@ -93,10 +93,12 @@ impl ClusterHandle {
     /// Returns true if metadata changes reach this node: either it is the leader and has a
     /// majority, or the leader that it knows is alive.
     #[must_use]
-    pub fn is_informed(&self) -> bool {
+    pub fn has_leader_contact(&self) -> bool {
         let shared = &self.shared;
         match (shared.leader(), shared.group()) {
-            (Some(leader), Some(group)) if leader == self.identity.node => group.hears_majority(),
+            (Some(leader), Some(group)) if leader == self.identity.node => {
+                group.has_quorum_contact()
+            }
             (Some(leader), _) => {
                 let now = shared.deps.clock().now();
                 shared.detector.lock().is_alive(leader, now)

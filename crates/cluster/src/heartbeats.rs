@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::checksums::RULES;
 use fanfare_core::id::NodeId;
-use fanfare_core::likeness::RULES;
 use fanfare_core::readiness::Store;
 use fanfare_core::slow_disks::latency;
 use fanfare_rpc::members::{CallError, HandOver, Heartbeat};

@@ -132,8 +132,8 @@ fn is_near(leader: &ReplicaStatus, id: ReplicaId) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use fanfare_core::checksums::StateChecksums;
     use fanfare_core::id::{ClusterId, DiskId, Term};
-    use fanfare_core::likeness::Likeness;
     use fanfare_core::placement;
     use fanfare_core::view::{Addresses, Bootstrap, Command, NewNode, Outcome, Replica};
 
@@ -196,7 +196,7 @@ mod tests {
             leads: true,
             applied: 9,
             behind: members[1..].iter().map(|r| (r.id, 0)).collect(),
-            likeness: Likeness::default(),
+            checksums: StateChecksums::default(),
             voters: None,
         }
     }
@@ -412,7 +412,7 @@ mod tests {
                             .filter(|r| *r != leads)
                             .map(lag)
                             .collect(),
-                        likeness: Likeness::default(),
+                        checksums: StateChecksums::default(),
                         voters: None,
                     }
                 })

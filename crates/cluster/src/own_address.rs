@@ -27,7 +27,9 @@ pub(crate) async fn monitor(shared: Arc<Shared>) {
     let mut pause = shortest;
     while let Err(why) = shared.reach_self().await {
         misses += 1;
-        if misses >= WARN_AFTER_MISSES && publish_if_changed(&shared.not_met, Some(why.clone())) {
+        if misses >= WARN_AFTER_MISSES
+            && publish_if_changed(&shared.address_warning, Some(why.clone()))
+        {
             tracing::warn!("{why}");
         }
         let let_in = *shared.registration.borrow() == Registration::Done;
@@ -38,7 +40,7 @@ pub(crate) async fn monitor(shared: Arc<Shared>) {
         };
         shared.deps.clock().sleep(pause).await;
     }
-    if shared.not_met.send_replace(None).is_some() {
+    if shared.address_warning.send_replace(None).is_some() {
         tracing::info!("this node can reach itself at its own address");
     }
 }

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use fanfare_consensus::{Codec, Identity, Misplaced};
+use fanfare_consensus::{Codec, Identity, StoreMismatch};
 use fanfare_core::id::{NodeId, ReplicaId};
 use fanfare_core::view::{Command, View};
 use fanfare_host::Disk;
@@ -66,7 +66,7 @@ impl Shared {
         }
         let store = self.deps.groups.store.clone();
         let known = match self.disk(move |_| store.check(&marker)).await {
-            Err(Misplaced::Marker(error)) => return Err(error.into()),
+            Err(StoreMismatch::Marker(error)) => return Err(error.into()),
             // The volume may just be mounted late, so do not report the data as lost.
             Err(why) => return Err(StartError::LogLost { dir, why }),
             Ok(known) => known,
@@ -77,7 +77,7 @@ impl Shared {
             (Some(replica), _) => given.map_or(replica, |given| given.max(replica)),
             (None, Some(hint)) if hint.begun && known.is_none() => {
                 let dir = dir.join("log");
-                return Err(self.lost(marker, Misplaced::LogGone { dir }).await);
+                return Err(self.lost(marker, StoreMismatch::LogGone { dir }).await);
             }
             (None, _) => given.ok_or_else(|| HintError::Unusable {
                 path: hint::path(&dir),
@@ -89,7 +89,7 @@ impl Shared {
     }
 
     /// Reports the missing disk to the cluster, and returns the error that stops the node.
-    pub(crate) async fn lost(&self, marker: Identity, why: Misplaced) -> StartError {
+    pub(crate) async fn lost(&self, marker: Identity, why: StoreMismatch) -> StartError {
         self.enter(marker);
         let lost = Command::MissDisk { node: marker.node };
         if let Err(error) = self.propose(&lost, self.config.times.init).await {

@@ -116,7 +116,10 @@ impl Shared {
             let (voters, serves) = match (shard, &meta) {
                 (None, Some(meta)) if meta.replica() == replica => {
                     let status = meta.status();
-                    (status.voters, status.role.serves && meta.hears_majority())
+                    (
+                        status.voters,
+                        status.role.serves && meta.has_quorum_contact(),
+                    )
                 }
                 (None, _) => (Vec::new(), false),
                 (Some(_), _) => {

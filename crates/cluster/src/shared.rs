@@ -65,7 +65,7 @@ pub(crate) struct Shared {
     /// The addresses that did not respond to the last request.
     pub(crate) missed: Mutex<Missed>,
     /// A warning for as long as this node cannot reach itself at its advertised address.
-    pub(crate) not_met: watch::Sender<Option<String>>,
+    pub(crate) address_warning: watch::Sender<Option<String>>,
     /// A warning about seeds that belong to another cluster.
     pub(crate) strangers: watch::Sender<Option<String>>,
     /// The reason why the cluster has not admitted this node yet.
@@ -115,7 +115,7 @@ impl Shared {
             view_hash: Mutex::default(),
             misrouted: Mutex::default(),
             missed: Mutex::default(),
-            not_met: watch::Sender::new(None),
+            address_warning: watch::Sender::new(None),
             strangers: watch::Sender::new(None),
             join_error: watch::Sender::new(None),
             ahead: Mutex::default(),

@@ -20,7 +20,7 @@ struct AckState {
     term: u64,
     /// The highest index that the follower acknowledged in `term`.
     index: u64,
-    went_back: bool,
+    regressed: bool,
 }
 
 impl Acked {
@@ -28,7 +28,7 @@ impl Acked {
     pub(crate) fn stored(&self, replica: ReplicaId, term: u64, index: u64) {
         let mut all = self.0.lock();
         if all.values().any(|known| known.term < term) {
-            all.retain(|_, known| known.term >= term || known.went_back);
+            all.retain(|_, known| known.term >= term || known.regressed);
         }
         let known = all.entry(replica).or_default();
         match known.term.cmp(&term) {
@@ -46,22 +46,22 @@ impl Acked {
         let Some(known) = all.get_mut(&replica) else {
             return false;
         };
-        let went_back = known.term == term && index <= known.index;
-        if went_back && !known.went_back {
+        let regressed = known.term == term && index <= known.index;
+        if regressed && !known.regressed {
             tracing::error!(
                 %replica, acked = known.index, lacks = index,
                 "a replica has lost entries that it had acknowledged, so it is no longer trusted: check that \
                  node's disk"
             );
-            known.went_back = true;
+            known.regressed = true;
         }
-        went_back
+        regressed
     }
 
     /// Returns the followers that have lost acknowledged entries since this replica started.
-    pub(crate) fn went_back(&self) -> Vec<ReplicaId> {
+    pub(crate) fn regressed(&self) -> Vec<ReplicaId> {
         let all = self.0.lock();
-        let gone = all.iter().filter(|(_, known)| known.went_back);
+        let gone = all.iter().filter(|(_, known)| known.regressed);
         gone.map(|(replica, _)| *replica).collect()
     }
 }
@@ -78,9 +78,9 @@ mod tests {
         assert!(!acked.lacks(PEER, 3, 9), "it has said nothing yet");
         acked.stored(PEER, 3, 7);
         assert!(!acked.lacks(PEER, 3, 8), "a follower that is behind");
-        assert_eq!(acked.went_back(), []);
+        assert_eq!(acked.regressed(), []);
         assert!(acked.lacks(PEER, 3, 7));
-        assert_eq!(acked.went_back(), [PEER]);
+        assert_eq!(acked.regressed(), [PEER]);
     }
 
     #[test]
@@ -103,6 +103,6 @@ mod tests {
         acked.lacks(PEER, 3, 1);
         acked.stored(ReplicaId(9), 4, 1);
         assert_eq!(acked.0.lock().len(), 2);
-        assert_eq!(acked.went_back(), [PEER]);
+        assert_eq!(acked.regressed(), [PEER]);
     }
 }

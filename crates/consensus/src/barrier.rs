@@ -73,7 +73,7 @@ impl Barriers {
     /// Calls `spoiler` after each entry that a replica applies. It may change the replica's state,
     /// to simulate faulty memory or a bug.
     #[must_use]
-    pub fn spoiling(
+    pub fn with_corruption_hook(
         self,
         spoiler: impl Fn(ShardId, ReplicaId, &mut Shard) + Send + Sync + 'static,
     ) -> Self {

@@ -20,7 +20,7 @@ pub struct Report {
     /// This is `None` if no node has used the directory yet, or if the marker is unusable, in which
     /// case a fault explains why.
     pub marker: Option<Identity>,
-    pub replicas: Vec<ReplicaFacts>,
+    pub replicas: Vec<ReplicaReport>,
     pub segments: Vec<SegmentReport>,
     /// The files that earlier starts quarantined, with their sizes in bytes.
     pub quarantine: Vec<(PathBuf, u64)>,
@@ -32,7 +32,7 @@ pub struct Report {
 
 /// The stored state of one replica.
 #[derive(Clone, Debug)]
-pub struct ReplicaFacts {
+pub struct ReplicaReport {
     pub group: GroupId,
     pub replica: ReplicaId,
     /// The term of its vote, the candidate, and whether that candidate won.
@@ -146,7 +146,7 @@ pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<Report, OpenError> {
         let is_lost = lost.contains(&replica.0);
         let extent = found.replicas.get(&replica.0).cloned().unwrap_or_default();
         let after = extent.purged.map_or(0, |at| at.index + 1);
-        let mut facts = ReplicaFacts {
+        let mut facts = ReplicaReport {
             group: *group,
             replica: *replica,
             vote: None,

@@ -38,8 +38,8 @@ pub use group::{
     SnapshotError, StartError,
 };
 pub use identity::{Identity, IdentityError};
-pub use inspect::{Fault, ReplicaFacts, Report, inspect};
-pub use markers::Misplaced;
+pub use inspect::{Fault, ReplicaReport, Report, inspect};
+pub use markers::StoreMismatch;
 pub use metrics::Metrics;
 pub use pace::Pace;
 pub use rebootstrap::{RebootstrapError, Rebootstrapped, rebootstrap};

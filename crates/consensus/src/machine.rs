@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
-use fanfare_host::{Disk, Operation, beside, beside_of};
+use fanfare_host::{Disk, Operation, beside, run_blocking_for};
 use futures_util::stream::{Stream, StreamExt as _};
 use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -117,7 +117,7 @@ pub(crate) async fn reading<T: Send + 'static>(
     path: &Path,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    beside_of(disk, Operation::Read, path, work)
+    run_blocking_for(disk, Operation::Read, path, work)
         .await
         .unwrap_or_else(|error| Err(io::Error::other(error)))
 }

@@ -19,7 +19,7 @@ const REPLACE_ADVICE: &str = "If it is lost for good, replace the node, because 
 
 /// The reason why a store is not the one that its node last used. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
-pub enum Misplaced {
+pub enum StoreMismatch {
     #[error(
         "{dir} does not have the log that this node wrote. If the log is on a volume of its own, mount that \
          and start again: nothing is lost then. {REPLACE_ADVICE}"
@@ -92,10 +92,10 @@ impl Dirs<'_> {
         &self,
         disk: &dyn Disk,
         own: &Identity,
-    ) -> Result<Option<Generation>, Misplaced> {
+    ) -> Result<Option<Generation>, StoreMismatch> {
         if !has_log(disk, self.log).map_err(IdentityError::at(self.log))? {
             let dir = self.log.to_path_buf();
-            return Err(Misplaced::LogGone { dir });
+            return Err(StoreMismatch::LogGone { dir });
         }
         let log = MarkerState::read(disk, self.log)?;
         let replicas = MarkerState::read(disk, self.replicas)?;
@@ -110,13 +110,13 @@ impl Dirs<'_> {
         own: &Identity,
         log: MarkerState,
         replicas: MarkerState,
-    ) -> Result<(), Misplaced> {
+    ) -> Result<(), StoreMismatch> {
         for (dir, found) in [(self.log, log), (self.replicas, replicas)] {
             let MarkerState::Marker(other) = found else {
                 continue;
             };
             if (other.cluster, other.node, other.disk) != (own.cluster, own.node, own.disk) {
-                return Err(Misplaced::Foreign {
+                return Err(StoreMismatch::Foreign {
                     dir: dir.to_path_buf(),
                     cluster: other.cluster,
                     node: other.node,
@@ -126,9 +126,9 @@ impl Dirs<'_> {
         let dir = || self.log.to_path_buf();
         match (log, log.generation(), replicas.generation()) {
             (MarkerState::Nothing, _, _) if replicas != MarkerState::Nothing => {
-                Err(Misplaced::LogGone { dir: dir() })
+                Err(StoreMismatch::LogGone { dir: dir() })
             }
-            (_, Some(found), Some(known)) if found < known => Err(Misplaced::LogOlder {
+            (_, Some(found), Some(known)) if found < known => Err(StoreMismatch::LogOlder {
                 dir: dir(),
                 found,
                 known,
@@ -154,7 +154,7 @@ pub(crate) fn has_log(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
 impl Store {
     /// Verifies that this is the store that the node of `marker` last used. Returns the newest
     /// generation in the store's markers, or `None` if it has none yet. This blocks.
-    pub fn check(&self, marker: &Identity) -> Result<Option<Generation>, Misplaced> {
+    pub fn check(&self, marker: &Identity) -> Result<Option<Generation>, StoreMismatch> {
         let dirs = self.dirs();
         let known = dirs.verify(self.disk(), marker)?;
         let extents = self.log().extents().into_values();
@@ -162,7 +162,7 @@ impl Store {
         let replicas = || self.replicas().map_err(IdentityError::at(dirs.replicas));
         if count > 0 && replicas()?.is_empty() {
             let dir = dirs.replicas.to_path_buf();
-            return Err(Misplaced::ReplicasGone { dir, count });
+            return Err(StoreMismatch::ReplicasGone { dir, count });
         }
         Ok(known)
     }

@@ -53,7 +53,7 @@ impl From<&Status> for Members {
 impl Status {
     /// Marks each voter for which `could` returns false as infinitely far behind. Otherwise a
     /// departing leader might wait for a dead voter that was up to date when it last responded.
-    pub fn pass_over(&mut self, could: impl Fn(ReplicaId) -> bool) {
+    pub fn exclude_unready(&mut self, could: impl Fn(ReplicaId) -> bool) {
         for (id, behind) in &mut self.behind {
             if self.voters.contains(id) && !could(*id) {
                 *behind = u64::MAX;

@@ -14,7 +14,7 @@ use crate::machine::blocking;
 use crate::markers::{Dirs, MarkerState, has_log};
 use crate::snapshot::{self, SnapshotContext, Snapshots};
 use crate::wal::{Job, LogParts, Record, RecordKind, WalOptions, create_dir};
-use crate::{GroupId, Log, Metrics, Misplaced, OnPoison, OpenError, Reserve};
+use crate::{GroupId, Log, Metrics, OnPoison, OpenError, Reserve, StoreMismatch};
 
 /// The size limits and host dependencies of a store.
 #[derive(Clone)]
@@ -93,10 +93,10 @@ impl Store {
         // A marker is only written after the log exists. So a marker without a log means that the
         // log is missing, and creating a new one would lose data.
         for marked in [&dir, &of_log] {
-            let marker = MarkerState::read(disk.as_ref(), marked).map_err(Misplaced::from)?;
+            let marker = MarkerState::read(disk.as_ref(), marked).map_err(StoreMismatch::from)?;
             if marker != MarkerState::Nothing && !has_log(disk.as_ref(), &of_log).map_err(failed)? {
                 let dir = of_log.clone();
-                return Err(Misplaced::LogGone { dir }.into());
+                return Err(StoreMismatch::LogGone { dir }.into());
             }
         }
         let bytes = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
@@ -202,7 +202,7 @@ impl Store {
     /// Returns true if the log is over budget and this replica holds the largest share of its
     /// oldest segment.
     #[must_use]
-    pub fn is_full_of(&self, replica: ReplicaId) -> bool {
+    pub fn is_over_budget_due_to(&self, replica: ReplicaId) -> bool {
         let (_, all) = self.log.bytes();
         all > self.options.log_budget && self.log.oldest_holder() == Some(replica.0)
     }

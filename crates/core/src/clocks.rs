@@ -17,7 +17,7 @@ const RECOVERED_BELOW_MS: u64 = 500;
 /// With an even number of clocks the lower median is used. Two nodes cannot tell which of them is
 /// right, so the one that is ahead is reported.
 #[must_use]
-pub fn ahead_of_most(ahead: &BTreeMap<NodeId, i64>) -> BTreeMap<NodeId, i64> {
+pub fn offsets_from_median(ahead: &BTreeMap<NodeId, i64>) -> BTreeMap<NodeId, i64> {
     let mut sorted: Vec<i64> = ahead.values().copied().collect();
     sorted.sort_unstable();
     let median = sorted.get(sorted.len().saturating_sub(1) / 2);
@@ -53,8 +53,8 @@ mod tests {
 
     #[test]
     fn every_node_finds_the_same_skewed_clock() {
-        let by_a_right_one = ahead_of_most(&clocks(&[0, 40, 3 * DAY]));
-        let by_the_wrong_one = ahead_of_most(&clocks(&[-3 * DAY - 40, -3 * DAY, 0]));
+        let by_a_right_one = offsets_from_median(&clocks(&[0, 40, 3 * DAY]));
+        let by_the_wrong_one = offsets_from_median(&clocks(&[-3 * DAY - 40, -3 * DAY, 0]));
         for seen in [by_a_right_one, by_the_wrong_one] {
             assert_eq!(off(&BTreeSet::new(), &seen), BTreeSet::from([NodeId(3)]));
             assert!(seen[&NodeId(3)].abs_diff(3 * DAY) < 100, "{seen:?}");
@@ -64,10 +64,10 @@ mod tests {
     #[test]
     fn of_two_clocks_the_one_ahead_is_reported() {
         for two in [clocks(&[0, DAY]), clocks(&[-DAY, 0])] {
-            let seen = ahead_of_most(&two);
+            let seen = offsets_from_median(&two);
             assert_eq!(off(&BTreeSet::new(), &seen), BTreeSet::from([NodeId(2)]));
         }
-        assert_eq!(ahead_of_most(&BTreeMap::new()), BTreeMap::new());
+        assert_eq!(offsets_from_median(&BTreeMap::new()), BTreeMap::new());
     }
 
     #[test]

@@ -16,7 +16,7 @@ impl Failures {
     pub const WITHIN: Duration = Duration::from_secs(60);
 
     /// Records a failure. Returns true if the component should be restarted.
-    pub fn bears(&mut self, now: Duration) -> bool {
+    pub fn allows_restart(&mut self, now: Duration) -> bool {
         self.0.push_back(now);
         if self.0.len() <= Self::MOST {
             return true;
@@ -69,9 +69,11 @@ mod tests {
     fn occasional_failures_are_tolerated_and_rapid_ones_are_not() {
         let secs = Duration::from_secs;
         let mut failures = Failures::default();
-        assert!((0..100).all(|minute| failures.bears(secs(12 * minute))));
+        assert!((0..100).all(|minute| failures.allows_restart(secs(12 * minute))));
         let mut failures = Failures::default();
-        let borne = (0..10).take_while(|at| failures.bears(secs(*at))).count();
+        let borne = (0..10)
+            .take_while(|at| failures.allows_restart(secs(*at)))
+            .count();
         assert_eq!(borne, Failures::MOST);
     }
 

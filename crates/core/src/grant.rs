@@ -97,7 +97,7 @@ impl Grants {
     }
 
     /// Returns true if nothing is allowed.
-    pub fn is_nothing(&self) -> bool {
+    pub fn allows_nothing(&self) -> bool {
         *self == Self::default()
     }
 
@@ -117,13 +117,13 @@ impl Grants {
     }
 
     /// Returns true if the operation will be refused once authentication is enforced.
-    pub fn ends_for(&self, act: Act, topic: &TopicName) -> bool {
+    pub fn will_deny(&self, act: Act, topic: &TopicName) -> bool {
         let closed = self.open.closed.as_ref();
         closed.is_some_and(|closed| !closed.may(act, topic))
     }
 
     /// Returns true if the admin services will be refused once authentication is enforced.
-    pub fn ends_for_admins(&self) -> bool {
+    pub fn will_deny_admin(&self) -> bool {
         let closed = self.open.closed.as_ref();
         closed.is_some_and(|closed| !closed.admin)
     }
@@ -165,7 +165,7 @@ impl Rights {
     /// Adds the topic grants of `others` to these rights.
     #[must_use]
     pub fn and(mut self, others: &Grants) -> Self {
-        if others.is_nothing() {
+        if others.allows_nothing() {
             return self;
         }
         let grants = Arc::make_mut(&mut self.grants);
@@ -344,8 +344,8 @@ mod tests {
         };
         let open = Grants::open_until(left);
         assert!(open.may(Act::Publish, &topic("news")) && open.may(Act::Read, &topic("chat.7")));
-        assert!(!open.ends_for(Act::Read, &topic("news")));
-        assert!(open.ends_for(Act::Publish, &topic("news")) && open.ends_for_admins());
-        assert!(!Grants::open().ends_for(Act::Publish, &topic("news")));
+        assert!(!open.will_deny(Act::Read, &topic("news")));
+        assert!(open.will_deny(Act::Publish, &topic("news")) && open.will_deny_admin());
+        assert!(!Grants::open().will_deny(Act::Publish, &topic("news")));
     }
 }

@@ -94,7 +94,7 @@ impl<K: Ord + Clone> Holds<K> {
             refusal.code,
             Code::TokenExpired | Code::Unauthenticated | Code::Forbidden
         );
-        if !(refusal.may_pass() || needs_token) || !turn.answered {
+        if !(refusal.is_retryable() || needs_token) || !turn.answered {
             return;
         }
         let refused = Refused {
@@ -152,7 +152,7 @@ impl Refused {
             "an earlier message of this topic was not stored, and this one must not overtake it";
         Refusal {
             retry_after_ms: self.retry_after_ms,
-            ..Refusal::of_publish(self.code, why)
+            ..Refusal::for_publish(self.code, why)
         }
     }
 }
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     fn refusal(code: Code) -> Refusal {
-        Refusal::of_publish(code, "as it is").retry_after(70)
+        Refusal::for_publish(code, "as it is").retry_after(70)
     }
 
     fn first(number: u64) -> Turn {
@@ -245,7 +245,7 @@ mod tests {
         holds.note(&"news", next(1), &refusal(Code::OutcomeUnknown));
         let behind = holds.admit(&"news", next(2)).unwrap_err();
         assert_eq!(behind.outcome, Outcome::NotPlaced);
-        assert!(behind.may_pass());
+        assert!(behind.is_retryable());
     }
 
     #[test]

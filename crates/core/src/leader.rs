@@ -8,7 +8,7 @@
 //!   applied. If its topic is ephemeral, it goes through [`ActiveTopics::access`] to
 //!   [`Feed::publish`] and is acknowledged at once.
 //! - **A listener** goes through [`ActiveTopics::access`] to [`Feed::attach`]. After each applied
-//!   entry, [`Feed::look`] offers it the new messages. [`ListenerPatience`] detaches it from a
+//!   entry, [`Feed::look`] offers it the new messages. [`ListenerTimeout`] detaches it from a
 //!   leader that has lost its majority.
 //! - **Periodically**, [`Maintenance::next`] returns the commands that the leader itself proposes.
 //! - **A successor** takes over through [`Handover`].
@@ -29,11 +29,11 @@ pub mod refusals;
 mod waiting;
 mod work;
 
-pub use active_topics::{Access, ActiveTopics, Blocked, Unserved, Use};
+pub use active_topics::{Access, ActiveTopics, Blocked, TopicRejection, Use};
 pub use drafts::{BatchEnd, BatchId, Drafts, NextBatch};
 pub use feed::{Feed, Look, Unused};
 pub use handover::{Finished, Handover, MAX_BEHIND};
-pub use listener_timeout::ListenerPatience;
+pub use listener_timeout::ListenerTimeout;
 pub use maintenance::{Due, Maintenance, Streams, Wanted};
 pub use waiting::{Request, Waiting};
 pub use work::{Answer, Decision, Standing, Ticket, Work, verdict};

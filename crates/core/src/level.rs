@@ -44,13 +44,13 @@ pub(crate) const BOUNDED_TICKS: u32 = 4;
 
 /// From this level, a lost replica gets a successor only while its shard has a majority without it,
 /// and stays listed until the successor has replaced it. Metadata replicas get successors too.
-pub const SUCCEEDED: u32 = 4;
+pub const SUCCESSORS: u32 = 4;
 
 /// From this level, automatically created topics are removed when unused, and leave a trace.
 pub(crate) const FORGETS: u32 = 5;
 
 /// From this level, a topic's own rules can be changed.
-pub const SETS_OWN: u32 = 6;
+pub const OWN_RULES: u32 = 6;
 
 /// From this level, a message carries the subject of the token that published it.
 pub const AUTHORS: u32 = 7;

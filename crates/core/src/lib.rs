@@ -5,6 +5,7 @@
 
 pub mod attach;
 pub mod budget;
+pub mod checksums;
 pub mod clocks;
 pub mod code;
 pub mod credential;
@@ -20,7 +21,6 @@ pub mod id;
 pub mod injected;
 pub mod leader;
 pub mod level;
-pub mod likeness;
 pub mod link;
 pub mod membership;
 pub mod message;

@@ -35,7 +35,7 @@ pub enum Tell {
     /// The process paused once for this long.
     Once(Duration),
     /// The process paused repeatedly. The fields are the total paused time and the period.
-    Often(Duration, Duration),
+    Repeatedly(Duration, Duration),
 }
 
 impl Pauses {
@@ -61,7 +61,7 @@ impl Pauses {
         if of >= WINDOW {
             let Self { long, others, .. } = std::mem::take(self);
             self.since = now;
-            tell = (long > 1 || others >= of / 10).then_some(Tell::Often(others, of));
+            tell = (long > 1 || others >= of / 10).then_some(Tell::Repeatedly(others, of));
         }
         Paused { took, tell }
     }
@@ -69,7 +69,7 @@ impl Pauses {
 
 /// Sums up the pauses of the last few seconds, for status queries.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Standstill {
+pub struct PauseStats {
     since: Duration,
     stood: Duration,
     /// The integral of the waiting time over the span, in seconds squared. Divided by the span, it
@@ -86,7 +86,7 @@ pub struct PauseSummary {
     pub wait: Duration,
 }
 
-impl Standstill {
+impl PauseStats {
     /// The length of one measurement period.
     const SPAN: Duration = Duration::from_secs(10);
 
@@ -208,7 +208,13 @@ mod tests {
     #[test]
     fn repeated_pauses_do_not_flood_the_log() {
         let (_, told) = run([1_400, 0, 0].into_iter().cycle().take(210));
-        let [Tell::Once(_), Tell::Often(stood, of), Tell::Once(_), ..] = told[..] else {
+        let [
+            Tell::Once(_),
+            Tell::Repeatedly(stood, of),
+            Tell::Once(_),
+            ..,
+        ] = told[..]
+        else {
             panic!("{told:?}");
         };
         assert!(stood > of / 2 && told.len() <= 5, "{told:?}");
@@ -219,7 +225,7 @@ mod tests {
         let (all, told) = run([0, 30, 60, 90].into_iter().cycle().take(1_000));
         assert_eq!(all, MS * 150 * 250);
         assert!(
-            matches!(told[..], [Tell::Often(..), Tell::Often(..)]),
+            matches!(told[..], [Tell::Repeatedly(..), Tell::Repeatedly(..)]),
             "{told:?}"
         );
     }
@@ -233,7 +239,7 @@ mod tests {
 
     #[test]
     fn recent_pauses_are_summarized() {
-        let (mut standstill, mut now) = (Standstill::default(), Duration::ZERO);
+        let (mut standstill, mut now) = (PauseStats::default(), Duration::ZERO);
         let mut told = Vec::new();
         for late in [450; 40].into_iter().chain([0; 120]) {
             now += Pauses::LOOK + MS * late;

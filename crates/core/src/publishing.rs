@@ -287,7 +287,7 @@ impl Publishing {
                 Err(if flight.maybe_proposed() {
                     unknown("the node stopped before the answer came")
                 } else {
-                    Refusal::of_publish(Code::Draining, "the node stopped before it was sent")
+                    Refusal::for_publish(Code::Draining, "the node stopped before it was sent")
                 })
             });
         }
@@ -362,9 +362,9 @@ impl Publishing {
             Err(if flight.maybe_proposed() {
                 unknown("no answer came in time")
             } else if led {
-                Refusal::of_publish(Code::DeadlineExceeded, "timed out before it was sent")
+                Refusal::for_publish(Code::DeadlineExceeded, "timed out before it was sent")
             } else {
-                Refusal::of_publish(Code::NoQuorum, "the topic's shard has no leader")
+                Refusal::for_publish(Code::NoQuorum, "the topic's shard has no leader")
             })
         });
     }
@@ -423,7 +423,7 @@ fn turn(Ticket(number): Ticket, draft: &Draft, in_order: bool) -> Turn {
 }
 
 fn unknown(detail: &str) -> Refusal {
-    Refusal::of_publish(Code::OutcomeUnknown, detail)
+    Refusal::for_publish(Code::OutcomeUnknown, detail)
 }
 
 fn millis(time: Duration) -> u32 {

@@ -55,7 +55,7 @@ pub struct Other {
 
 /// What a node knows about itself and the other nodes at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Facts {
+pub struct ReadinessInput {
     pub store: Store,
     /// How long the log's current write has been waiting for the disk.
     pub writing: Duration,
@@ -73,12 +73,12 @@ pub enum Reason {
     /// It is starting and has not read its log yet.
     Recovering,
     /// It is starting and the cluster has not admitted it yet.
-    NotLetIn,
+    NotAdmitted,
     /// It is starting and does not accept client connections yet.
     NotListening,
     /// It is starting and has only briefly been missing leaders, so it may just not have connected
     /// to them yet.
-    Meeting,
+    ConnectingToLeaders,
     StoreGone,
     StoreFailed,
     StoreHangs,
@@ -90,7 +90,7 @@ pub enum Reason {
     /// Other nodes reach clearly more leaders.
     CutOff,
     /// Other nodes reach the metadata leader, but this one does not.
-    Uninformed,
+    MetadataUnreachable,
     StoreFull,
 }
 
@@ -99,11 +99,11 @@ impl fmt::Display for Reason {
         f.write_str(match self {
             Self::Draining => "draining",
             Self::Recovering => "still reading its log",
-            Self::NotLetIn => {
+            Self::NotAdmitted => {
                 "waiting for the other nodes to accept this one: a majority of them must be running"
             }
             Self::NotListening => "still starting its listeners",
-            Self::Meeting => "starting, and not connected to all leaders yet",
+            Self::ConnectingToLeaders => "starting, and not connected to all leaders yet",
             Self::StoreGone => {
                 "the data directory was deleted, moved or replaced while the node was running, so it can \
                  store nothing: if it was moved, put it back; otherwise replace the node"
@@ -116,7 +116,7 @@ impl fmt::Display for Reason {
                 "no majority for most shards: this node can reach the leaders of fewer than half of them"
             }
             Self::CutOff => "cut off: other nodes can reach leaders of shards that this one cannot reach",
-            Self::Uninformed => {
+            Self::MetadataUnreachable => {
                 "cut off: other nodes can reach the leader of the metadata, but this one cannot"
             }
             Self::StoreFull => "the disk is full: messages are refused",
@@ -177,7 +177,7 @@ impl Readiness {
     }
 
     /// Returns why the node is unready, or `None` if it is ready. Call this several times a second.
-    pub fn look(&mut self, now: Duration, facts: &Facts) -> Option<Reason> {
+    pub fn look(&mut self, now: Duration, facts: &ReadinessInput) -> Option<Reason> {
         let before = self.last_check.replace(now).unwrap_or(now);
         self.time += now.saturating_sub(before).min(Self::PAUSE);
         let time = self.time;
@@ -215,7 +215,7 @@ impl Readiness {
     fn reported_reason(&self, unready: Unready) -> Reason {
         let is_about_leaders = matches!(
             unready.reason,
-            Reason::NoLeader | Reason::FewLeaders | Reason::CutOff | Reason::Uninformed
+            Reason::NoLeader | Reason::FewLeaders | Reason::CutOff | Reason::MetadataUnreachable
         );
         let since = self
             .since
@@ -224,7 +224,7 @@ impl Readiness {
             .unwrap_or(self.time);
         let young = self.time.saturating_sub(since) < self.grace_period(unready.reason);
         match is_about_leaders && young && unready.recovery_time.is_zero() {
-            true => Reason::Meeting,
+            true => Reason::ConnectingToLeaders,
             false => unready.reason,
         }
     }
@@ -235,16 +235,16 @@ impl Readiness {
         let elections = self.election.saturating_mul(6);
         match problem {
             Reason::NoLeader => Self::NO_LEADER.max(elections),
-            Reason::CutOff | Reason::Uninformed => Self::CUT_OFF.max(elections),
+            Reason::CutOff | Reason::MetadataUnreachable => Self::CUT_OFF.max(elections),
             Reason::FewLeaders => Self::FEW_LEADERS.max(elections),
             // After a process pause, a pending write needs a moment to finish.
             Reason::StoreHangs => Self::PAUSE,
             // These do not resolve by themselves, or not soon.
             Reason::Draining
             | Reason::Recovering
-            | Reason::NotLetIn
+            | Reason::NotAdmitted
             | Reason::NotListening
-            | Reason::Meeting
+            | Reason::ConnectingToLeaders
             | Reason::StoreGone
             | Reason::StoreFailed
             | Reason::StoreFull => Duration::ZERO,
@@ -252,7 +252,7 @@ impl Readiness {
     }
 }
 
-impl Facts {
+impl ReadinessInput {
     /// Returns all current problems, the most severe first.
     fn problems(&self) -> Vec<Reason> {
         let Self {
@@ -285,7 +285,10 @@ impl Facts {
             (reach.led < shards.div_ceil(4).max(1), Reason::NoLeader),
             (reach.led < shards.div_ceil(2), Reason::FewLeaders),
             (ready().any(more), Reason::CutOff),
-            (!reach.informed && ready().any(knows), Reason::Uninformed),
+            (
+                !reach.informed && ready().any(knows),
+                Reason::MetadataUnreachable,
+            ),
             (
                 full && (others.is_empty() || most_take && ready().any(takes)),
                 Reason::StoreFull,

@@ -61,7 +61,7 @@ impl Refusal {
     }
 
     /// Creates the refusal of a publish, with the outcome that the code implies.
-    pub fn of_publish(code: Code, detail: impl Into<String>) -> Self {
+    pub fn for_publish(code: Code, detail: impl Into<String>) -> Self {
         Self {
             outcome: code.publish_outcome(),
             ..Self::new(code, detail)
@@ -97,7 +97,7 @@ impl Refusal {
     }
 
     /// Returns true if the same request may succeed later or on another node.
-    pub fn may_pass(&self) -> bool {
+    pub fn is_retryable(&self) -> bool {
         match self.code.advice(self.outcome) {
             Advice::RetryLater | Advice::RetrySameKey | Advice::Reroute => true,
             Advice::GiveUp | Advice::Reauthenticate => false,

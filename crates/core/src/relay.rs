@@ -12,9 +12,9 @@ mod following;
 mod topic;
 mod transit;
 
-pub use following::Following;
-pub use topic::{Effect, FollowedTopic, Keep};
-pub use transit::Transit;
+pub use following::AttachmentTracker;
+pub use topic::{Effect, FollowedTopic, RunStorage};
+pub use transit::DelayEstimator;
 
 /// The positions in a run: `count` contiguous messages starting at `first`.
 ///

@@ -26,7 +26,7 @@ pub const MAX_ID: u64 = (1 << 53) - 1;
 
 /// The latest I/O of a session. Times are on the node's monotonic clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Pulse {
+pub struct IoTimes {
     /// When the last byte was received, or `None` on transports where the client sends nothing.
     pub heard: Option<Duration>,
     /// When the transport last accepted a byte.
@@ -242,7 +242,7 @@ impl Session {
     }
 
     /// Returns the action that is due now (protocol section 4; C25).
-    pub fn on_tick(&mut self, now: Duration, pulse: Pulse) -> Due {
+    pub fn on_tick(&mut self, now: Duration, pulse: IoTimes) -> Due {
         let since = |then: Duration| now.saturating_sub(then);
         if !self.open {
             return if since(self.opened) >= self.limits.hello {

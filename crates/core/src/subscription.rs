@@ -50,7 +50,7 @@ pub enum Drained {
 
 /// The result of receiving a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Paged {
+pub enum PageOutcome {
     /// The page advances the subscription, so it should be drained.
     Progress,
     /// The page has nothing new. If it came from a replica, ask the leader.
@@ -192,29 +192,29 @@ impl<R: Clone> Subscription<R> {
     }
 
     /// Handles a page that was requested after `at()`. `run` holds its messages in delivery form.
-    pub fn on_page(&mut self, page: &Page, run: Option<(Span, R)>) -> Paged {
+    pub fn on_page(&mut self, page: &Page, run: Option<(Span, R)>) -> PageOutcome {
         if self.phase == Phase::Detached || self.page.is_some() || self.due.is_some() {
-            return Paged::Nothing;
+            return PageOutcome::Nothing;
         }
         let expected = page.gap.map_or(self.at, |gap| gap.to);
         let fits = run
             .as_ref()
             .is_none_or(|(span, _)| span.skip(expected) == Some(0));
         if page.gap.is_some_and(|gap| gap.from != self.at) || !fits {
-            return Paged::Nothing;
+            return PageOutcome::Nothing;
         }
         self.due = page.gap;
         self.page = run;
         if self.due.is_some() || self.page.is_some() {
-            return Paged::Progress;
+            return PageOutcome::Progress;
         }
         // The topic still does not exist, and only the shard's counter has grown.
         let is_nonexistent = self.at.offset == Offset(0) && page.head.offset == Offset(0);
         if is_nonexistent && page.head > self.at {
             self.at = page.head;
-            return Paged::Progress;
+            return PageOutcome::Progress;
         }
-        Paged::Nothing
+        PageOutcome::Nothing
     }
 
     fn write_available(&mut self, tail: &impl Follow<R>, sink: &mut impl Sink<R>) -> Drained {

@@ -15,7 +15,7 @@ use fanfare_core::level::AUTHORS;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::view::View;
-use fanfare_host::{Clock, Seldom, escape_controls};
+use fanfare_host::{Clock, LogThrottle, escape_controls};
 use tokio::sync::watch;
 
 use crate::config::{AuthConfig, EdgeDeps, Tokens};
@@ -51,8 +51,8 @@ pub struct Access {
     view: watch::Receiver<Arc<View>>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
-    refusals: Seldom,
-    callers: Seldom,
+    refusals: LogThrottle,
+    callers: LogThrottle,
 }
 
 impl Access {
@@ -71,8 +71,8 @@ impl Access {
             view: deps.view.clone(),
             clock: deps.clock.clone(),
             metrics: deps.metrics.clone(),
-            refusals: Seldom::every(Duration::from_secs(1)),
-            callers: Seldom::every(Duration::from_secs(60)),
+            refusals: LogThrottle::every(Duration::from_secs(1)),
+            callers: LogThrottle::every(Duration::from_secs(60)),
         }
     }
 
@@ -232,7 +232,7 @@ impl Access {
             let checked = check_level(&self.view.borrow(), Code::InvalidTopic);
             checked.map_err(|why| why.topic(topic.clone()))?;
         }
-        if rights.grants.ends_for(act, topic) {
+        if rights.grants.will_deny(act, topic) {
             self.is_let_in(client);
         }
         Ok(())
@@ -257,7 +257,7 @@ impl Access {
         let Principal { rights, client, .. } = principal;
         self.check_still(rights)?;
         rights.check_admin()?;
-        if rights.grants.ends_for_admins() {
+        if rights.grants.will_deny_admin() {
             self.is_let_in(client);
         }
         Ok(())

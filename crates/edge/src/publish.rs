@@ -218,7 +218,7 @@ impl PublishStream {
     pub async fn room(&self, cost: u64) -> Result<BytePermit, Refusal> {
         let why = "this node has too many bytes of unacknowledged messages";
         let room = self.waited(self.shared.budget.take(cost), why).await?;
-        room.ok_or_else(|| Refusal::of_publish(Code::Draining, "this node is stopping"))
+        room.ok_or_else(|| Refusal::for_publish(Code::Draining, "this node is stopping"))
     }
 
     /// The same among the drafts of the topic's shard, for what is about to be submitted.
@@ -281,7 +281,7 @@ impl PublishStream {
 
     fn overloaded(&self, why: &str) -> Refusal {
         self.shared.metrics.overloaded.inc();
-        Refusal::of_publish(Code::Overloaded, why).retry_after(1_000)
+        Refusal::for_publish(Code::Overloaded, why).retry_after(1_000)
     }
 
     /// Takes the draft; the order of these calls is the order of placing (C3), whether or not the
@@ -373,7 +373,7 @@ impl PublishStream {
 
     fn check(&self, rights: &Rights, draft: &Draft, now: Duration) -> Result<ShardId, Refusal> {
         let topic = &draft.topic;
-        let refuse = |code, why: &str| Refusal::of_publish(code, why).topic(topic.clone());
+        let refuse = |code, why: &str| Refusal::for_publish(code, why).topic(topic.clone());
         let access = &self.shared.access;
         let allowed = access.check(rights, &self.client, Act::Publish, topic);
         allowed.map_err(Refusal::as_publish)?;
@@ -450,14 +450,14 @@ impl Future for Published {
     type Output = Result<Receipt, Refusal>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let lost = || Refusal::of_publish(Code::OutcomeUnknown, "the node stopped");
+        let lost = || Refusal::for_publish(Code::OutcomeUnknown, "the node stopped");
         Poll::Ready(match &mut self.0 {
             State::Ready(result) => result.take().unwrap_or_else(|| Err(lost())),
             State::Waiting(answer, late) => match ready!(Pin::new(answer).poll(cx)) {
                 // Who is still there sends it again, and is then as young as it says.
                 Ok(Err(refusal)) if *late && refusal.code == Code::IdempotencyExpired => {
                     let why = "this node was paused while the message waited: send it again";
-                    Err(Refusal::of_publish(Code::NotReady, why).retry_after(1_000))
+                    Err(Refusal::for_publish(Code::NotReady, why).retry_after(1_000))
                 }
                 Ok(result) => result,
                 // The dispatcher answers all it has taken before it ends.

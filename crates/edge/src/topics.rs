@@ -7,7 +7,7 @@ use std::time::Duration;
 use fanfare_core::budget;
 use fanfare_core::code::Code;
 use fanfare_core::id::ShardId;
-use fanfare_core::level::SETS_OWN;
+use fanfare_core::level::OWN_RULES;
 use fanfare_core::link::ReadError;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Epoch;
@@ -86,11 +86,11 @@ impl Topics {
     /// Refuses to change a topic's own rules while a node may run a binary that could not follow.
     fn check_level(&self) -> Result<(), Refusal> {
         let level = self.state.deps.view.borrow().level;
-        if level >= SETS_OWN {
+        if level >= OWN_RULES {
             return Ok(());
         }
         let why = format!(
-            "the rules that a topic was created with can only be changed from feature level {SETS_OWN} on, \
+            "the rules that a topic was created with can only be changed from feature level {OWN_RULES} on, \
              and the cluster is at {level}: `fanfare cluster upgrade` raises it once every node runs the new \
              version"
         );

@@ -35,7 +35,7 @@ impl GrpcApi {
             match purpose {
                 Purpose::Administer => rights.check_admin(),
                 Purpose::Publish => rights.check_publisher(),
-                Purpose::Read if rights.subject.is_none() && rights.grants.is_nothing() => {
+                Purpose::Read if rights.subject.is_none() && rights.grants.allows_nothing() => {
                     let detail = "a credential is required to read topics";
                     Err(Refusal::new(Code::Unauthenticated, detail))
                 }

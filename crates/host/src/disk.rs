@@ -102,7 +102,7 @@ pub async fn beside<T: Send + 'static>(
 
 /// Like [`beside`], for work that mostly performs one kind of operation on one path, which
 /// determines its simulated latency.
-pub async fn beside_of<T: Send + 'static>(
+pub async fn run_blocking_for<T: Send + 'static>(
     disk: &dyn Disk,
     operation: Operation,
     path: &Path,
@@ -214,7 +214,7 @@ fn read_start(file: &dyn File, max_bytes: u64) -> io::Result<Vec<u8>> {
 }
 
 /// Creates a file, first removing any that an earlier failure left at that path. This blocks.
-pub fn create_anew(disk: &dyn Disk, path: &Path) -> io::Result<Box<dyn File>> {
+pub fn create_replacing(disk: &dyn Disk, path: &Path) -> io::Result<Box<dyn File>> {
     match disk.remove(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => disk.open(path, Open::Create),
@@ -224,7 +224,7 @@ pub fn create_anew(disk: &dyn Disk, path: &Path) -> io::Result<Box<dyn File>> {
 /// Atomically and durably replaces a small file in `dir`. This blocks.
 pub fn replace_file(disk: &dyn Disk, dir: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("new");
-    let file = create_anew(disk, &temporary)?;
+    let file = create_replacing(disk, &temporary)?;
     file.write_all_at(bytes, 0)?;
     file.sync()?;
     disk.rename(&temporary, path)?;

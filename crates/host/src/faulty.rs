@@ -68,7 +68,7 @@ impl Faults {
     }
 
     /// Cancels all planned failures.
-    pub fn forgive(&self) {
+    pub fn clear_failures(&self) {
         self.0.plan.lock().failures.clear();
     }
 

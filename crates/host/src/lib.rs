@@ -28,22 +28,22 @@ pub use count::{Counter, Gauge, Histogram, Taken};
 #[cfg(unix)]
 pub use disk::RealDisk;
 pub use disk::{
-    DirLock, Disk, File, HeldDir, Open, Space, as_thread, begin, beside, beside_of, create_anew,
-    may_block, read_file, replace_file,
+    DirLock, Disk, File, HeldDir, Open, Space, as_thread, begin, beside, create_replacing,
+    may_block, read_file, replace_file, run_blocking_for,
 };
 pub use escape::escape_controls;
 pub use faulty::{Faults, FaultyDisk, Held, Operation};
 pub use journal::JournalDisk;
-pub use log_throttle::Seldom;
+pub use log_throttle::LogThrottle;
 pub use memory::MemDisk;
 pub use net::{Connector, Listener, Socket, Stream, TcpConnector, TcpListener};
 pub use peer_certificate::Shown;
 pub use power_cut::PowerCut;
 pub use rng::{Rng, SeededRng, SystemRng};
 pub use rounds::Rounds;
-pub use tasks::{Panicked, Tasks, Trials};
+pub use tasks::{FailPoints, Panicked, Tasks};
 pub use tls::{
-    BadCertificate, Certificate, Cleartext, Credentials, MutualConnector, Secured, TlsConnector,
+    BadCertificate, Certificate, Cleartext, Credentials, MutualConnector, TlsAcceptor, TlsConnector,
 };
 pub use usage::{MemoryUse, descriptor_limit, memory_use};
 pub use volatile::{PowerLost, VolatileDisk};

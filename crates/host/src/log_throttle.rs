@@ -5,13 +5,13 @@ use std::time::Duration;
 
 /// Allows at most one log line in each interval.
 #[derive(Debug)]
-pub struct Seldom {
+pub struct LogThrottle {
     every: Duration,
     /// The clock time, in milliseconds, at which the next line is allowed.
     next: AtomicU64,
 }
 
-impl Seldom {
+impl LogThrottle {
     /// Creates a throttle with the given interval.
     pub fn every(every: Duration) -> Self {
         let next = AtomicU64::new(0);
@@ -39,7 +39,7 @@ mod tests {
 
     #[test]
     fn what_comes_often_passes_now_and_then() {
-        let seldom = Seldom::every(Duration::from_secs(1));
+        let seldom = LogThrottle::every(Duration::from_secs(1));
         let passed = (0..35).filter(|tenth| seldom.is_due(Duration::from_millis(tenth * 100)));
         assert_eq!(passed.collect::<Vec<_>>(), [0, 10, 20, 30]);
     }

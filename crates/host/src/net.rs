@@ -236,7 +236,7 @@ impl TcpListener {
 
     /// Closes a connection when sent data stays unacknowledged for `time` (`TCP_USER_TIMEOUT`),
     /// which detects dead peers. It has no effect on systems without the option.
-    pub fn vanished_after(self, time: std::time::Duration) -> io::Result<Self> {
+    pub fn with_user_timeout(self, time: std::time::Duration) -> io::Result<Self> {
         // Accepted connections inherit the option from the listener.
         #[cfg(target_os = "linux")]
         socket2::SockRef::from(&self.0).set_tcp_user_timeout(Some(time))?;
@@ -337,7 +337,7 @@ mod tests {
         let time = std::time::Duration::from_secs(70);
         let listener = TcpListener::bind("127.0.0.1:0")
             .await?
-            .vanished_after(time)?;
+            .with_user_timeout(time)?;
         let address = listener.local_addr()?;
         let client = tokio::net::TcpSocket::new_v4()?.connect(address);
         let (_client, accepted) = tokio::join!(client, listener.0.accept());

@@ -30,12 +30,15 @@ pub struct Tasks {
     tracker: TaskTracker,
     /// The panic handler, if any.
     on_panic: Option<Arc<PanicHandler>>,
-    fail_points: Trials,
+    fail_points: FailPoints,
 }
 
 impl Tasks {
     /// Creates a set of tasks that calls `on_panic` for each task that panics.
-    pub fn new(fail_points: Trials, on_panic: impl Fn(Panicked) + Send + Sync + 'static) -> Self {
+    pub fn new(
+        fail_points: FailPoints,
+        on_panic: impl Fn(Panicked) + Send + Sync + 'static,
+    ) -> Self {
         Self {
             tracker: TaskTracker::new(),
             on_panic: Some(Arc::new(on_panic)),
@@ -79,7 +82,7 @@ impl Tasks {
 
     /// Spawns a task and calls `end` with its output, or with its panic.
     #[track_caller]
-    pub fn spawn_for<F>(
+    pub fn spawn_with_callback<F>(
         &self,
         task: F,
         end: impl FnOnce(Result<F::Output, Panicked>) + Send + 'static,
@@ -105,7 +108,7 @@ impl Tasks {
     /// Monitors an actor that has no supervisor. Reports a failure if the actor stops while `over`
     /// returns false.
     #[track_caller]
-    pub fn must_last(&self, running: JoinHandle<()>, over: impl Fn() -> bool + Send + 'static) {
+    pub fn monitor_actor(&self, running: JoinHandle<()>, over: impl Fn() -> bool + Send + 'static) {
         let (at, tasks) = (Location::caller(), self.clone());
         self.tracker.spawn(async move {
             let ended = running.await;
@@ -191,7 +194,7 @@ impl From<TaskTracker> for Tasks {
         Self {
             tracker,
             on_panic: None,
-            fail_points: Trials::default(),
+            fail_points: FailPoints::default(),
         }
     }
 }
@@ -218,9 +221,9 @@ type FailPredicate = dyn Fn(&'static Location<'static>) -> bool + Send + Sync;
 /// The predicate is called after each poll of a task, with the location that spawned it, and
 /// whenever an actor reaches [`Tasks::trial`].
 #[derive(Clone, Default)]
-pub struct Trials(Option<Arc<FailPredicate>>);
+pub struct FailPoints(Option<Arc<FailPredicate>>);
 
-impl Trials {
+impl FailPoints {
     /// Creates fail points that panic at each location for which `fails` returns true.
     pub fn new(fails: impl Fn(&'static Location<'static>) -> bool + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(fails)))
@@ -251,7 +254,7 @@ impl Trials {
     }
 }
 
-impl fmt::Debug for Trials {
+impl fmt::Debug for FailPoints {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Trials").field(&self.0.is_some()).finish()
     }
@@ -266,7 +269,7 @@ mod tests {
     fn heard() -> (Tasks, mpsc::UnboundedReceiver<Panicked>) {
         #[expect(clippy::disallowed_methods, reason = "a test hears a few")]
         let (report, told) = mpsc::unbounded_channel();
-        let tasks = Tasks::new(Trials::default(), move |why| drop(report.send(why)));
+        let tasks = Tasks::new(FailPoints::default(), move |why| drop(report.send(why)));
         (tasks, told)
     }
 
@@ -295,7 +298,7 @@ mod tests {
         let (tasks, mut told) = heard();
         let (report, ends) = tokio::sync::oneshot::channel();
         let report = |end: Result<u32, Panicked>| drop(report.send(end.map_err(|why| why.why)));
-        tasks.spawn_for(async { panic!("no milk") }, report);
+        tasks.spawn_with_callback(async { panic!("no milk") }, report);
         assert_eq!(ends.await.unwrap(), Err("no milk".to_owned()));
         assert!(told.try_recv().is_err());
     }
@@ -304,7 +307,7 @@ mod tests {
     async fn an_actor_that_ends_before_its_time_is_heard_of() {
         let (tasks, mut told) = heard();
         for over in [true, false] {
-            tasks.must_last(tasks.spawn(async {}), move || over);
+            tasks.monitor_actor(tasks.spawn(async {}), move || over);
         }
         tasks.close();
         tasks.wait().await;
@@ -316,7 +319,7 @@ mod tests {
     async fn a_test_has_a_task_fail_that_runs() {
         let fails = Arc::new(std::sync::atomic::AtomicBool::new(false));
         let now = Arc::clone(&fails);
-        let fail_points = Trials::new(move |_| now.load(std::sync::atomic::Ordering::SeqCst));
+        let fail_points = FailPoints::new(move |_| now.load(std::sync::atomic::Ordering::SeqCst));
         let tasks = Tasks::new(fail_points, |_| {});
         let (go, mut gone) = mpsc::channel::<()>(1);
         let task = tasks.spawn(async move { while gone.recv().await.is_some() {} });

@@ -23,7 +23,7 @@ use crate::peer_certificate::Shown;
 pub use certificate::{BadCertificate, Certificate};
 pub use client::TlsConnector;
 pub use mutual::{Credentials, MutualConnector};
-pub use server::{Cleartext, Secured};
+pub use server::{Cleartext, TlsAcceptor};
 
 /// The number of bytes encrypted at a time, which is one full TLS record. It bounds what is
 /// buffered here for a client that does not read, and keeps the progress of a slow reader visible

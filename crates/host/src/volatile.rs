@@ -137,7 +137,7 @@ pub struct PowerLost;
 impl PowerLost {
     /// Returns true if `error` was caused by a simulated power loss.
     #[must_use]
-    pub fn is_why(error: &io::Error) -> bool {
+    pub fn is_cause_of(error: &io::Error) -> bool {
         error.get_ref().is_some_and(|inner| inner.is::<Self>())
     }
 }

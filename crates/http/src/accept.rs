@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_host::{Listener, Seldom, Stream};
+use fanfare_host::{Listener, LogThrottle, Stream};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use tokio::sync::Semaphore;
 use tracing::{debug, warn};
@@ -39,7 +39,7 @@ pub async fn accept<S: HttpService, P: PollShortcut>(
     let max_connections = u32::try_from(limits.connections).unwrap_or(u32::MAX);
     let permits = Arc::new(Semaphore::new(max_connections as usize));
     let context = Arc::new(context);
-    let warnings = Arc::new(Seldom::every(WARNING_INTERVAL));
+    let warnings = Arc::new(LogThrottle::every(WARNING_INTERVAL));
     loop {
         let accepted = tokio::select! { biased;
             () = context.stop.cancelled() => break,
@@ -92,7 +92,7 @@ fn serve<S: HttpService, P: PollShortcut>(
     service: S,
     limits: Limits,
     connection: Arc<Connection>,
-    warnings: Arc<Seldom>,
+    warnings: Arc<LogThrottle>,
 ) -> impl Future<Output = Option<BoxFuture<'static, ()>>> + Send + use<S, P> {
     let from = connection.from;
     let header_timeout = connection.header_timeout(limits.header_timeout);

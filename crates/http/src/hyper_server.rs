@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::ConnectInfo;
 use bytes::Bytes;
-use fanfare_host::{Seldom, Stream};
+use fanfare_host::{LogThrottle, Stream};
 use futures_util::future::FutureExt as _;
 use http::header::TRANSFER_ENCODING;
 use http::{HeaderMap, Request, Response, StatusCode};
@@ -34,7 +34,7 @@ pub(crate) async fn serve(
     service: impl HttpService,
     limits: Limits,
     connection: Arc<Connection>,
-    warnings: Arc<Seldom>,
+    warnings: Arc<LogThrottle>,
 ) {
     let (from, context) = (connection.from, &connection.context);
     let stream = detect_preface(stream, buffered, {

@@ -278,10 +278,10 @@ mod tests {
             String::from_utf8(out).unwrap(),
             r#"<aside class="fanfare-error" data-code="forbidden" data-advice="give_up">no grant for &quot;vault&quot;</aside>"#
         );
-        assert!(!refusal.may_pass());
-        assert!(!Refusal::new(Code::TokenExpired, "").may_pass());
-        assert!(Refusal::new(Code::NotReady, "").may_pass());
-        assert!(Refusal::new(Code::Overloaded, "").may_pass());
+        assert!(!refusal.is_retryable());
+        assert!(!Refusal::new(Code::TokenExpired, "").is_retryable());
+        assert!(Refusal::new(Code::NotReady, "").is_retryable());
+        assert!(Refusal::new(Code::Overloaded, "").is_retryable());
     }
 
     proptest! {

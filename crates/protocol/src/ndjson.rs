@@ -103,7 +103,7 @@ mod tests {
             duplicate: true,
             dedup_remaining_ms: None,
         };
-        let refusal = Refusal::of_publish(Code::InvalidArgument, "unknown member").field("colour");
+        let refusal = Refusal::for_publish(Code::InvalidArgument, "unknown member").field("colour");
         let mut out = Vec::new();
         put_batch_ack(&mut out, 0, receipt);
         put_batch_error(&mut out, 1, &refusal, "", None);

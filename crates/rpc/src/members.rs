@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::checksums::StateChecksums;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
-use fanfare_core::likeness::Likeness;
 use fanfare_core::readiness::Reach;
 use fanfare_core::repair::Copy;
 use fanfare_core::view::{Addresses, Command, NodeState, Outcome, Refusal, StoreState, View};
@@ -141,7 +141,7 @@ pub struct Heartbeat {
     pub sync: Option<Duration>,
     /// What the node can serve. `None` if clients should not be sent to it, or from older versions.
     pub reach: Option<Reach>,
-    /// The [`RULES`](fanfare_core::likeness::RULES) of its binary, or 0 from older versions.
+    /// The [`RULES`](fanfare_core::checksums::RULES) of its binary, or 0 from older versions.
     pub rules: u64,
     /// Whether its data directory has disappeared. The node then also counts as `full`.
     pub store_gone: bool,
@@ -191,7 +191,7 @@ pub struct ReplicaStatus {
     /// On the leader, the number of entries by which each other replica lags.
     pub behind: Vec<(ReplicaId, u64)>,
     /// Its state checksums, and how they compare with those of the other replicas.
-    pub likeness: Likeness,
+    pub checksums: StateChecksums,
     /// On the leader, the voters, which is empty during a membership change. `None` if they are
     /// unknown, or from older versions.
     pub voters: Option<Vec<ReplicaId>>,

@@ -10,7 +10,7 @@ use fanfare_core::link::{
     ResumeRequest,
 };
 use fanfare_core::message::Draft;
-use fanfare_core::presence::link::{Question, Report};
+use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
 use fanfare_core::shard::{RuleChange, Toll};
@@ -42,7 +42,7 @@ pub trait Peer: Send + Sync + 'static {
         &self,
         _edge: NodeId,
         _reports: mpsc::Receiver<Report>,
-    ) -> mpsc::Receiver<Question> {
+    ) -> mpsc::Receiver<ClaimRequest> {
         mpsc::channel(1).1
     }
 

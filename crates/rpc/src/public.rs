@@ -45,7 +45,7 @@ pub trait Publisher: Send + Sync + 'static {
     /// independent. `drafts` ends when the client half-closes, and the drafts that were sent must
     /// still be answered. If the responses end, every unanswered draft has an unknown outcome, and
     /// an error is reported as the reason. The caller keeps the unanswered drafts within
-    /// [`STREAM_DRAFTS`] and [`MAX_STREAM_BYTES`].
+    /// [`MAX_STREAM_DRAFTS`] and [`MAX_STREAM_BYTES`].
     fn publish_stream(
         &self,
         caller: Caller,
@@ -54,7 +54,7 @@ pub trait Publisher: Send + Sync + 'static {
 }
 
 /// The maximum number of unanswered drafts on a publish stream. At the limit, reading pauses.
-pub const STREAM_DRAFTS: usize = 1_024;
+pub const MAX_STREAM_DRAFTS: usize = 1_024;
 /// The maximum total [`Draft::cost`] of unanswered drafts on a publish stream. At the limit,
 /// reading pauses.
 pub const MAX_STREAM_BYTES: u64 = 8 << 20;

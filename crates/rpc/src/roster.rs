@@ -108,7 +108,7 @@ impl From<SessionsWish> for SessionsAsked {
 /// The maximum number of rows per page.
 pub const SESSIONS_PAGE: u32 = 500;
 /// The maximum number of topics listed per session.
-pub const NAMED_TOPICS: usize = 10;
+pub const MAX_LISTED_TOPICS: usize = 10;
 
 /// A page of sessions, sorted by number. It may be short or even empty although more follow.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -172,7 +172,7 @@ pub struct SessionRow {
     pub node: NodeId,
     pub transport: String,
     pub subject: Option<String>,
-    /// The first [`NAMED_TOPICS`] topics. `topic_count` is the total.
+    /// The first [`MAX_LISTED_TOPICS`] topics. `topic_count` is the total.
     pub topics: Vec<SessionTopic>,
     pub topic_count: u32,
     /// The messages not yet delivered across all topics, as far as the node knows.

@@ -10,7 +10,7 @@ use fanfare_core::link::{
     ResumeRequest,
 };
 use fanfare_core::message::Draft;
-use fanfare_core::presence::link::{Question, Report};
+use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Receipt;
 use fanfare_core::shard::{RuleChange, Toll};
@@ -53,7 +53,11 @@ impl Peer for DeferredPeer {
         }
     }
 
-    fn presence(&self, edge: NodeId, reports: mpsc::Receiver<Report>) -> mpsc::Receiver<Question> {
+    fn presence(
+        &self,
+        edge: NodeId,
+        reports: mpsc::Receiver<Report>,
+    ) -> mpsc::Receiver<ClaimRequest> {
         match self.0.get() {
             Some(peer) => peer.presence(edge, reports),
             None => mpsc::channel(1).1,

@@ -67,8 +67,9 @@ impl Listeners {
         };
         let public = |listener: TcpListener| -> Result<Box<dyn Listener>> {
             let listener = listener.unsent(MAX_UNSENT_BYTES);
-            let listener = listener
-                .and_then(|listener| listener.vanished_after(config.edge.socket_write_timeout()));
+            let listener = listener.and_then(|listener| {
+                listener.with_user_timeout(config.edge.socket_write_timeout())
+            });
             Ok(Box::new(listener.context("cannot set up a listener")?))
         };
         Ok(Self {

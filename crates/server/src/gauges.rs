@@ -123,15 +123,15 @@ pub(crate) fn replica_report(status: ShardStatus) -> ReplicaStatus {
         leads: status.leads,
         applied: status.group.applied,
         behind: status.group.behind,
-        likeness: status.likeness,
+        checksums: status.checksums,
         voters: status.leads.then_some(voters),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use fanfare_core::checksums::StateChecksums;
     use fanfare_core::id::{ShardId, Term};
-    use fanfare_core::likeness::Likeness;
 
     use super::*;
 
@@ -143,7 +143,7 @@ mod tests {
             leads,
             applied: 9,
             behind: lags.iter().map(|lag| (ReplicaId(*lag), *lag)).collect(),
-            likeness: Likeness::default(),
+            checksums: StateChecksums::default(),
             voters: None,
         }
     }

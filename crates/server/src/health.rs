@@ -27,7 +27,7 @@ impl Condition {
     fn reason_if_missing(self) -> Reason {
         match self {
             Self::Recovered => Reason::Recovering,
-            Self::Member => Reason::NotLetIn,
+            Self::Member => Reason::NotAdmitted,
             Self::Accepting => Reason::NotListening,
         }
     }
@@ -72,7 +72,7 @@ impl Default for Health {
             completed: Vec::new(),
             draining: false,
             // This applies until the first readiness check.
-            problem: Some(Reason::Meeting),
+            problem: Some(Reason::ConnectingToLeaders),
         };
         Self {
             state: Arc::new(Mutex::new(state)),
@@ -172,15 +172,15 @@ impl Health {
         let Err(why) = self.ready() else {
             return Ok(());
         };
-        let none = self.no_cluster().filter(|_| why == Reason::NotLetIn);
+        let none = self.no_cluster().filter(|_| why == Reason::NotAdmitted);
         let waits = matches!(
             why,
-            Reason::NotLetIn
-                | Reason::Meeting
+            Reason::NotAdmitted
+                | Reason::ConnectingToLeaders
                 | Reason::NoLeader
                 | Reason::FewLeaders
                 | Reason::CutOff
-                | Reason::Uninformed
+                | Reason::MetadataUnreachable
         );
         let Some(cluster) = self.cluster.get().filter(|_| waits) else {
             return Err(why.to_string());
@@ -191,7 +191,7 @@ impl Health {
             None => vec![why.to_string(), cluster.waits_for()],
         };
         // A node that others cannot reach waits forever, even if it reaches all of them.
-        all.extend(cluster.not_met());
+        all.extend(cluster.address_warning());
         all.extend(self.remarks());
         all.retain(|more| !more.is_empty());
         Err(all.join("; "))
@@ -215,7 +215,7 @@ mod tests {
         }
         assert_eq!(
             health.ready(),
-            Err(Reason::Meeting),
+            Err(Reason::ConnectingToLeaders),
             "before the first check"
         );
         health.set_problem(None);

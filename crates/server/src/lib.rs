@@ -37,5 +37,5 @@ pub mod token {
 
 /// Inspection of the data directory of a stopped node.
 pub mod doctor {
-    pub use fanfare_consensus::{Fault, GroupId, LogPosition, ReplicaFacts, Report, inspect};
+    pub use fanfare_consensus::{Fault, GroupId, LogPosition, ReplicaReport, Report, inspect};
 }

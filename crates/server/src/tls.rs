@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use fanfare_host::{
     BadCertificate, Certificate, Cleartext, Clock, Connector, Credentials, Disk, Listener,
-    MutualConnector, Secured, Stream, beside,
+    MutualConnector, Stream, TlsAcceptor, beside,
 };
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
@@ -132,7 +132,7 @@ fn credentials(
 /// A listener that terminates TLS, transparently to the layers above it.
 struct TlsListener {
     inner: Box<dyn Listener>,
-    secured: Arc<Secured>,
+    secured: Arc<TlsAcceptor>,
 }
 
 impl Listener for TlsListener {
@@ -315,7 +315,7 @@ impl CertificateReloader {
             return Ok(inner);
         }
         let first = read(key, tls, &*self.disk)?;
-        let secured = Secured::new(&first, self.cleartext(cleartext));
+        let secured = TlsAcceptor::new(&first, self.cleartext(cleartext));
         let secured = Arc::new(secured.map_err(file_error(key, &tls.cert))?);
         let expiry = Expiry::new(key, &tls.cert, &first, config);
         let (port, tls) = (Arc::clone(&secured), tls.clone());
@@ -344,7 +344,7 @@ impl CertificateReloader {
         let first = credentials(&config, &*self.disk, &self.clock)?;
         let cert = config.peer.tls.cert.clone();
         let expiry = Expiry::new(PEER, &cert, first.certificate(), &config);
-        let secured = Secured::mutual(&first, self.cleartext(cleartext));
+        let secured = TlsAcceptor::mutual(&first, self.cleartext(cleartext));
         let secured = Arc::new(secured.map_err(file_error(PEER, &cert))?);
         let connector = MutualConnector::new(inner_connector, &first, cleartext);
         let connector = Arc::new(connector.map_err(file_error(PEER, &cert))?);
@@ -358,7 +358,7 @@ impl CertificateReloader {
             let mut last = last.lock();
             // The check only protects credentials that are known to work. If no node was reached
             // with the current ones, any others may be better.
-            if known.load(Ordering::Relaxed) && !last.is_kin(new) {
+            if known.load(Ordering::Relaxed) && !last.shares_ca(new) {
                 let why = "the other nodes do not trust any authority in this file yet, so this node could \
                            not reach them: add the new authority next to the old one first";
                 return Err(InvalidKey::in_file(PEER, &ca, why.to_owned()));

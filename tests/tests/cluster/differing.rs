@@ -28,7 +28,7 @@ fn a_replica_with_another_state_is_found_by_what_nodes_tell_each_other() -> Resu
     };
     let usual = Barriers::default;
     let setup = Setup {
-        barriers: vec![usual(), usual(), usual().spoiling(spoils)],
+        barriers: vec![usual(), usual(), usual().with_corruption_hook(spoils)],
         ..Setup::of(3)
     };
     Cluster::run_with(setup, async |cluster| {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use fanfare_core::id::ShardId;
 use fanfare_core::name::TopicName;
-use fanfare_host::Trials;
+use fanfare_host::FailPoints;
 use fanfare_server::dev::Act;
 use fanfare_tests::cluster::{Cluster, Setup};
 use fanfare_tests::wait;
@@ -38,9 +38,9 @@ struct Sniper {
 }
 
 impl Sniper {
-    fn trials(self: &Arc<Self>) -> Trials {
+    fn trials(self: &Arc<Self>) -> FailPoints {
         let sniper = Arc::clone(self);
-        Trials::new(move |at| {
+        FailPoints::new(move |at| {
             let part = (at.file(), at.line());
             sniper.seen().insert(part);
             sniper.aimed.send_if_modified(|aimed| {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use anyhow::{Context as _, Result, ensure};
-use fanfare_host::{Certificate, Listener as _, Secured, Stream, TcpListener};
+use fanfare_host::{Certificate, Listener as _, Stream, TcpListener, TlsAcceptor};
 use fanfare_tests::process::{Processes, binary};
 use fanfare_tests::wait::until;
 use fanfare_tests::wire::http::{self, Answer};
@@ -28,7 +28,7 @@ impl Issuer {
     async fn serve(self: Arc<Self>, endpoint: TcpListener) -> Result<()> {
         let chain = include_str!("../../../crates/host/testdata/node.pem");
         let key = include_str!("../../../crates/host/testdata/node.key.pem");
-        let secured = Secured::new(&Certificate::read(chain, key)?, None)?;
+        let secured = TlsAcceptor::new(&Certificate::read(chain, key)?, None)?;
         loop {
             let (stream, from) = endpoint.accept().await?;
             // A node that has waited for long enough goes, and comes again.

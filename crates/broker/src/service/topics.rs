@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use fanfare_core::code::Code;
-use fanfare_core::leader::refusals::of_refused;
+use fanfare_core::leader::refusals::from_refused;
 use fanfare_core::link::ReadError;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Epoch;
@@ -74,7 +74,7 @@ pub(super) async fn execute(
         }
         Outcome::Deleted(Ok(_)) => Ok(Vec::new()),
         Outcome::Created(Err(refused)) | Outcome::Deleted(Err(refused)) => {
-            Err(ReadError::Refused(of_refused(refused).topic(name)))
+            Err(ReadError::Refused(from_refused(refused).topic(name)))
         }
         outcome @ (Outcome::Done
         | Outcome::Trimmed(_)
@@ -265,5 +265,7 @@ async fn check_epoch(
         code: Code::ExpectationFailed,
         head: Some(head),
     };
-    Err(ReadError::Refused(of_refused(refused).topic(name.clone())))
+    Err(ReadError::Refused(
+        from_refused(refused).topic(name.clone()),
+    ))
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fanfare_core::attach::LinkId;
-use fanfare_core::leader::{self, Access, Blocked, ListenerPatience, Unserved, Use, refusals};
+use fanfare_core::leader::{self, Access, Blocked, ListenerTimeout, TopicRejection, Use, refusals};
 use fanfare_core::link::{AttachId, Ended, Redirect};
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::NoStream;
@@ -40,7 +40,7 @@ pub(super) struct ActiveTopics {
     value: leader::ActiveTopics<Feed, Pending>,
     /// The topic of each actor.
     names: HashMap<ActorId, TopicName>,
-    patience: ListenerPatience,
+    patience: ListenerTimeout,
 }
 
 /// The owner of a topic's feed.
@@ -65,7 +65,7 @@ impl ActiveTopics {
             watched,
             tasks,
             names: HashMap::new(),
-            patience: ListenerPatience::default(),
+            patience: ListenerTimeout::default(),
         }
     }
 
@@ -76,7 +76,7 @@ impl ActiveTopics {
     /// Returns whether topics may be created and used.
     pub(super) fn is_ready(&self) -> bool {
         let has_rules = self.cluster_has_rules();
-        self.lead.replica.read().takes_topics(has_rules)
+        self.lead.replica.read().accepts_topics(has_rules)
     }
 
     /// Returns whether a block of epochs must be reserved.
@@ -119,10 +119,10 @@ impl ActiveTopics {
         let epoch = || self.watched.next_epoch();
         match self.lead.serve_members(joined, request, epoch) {
             None => {}
-            Some((request, NoStream::NoRoom)) => request.refuse(Unserved::NoRoom),
+            Some((request, NoStream::NoRoom)) => request.refuse(TopicRejection::NoRoom),
             Some((request, NoStream::Early)) => self.value.wait(request),
             Some((request, NoStream::NoEpoch)) => {
-                self.value.lacks_epoch();
+                self.value.request_epochs();
                 self.value.wait(request);
             }
         }
@@ -137,7 +137,7 @@ impl ActiveTopics {
                 drop(shard);
                 self.forget_if_idle(topic);
             }
-            (Some(Feed::Absent(_)) | None, request) => request.refuse(Unserved::Durable),
+            (Some(Feed::Absent(_)) | None, request) => request.refuse(TopicRejection::Durable),
         }
     }
 
@@ -161,7 +161,7 @@ impl ActiveTopics {
             let (now, epoch) = (self.lead.running_ms(), || self.watched.next_epoch());
             let begun = match self.has_room(is_absent) {
                 true => self.value.new_feed(topic, class, &shard, now, epoch),
-                false => Err(Blocked::Refused(Unserved::NoRoom)),
+                false => Err(Blocked::Refused(TopicRejection::NoRoom)),
             };
             (begun, is_absent)
         };
@@ -198,7 +198,7 @@ impl ActiveTopics {
         let spawned = ractor::Actor::spawn_linked(None, TopicActor, state, me.get_cell()).await;
         let Ok((actor, _)) = spawned else {
             self.watched.unwatch(topic);
-            return Err(Blocked::Refused(Unserved::NoRoom));
+            return Err(Blocked::Refused(TopicRejection::NoRoom));
         };
         self.names.insert(actor.get_id(), topic.clone());
         if class == Class::Ephemeral {
@@ -331,7 +331,10 @@ impl ActiveTopics {
     }
 
     pub(super) async fn on_tick(&mut self, now: Duration, me: &ShardRef) {
-        if self.patience.update(now, self.lead.group.hears_majority()) {
+        if self
+            .patience
+            .update(now, self.lead.group.has_quorum_contact())
+        {
             self.end_all_attachments();
         }
         let (late, may_go_on) = self.value.on_tick(now);
@@ -345,7 +348,7 @@ impl ActiveTopics {
         }
     }
 
-    /// Ends all attachments after contact with the majority was lost. See [`ListenerPatience`].
+    /// Ends all attachments after contact with the majority was lost. See [`ListenerTimeout`].
     fn end_all_attachments(&mut self) {
         let why = Ended::NotLeader(self.lead.redirect());
         tracing::info!(shard = %self.lead.shard, "lost contact with the majority: subscribers move to other \

@@ -28,7 +28,7 @@ impl State {
             return;
         };
         // A leader whose state has diverged must be able to hand over, although it does not serve.
-        let leads = self.lead.holds() && self.lead.group.hears_majority();
+        let leads = self.lead.holds() && self.lead.group.has_quorum_contact();
         let group = &self.lead.group;
         if !leads || !group.could_take_over(successor, MAX_BEHIND) {
             return;

@@ -53,7 +53,10 @@ impl Maintenance {
     fn mark(&mut self, now: Duration, lead: &Leadership) {
         let view = lead.deps.view();
         let is_known = view.shard(lead.shard).is_none_or(|row| row.begun);
-        if self.value.tells_begun(now, is_known, &lead.replica.read()) {
+        if self
+            .value
+            .should_report_begun(now, is_known, &lead.replica.read())
+        {
             let shard = lead.shard;
             (lead.deps.propose)(Command::ShardBegun { shard });
         }

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::checksums::{Mark, Reports, Verdict, judge};
 use fanfare_core::id::{ReplicaId, ShardId};
 use fanfare_core::level;
-use fanfare_core::likeness::{Mark, Reports, Verdict, judge};
 use fanfare_core::membership::CAUGHT_UP;
 use fanfare_core::name::TopicName;
 use fanfare_core::view::View;
@@ -85,7 +85,7 @@ impl State {
     ) -> bool {
         let (verdict, others, mixed) = compared(view, local, reports);
         let (unlike, split) = match verdict {
-            Verdict::Alike => {
+            Verdict::NoDifference => {
                 self.divergence.rounds.remove(&shard);
                 leader.lead.compared(Vec::new(), false);
                 return false;
@@ -128,7 +128,7 @@ impl State {
         }
         let mut placed = view.shard(shard).into_iter().flat_map(|row| &row.replicas);
         // Older versions give up a lost replica even if the others are not a majority.
-        if view.level >= level::SUCCEEDED
+        if view.level >= level::SUCCESSORS
             && let Some(lost) = placed.find(|replica| unlike.contains(&replica.id))
             && self.divergence.may_give_up(shard, lost.id, now)
         {

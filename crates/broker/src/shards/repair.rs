@@ -126,7 +126,7 @@ impl State {
             .shard(shard)
             .is_some_and(|row| row.on(node) == Some(id));
         // Older versions give up a lost replica even if the others are not a majority.
-        let may = view.level >= level::SUCCEEDED && is_planned && !is_successor;
+        let may = view.level >= level::SUCCESSORS && is_planned && !is_successor;
         if may && lasts >= self.shared.deps.options.replace_after {
             tracing::error!(
                 %shard, replica = %id, ?lasts,
@@ -164,12 +164,15 @@ impl State {
         let me = me.clone();
         let replica = Arc::clone(&local.replica);
         let ended = async move { local.group.give_up().await };
-        self.shared.deps.tasks().spawn_for(ended, move |why| {
-            let why = why.unwrap_or_else(|why| StartError::Stored(why.to_string()));
-            // A stopped supervisor needs no replacement.
-            me.cast(Msg::Started(shard, id, replica, Box::new(Err(why))))
-                .ok();
-        });
+        self.shared
+            .deps
+            .tasks()
+            .spawn_with_callback(ended, move |why| {
+                let why = why.unwrap_or_else(|why| StartError::Stored(why.to_string()));
+                // A stopped supervisor needs no replacement.
+                me.cast(Msg::Started(shard, id, replica, Box::new(Err(why))))
+                    .ok();
+            });
     }
 
     /// Stops a replaced replica but keeps its files. A replica of a repaired group may hold
@@ -188,9 +191,12 @@ impl State {
             "this replica was replaced by another: it stops, and its files are kept"
         );
         let stop = async move { local.group.stop().await };
-        self.shared.deps.tasks().spawn_for(stop, move |_| {
-            // A stopped supervisor starts no more replicas.
-            me.cast(Msg::Retired(shard, id)).ok();
-        });
+        self.shared
+            .deps
+            .tasks()
+            .spawn_with_callback(stop, move |_| {
+                // A stopped supervisor starts no more replicas.
+                me.cast(Msg::Retired(shard, id)).ok();
+            });
     }
 }

@@ -54,7 +54,7 @@ impl State {
         if let Some((shard, local, why)) = due {
             let (me, replica) = (me.clone(), local.id);
             let write = async move { local.group.snapshot(why).await };
-            self.shared.deps.tasks().spawn_for(write, move |written| {
+            self.shared.deps.tasks().spawn_with_callback(write, move |written| {
                 let failed = |why| Err(SnapshotError::Disk(io::Error::other(why)));
                 let written = written.unwrap_or_else(failed);
                 if let Err(error) = &written {
@@ -86,10 +86,10 @@ impl State {
     fn report_losses(&self, view: &View) {
         let mut lost: BTreeMap<NodeId, Vec<ReplicaId>> = BTreeMap::new();
         for (shard, active) in &self.leaderships {
-            let went_back = active.leader.lead.group.went_back();
+            let regressed = active.leader.lead.group.regressed();
             let rows = view.shard(*shard).into_iter();
             let placed = rows.flat_map(|row| &row.replicas);
-            for replica in placed.filter(|replica| went_back.contains(&replica.id)) {
+            for replica in placed.filter(|replica| regressed.contains(&replica.id)) {
                 lost.entry(replica.node).or_default().push(replica.id);
             }
         }
@@ -129,12 +129,12 @@ impl State {
             return;
         };
         // No step can succeed without a majority, and it would take a slot from other shards.
-        if !local.group.hears_majority() {
+        if !local.group.has_quorum_contact() {
             return;
         }
         let mut status = local.group.status();
         discount_slow_learners(&mut status, self.last_indexes.get(&shard).copied());
-        status.pass_over(|id| local.group.could_take_over(id, CAUGHT_UP));
+        status.exclude_unready(|id| local.group.could_take_over(id, CAUGHT_UP));
         let lost = view.given_up.get(&shard).into_iter().flatten();
         let left = left(row.leaving.iter().chain(lost), &status);
         let step = next_step(row, &status, local.id);
@@ -166,10 +166,13 @@ impl State {
             }
             taken.is_ok() && !matches!(step, Step::HandOver(_))
         };
-        self.shared.deps.tasks().spawn_for(moved, move |again| {
-            // A stopped supervisor moves no replicas.
-            me.cast(Msg::Moved(shard, again.unwrap_or(false))).ok();
-        });
+        self.shared
+            .deps
+            .tasks()
+            .spawn_with_callback(moved, move |again| {
+                // A stopped supervisor moves no replicas.
+                me.cast(Msg::Moved(shard, again.unwrap_or(false))).ok();
+            });
     }
 
     /// Hands over leaderships if this node is leaving or its disk is full.
@@ -252,7 +255,12 @@ impl State {
         let needs_space = |stored: &(ShardId, ReplicaId)| {
             view.is_given_up(stored.0, stored.1)
                 && !running.contains(stored)
-                && self.shared.deps.groups.store.is_full_of(stored.1)
+                && self
+                    .shared
+                    .deps
+                    .groups
+                    .store
+                    .is_over_budget_due_to(stored.1)
         };
         let left = self.stored.iter().copied();
         let left: Vec<_> = left.filter(|s| over(s) || needs_space(s)).collect();
@@ -300,10 +308,13 @@ impl State {
                 }
             }
         };
-        self.shared.deps.tasks().spawn_for(remove, move |_| {
-            // A stopped supervisor starts no more replicas.
-            me.cast(Msg::Retired(shard, id)).ok();
-        });
+        self.shared
+            .deps
+            .tasks()
+            .spawn_with_callback(remove, move |_| {
+                // A stopped supervisor starts no more replicas.
+                me.cast(Msg::Retired(shard, id)).ok();
+            });
     }
 
     pub(super) fn on_retired(&mut self, shard: ShardId, id: ReplicaId, me: &ShardsRef) {

@@ -66,7 +66,7 @@ async fn assert_rebuilt(world: &World, leader: NodeId, odd: NodeId) {
     eventually("no difference", || {
         world.tell();
         let mut all = world.nodes.keys().filter_map(|node| status(world, *node));
-        all.all(|now| now.likeness.unlike.is_empty() && !now.halted)
+        all.all(|now| now.checksums.unlike.is_empty() && !now.halted)
     })
     .await;
     let told = world
@@ -153,7 +153,7 @@ async fn replicas_of_different_releases_may_differ_and_lose_nothing() {
     placed(alice.publish(draft("news", "b")).await);
     eventually("the difference is told", || {
         world.tell();
-        status(&world, all[0]).unwrap().likeness.unlike == odd[..1]
+        status(&world, all[0]).unwrap().checksums.unlike == odd[..1]
     })
     .await;
     assert_eq!(world.metrics(all[0]).diverged.get(), 1);

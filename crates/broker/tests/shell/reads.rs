@@ -3,7 +3,7 @@
 use fanfare_broker::BrokerOptions;
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Answer, GapReason, Since};
-use fanfare_core::level::SETS_OWN;
+use fanfare_core::level::OWN_RULES;
 use fanfare_core::link::{Ended, ReadError, ResumeRequest};
 use fanfare_core::position::Position;
 use fanfare_core::rule::{Class, RuleLayer, Slow};
@@ -149,7 +149,7 @@ async fn topics_are_created_listed_and_deleted() {
 #[tokio::test]
 async fn a_topics_own_rules_change_once_every_replica_can_follow() {
     let mut world = World::unplaced(1, BrokerOptions::default()).await;
-    world.change(|view| view.level = SETS_OWN - 1);
+    world.change(|view| view.level = OWN_RULES - 1);
     world.place(1);
     world.leader().await;
     let peer = &world.node(1).peer;
@@ -179,7 +179,7 @@ async fn a_topics_own_rules_change_once_every_replica_can_follow() {
             .len()
     };
     assert_eq!(retained(), 10);
-    world.change(|view| view.level = SETS_OWN);
+    world.change(|view| view.level = OWN_RULES);
     // The shard learns the new level through an entry in its own log.
     let changed = async {
         loop {

@@ -15,8 +15,8 @@ use fanfare_consensus::{
     Call, Codec, GroupDeps, Kind, Malformed, Pace, RaftServer, Reserve, Route, Store, StoreOptions,
     Wire, WireError,
 };
+use fanfare_core::checksums::{RULES, Reports};
 use fanfare_core::id::{ClusterId, NodeId, ReplicaId, ShardId};
-use fanfare_core::likeness::{RULES, Reports};
 use fanfare_core::rule::{Class, RuleLayer, RuleTable};
 use fanfare_core::shard::{Block, Entry, Shard};
 use fanfare_core::view::{Command, Replica, ShardRow, View};
@@ -326,7 +326,7 @@ impl World {
     pub(crate) fn tell(&self) {
         let mut reports = Reports::default();
         for row in self.nodes.values().flat_map(|node| node.broker.status()) {
-            reports.add(row.replica, self.rules, row.likeness);
+            reports.add(row.replica, self.rules, row.checksums);
         }
         self.reports.send_replace(Arc::new(reports));
     }
@@ -399,7 +399,7 @@ impl World {
                 }
                 std::future::ready(())
             })
-            .spoiling(move |_, replica, state| {
+            .with_corruption_hook(move |_, replica, state| {
                 let spoiler = corruptions.lock().remove(&replica);
                 spoiler.into_iter().for_each(|corrupt| corrupt(state));
             }),

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fanfare_client::{NodeOverview, Overview, ReplicaOverview, ShardOverview, Survey};
+use fanfare_core::checksums::DIVERGED_LAG;
 use fanfare_core::clocks;
-use fanfare_core::likeness::UNLIKE;
 use fanfare_core::view::NodeState;
 use serde_json::{Value, json};
 
@@ -115,7 +115,7 @@ pub(super) fn shards_text(overview: &Overview, wanted: impl Fn(&ShardOverview) -
             let name = name_of(overview, replica.node);
             match replica.behind {
                 None | Some(0) => name,
-                Some(UNLIKE) => format!("{name} (differs)"),
+                Some(DIVERGED_LAG) => format!("{name} (differs)"),
                 Some(behind) => format!("{name} ({behind})"),
             }
         };
@@ -169,7 +169,7 @@ pub(super) fn status_json(survey: &Survey) -> Value {
 pub(super) fn shards_json(overview: &Overview, wanted: impl Fn(&ShardOverview) -> bool) -> Value {
     let replicas = |replicas: &[ReplicaOverview]| -> Vec<Value> {
         let one = |r: &ReplicaOverview| {
-            let differs = r.behind == Some(UNLIKE);
+            let differs = r.behind == Some(DIVERGED_LAG);
             let behind = r.behind.filter(|_| !differs);
             json!({
                 "id": r.id.0,

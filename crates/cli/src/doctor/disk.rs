@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use fanfare_host::{Disk as _, RealDisk};
-use fanfare_server::doctor::{Fault, GroupId, LogPosition, ReplicaFacts, Report, inspect};
+use fanfare_server::doctor::{Fault, GroupId, LogPosition, ReplicaReport, Report, inspect};
 use serde_json::{Value, json};
 
 use crate::args::Doctor;
@@ -59,7 +59,7 @@ fn at(position: Option<LogPosition>) -> String {
     position.map_or_else(|| "-".to_owned(), |at| format!("{}@{}", at.index, at.term))
 }
 
-fn replica(facts: &ReplicaFacts) -> String {
+fn replica(facts: &ReplicaReport) -> String {
     let vote = facts.vote.map_or_else(
         || "no vote".to_owned(),
         |(term, voted, _)| format!("term {term}, voted for {voted}"),
@@ -161,7 +161,7 @@ fn text(dir: &Path, report: &Report) -> String {
 fn as_json(dir: &Path, report: &Report) -> Value {
     let position =
         |at: Option<LogPosition>| at.map(|at| json!({ "index": at.index, "term": at.term.0 }));
-    let replica = |facts: &ReplicaFacts| {
+    let replica = |facts: &ReplicaReport| {
         let shard = match facts.group {
             GroupId::Meta => None,
             GroupId::Shard(shard) => Some(shard.0),

@@ -72,7 +72,7 @@ pub(crate) fn too_large(draft: &Draft) -> Option<PublishError> {
         limit >> 10,
         payload.len()
     );
-    let refusal = Refusal::of_publish(Code::PayloadTooLarge, why).topic(draft.topic.clone());
+    let refusal = Refusal::for_publish(Code::PayloadTooLarge, why).topic(draft.topic.clone());
     let error = ServerError::new(refusal.into(), Status::None);
     Some(PublishError::refused(error))
 }

@@ -15,7 +15,7 @@ fn outbox() -> Outbox {
 }
 
 fn refused(code: Code) -> Sent {
-    Err(ServerError::new(Refusal::of_publish(code, "").into(), Status::None).into())
+    Err(ServerError::new(Refusal::for_publish(code, "").into(), Status::None).into())
 }
 
 fn no_answer() -> Sent {
@@ -230,7 +230,7 @@ fn rate_limited_drafts_do_not_time_out() {
     let ids: Vec<u64> = (0..9)
         .map(|_| outbox.push(draft("news", None), S))
         .collect();
-    let limited = Refusal::of_publish(Code::RateLimited, "").retry_after(40_000);
+    let limited = Refusal::for_publish(Code::RateLimited, "").retry_after(40_000);
     let limited: Sent = Err(ServerError::new(limited.into(), Status::None).into());
     let mut now = S;
     for id in ids {

@@ -88,7 +88,7 @@ impl public::Publisher for Shared {
                 let result = match (node.script)(number, &draft) {
                     Act::Place => Ok(receipt(&draft, number, false)),
                     Act::Duplicate => Ok(receipt(&draft, number, true)),
-                    Act::Refuse(code) => Err(Refusal::of_publish(code, "as scripted")),
+                    Act::Refuse(code) => Err(Refusal::for_publish(code, "as scripted")),
                     Act::Break => return,
                 };
                 answers

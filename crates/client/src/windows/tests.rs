@@ -67,7 +67,7 @@ impl Node {
             }
             Ok(()) => {
                 let code = codes[usize::try_from(chance.below(5)).unwrap()];
-                let refusal = Refusal::of_publish(code, "as it is").retry_after(chance.below(500));
+                let refusal = Refusal::for_publish(code, "as it is").retry_after(chance.below(500));
                 if refusal.outcome == Outcome::Unknown && chance.below(2) == 0 {
                     self.place(&due.draft);
                 }

@@ -1,7 +1,7 @@
 //! Tests the rebalancing of shard leaderships.
 
+use fanfare_core::checksums::StateChecksums;
 use fanfare_core::id::{ClusterId, DiskId};
-use fanfare_core::likeness::Likeness;
 use fanfare_core::placement;
 use fanfare_core::view::{Addresses, Bootstrap, Command, NewNode};
 
@@ -86,7 +86,7 @@ impl Story {
                 leads: !self.between.contains(&row.id),
                 applied: 9,
                 behind: row.replicas.iter().map(|r| (r.id, self.behind)).collect(),
-                likeness: Likeness::default(),
+                checksums: StateChecksums::default(),
                 voters: None,
             }
         };

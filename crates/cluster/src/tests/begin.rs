@@ -3,8 +3,8 @@
 use super::world::{World, ready, until};
 use super::{THREE, policy};
 use crate::{InitError, StartError};
+use fanfare_core::checksums::StateChecksums;
 use fanfare_core::id::{Generation, ShardId, Term};
-use fanfare_core::likeness::Likeness;
 use fanfare_core::view::Outcome;
 use fanfare_rpc::members::{ReplicaStatus, Stage};
 
@@ -144,7 +144,7 @@ async fn a_shard_that_is_led_is_recorded_as_begun() {
         leads,
         applied,
         behind: Vec::new(),
-        likeness: Likeness::default(),
+        checksums: StateChecksums::default(),
         voters: None,
     };
     let at = nodes

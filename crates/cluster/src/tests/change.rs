@@ -6,8 +6,8 @@ use super::net::Cut;
 use super::world::{SOON, World, reached, until};
 use super::{THREE, policy};
 use crate::{AdmitError, ProposeFailed, StartError};
+use fanfare_core::checksums::StateChecksums;
 use fanfare_core::id::{ClusterId, Generation, NodeId, Term};
-use fanfare_core::likeness::Likeness;
 use fanfare_core::view::{Command, NodeState, Outcome, Refusal};
 use fanfare_rpc::members::{CallError, Envelope, Heartbeat, ProposeError, ReplicaStatus};
 use futures_util::future::join_all;
@@ -75,7 +75,7 @@ async fn a_leader_that_is_cut_off_from_the_other_voters_alone_asks_who_leads_now
     world.net.cut(&node.name, Cut::Groups);
     reached(|| others[0].1.leader().is_some_and(|now| now != old)).await;
     let group = handle.shared().group().unwrap();
-    reached(|| !group.hears_majority()).await;
+    reached(|| !group.has_quorum_contact()).await;
     assert_eq!(handle.leader(), Some(old), "it was not told");
     let done = handle.propose(&policy(6)).await;
     assert!(matches!(done, Ok(Outcome::Done { .. })), "{done:?}");
@@ -112,7 +112,7 @@ async fn what_nobody_could_take_is_not_proposed_whenever_its_time_is_over() {
     }
     for (_, handle) in &nodes {
         let group = handle.shared().group().unwrap();
-        reached(|| !group.hears_majority()).await;
+        reached(|| !group.has_quorum_contact()).await;
     }
     world.net.slow_answers(Duration::from_millis(20));
     let command = policy(1);
@@ -385,7 +385,7 @@ async fn a_node_that_is_admitted_gets_shards_once_they_are_led() {
             leads: true,
             applied: 2,
             behind: row.replicas[1..].iter().map(|r| (r.id, 0)).collect(),
-            likeness: Likeness::default(),
+            checksums: StateChecksums::default(),
             voters: None,
         });
         node.replicas.send_replace(leads.collect());

@@ -101,7 +101,7 @@ async fn a_node_that_tells_the_others_a_wrong_address_says_so() {
     // It can reach the others, but nothing listens at its advertised address.
     let again = world.boot_told("n3", "n9:7070");
     let handle = again.start().await.unwrap();
-    let said = || again.cluster.not_met().unwrap_or_default();
+    let said = || again.cluster.address_warning().unwrap_or_default();
     reached(|| said().starts_with("nobody answers at n9:7070, ")).await;
     assert!(said().contains("`peer.advertise`"), "{}", said());
     assert_eq!(again.cluster.waits_for(), "", "it reaches all of them");
@@ -109,13 +109,13 @@ async fn a_node_that_tells_the_others_a_wrong_address_says_so() {
     // Another node listens at its advertised address.
     let again = world.boot_told("n3", "n2:7070");
     let handle = again.start().await.unwrap();
-    let said = || again.cluster.not_met().unwrap_or_default();
+    let said = || again.cluster.address_warning().unwrap_or_default();
     reached(|| said().starts_with("another node, n2, answers at n2:7070, ")).await;
     again.kill(Some(handle)).await;
     assert!(
         nodes
             .iter()
-            .all(|(node, _)| node.cluster.not_met().is_none())
+            .all(|(node, _)| node.cluster.address_warning().is_none())
     );
 }
 

@@ -13,7 +13,7 @@ use super::world::{Node, World, reached, ready, until};
 use super::{THREE, policy};
 use crate::renewals::Renewed;
 use crate::{ClusterHandle, StartError};
-use fanfare_consensus::{Identity, Misplaced};
+use fanfare_consensus::{Identity, StoreMismatch};
 use fanfare_core::id::Generation;
 use fanfare_core::view::{Outcome, StoreState, View};
 use fanfare_host::RealDisk;
@@ -82,7 +82,7 @@ async fn a_node_without_its_log_does_not_vote_and_goes_on_once_it_is_there() {
         matches!(
             &why,
             StartError::LogLost {
-                why: Misplaced::LogGone { .. },
+                why: StoreMismatch::LogGone { .. },
                 ..
             }
         ),

@@ -3,9 +3,9 @@
 use super::world::{World, reached, ready, until};
 use super::{THREE, policy};
 use crate::{StartError, hint};
+use fanfare_core::checksums::StateChecksums;
 use fanfare_core::id::{ReplicaId, ShardId, Term};
 use fanfare_core::level::KNOWN;
-use fanfare_core::likeness::Likeness;
 use fanfare_core::view::{Command, Outcome, Refusal};
 use fanfare_rpc::members::ReplicaStatus;
 
@@ -149,7 +149,7 @@ async fn the_first_level_ends_only_when_no_replica_is_on_its_way() {
         leads: true,
         applied: 3,
         behind,
-        likeness: Likeness::default(),
+        checksums: StateChecksums::default(),
         voters: None,
     };
     // The shard's group still has a replica that no row lists.

@@ -3,8 +3,8 @@
 use super::THREE;
 use super::world::{SOON, World, reached, until};
 use crate::{Admission, ClusterHandle, StartError};
+use fanfare_core::checksums::StateChecksums;
 use fanfare_core::id::{NodeId, ReplicaId, ShardId, Term};
-use fanfare_core::likeness::Likeness;
 use fanfare_core::view::{Command, NodeState, Outcome, Refusal, View};
 use fanfare_rpc::members::ReplicaStatus;
 
@@ -98,7 +98,7 @@ fn reports(view: &View) -> Vec<ReplicaStatus> {
             leads: true,
             applied: 5,
             behind: others.map(|r| (r.id, 0)).collect(),
-            likeness: Likeness::default(),
+            checksums: StateChecksums::default(),
             voters: None,
         }
     })

@@ -201,7 +201,7 @@ impl World {
             group: GroupConfig {
                 heartbeat: millis(50),
                 append_timeout: millis(1_000),
-                ..GroupConfig::new(GroupId::Meta, ReplicaId(0)).electing_after(self.election)
+                ..GroupConfig::new(GroupId::Meta, ReplicaId(0)).with_election_timeout(self.election)
             },
             times: Times {
                 heartbeat: millis(50),

@@ -111,7 +111,7 @@ impl<M: StateMachine> Group<M> {
 
     /// Writes a snapshot at full speed before a shutdown, so that the next start replays little of
     /// the log.
-    pub async fn snapshot_to_stop(&self) -> Result<u64, SnapshotError> {
+    pub async fn snapshot_for_shutdown(&self) -> Result<u64, SnapshotError> {
         self.write_snapshot(WriteSpeed::Unthrottled).await
     }
 

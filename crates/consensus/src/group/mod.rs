@@ -74,7 +74,7 @@ impl GroupConfig {
     /// with it, because a deployment that needs a longer election timeout also responds more
     /// slowly.
     #[must_use]
-    pub fn electing_after(self, silence: Duration) -> Self {
+    pub fn with_election_timeout(self, silence: Duration) -> Self {
         Self {
             heartbeat: silence * 3 / 10,
             election_min: silence,

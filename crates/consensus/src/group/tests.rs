@@ -30,7 +30,7 @@ async fn what_a_leader_places_every_replica_applies() {
         member.holds(&all).await;
     }
     let heard = async {
-        while !leader.group.hears_majority() {
+        while !leader.group.has_quorum_contact() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
@@ -57,7 +57,7 @@ async fn a_follower_and_a_wrong_term_refuse_definitely() {
     assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(id) }));
     let refused = follower.group.confirm(SOON).await;
     assert_eq!(refused, Err(ConfirmError::NotLeader { leader: Some(id) }));
-    assert!(!follower.group.hears_majority());
+    assert!(!follower.group.has_quorum_contact());
     let leader = &cluster.members[&id];
     let refused = leader.group.propose(Term(term.0 + 1), 1, SOON).await;
     assert!(
@@ -168,7 +168,7 @@ async fn a_leader_alone_does_not_know_and_then_refuses() {
     };
     let refused = tokio::time::timeout(SOON, refused).await.unwrap();
     assert_eq!(refused, Err(ProposeError::NoQuorum));
-    assert!(!leader.group.hears_majority());
+    assert!(!leader.group.has_quorum_contact());
     assert_eq!(
         leader.group.confirm(brief).await,
         Err(ConfirmError::NoQuorum)
@@ -197,7 +197,7 @@ async fn a_leader_that_nobody_hears_knows_it_whatever_its_wall_clock_says() {
     let leader = &cluster.members[&id];
     leader.propose(1).await;
     let until = async |hears: bool| {
-        while leader.group.hears_majority() != hears {
+        while leader.group.has_quorum_contact() != hears {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         leader.group.role().borrow().leads
@@ -345,12 +345,12 @@ async fn a_disk_that_forgot_what_it_acknowledged_is_named_and_its_leader_goes_on
         cluster.start(away).await;
         let group = &cluster.members[&leader].group;
         let named = async {
-            while group.went_back() != [away] {
+            while group.regressed() != [away] {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
         let named = tokio::time::timeout(SOON, named).await;
-        assert!(named.is_ok(), "{:?}", group.went_back());
+        assert!(named.is_ok(), "{:?}", group.regressed());
         let (at, count) = group.propose(term, 3, SOON).await.unwrap();
         assert_eq!((at.term, count), (term, 3), "the same reign");
     }

@@ -117,7 +117,7 @@ impl<M: StateMachine> Group<M> {
     /// Returns true if this replica is the leader and a majority responded within the last election
     /// timeout.
     #[must_use]
-    pub fn hears_majority(&self) -> bool {
+    pub fn has_quorum_contact(&self) -> bool {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
         if metrics.state != ServerState::Leader || metrics.running_state.is_err() {
@@ -146,8 +146,8 @@ impl<M: StateMachine> Group<M> {
     /// Returns the followers whose disks lost entries that they had acknowledged to this leader.
     /// Replication to them has stopped, and each must be replaced by a replica with a new id.
     #[must_use]
-    pub fn went_back(&self) -> Vec<ReplicaId> {
-        self.0.acked.went_back()
+    pub fn regressed(&self) -> Vec<ReplicaId> {
+        self.0.acked.regressed()
     }
 
     /// Returns the size in bytes of the largest entry that fits in a log segment.

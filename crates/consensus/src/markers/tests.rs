@@ -26,9 +26,9 @@ fn open(disk: &dyn Disk, on: impl Disk) -> Result<(Store, Option<Identity>), Ope
 }
 
 /// Simulates a node start on `disk`, and returns the last log position of its replica.
-async fn start(disk: &MemDisk) -> Result<Option<LogPosition>, Misplaced> {
+async fn start(disk: &MemDisk) -> Result<Option<LogPosition>, StoreMismatch> {
     let (store, marker) = match open(disk, disk.clone()) {
-        Err(OpenError::Misplaced(why)) => return Err(why),
+        Err(OpenError::StoreMismatch(why)) => return Err(why),
         opened => opened.unwrap(),
     };
     let marker = match marker {
@@ -100,7 +100,7 @@ async fn a_log_that_is_gone_is_missed_and_found_again() {
     remove(&disk, "log");
     for _ in 0..2 {
         let gone = start(&disk).await.unwrap_err();
-        assert!(matches!(gone, Misplaced::LogGone { .. }), "{gone}");
+        assert!(matches!(gone, StoreMismatch::LogGone { .. }), "{gone}");
         assert!(disk.list(&dir("log")).is_err(), "something was made there");
     }
     // This is what a mount point looks like without the right volume.
@@ -123,7 +123,7 @@ async fn an_older_copy_of_the_log_is_not_the_log() {
     let older = start(&disk).await.unwrap_err();
     let (first, second) = (Generation(1), Generation(2));
     assert!(
-        matches!(older, Misplaced::LogOlder { found, known, .. } if (found, known) == (first, second)),
+        matches!(older, StoreMismatch::LogOlder { found, known, .. } if (found, known) == (first, second)),
         "{older}"
     );
     restore(&disk, "log", &new);
@@ -139,7 +139,7 @@ async fn a_log_that_began_anew_is_not_the_log() {
     store.close().await;
     restore(&disk, "log", &files(&other, &dir("log")));
     let gone = start(&disk).await.unwrap_err();
-    assert!(matches!(gone, Misplaced::LogGone { .. }), "{gone}");
+    assert!(matches!(gone, StoreMismatch::LogGone { .. }), "{gone}");
 }
 
 #[tokio::test]
@@ -155,7 +155,7 @@ async fn the_parts_of_another_node_are_named() {
         assert!(
             matches!(
                 foreign,
-                Misplaced::Foreign {
+                StoreMismatch::Foreign {
                     node: NodeId(9),
                     ..
                 }
@@ -182,7 +182,7 @@ async fn replicas_that_are_all_gone_are_missed_if_the_log_needs_them() {
     remove(&disk, "replicas");
     let gone = start(&disk).await.unwrap_err();
     assert!(
-        matches!(gone, Misplaced::ReplicasGone { count: 1, .. }),
+        matches!(gone, StoreMismatch::ReplicasGone { count: 1, .. }),
         "{gone}"
     );
     disk.create_dir_all(&dir("replicas").join(crate::dirs::name(GROUP, REPLICA)))

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_host::{Disk, File, Open, create_anew};
+use fanfare_host::{Disk, File, Open, create_replacing};
 
 use super::SnapshotContext;
 use crate::raft_types::SnapshotMeta;
@@ -104,7 +104,7 @@ impl Output {
         share.room(&dir)?;
         Ok(Self {
             share: share.clone(),
-            file: create_anew(&*share.disk, path)?,
+            file: create_replacing(&*share.disk, path)?,
             dir,
             at: 0,
             synced: 0,

@@ -315,7 +315,7 @@ async fn a_full_volume_at_any_step_ends_a_snapshot_and_never_the_node() {
                 Err(other) => panic!("{step:?} {nth}: {other}"),
             }
             assert!(!power.poisoned.load(Ordering::SeqCst), "{step:?} {nth}");
-            power.faults.forgive();
+            power.faults.clear_failures();
             if power.faults.count(step) - made < nth {
                 break;
             }

@@ -323,7 +323,7 @@ impl Cluster {
         let store = deps.store.clone();
         let config = GroupConfig {
             heartbeat: Duration::from_millis(100),
-            ..GroupConfig::new(GROUP, id).electing_after(self.election)
+            ..GroupConfig::new(GROUP, id).with_election_timeout(self.election)
         };
         let counter = Counter::default();
         self.board.servers.lock().insert(id, deps.server.clone());

@@ -12,7 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use fanfare_core::readiness::Store as StoreState;
-use fanfare_host::{Clock, Disk, Operation, PowerLost, as_thread, beside_of};
+use fanfare_host::{Clock, Disk, Operation, PowerLost, as_thread, run_blocking_for};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
@@ -182,7 +182,7 @@ impl Log {
             usize::MAX => read::fetch_all(found),
             _ => read::fetch_some(found),
         };
-        beside_of(disk.as_ref(), Operation::Read, &path, fetch)
+        run_blocking_for(disk.as_ref(), Operation::Read, &path, fetch)
             .await
             .unwrap_or_else(|error| Err(io::Error::other(error)))
     }
@@ -434,7 +434,7 @@ impl Writer {
 
 /// Fails `jobs`, all queued jobs, and all future ones.
 fn poison(queue: &Queue, error: &io::Error, jobs: Vec<Job>) {
-    match PowerLost::is_why(error) {
+    match PowerLost::is_cause_of(error) {
         true => tracing::debug!("the log stops as if power was lost"),
         false => tracing::error!(%error, "the log failed and accepts nothing more"),
     }

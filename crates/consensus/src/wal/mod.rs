@@ -86,7 +86,7 @@ pub enum OpenError {
     },
     /// The node's marker shows that a log existed, but it is missing.
     #[error(transparent)]
-    Misplaced(#[from] crate::Misplaced),
+    StoreMismatch(#[from] crate::StoreMismatch),
     #[error("the disk failed at {path}")]
     Disk { path: PathBuf, source: io::Error },
 }

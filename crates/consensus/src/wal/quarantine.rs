@@ -4,7 +4,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use fanfare_host::{Disk, create_anew};
+use fanfare_host::{Disk, create_replacing};
 
 use super::corrupt_range::CorruptRange;
 use super::create_dir;
@@ -66,7 +66,7 @@ fn copy<'a>(
         room.copy_from_slice(&filler);
     }
     let clean = path.with_extension(format!("wal.{CLEAN}"));
-    let file = create_anew(disk, &clean)?;
+    let file = create_replacing(disk, &clean)?;
     file.write_all_at(&bytes, 0)?;
     file.sync()?;
     if let Some(dir) = path.parent() {

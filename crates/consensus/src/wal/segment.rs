@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::mpsc;
 use std::thread;
 
-use fanfare_host::{Disk, File, Open, Rng, create_anew, read_file};
+use fanfare_host::{Disk, File, Open, Rng, create_replacing, read_file};
 
 use super::OpenError;
 
@@ -76,7 +76,7 @@ pub(super) fn prepare(
 ) -> io::Result<Segment> {
     let to = path(dir, number);
     let from = to.with_extension("wal.new");
-    let file = create_anew(disk, &from)?;
+    let file = create_replacing(disk, &from)?;
     let zeros = vec![0; FILL.min(usize::try_from(bytes).unwrap_or(FILL))];
     let mut at = 0;
     while at < bytes {

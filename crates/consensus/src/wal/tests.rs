@@ -369,7 +369,7 @@ fn a_start_writes_again_what_it_has_checked_and_not_what_the_disk_gives_then() {
     // Recovery reads the segment's header and then the whole segment, and must not read again.
     faults.fail(Operation::Read, 3, io::ErrorKind::Other);
     let wal = open(FaultyDisk::new(Arc::new(below), faults.clone())).unwrap();
-    faults.forgive();
+    faults.clear_failures();
     assert_eq!(read(&wal, 1).len(), 5);
 }
 

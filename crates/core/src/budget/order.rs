@@ -104,7 +104,7 @@ impl<K: Ord + Clone> Order<K> {
 
     /// Iterates by turn over the keys to evict first: the largest size class, or all non-empty
     /// entries if all are small.
-    pub fn giving_way(&self, budget: u64) -> impl Iterator<Item = &K> {
+    pub fn eviction_candidates(&self, budget: u64) -> impl Iterator<Item = &K> {
         let small_class = size_class(budget / SMALL_DIVISOR);
         let sizes = match self.large(budget) {
             0 => 1..small_class + 1,
@@ -168,7 +168,12 @@ mod tests {
             ("as large and older", 6_000, 7),
             ("largest", 9_000, 9),
         ]);
-        let gives = |order: &Order<_>| order.giving_way(BUDGET).copied().collect::<Vec<_>>();
+        let gives = |order: &Order<_>| {
+            order
+                .eviction_candidates(BUDGET)
+                .copied()
+                .collect::<Vec<_>>()
+        };
         let left = |order: &mut Order<_>, key, bytes, turn| {
             order.change(&key, Some(Rank { bytes, turn }), None);
         };
@@ -218,7 +223,7 @@ mod tests {
             wanted.retain(|key| group(key) == first);
             let much = first.is_some();
             prop_assert_eq!(order.large(budget) > 0, much);
-            prop_assert_eq!(order.giving_way(budget).copied().collect::<Vec<_>>(), wanted);
+            prop_assert_eq!(order.eviction_candidates(budget).copied().collect::<Vec<_>>(), wanted);
             let mut turns: Vec<_> = plain.iter().map(|(key, rank)| (rank.turn, key)).collect();
             turns.sort();
             prop_assert_eq!(order.first_turn(), turns.first().map(|(turn, _)| *turn));

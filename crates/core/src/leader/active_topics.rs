@@ -47,12 +47,12 @@ pub enum Access {
 pub enum Blocked {
     /// It can later. Queue it with [`ActiveTopics::wait`].
     Waits,
-    Refused(Unserved),
+    Refused(TopicRejection),
 }
 
 /// Why a request for a topic is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unserved {
+pub enum TopicRejection {
     /// The topic does not exist and is not created automatically.
     NoSuchTopic,
     /// The topic was ephemeral when the request was sent, but is durable now.
@@ -62,7 +62,7 @@ pub enum Unserved {
     NoRoom,
 }
 
-impl Unserved {
+impl TopicRejection {
     pub fn to_listener(self) -> Ended {
         match self {
             Self::NoSuchTopic => Ended::TopicNotFound,
@@ -135,13 +135,13 @@ impl<T, R: Request> ActiveTopics<T, R> {
         cluster_has_rules: bool,
         shard: &Shard,
     ) -> Result<Access, Blocked> {
-        if !shard.takes_topics(cluster_has_rules) {
+        if !shard.accepts_topics(cluster_has_rules) {
             return Err(Blocked::Waits);
         }
         let class = shard.usable_as(topic);
-        let class = class.ok_or(Blocked::Refused(Unserved::NoSuchTopic))?;
+        let class = class.ok_or(Blocked::Refused(TopicRejection::NoSuchTopic))?;
         if class == Class::Durable && to != Use::Listen {
-            return Err(Blocked::Refused(Unserved::Durable));
+            return Err(Blocked::Refused(TopicRejection::Durable));
         }
         // A draft must not overtake an earlier one of its topic that is still waiting (C3).
         if to == Use::Publish && self.waiting.has_draft_of(topic) {
@@ -287,7 +287,7 @@ impl<T, R: Request> ActiveTopics<T, R> {
     }
 
     /// Records that another user of epochs is waiting for one.
-    pub fn lacks_epoch(&mut self) {
+    pub fn request_epochs(&mut self) {
         self.wants_epochs = true;
     }
 

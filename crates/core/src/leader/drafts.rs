@@ -121,7 +121,7 @@ impl<T: Ticket> Drafts<T> {
             return None;
         }
         let topic = &work.draft.topic;
-        if work.draft.key.is_some() && shard.key_is_past(topic, work.key_age_ms(now)) {
+        if work.draft.key.is_some() && shard.key_has_expired(topic, work.key_age_ms(now)) {
             let refusal = refusals::key_past(&work.draft);
             return Some(refuse(work, refusal).into());
         }

@@ -10,7 +10,7 @@ const DETACH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Tracks how long a leader has been without a majority.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ListenerPatience {
+pub enum ListenerTimeout {
     /// The leader is in contact with a majority.
     #[default]
     Healthy,
@@ -20,7 +20,7 @@ pub enum ListenerPatience {
     Expired,
 }
 
-impl ListenerPatience {
+impl ListenerTimeout {
     /// Updates the state. Returns true if the listeners must be detached now.
     pub fn update(&mut self, now: Duration, has_majority: bool) -> bool {
         let before = *self;
@@ -43,7 +43,7 @@ mod tests {
     #[test]
     fn listeners_are_detached_once_per_loss_of_the_majority() {
         let secs = Duration::from_secs;
-        let mut patience = ListenerPatience::default();
+        let mut patience = ListenerTimeout::default();
         assert!(!patience.update(secs(1), false));
         assert!(!patience.update(secs(1) + DETACH_TIMEOUT / 2, false));
         assert!(patience.update(secs(1) + DETACH_TIMEOUT, false));

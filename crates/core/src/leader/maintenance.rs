@@ -68,7 +68,7 @@ impl Maintenance {
     }
 
     /// Returns true if the leader should now report to the cluster that the shard has begun.
-    pub fn tells_begun(&mut self, now: Duration, is_known: bool, shard: &Shard) -> bool {
+    pub fn should_report_begun(&mut self, now: Duration, is_known: bool, shard: &Shard) -> bool {
         let is_due = !is_known && now >= self.report_at && shard.begun();
         if is_due {
             self.report_at = now + REPORT_BEGUN_INTERVAL;

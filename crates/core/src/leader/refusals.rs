@@ -19,37 +19,37 @@ pub fn no_quorum(replicas_differ: bool) -> Refusal {
         true => REPLICAS_DIFFER,
         false => "the shard's leader has lost contact with the majority of its replicas",
     };
-    Refusal::of_publish(Code::NoQuorum, detail).retry_after(1_000)
+    Refusal::for_publish(Code::NoQuorum, detail).retry_after(1_000)
 }
 
 /// The leader's disk is full, or the disks of most replicas are.
 pub fn storage_full() -> Refusal {
     let detail =
         "the topic's leader or most of its replicas have too little free disk space, or no disk";
-    Refusal::of_publish(Code::StorageFull, detail).retry_after(5_000)
+    Refusal::for_publish(Code::StorageFull, detail).retry_after(5_000)
 }
 
 /// The topic has just changed its class, and earlier drafts are still in flight.
 pub fn class_changing() -> Refusal {
     let detail = "the topic is changing between durable and ephemeral";
-    Refusal::of_publish(Code::Overloaded, detail).retry_after(100)
+    Refusal::for_publish(Code::Overloaded, detail).retry_after(100)
 }
 
 /// The shard's table of idempotency keys would be full.
 pub fn keys_full() -> Refusal {
     let detail = "the topic's shard has reached its limit of idempotency keys";
-    Refusal::of_publish(Code::Overloaded, detail).retry_after(1_000)
+    Refusal::for_publish(Code::Overloaded, detail).retry_after(1_000)
 }
 
 /// The idempotency key is so old that the shard may have forgotten it.
 pub fn key_past(draft: &Draft) -> Refusal {
     let code = Code::IdempotencyExpired;
-    Refusal::of_publish(code, code.title()).topic(draft.topic.clone())
+    Refusal::for_publish(code, code.title()).topic(draft.topic.clone())
 }
 
 /// The publisher's deadline passed before the draft was proposed.
 pub fn too_late() -> Refusal {
-    Refusal::of_publish(
+    Refusal::for_publish(
         Code::DeadlineExceeded,
         "the message waited in the queue for too long",
     )
@@ -58,12 +58,12 @@ pub fn too_late() -> Refusal {
 /// The drafts in flight have reached their byte limit.
 pub fn overloaded() -> Refusal {
     let detail = "the topic's shard has too many bytes of unacknowledged messages";
-    Refusal::of_publish(Code::Overloaded, detail).retry_after(100)
+    Refusal::for_publish(Code::Overloaded, detail).retry_after(100)
 }
 
 /// The draft may or may not be stored.
 pub fn unknown(why: &str) -> Refusal {
-    Refusal::of_publish(Code::OutcomeUnknown, why)
+    Refusal::for_publish(Code::OutcomeUnknown, why)
 }
 
 /// The leader has reached its limit of active topics.
@@ -78,7 +78,7 @@ pub fn no_such_topic() -> Refusal {
 }
 
 /// Converts a refusal from applying a draft into the publisher's error.
-pub fn of_refused(refused: Refused) -> Refusal {
+pub fn from_refused(refused: Refused) -> Refusal {
     let Refused { code, head } = refused;
     // When a draft is applied, a full key table is the only cause of `Overloaded`.
     let detail = match code == Code::Overloaded {
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn a_full_key_table_is_named_in_the_error() {
-        let refusal = of_refused(Code::Overloaded.into());
+        let refusal = from_refused(Code::Overloaded.into());
         assert!(refusal.detail.contains("keys"), "{}", refusal.detail);
     }
 }

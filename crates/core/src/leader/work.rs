@@ -112,7 +112,7 @@ pub fn verdict(topic: &TopicName, outcome: &DraftOutcome, class: Class) -> Optio
         DraftOutcome::Refused(refused) => {
             let refusal = match refused.code == Code::TopicNotFound {
                 true => refusals::no_such_topic(),
-                false => refusals::of_refused(refused),
+                false => refusals::from_refused(refused),
             };
             let refusal = refusal.as_publish().topic(topic.clone());
             return Some(Verdict::Refused(refusal));

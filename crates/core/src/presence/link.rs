@@ -26,7 +26,7 @@ pub struct Claimant(pub u64);
 
 /// A message from the node that leads shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Question {
+pub enum ClaimRequest {
     /// Requests all claims in this shard, followed by changes. It replaces an earlier request with
     /// a different number.
     Ask(ShardId, Claimant),

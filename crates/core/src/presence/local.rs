@@ -205,7 +205,7 @@ impl Local {
     }
 
     /// Records that the link to a node has ended.
-    pub fn unlinked(&mut self, node: NodeId) {
+    pub fn on_link_closed(&mut self, node: NodeId) {
         self.links.remove(&node);
     }
 

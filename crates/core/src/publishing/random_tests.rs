@@ -116,7 +116,7 @@ impl World {
             } else if let Err(refusal) = node.holds.admit(&of, turn) {
                 Verdict::Refused(refusal)
             } else if refuse {
-                let refusal = Refusal::of_publish(Code::Overloaded, "no room");
+                let refusal = Refusal::for_publish(Code::Overloaded, "no room");
                 node.holds.note(&of, turn, &refusal);
                 Verdict::Refused(refusal)
             } else {

@@ -176,7 +176,7 @@ fn a_draft_that_may_have_been_proposed_never_fails_definitely() {
     publishing.link_lost(ms(1), A);
     publishing.leader(ms(1), SHARD, Some(redirect(Some(B), 2)));
     let again = take_all(&mut publishing, ms(1), B);
-    let refusal = Refusal::of_publish(Code::Overloaded, "full");
+    let refusal = Refusal::for_publish(Code::Overloaded, "full");
     let verdict = Verdict::Refused(refusal);
     publishing.verdict(
         ms(2),

@@ -20,8 +20,8 @@ fn other(reach: Reach) -> Other {
 }
 
 /// Returns the facts of a node with two healthy peers.
-fn facts(own: Reach) -> Facts {
-    Facts {
+fn facts(own: Reach) -> ReadinessInput {
+    ReadinessInput {
         store: Store::Takes,
         writing: Duration::ZERO,
         shards: 16,
@@ -31,8 +31,8 @@ fn facts(own: Reach) -> Facts {
 }
 
 /// Returns the facts of a node whose peers have the same problem.
-fn shared(led: u32) -> Facts {
-    Facts {
+fn shared(led: u32) -> ReadinessInput {
+    ReadinessInput {
         others: vec![other(reach(led)); 2],
         ..facts(reach(led))
     }
@@ -54,13 +54,13 @@ impl Node {
         node
     }
 
-    fn look(&mut self, facts: &Facts) -> Option<Reason> {
+    fn look(&mut self, facts: &ReadinessInput) -> Option<Reason> {
         self.now += LOOK;
         self.readiness.look(self.now, facts)
     }
 
     /// Runs for `secs` seconds. Returns the final verdict, and when it last changed, if it did.
-    fn lives(&mut self, secs: u64, facts: &Facts) -> (Option<Reason>, Option<Duration>) {
+    fn lives(&mut self, secs: u64, facts: &ReadinessInput) -> (Option<Reason>, Option<Duration>) {
         let (began, mut last) = (
             self.now,
             self.readiness.unready.map(|unready| unready.reason),
@@ -80,15 +80,15 @@ impl Node {
 fn a_node_that_starts_is_ready_as_soon_as_it_serves() {
     let mut readiness = Readiness::new(Duration::from_millis(500));
     let mut look = |ms, facts| readiness.look(Duration::from_millis(ms), &facts);
-    assert_eq!(look(0, shared(0)), Some(Reason::Meeting));
-    assert_eq!(look(200, shared(3)), Some(Reason::Meeting));
-    assert_eq!(look(250, shared(7)), Some(Reason::Meeting));
+    assert_eq!(look(0, shared(0)), Some(Reason::ConnectingToLeaders));
+    assert_eq!(look(200, shared(3)), Some(Reason::ConnectingToLeaders));
+    assert_eq!(look(250, shared(7)), Some(Reason::ConnectingToLeaders));
     assert_eq!(look(500, shared(8)), None);
 }
 
 #[test]
 fn a_starting_node_reports_a_problem_once_it_has_persisted() {
-    let starts = |facts: &Facts, secs| {
+    let starts = |facts: &ReadinessInput, secs| {
         let mut node = Node {
             readiness: Readiness::new(Duration::from_millis(500)),
             now: Duration::from_secs(1_000),
@@ -96,11 +96,11 @@ fn a_starting_node_reports_a_problem_once_it_has_persisted() {
         let early = node.lives(2, facts).0;
         (early, node.lives(secs, facts).0)
     };
-    let of = |trouble| (Some(Reason::Meeting), Some(trouble));
+    let of = |trouble| (Some(Reason::ConnectingToLeaders), Some(trouble));
     assert_eq!(starts(&facts(reach(7)), 30), of(Reason::FewLeaders));
     assert_eq!(starts(&facts(reach(9)), 15), of(Reason::CutOff));
     assert_eq!(starts(&shared(0), 4), of(Reason::NoLeader));
-    let gone = Facts {
+    let gone = ReadinessInput {
         store: Store::Gone,
         ..shared(0)
     };
@@ -157,7 +157,7 @@ fn a_node_cut_off_from_leaders_that_others_reach_is_unready() {
     let cut = (Some(Reason::CutOff), Some(Readiness::CUT_OFF));
     assert_eq!(node.lives(20, &facts(reach(12))), cut);
     // The other nodes fail, which makes this one the best.
-    let alone = Facts {
+    let alone = ReadinessInput {
         others: Vec::new(),
         ..facts(reach(12))
     };
@@ -173,19 +173,19 @@ fn a_node_without_a_metadata_leader_is_unready_only_if_others_can_replace_it() {
         led,
         informed: false,
     };
-    let nobody_knows = Facts {
+    let nobody_knows = ReadinessInput {
         others: vec![other(uninformed(16)); 2],
         ..facts(uninformed(16))
     };
     let mut node = Node::ready();
     assert_eq!(node.lives(3_600, &nobody_knows), (None, None));
     // The node that reaches the metadata leader reaches fewer shards, so this one is better.
-    let better = Facts {
+    let better = ReadinessInput {
         others: vec![other(reach(14))],
         ..facts(uninformed(16))
     };
     assert_eq!(node.lives(3_600, &better), (None, None));
-    let cut = (Some(Reason::Uninformed), Some(Readiness::CUT_OFF));
+    let cut = (Some(Reason::MetadataUnreachable), Some(Readiness::CUT_OFF));
     assert_eq!(node.lives(20, &facts(uninformed(16))), cut);
 }
 
@@ -200,7 +200,7 @@ fn nodes_never_all_defer_to_each_other() {
                 let all = [*first, *second, *third];
                 let leaves = |me: usize| {
                     let others = (0..3).filter(|at| *at != me).map(|at| other(all[at]));
-                    let facts = Facts {
+                    let facts = ReadinessInput {
                         others: others.collect(),
                         ..facts(all[me])
                     };
@@ -214,7 +214,7 @@ fn nodes_never_all_defer_to_each_other() {
 
 #[test]
 fn a_full_disk_makes_a_node_unready_unless_no_node_accepts_messages() {
-    let full = |others| Facts {
+    let full = |others| ReadinessInput {
         store: Store::Full,
         others,
         ..facts(ALL)
@@ -243,7 +243,7 @@ fn a_full_disk_makes_a_node_unready_unless_no_node_accepts_messages() {
 
 #[test]
 fn a_store_failure_is_reported_before_its_consequences() {
-    let with = |store, writing| Facts {
+    let with = |store, writing| ReadinessInput {
         store,
         writing,
         ..shared(0)
@@ -262,7 +262,7 @@ fn a_paused_process_checks_again_before_it_reports_a_problem() {
     node.look(&shared(0));
     for _ in 0..3 {
         node.now += Duration::from_secs(600);
-        let hung = Facts {
+        let hung = ReadinessInput {
             writing: Duration::from_secs(600),
             ..shared(0)
         };
@@ -275,10 +275,10 @@ fn a_paused_process_checks_again_before_it_reports_a_problem() {
 fn every_reason_reads_as_one_line() {
     let told = [
         Reason::Draining,
-        Reason::NotLetIn,
+        Reason::NotAdmitted,
         Reason::StoreGone,
         Reason::FewLeaders,
-        Reason::Uninformed,
+        Reason::MetadataUnreachable,
     ];
     for reason in told {
         let text = reason.to_string();

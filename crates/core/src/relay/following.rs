@@ -15,7 +15,7 @@ use crate::position::{Offset, Position};
 /// A detached attachment is kept until the leader's digests show that the leader has removed it
 /// too. Until then, arriving runs still advance its position, as they do at the leader.
 #[derive(Debug)]
-pub struct Following<T> {
+pub struct AttachmentTracker<T> {
     rows: BTreeMap<AttachId, Row<T>>,
     shards: BTreeMap<ShardId, Shard>,
 }
@@ -55,7 +55,7 @@ impl Shard {
     }
 }
 
-impl<T> Default for Following<T> {
+impl<T> Default for AttachmentTracker<T> {
     fn default() -> Self {
         Self {
             rows: BTreeMap::new(),
@@ -64,7 +64,7 @@ impl<T> Default for Following<T> {
     }
 }
 
-impl<T: Clone> Following<T> {
+impl<T: Clone> AttachmentTracker<T> {
     /// After this long without a digest, all attachments of a shard are considered dead.
     const DIGEST_TIMEOUT: Duration = Duration::from_secs(3);
     /// An attach request without a response is repeated after this long.

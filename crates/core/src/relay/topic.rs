@@ -16,7 +16,7 @@ use crate::receipt::Refusal;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Converts runs into the form in which the tail stores them.
-pub trait Keep {
+pub trait RunStorage {
     /// A stored run. It must be cheap to clone.
     type Run: Clone;
     /// Maximum number of pages read to fill one hole. After that, the tail restarts at the head.
@@ -46,14 +46,14 @@ pub enum Effect<A, R> {
     /// The leader serves the topic on this attachment, in this term.
     Served(A, Term),
     /// Send the topic's rules to the sessions.
-    TellRules,
+    SendRules,
     /// Offer a new block to the sessions.
     Offer(Block<R>),
     /// Wake the sessions, because the tail changed in another way. No session counts as being at
     /// the head until it has checked.
-    HaveLook,
+    WakeSessions,
     /// Notify the sessions that the topic does not exist.
-    TellNotFound,
+    SendNotFound,
     /// Ask the leader to end this attachment.
     Detach(A),
     /// An attempt failed, so wait briefly before the next one.
@@ -107,7 +107,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
     }
 
     /// Handles the leader's response to an attach request.
-    pub fn attached<K: Keep<Run = R>>(
+    pub fn attached<K: RunStorage<Run = R>>(
         &mut self,
         at: &A,
         attached: Attached,
@@ -120,7 +120,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
         }
         (self.policy, self.exists) = (attached.policy, attached.exists);
         (self.start, self.term) = (attached.start, attached.term);
-        effects.extend([Effect::Served(at.clone(), self.term), Effect::TellRules]);
+        effects.extend([Effect::Served(at.clone(), self.term), Effect::SendRules]);
         match attached.live {
             Live::Yes(run) => {
                 if self.tail.last().is_none() {
@@ -134,7 +134,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
                 }
                 self.tail.live = true;
                 // Sessions may have been waiting for the tail to learn its position.
-                effects.push(Effect::HaveLook);
+                effects.push(Effect::WakeSessions);
             }
             Live::No => {
                 self.attachment = Attachment::Detached;
@@ -147,7 +147,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
     }
 
     /// Handles a run from the leader.
-    pub fn run<K: Keep<Run = R>>(
+    pub fn run<K: RunStorage<Run = R>>(
         &mut self,
         at: &A,
         run: Run,
@@ -196,7 +196,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
             Ended::TopicNotFound => {
                 self.tail.live = false;
                 self.attachment = Attachment::Refused;
-                effects.push(Effect::TellNotFound);
+                effects.push(Effect::SendNotFound);
             }
         }
     }
@@ -210,7 +210,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
     }
 
     /// Handles the result of an [`Effect::Read`].
-    pub fn page<K: Keep<Run = R>>(
+    pub fn page<K: RunStorage<Run = R>>(
         &mut self,
         pages: u32,
         result: Result<Page, Refusal>,
@@ -354,7 +354,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
     }
 
     /// Appends a run to the tail. Returns false if messages before it are missing.
-    fn push<K: Keep<Run = R>>(
+    fn push<K: RunStorage<Run = R>>(
         &mut self,
         mut run: Run,
         keep: &K,
@@ -393,7 +393,7 @@ impl<A: Clone + PartialEq, R: Clone> FollowedTopic<A, R> {
     /// Skips the tail to the head. Sessions read the skipped messages as pages.
     fn begin_at(&mut self, head: Position, effects: &mut Vec<Effect<A, R>>) {
         self.tail.reset(head);
-        effects.extend([Effect::HaveLook, Effect::Attach]);
+        effects.extend([Effect::WakeSessions, Effect::Attach]);
     }
 
     /// Reads pages to bring the tail up to the head, once for all sessions.

@@ -9,7 +9,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 
 /// The delay estimator of one link.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Transit {
+pub struct DelayEstimator {
     /// The smallest difference between receive and send time in the previous and the current
     /// window, in microseconds.
     quickest: [Option<i64>; 2],
@@ -17,7 +17,7 @@ pub struct Transit {
     since: Duration,
 }
 
-impl Transit {
+impl DelayEstimator {
     /// Returns the delay of a message that was sent at `sent` on the other clock.
     pub fn took(&mut self, sent: Duration, now: Duration) -> Duration {
         let age = now.saturating_sub(self.since);
@@ -48,7 +48,7 @@ mod tests {
     fn the_delay_is_relative_to_the_fastest_transit() {
         // The other clock is an hour ahead.
         let ahead = Duration::from_secs(3_600);
-        let mut transit = Transit::default();
+        let mut transit = DelayEstimator::default();
         let mut took = |sent: u32, came: u32| transit.took(ahead + MS * sent, MS * came);
         assert_eq!(took(0, 2), Duration::ZERO, "nothing to compare with");
         assert_eq!(took(1_000, 1_301), MS * 299);
@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn a_lasting_delay_becomes_the_baseline_after_two_minutes() {
-        let mut transit = Transit::default();
+        let mut transit = DelayEstimator::default();
         let mut late = Vec::new();
         for second in 0..300 {
             let sent = Duration::from_secs(second);

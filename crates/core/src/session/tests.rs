@@ -126,7 +126,7 @@ fn a_narrower_token_ends_topics_and_another_subject_is_refused() {
 #[test]
 fn a_session_that_sends_or_reads_nothing_times_out() {
     let mut silent = session(false);
-    let pulse = Pulse::default();
+    let pulse = IoTimes::default();
     assert_eq!(silent.on_tick(9 * S, pulse), Due::Nothing);
     assert_eq!(
         silent.on_tick(10 * S, pulse),
@@ -134,7 +134,7 @@ fn a_session_that_sends_or_reads_nothing_times_out() {
     );
 
     let mut open = session(true);
-    let at = |sent, stuck| Pulse {
+    let at = |sent, stuck| IoTimes {
         heard: None,
         sent,
         stuck,
@@ -150,8 +150,8 @@ fn a_session_that_sends_or_reads_nothing_times_out() {
 }
 
 /// Returns the I/O times of a client that receives messages continuously.
-fn busy(heard: Duration, now: Duration, stuck: Option<Duration>) -> Pulse {
-    Pulse {
+fn busy(heard: Duration, now: Duration, stuck: Option<Duration>) -> IoTimes {
+    IoTimes {
         heard: Some(heard),
         sent: now,
         stuck,

@@ -98,7 +98,7 @@ impl Shard {
 
     /// Returns true once the shard has begun and has received the cluster's rules, if there are
     /// any. A topic created earlier could get the wrong class, which is permanent.
-    pub fn takes_topics(&self, cluster_has_rules: bool) -> bool {
+    pub fn accepts_topics(&self, cluster_has_rules: bool) -> bool {
         self.begun() && (self.rules_version() > 0 || !cluster_has_rules)
     }
 

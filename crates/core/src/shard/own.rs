@@ -8,7 +8,7 @@ use super::apply::Step;
 use super::command::{Refused, TopicInfo};
 use crate::code::Code;
 use crate::history::Limits;
-use crate::level::SETS_OWN;
+use crate::level::OWN_RULES;
 use crate::name::{TopicName, TopicPattern};
 use crate::rule::{Class, PatternRules, RuleLayer, RuleTable, Rules};
 
@@ -79,7 +79,7 @@ fn changed(before: &RuleLayer, own: &RuleLayer, whole: bool) -> RuleLayer {
 impl Shard {
     /// Returns true if the feature level allows changing a topic's own rules.
     pub fn sets_own(&self) -> bool {
-        self.row.level >= SETS_OWN
+        self.row.level >= OWN_RULES
     }
 
     pub(super) fn set_own(

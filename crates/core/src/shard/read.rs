@@ -200,7 +200,7 @@ impl Shard {
     /// Returns true if a key of this age, including its time at the leader, is outside the dedup
     /// window. The leader then refuses the draft with `idempotency_expired` instead of proposing
     /// it.
-    pub fn key_is_past(&self, name: &TopicName, age_ms: u64) -> bool {
+    pub fn key_has_expired(&self, name: &TopicName, age_ms: u64) -> bool {
         age_ms >= window_ms(&self.rules_of(name))
     }
 

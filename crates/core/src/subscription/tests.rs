@@ -251,11 +251,11 @@ fn a_page_that_does_not_fit_is_not_taken() {
     };
     assert_eq!(
         subscription.on_page(&page, numbers(&[at(7, 4)])),
-        Paged::Nothing
+        PageOutcome::Nothing
     );
-    assert_eq!(subscription.on_page(&page, None), Paged::Nothing);
+    assert_eq!(subscription.on_page(&page, None), PageOutcome::Nothing);
     assert_eq!(
         subscription.on_page(&page, numbers(&[at(7, 3)])),
-        Paged::Progress
+        PageOutcome::Progress
     );
 }

@@ -74,7 +74,7 @@ impl View {
         lost: &[ReplicaId],
     ) -> Result<u64, Refusal> {
         self.present(node)?;
-        let kept = self.level >= level::SUCCEEDED;
+        let kept = self.level >= level::SUCCESSORS;
         let mut refused = None;
         let mut changed = false;
         let mut next = self.next_replica;

@@ -363,7 +363,7 @@ impl World {
     fn readmit(&mut self, shard: ShardId, node: NodeId) {
         let group = &self.groups[&shard];
         let rows = &group.replicas[&node].rows;
-        let begun = rows.takes_topics(true);
+        let begun = rows.accepts_topics(true);
         let waiting = self.with_leadership(shard, node, |_, lead| match begun {
             true => lead.drafts.on_shard_ready(),
             false => Vec::new(),
@@ -397,7 +397,7 @@ impl World {
     }
 
     pub(crate) fn refuse(&mut self, shard: ShardId, node: NodeId, work: &Work, code: Code) {
-        let refusal = Refusal::of_publish(code, code.title());
+        let refusal = Refusal::for_publish(code, code.title());
         self.verdict(shard, node, work, Verdict::Refused(refusal));
     }
 }

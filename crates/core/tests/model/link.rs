@@ -9,7 +9,7 @@ use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::link::{Attach, AttachId, EdgeMessage, Ended, LeaderMessage, Live};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
-use fanfare_core::relay::Following;
+use fanfare_core::relay::AttachmentTracker;
 
 use crate::active_topics::Pending;
 use crate::relay::Work;
@@ -21,7 +21,7 @@ pub(crate) struct Link {
     pub(crate) up: VecDeque<EdgeMessage>,
     pub(crate) outbox: Outbox,
     pub(crate) down: VecDeque<LeaderMessage>,
-    following: Following<TopicName>,
+    following: AttachmentTracker<TopicName>,
     next: u64,
     digest_at: Duration,
 }
@@ -33,7 +33,7 @@ impl Link {
             up: VecDeque::new(),
             outbox: Outbox::default(),
             down: VecDeque::new(),
-            following: Following::default(),
+            following: AttachmentTracker::default(),
             next: 0,
             digest_at: now,
         }

@@ -208,7 +208,7 @@ impl World {
                     Effect::Answer(ticket, result) => {
                         if let Some((publisher, _, op)) = self.edge(node).tickets.remove(&ticket) {
                             let result = result.map_err(|refusal| match definite {
-                                true => Refusal::of_publish(Code::DeadlineExceeded, "too late"),
+                                true => Refusal::for_publish(Code::DeadlineExceeded, "too late"),
                                 false => refusal,
                             });
                             self.op_ended(publisher, op, result);
@@ -365,5 +365,5 @@ fn work_of(request: PublishRequest, edge: NodeId, link: u64, now: Duration) -> (
 }
 
 fn unknown(why: &str) -> Refusal {
-    Refusal::of_publish(Code::OutcomeUnknown, why)
+    Refusal::for_publish(Code::OutcomeUnknown, why)
 }

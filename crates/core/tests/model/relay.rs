@@ -13,7 +13,7 @@ use fanfare_core::message::Message;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::relay::{self, Block, Keep, LINGER, Span};
+use fanfare_core::relay::{self, Block, LINGER, RunStorage, Span};
 
 use crate::link::Link;
 use crate::reads::{Asker, What};
@@ -49,7 +49,7 @@ const TAIL_BYTES: u64 = 1_200;
 /// Stores runs unchanged, and gives up on holes early.
 struct Whole;
 
-impl Keep for Whole {
+impl RunStorage for Whole {
     type Run = Items;
     const PAGES: u32 = 3;
 
@@ -157,7 +157,7 @@ impl World {
         if came && !effects.is_empty() {
             self.oracle.reach("relay: page");
         }
-        if effects.contains(&Effect::HaveLook) {
+        if effects.contains(&Effect::WakeSessions) {
             self.oracle.reach("relay: begins at head");
         }
         self.perform(edge, topic, effects);
@@ -174,15 +174,15 @@ impl World {
                     }
                 }
                 // The model's sessions read the rules when they need them.
-                Effect::TellRules => {}
+                Effect::SendRules => {}
                 Effect::Offer(block) => {
                     if let Block::Run(span, items) = &block {
                         self.check_run(topic, span.after, items);
                     }
                     self.offer(edge, topic, &[block], false);
                 }
-                Effect::HaveLook => self.offer(edge, topic, &[], true),
-                Effect::TellNotFound => {
+                Effect::WakeSessions => self.offer(edge, topic, &[], true),
+                Effect::SendNotFound => {
                     let members = self.relay(edge, topic).map(|relay| relay.members.clone());
                     for session in members.unwrap_or_default() {
                         self.lose_topic(edge, session);

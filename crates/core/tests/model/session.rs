@@ -15,7 +15,7 @@ use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::relay::{Block, Follow, Next, Span};
 use fanfare_core::rule::Class;
-use fanfare_core::subscription::{Drained, Paged, Phase, Sink, Subscription};
+use fanfare_core::subscription::{Drained, PageOutcome, Phase, Sink, Subscription};
 
 use crate::reads::{Asker, What};
 use crate::sabotage::Sabotage;
@@ -294,8 +294,8 @@ impl World {
         let run = Span::of(&run).map(|span| (span, Items::new(run.messages)));
         let paged = session.core.on_page(&page, run);
         match paged {
-            Paged::Progress => (session.ask_leader, session.ahead_since) = (false, None),
-            Paged::Nothing => {
+            PageOutcome::Progress => (session.ask_leader, session.ahead_since) = (false, None),
+            PageOutcome::Nothing => {
                 session.ask_leader = true;
                 if leader {
                     session.retry_at = now + PAUSE;
@@ -303,8 +303,8 @@ impl World {
             }
         }
         self.oracle.reach(match paged {
-            Paged::Progress => "session: page",
-            Paged::Nothing => "session: page in vain",
+            PageOutcome::Progress => "session: page",
+            PageOutcome::Nothing => "session: page in vain",
         });
     }
 

@@ -124,7 +124,7 @@ impl World {
     /// Breaks the node's link, losing the claims in flight.
     pub(crate) fn cut(&mut self, node: usize) {
         let node = &mut self.nodes[node];
-        node.local.unlinked(id(0));
+        node.local.on_link_closed(id(0));
         node.under_way.clear();
         if let Some(claimant) = node.claimant.take() {
             self.rooms.lose(claimant, self.now);

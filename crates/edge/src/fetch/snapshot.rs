@@ -36,7 +36,7 @@ impl PollSnapshot {
         let mut topics = Vec::with_capacity(result.topics.len());
         for (request, fetched) in request.attach_requests().zip(&result.topics) {
             // A request that only `insecure_open` allows must be counted each time.
-            if principal.rights.grants.ends_for(Act::Read, &request.topic) {
+            if principal.rights.grants.will_deny(Act::Read, &request.topic) {
                 return None;
             }
             // Only the edge can resolve `first`, so the broker's response would not be comparable.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fanfare_core::id::NodeId;
 use fanfare_core::level::PRESENCE;
-use fanfare_core::presence::link::{HEARTBEAT, PATIENCE, Question, Report};
+use fanfare_core::presence::link::{ClaimRequest, HEARTBEAT, PATIENCE, Report};
 use fanfare_rpc::peer::Peer;
 use tokio::sync::mpsc;
 use tokio_util::sync::DropGuard;
@@ -70,7 +70,8 @@ struct Link<'a> {
 
 impl Drop for Link<'_> {
     fn drop(&mut self) {
-        self.presence.with(|local, _| local.unlinked(self.node));
+        self.presence
+            .with(|local, _| local.on_link_closed(self.node));
     }
 }
 
@@ -92,9 +93,9 @@ impl Link<'_> {
                     let Some(question) = question else { return };
                     (heard, self.answered) = (clock.now(), true);
                     presence.with(|local, _| match question {
-                        Question::Ask(shard, claimant) => local.asked(node, shard, claimant),
-                        Question::Stop(shard) => local.stopped(node, shard),
-                        Question::Heartbeat => {}
+                        ClaimRequest::Ask(shard, claimant) => local.asked(node, shard, claimant),
+                        ClaimRequest::Stop(shard) => local.stopped(node, shard),
+                        ClaimRequest::Heartbeat => {}
                     });
                 }
                 () = clock.sleep_until(heard + PATIENCE) => return,

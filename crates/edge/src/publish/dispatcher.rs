@@ -304,7 +304,7 @@ impl Dispatcher {
         self.deps.metrics.leader_searches.inc();
         let (directory, inbox) = (self.directory.clone(), self.inbox.clone());
         let tasks = self.deps.tracker.apart();
-        tasks.spawn_for(async move { directory.seek(shard).await }, move |leader| {
+        tasks.spawn_with_callback(async move { directory.seek(shard).await }, move |leader| {
             let leader = leader.unwrap_or(None);
             inbox.put(Input::FetchResult { shard, leader });
         });
@@ -382,7 +382,7 @@ impl Dispatcher {
         };
         let reading = given_up.clone().run_until_cancelled_owned(reading);
         let tasks = self.deps.tracker.apart();
-        tasks.spawn_for(reading, move |_| end.put(Input::LinkLost { node, link }));
+        tasks.spawn_with_callback(reading, move |_| end.put(Input::LinkLost { node, link }));
         self.links.insert(
             node,
             Link {

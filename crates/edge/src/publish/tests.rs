@@ -361,7 +361,7 @@ async fn what_a_connection_has_read_is_let_go_while_the_draft_is_kept() {
 async fn what_lay_unread_while_the_node_stood_still_is_no_young_draft() {
     let world = World::default();
     let (edge, deps, _view) = world.edge(EdgeConfig::default()).await;
-    let expired = Refusal::of_publish(Code::IdempotencyExpired, "too old");
+    let expired = Refusal::for_publish(Code::IdempotencyExpired, "too old");
     world.mood(Mood::Refuse(expired));
     let stream = edge.publisher().stream();
     deps.backlog.look(deps.clock.now() + SECONDS(1));
@@ -396,7 +396,7 @@ async fn nothing_overtakes_a_draft_that_is_refused_for_a_moment() {
             Err(refusal) => Err(refusal),
         }
     };
-    let full = Refusal::of_publish(Code::StorageFull, "no room");
+    let full = Refusal::for_publish(Code::StorageFull, "no room");
     world.mood(Mood::Refuse(full));
     let first = send("1", true).await;
     assert_eq!(code(first).0, Code::StorageFull);
@@ -440,7 +440,7 @@ async fn what_is_placed_at_once_overtakes_nothing() {
         let followed = stream.submit(&open(), room, live(text), SECONDS(5), in_order);
         followed.await
     };
-    let full = Refusal::of_publish(Code::Overloaded, "full");
+    let full = Refusal::for_publish(Code::Overloaded, "full");
     world.mood(Mood::Refuse(full));
     assert_eq!(code(in_order("4", true).await).0, Code::Overloaded);
     world.mood(Mood::Serve);

@@ -195,10 +195,10 @@ impl Relays {
                         on.link.leads(shard, term);
                     }
                 }
-                Effect::TellRules => batch.of(relay).ruled = true,
+                Effect::SendRules => batch.of(relay).ruled = true,
                 Effect::Offer(block) => batch.of(relay).blocks.push(block),
-                Effect::HaveLook => batch.of(relay).moved = true,
-                Effect::TellNotFound => relay.lose_members(),
+                Effect::WakeSessions => batch.of(relay).moved = true,
+                Effect::SendNotFound => relay.lose_members(),
                 Effect::Detach(on) => on.link.detach(on.id),
                 Effect::Pause => {
                     if let Some(shard) = self.state.directory.shard_of(relay.topic()) {
@@ -235,7 +235,7 @@ impl Relays {
         let (reading, topic) = (relays.reading.clone(), relay.topic().clone());
         let page = async move { reading.page(&topic, after, true).await };
         let tasks = self.state.deps.tracker.apart();
-        tasks.spawn_for(page, move |result| {
+        tasks.spawn_with_callback(page, move |result| {
             let failed = |_| Err(Refusal::new(Code::Internal, Code::Internal.title()));
             let result = result.unwrap_or_else(failed);
             relays.push(&relay, Work::Page(relay.clone(), pages, result));
@@ -256,7 +256,8 @@ pub(crate) async fn supervise(relays: Arc<Relays>) -> Result<ActorRef<()>, Spawn
     let deps = relays.state.deps.clone();
     let (supervisor, running) = Actor::spawn(None, RelaySupervisor, relays).await?;
     let stop = deps.stop.clone();
-    deps.tracker.must_last(running, move || stop.is_cancelled());
+    deps.tracker
+        .monitor_actor(running, move || stop.is_cancelled());
     Ok(supervisor)
 }
 
@@ -312,7 +313,7 @@ impl Actor for RelaySupervisor {
         {
             tracing::error!(worker, error = %why, "a relay actor failed: its topics are attached again");
             let deps = &state.relays.state.deps;
-            if !state.failures.bears(deps.clock.now()) {
+            if !state.failures.allows_restart(deps.clock.now()) {
                 let why = format!("relay actors keep failing: {why}");
                 deps.tracker.give_up(why);
             }

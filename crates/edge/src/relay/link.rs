@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fanfare_core::id::{NodeId, ShardId, Term};
 use fanfare_core::link::{Attach, AttachId, EdgeMessage, LeaderMessage, Live, Redirect};
-use fanfare_core::relay::{Following, Transit};
+use fanfare_core::relay::{AttachmentTracker, DelayEstimator};
 use fanfare_host::Clock;
 use fanfare_rpc::peer::Peer;
 use parking_lot::Mutex;
@@ -46,12 +46,12 @@ pub(super) struct Link {
 struct State {
     over: bool,
     next: u64,
-    following: Following<Arc<Relay>>,
+    following: AttachmentTracker<Arc<Relay>>,
     /// In which terms the node led its shards when it last answered.
     terms: BTreeMap<ShardId, Term>,
     /// When the last thing came.
     heard: Duration,
-    transit: Transit,
+    transit: DelayEstimator,
     attach: Vec<Attach>,
     detach: Vec<AttachId>,
     credit: u64,
@@ -78,12 +78,12 @@ impl Link {
         });
         let (written, read) = (link.clone(), link.clone());
         let (tasks, relays) = (deps.tracker.apart(), relays.clone());
-        tasks.spawn_for(link.clone().write(tx), move |done| match done {
+        tasks.spawn_with_callback(link.clone().write(tx), move |done| match done {
             Ok(()) => {}
             Err(_) => written.give_up(),
         });
         let reading = link.clone().read(relays.clone(), from);
-        tasks.spawn_for(reading, move |_| read.end(&relays));
+        tasks.spawn_with_callback(reading, move |_| read.end(&relays));
         link
     }
 

@@ -12,7 +12,7 @@ use fanfare_core::link::Run;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
-use fanfare_core::relay::{Follow, Keep, Next, Span};
+use fanfare_core::relay::{Follow, Next, RunStorage, Span};
 use parking_lot::Mutex;
 
 use super::members::{LiveReader, Member, Members, Place};
@@ -203,7 +203,7 @@ impl Relay {
 /// It is attached already, there is no such topic, or nobody wants it any more.
 pub(super) struct NotWanted;
 
-impl Keep for Relay {
+impl RunStorage for Relay {
     type Run = Arc<EdgeRun>;
 
     fn keep(&self, _: Span, run: Run) -> (Arc<EdgeRun>, u64) {

@@ -12,8 +12,8 @@ use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::relay::Span;
-use fanfare_core::session::Pulse;
-use fanfare_core::subscription::{Paged, Subscription};
+use fanfare_core::session::IoTimes;
+use fanfare_core::subscription::{PageOutcome, Subscription};
 use fanfare_host::{Clock, Counter};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -54,7 +54,7 @@ pub(crate) trait SessionOutput: LiveReader {
     /// Where the session stands.
     fn cursor(&self) -> Option<String>;
     /// When it last said something; a subscription that waits in vain is looked at.
-    fn pulse(&self) -> Pulse;
+    fn pulse(&self) -> IoTimes;
     /// Messages that it has not got.
     fn lag(&self) -> u64;
     /// Nothing is said any more; all topics are let go.
@@ -220,11 +220,11 @@ impl<W: Wire> Delivery<W> {
         };
         let run = Span::of(&run).map(|span| (span, Arc::new(EdgeRun::new(sub.topic.clone(), run))));
         match sub.core.on_page(&page, run) {
-            Paged::Progress => {
+            PageOutcome::Progress => {
                 (sub.fruitless, sub.ask_leader, sub.ahead_since) = (false, false, None);
             }
             // A replica may be behind: the leader is not.
-            Paged::Nothing => (sub.fruitless, sub.ask_leader) = (want.leader, true),
+            PageOutcome::Nothing => (sub.fruitless, sub.ask_leader) = (want.leader, true),
         }
     }
 
@@ -419,7 +419,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         self.state.lock().cursor()
     }
 
-    fn pulse(&self) -> Pulse {
+    fn pulse(&self) -> IoTimes {
         let now = self.clock.now();
         let mut state = self.state.lock();
         let late = |sub: &Sub| {
@@ -431,7 +431,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         } else {
             None
         };
-        let pulse = Pulse {
+        let pulse = IoTimes {
             heard: None,
             sent: state.sent,
             stuck: state.stuck,

@@ -113,15 +113,17 @@ impl<S: Handler> Address<S> {
             return;
         }
         let (me, failed) = (self.clone(), self.clone());
-        self.0.tasks.spawn_for(me.take_all(), move |done| {
-            if let Err(why) = done {
-                tracing::error!(error = %why, "a session failed and was closed");
-                drop(failed.close());
-                if let Some(state) = &mut *failed.0.state.lock() {
-                    state.failed();
+        self.0
+            .tasks
+            .spawn_with_callback(me.take_all(), move |done| {
+                if let Err(why) = done {
+                    tracing::error!(error = %why, "a session failed and was closed");
+                    drop(failed.close());
+                    if let Some(state) = &mut *failed.0.state.lock() {
+                        state.failed();
+                    }
                 }
-            }
-        });
+            });
     }
 
     /// False: nothing waits, and whoever tells it something next has it taken.

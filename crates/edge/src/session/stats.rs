@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::grant::Rights;
 use fanfare_core::name::TopicName;
-use fanfare_core::session::Pulse;
+use fanfare_core::session::IoTimes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -166,9 +166,9 @@ impl SessionStats {
     }
 
     /// When the session last heard and said something.
-    pub(crate) fn pulse(&self, output: &dyn SessionOutput) -> Pulse {
+    pub(crate) fn pulse(&self, output: &dyn SessionOutput) -> IoTimes {
         let heard = Duration::from_millis(self.heard_ms.load(Ordering::Relaxed));
-        Pulse {
+        IoTimes {
             heard: self.interactive.then_some(heard),
             ..output.pulse()
         }

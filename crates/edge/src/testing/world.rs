@@ -194,12 +194,12 @@ impl Cluster {
         let key = draft.key.map(|key| (draft.topic.clone(), key));
         let (offset, duplicate) = match key.as_ref().and_then(|key| self.keys.get(key)) {
             Some((_, known)) if *known != hash => {
-                let refusal = Refusal::of_publish(Code::IdempotencyMismatch, "another content");
+                let refusal = Refusal::for_publish(Code::IdempotencyMismatch, "another content");
                 return Verdict::Refused(refusal);
             }
             Some((offset, _)) => (*offset, true),
             None if draft.expect.is_some_and(|want| want.offset.0 != head) => {
-                let mut refusal = Refusal::of_publish(Code::ExpectationFailed, "another head");
+                let mut refusal = Refusal::for_publish(Code::ExpectationFailed, "another head");
                 refusal.head = Some(Position::new(1, head));
                 return Verdict::Refused(refusal);
             }

@@ -11,7 +11,7 @@ use fanfare_edge::auth::Principal;
 use fanfare_edge::publish::{PublishStream, Published};
 use fanfare_protocol::json::draft;
 use fanfare_rpc::public::{
-    Caller, Publisher, Reply, STREAM_DRAFTS, StreamAnswer, StreamAnswers, StreamDraft,
+    Caller, MAX_STREAM_DRAFTS, Publisher, Reply, StreamAnswer, StreamAnswers, StreamDraft,
 };
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -47,7 +47,7 @@ impl Publisher for GrpcApi {
             let principal = principal.map_err(Refusal::as_publish)?;
             let allowed = principal.rights.check_publisher();
             allowed.map_err(Refusal::as_publish)?;
-            let (answers, receiver) = mpsc::channel(STREAM_DRAFTS);
+            let (answers, receiver) = mpsc::channel(MAX_STREAM_DRAFTS);
             let tasks = api.edge.deps().tracker.apart();
             let work = Streaming {
                 stream: api.edge.publish_stream(&principal),

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use axum::response::Response;
-use fanfare_host::Seldom;
+use fanfare_host::LogThrottle;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::uri::Authority;
 use http::{Request, StatusCode};
@@ -124,12 +124,12 @@ impl Origin {
 }
 
 /// Logs rejected origins, because a browser does not tell a page why its request has failed.
-pub(crate) struct RejectedOriginLog(Seldom);
+pub(crate) struct RejectedOriginLog(LogThrottle);
 
 impl Default for RejectedOriginLog {
     fn default() -> Self {
         // Anyone can send such requests, so they must not be able to fill the log.
-        Self(Seldom::every(Duration::from_secs(60)))
+        Self(LogThrottle::every(Duration::from_secs(60)))
     }
 }
 

@@ -192,7 +192,7 @@ async fn refusals_of_the_leader_keep_code_status_outcome_and_advice() {
         (Code::Internal, 500, "retry_same_key"),
     ];
     for (code, status, advice) in cases {
-        let refusal = Refusal::of_publish(code, "as a test wants").retry_after(1_500);
+        let refusal = Refusal::for_publish(code, "as a test wants").retry_after(1_500);
         edge.world.mood(Mood::Refuse(refusal));
         let answer = edge.send(post(NEWS), "x").await;
         let outcome = code.publish_outcome();

@@ -98,7 +98,7 @@ async fn opening(call: &Call) -> Result<(Principal, Duration), Refusal> {
 }
 
 fn too_large(most: &str) -> Refusal {
-    Refusal::of_publish(
+    Refusal::for_publish(
         Code::PayloadTooLarge,
         format!("a batch can have at most {most}"),
     )
@@ -169,7 +169,7 @@ impl Reader {
             && let Some(why) = no_lines(line)
         {
             // Told once, not of each line.
-            let refusal = Refusal::of_publish(Code::InvalidArgument, why).field("body");
+            let refusal = Refusal::for_publish(Code::InvalidArgument, why).field("body");
             self.lines.send(Err(refusal)).await.ok();
             return Err(Over);
         }

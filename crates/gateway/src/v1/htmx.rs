@@ -44,7 +44,7 @@ pub(super) fn error(poller: Option<Poller>, follows: bool, refusal: &Refusal) ->
     let mut body = Vec::new();
     // htmx 2 swaps in a response only if its status is 2xx.
     let must_swap = match poller {
-        Some(poller) if refusal.may_pass() => {
+        Some(poller) if refusal.is_retryable() => {
             // Unlike the end of a long poll, an error must not be retried immediately.
             html::put_poller(&mut body, &poller.url, poller.follow, Duration::ZERO);
             !poller.repeats

@@ -130,7 +130,7 @@ async fn collect(
 
 fn too_large(limit: usize) -> Refusal {
     let why = format!("a payload can have at most {limit} bytes");
-    Refusal::of_publish(Code::PayloadTooLarge, why).field("body")
+    Refusal::for_publish(Code::PayloadTooLarge, why).field("body")
 }
 
 /// 200 with the position, or 202 for ack `none`.
@@ -164,7 +164,7 @@ pub(super) fn reject_encoding(call: &Call) -> Option<Response> {
         return None;
     }
     let why = "request bodies must be sent without Content-Encoding";
-    let refusal = Refusal::of_publish(Code::InvalidArgument, why).field("Content-Encoding");
+    let refusal = Refusal::for_publish(Code::InvalidArgument, why).field("Content-Encoding");
     let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
     Some(with_status(&refusal, status, &call.context.id))
 }

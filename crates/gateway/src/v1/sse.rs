@@ -42,7 +42,7 @@ async fn subscribe(call: Call) -> Result<Response, Rejection> {
 /// An `EventSource` never reconnects after a status other than 200. A temporary error is therefore
 /// sent as a stream that contains only `disconnect`.
 fn render_error(request: &FailedRequest<'_>, refusal: Refusal) -> Response {
-    if !refusal.may_pass() {
+    if !refusal.is_retryable() {
         return problem(&refusal, request.id);
     }
     let jitter = request.gateway.deps().rng.below(1_000);

@@ -22,7 +22,7 @@ use rustls::{ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertSto
 
 use super::certificate::{BadCertificate, Certificate, bad, provider, roots};
 use super::client::begin;
-use super::server::{Cleartext, Secured};
+use super::server::{Cleartext, TlsAcceptor};
 use crate::clock::Clock;
 use crate::net::{Connector, Stream};
 
@@ -112,7 +112,7 @@ impl Credentials {
 
     /// Returns true if both trust at least one common CA. Otherwise nodes that use one set cannot
     /// connect to nodes that use the other.
-    pub fn is_kin(&self, other: &Self) -> bool {
+    pub fn shares_ca(&self, other: &Self) -> bool {
         let mut own = self.authorities.roots.iter();
         own.any(|root| other.authorities.roots.contains(root))
     }
@@ -208,7 +208,7 @@ impl ClientCertVerifier for PeerVerifier {
     }
 }
 
-impl Secured {
+impl TlsAcceptor {
     /// Creates an acceptor that requires clients to authenticate with matching credentials.
     pub fn mutual(
         credentials: &Credentials,

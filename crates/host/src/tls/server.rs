@@ -32,7 +32,7 @@ const TLS_REQUIRED_HTTP2: &[u8] = b"\0\0\0\x04\0\0\0\0\0\0\0\x2c\x07\0\0\0\0\0\0
 this port speaks TLS: write https://";
 
 /// The TLS configuration of a listener. Its certificate can be replaced while the listener runs.
-pub struct Secured {
+pub struct TlsAcceptor {
     config: RwLock<Arc<ServerConfig>>,
     /// Tracks cleartext connections. If this is `None`, they are rejected.
     cleartext: Option<Arc<Cleartext>>,
@@ -54,13 +54,13 @@ impl Cleartext {
     }
 }
 
-impl fmt::Debug for Secured {
+impl fmt::Debug for TlsAcceptor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secured(…)")
     }
 }
 
-impl Secured {
+impl TlsAcceptor {
     /// Creates an acceptor for TLS 1.2 and 1.3 that offers HTTP/2 and HTTP/1.1.
     pub fn new(
         certificate: &Certificate,

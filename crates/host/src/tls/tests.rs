@@ -24,7 +24,7 @@ fn connector() -> TlsConnector {
 }
 
 /// Starts an echo server.
-async fn echo(secured: Arc<Secured>) -> String {
+async fn echo(secured: Arc<TlsAcceptor>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let tasks = tokio_util::task::TaskTracker::new();
@@ -55,7 +55,7 @@ async fn said(stream: &mut Stream, text: &[u8]) -> Vec<u8> {
 
 #[tokio::test]
 async fn what_is_written_comes_back_however_much_it_is() {
-    let address = echo(Arc::new(Secured::new(&certificate(), None).unwrap())).await;
+    let address = echo(Arc::new(TlsAcceptor::new(&certificate(), None).unwrap())).await;
     for scheme in ["https", "h2s"] {
         let stream = connector().connect(&format!("{scheme}://{address}")).await;
         let mut stream = stream.unwrap();
@@ -81,7 +81,7 @@ async fn what_is_written_comes_back_however_much_it_is() {
 #[tokio::test]
 async fn a_port_may_take_both_and_counts_who_speaks_no_tls() {
     let count = Arc::new(Cleartext::default());
-    let both = Secured::new(&certificate(), Some(count.clone())).unwrap();
+    let both = TlsAcceptor::new(&certificate(), Some(count.clone())).unwrap();
     let address = echo(Arc::new(both)).await;
     let mut plain = TcpConnector.connect(&address).await.unwrap();
     assert_eq!(said(&mut plain, b"ping").await, b"ping");
@@ -93,7 +93,7 @@ async fn a_port_may_take_both_and_counts_who_speaks_no_tls() {
 
 #[tokio::test]
 async fn who_speaks_the_wrong_language_is_told() {
-    let address = echo(Arc::new(Secured::new(&certificate(), None).unwrap())).await;
+    let address = echo(Arc::new(TlsAcceptor::new(&certificate(), None).unwrap())).await;
     let mut plain = TcpConnector.connect(&address).await.unwrap();
     plain.write_all(b"G").await.unwrap();
     let mut told = String::new();
@@ -138,7 +138,7 @@ async fn who_speaks_the_wrong_language_is_told() {
 async fn a_certificate_that_is_its_own_authority_is_believed_for_its_names() {
     let pem = include_str!("../../testdata/alone.pem");
     let alone = Certificate::read(pem, include_str!("../../testdata/alone.key.pem")).unwrap();
-    let address = echo(Arc::new(Secured::new(&alone, None).unwrap())).await;
+    let address = echo(Arc::new(TlsAcceptor::new(&alone, None).unwrap())).await;
     let trusting = TlsConnector::trusting(Arc::new(TcpConnector), pem).unwrap();
     let stream = trusting.connect(&format!("https://{address}")).await;
     assert_eq!(said(&mut stream.unwrap(), b"ping").await, b"ping");
@@ -155,7 +155,7 @@ async fn a_certificate_that_is_its_own_authority_is_believed_for_its_names() {
 
 #[tokio::test]
 async fn a_certificate_is_replaced_while_connections_live() {
-    let secured = Arc::new(Secured::new(&certificate(), None).unwrap());
+    let secured = Arc::new(TlsAcceptor::new(&certificate(), None).unwrap());
     let address = format!("https://{}", echo(Arc::clone(&secured)).await);
     let mut old = connector().connect(&address).await.unwrap();
     secured.replace(&other());

@@ -41,7 +41,7 @@ fn a_file_survives_once_its_bytes_and_its_name_are_synced() {
         assert_eq!(read(&disk, &dir.join("both")).as_deref(), Some("keptlost"));
         disk.kill();
         let off = both.sync().unwrap_err();
-        assert!(PowerLost::is_why(&off), "{off}");
+        assert!(PowerLost::is_cause_of(&off), "{off}");
 
         let again = VolatileDisk::new(below);
         assert_eq!(read(&again, &dir.join("none")).as_deref(), Some(""));

@@ -73,7 +73,7 @@ pub fn of_line(line: &[u8], limits: &Limits) -> Result<Draft, Refusal> {
             "each line of a batch must be a JSON object: {}",
             no_object(line)
         );
-        Refusal::of_publish(Code::InvalidArgument, why)
+        Refusal::for_publish(Code::InvalidArgument, why)
     })?;
     let mut read = || -> Result<Draft, Refusal> {
         read_out(&mut members)?;
@@ -174,7 +174,7 @@ fn payload(
             }
             let text = read_string(raw).ok_or_else(|| {
                 let why = "`data` must be a string unless the content type is JSON";
-                Refusal::of_publish(Code::InvalidPayload, why).field("data")
+                Refusal::for_publish(Code::InvalidPayload, why).field("data")
             })?;
             Ok((text.into_owned().into(), content_type, "data"))
         }
@@ -219,7 +219,7 @@ pub fn check_json(content: &mut Content) -> Result<(), Refusal> {
         content.meta.content_type.essence(),
         fault(&content.payload).unwrap_or_default()
     );
-    Err(Refusal::of_publish(Code::InvalidPayload, why))
+    Err(Refusal::for_publish(Code::InvalidPayload, why))
 }
 
 /// The type that a request names.
@@ -252,7 +252,7 @@ fn of_name(name: &'static str) -> ContentType {
 
 fn too_large(what: &str, limit: usize) -> Refusal {
     let why = format!("{what} can have at most {limit} bytes");
-    Refusal::of_publish(Code::PayloadTooLarge, why)
+    Refusal::for_publish(Code::PayloadTooLarge, why)
 }
 
 /// Appends the members of a draft to an object, in such a form that exactly its payload is stored:

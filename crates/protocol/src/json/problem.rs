@@ -134,7 +134,7 @@ mod tests {
     fn a_problem_has_its_members_in_order() {
         let refusal = Refusal {
             head: Some(Position::new(7, 42)),
-            ..Refusal::of_publish(Code::ExpectationFailed, "the head is \"7-42\"")
+            ..Refusal::for_publish(Code::ExpectationFailed, "the head is \"7-42\"")
                 .field("expect")
                 .topic(topic("news"))
         };

@@ -217,7 +217,7 @@ fn frames_of_a_websocket() {
         duplicate: false,
         dedup_remaining_ms: Some(120_000),
     };
-    let refusal = Refusal::of_publish(Code::Overloaded, "too much is in flight").retry_after(250);
+    let refusal = Refusal::for_publish(Code::Overloaded, "too much is in flight").retry_after(250);
     let ended = Refusal::new(Code::TopicNotFound, "it was deleted");
     let unsubscribed = Unsubscribed {
         id: Some(4),

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use fanfare_core::link::{
     EdgeMessage, LeaderMessage, PublishAnswer, PublishRequest, Redirect, Verdict,
 };
-use fanfare_core::presence::link::{Question, Report};
+use fanfare_core::presence::link::{ClaimRequest, Report};
 use futures_util::StreamExt as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -181,7 +181,7 @@ pub(super) async fn deliver(
 pub(super) async fn presence(
     remote: Remote,
     reports: mpsc::Receiver<Report>,
-    questions: mpsc::Sender<Question>,
+    questions: mpsc::Sender<ClaimRequest>,
 ) {
     let carry = async {
         let call = remote.request(ReceiverStream::new(reports).map(Into::into))?;

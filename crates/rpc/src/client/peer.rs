@@ -9,7 +9,7 @@ use fanfare_core::link::{
     EdgeMessage, LeaderMessage, PageRequest, PublishAnswer, PublishRequest, ReadError, Redirect,
     ResumeRequest,
 };
-use fanfare_core::presence::link::{Question, Report};
+use fanfare_core::presence::link::{ClaimRequest, Report};
 use fanfare_core::presence::{MemberList, MemberQuery};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::shard::{RuleChange, Toll};
@@ -71,7 +71,11 @@ impl Peer for Remote {
         rx
     }
 
-    fn presence(&self, _edge: NodeId, reports: mpsc::Receiver<Report>) -> mpsc::Receiver<Question> {
+    fn presence(
+        &self,
+        _edge: NodeId,
+        reports: mpsc::Receiver<Report>,
+    ) -> mpsc::Receiver<ClaimRequest> {
         let (questions, rx) = mpsc::channel(LINK_QUEUE);
         let tasks = self.dialer.tasks.apart();
         tasks.spawn(link::presence(self.clone(), reports, questions));

@@ -106,7 +106,7 @@ impl Peer for Script {
                         term: Term(5),
                     }),
                     ShardId(2) => {
-                        Verdict::Refused(Refusal::of_publish(Code::StorageFull, "no room"))
+                        Verdict::Refused(Refusal::for_publish(Code::StorageFull, "no room"))
                     }
                     _ => Verdict::Placed(receipt(&draft, offset)),
                 };

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fanfare_core::checksums::StateChecksums;
 use fanfare_core::code::Code;
 use fanfare_core::gap::Policy;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId, Term};
-use fanfare_core::likeness::Likeness;
 use fanfare_core::link::{
     Attach, AttachId, Attached, EdgeMessage, Ended, LeaderMessage, Live, PublishAnswer,
     PublishRequest, Redirect, Run, Verdict,
@@ -97,7 +97,7 @@ fn heartbeat() -> Heartbeat {
             leads: true,
             applied: 4,
             behind: vec![(ReplicaId(5), 6), (ReplicaId(7), 0)],
-            likeness: Likeness::default(),
+            checksums: StateChecksums::default(),
             voters: None,
         }],
         full: true,
@@ -276,7 +276,7 @@ fn verdicts() -> Vec<(&'static str, PublishAnswer)> {
         duplicate: true,
         dedup_remaining_ms: Some(119_000),
     };
-    let refusal = Refusal::of_publish(Code::StorageFull, "the disk is full").retry_after(1_500);
+    let refusal = Refusal::for_publish(Code::StorageFull, "the disk is full").retry_after(1_500);
     let redirect = Redirect {
         leader: Some(NodeId(3)),
         term: Term(9),

@@ -1,7 +1,7 @@
 //! Conversions for the heartbeats between nodes.
 
+use fanfare_core::checksums::{Mark, StateChecksums};
 use fanfare_core::id::ReplicaId;
-use fanfare_core::likeness::{Likeness, Mark};
 use fanfare_core::readiness::Reach;
 
 use super::Malformed;
@@ -22,7 +22,7 @@ wire! {
     ViewHash = pb::ViewHash { version, crc }
     Reach = pb::Reach { led, informed }
     ReplicaStatus as {
-        shard, replica, term, leads, applied, behind, likeness: Likeness { marks, unlike }, voters
+        shard, replica, term, leads, applied, behind, checksums: StateChecksums { marks, unlike }, voters
     } = pb::ReplicaStatus { shard, replica, term, leads, applied, behind, marks, unlike, voters }
     // The number of entries by which a replica lags.
     (ReplicaId, u64) as (replica, entries) = Behind { replica, entries }

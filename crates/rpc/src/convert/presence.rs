@@ -3,7 +3,7 @@
 use fanfare_core::id::ShardId;
 use fanfare_core::link::ReadError;
 use fanfare_core::name::TopicName;
-use fanfare_core::presence::link::{Claim, Claimant, Claims, MemberClaim, Question, Report};
+use fanfare_core::presence::link::{Claim, ClaimRequest, Claimant, Claims, MemberClaim, Report};
 use fanfare_core::presence::{
     BadMember, Counts, Join, Member, MemberData, MemberId, MemberList, MemberQuery,
 };
@@ -14,7 +14,7 @@ use crate::pb::peer::{claim, member_list, members_answer, presence_question, pre
 use crate::pb::{peer as pb, v1};
 
 wire! {
-    Question as word = pb::PresenceQuestion { word in Required }
+    ClaimRequest as word = pb::PresenceQuestion { word in Required }
     Report as word = pb::PresenceReport { word in Required }
     Claims = pb::Claims { shard, claimant, claims, complete }
     MemberClaim = pb::MemberClaim { id, connected, grace_ms, stays_ms, data, data_age_ms }
@@ -35,7 +35,7 @@ wire_oneof! {
     Result<MemberList, ReadError> = members_answer::Result { values { Ok = List, Err = None } }
 }
 
-impl Wire<presence_question::Word> for Question {
+impl Wire<presence_question::Word> for ClaimRequest {
     fn to_wire(&self) -> presence_question::Word {
         use presence_question::{Ask, Word};
         match *self {

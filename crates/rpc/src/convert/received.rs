@@ -269,7 +269,7 @@ mod tests {
 
     #[test]
     fn a_refusal_keeps_its_code_and_outcome_and_silence_is_no_refusal() {
-        let refusal = Refusal::of_publish(Code::NoQuorum, "no majority").retry_after(200);
+        let refusal = Refusal::for_publish(Code::NoQuorum, "no majority").retry_after(200);
         assert_eq!(
             CallError::from(status(&refusal, "r")),
             CallError::Refused(refusal)

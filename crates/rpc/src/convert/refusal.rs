@@ -132,7 +132,7 @@ mod tests {
         for code in Code::ALL {
             for plain in [
                 Refusal::new(*code, "why"),
-                Refusal::of_publish(*code, "why"),
+                Refusal::for_publish(*code, "why"),
             ] {
                 let full = Refusal {
                     head: Some(Position::new(7, 42)),
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn reasons_are_upper_case_and_name_the_field() {
-        let refusal = Refusal::of_publish(Code::NoQuorum, "").field("draft.key");
+        let refusal = Refusal::for_publish(Code::NoQuorum, "").field("draft.key");
         let status = status(&refusal, "");
         let details = status.get_error_details();
         let info = details.error_info().unwrap();

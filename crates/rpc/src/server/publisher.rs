@@ -308,7 +308,7 @@ mod tests {
             out,
         };
         let send_results = |seconds| {
-            let refusal = Refusal::of_publish(Code::Overloaded, "no room");
+            let refusal = Refusal::for_publish(Code::Overloaded, "no room");
             let told = stream.send_results([(1, Err(refusal))]);
             tokio::time::timeout(Duration::from_secs(seconds), told)
         };

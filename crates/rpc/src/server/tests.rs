@@ -32,8 +32,8 @@ use crate::items::{encode_gap, encode_run};
 use crate::pb::v1 as pb;
 use crate::public::{
     Caller, Changed, ClusterAdmin, ClusterChange, ClusterStatus, Disconnect, Event, History,
-    HistoryPage, HistoryRequest, Items, ListTopics, Metadata, Publisher, Repair, RepairRequest,
-    STREAM_DRAFTS, Sample, ShardStatus, StreamAnswer, StreamAnswers, StreamDraft, SubscribeRequest,
+    HistoryPage, HistoryRequest, Items, ListTopics, MAX_STREAM_DRAFTS, Metadata, Publisher, Repair,
+    RepairRequest, Sample, ShardStatus, StreamAnswer, StreamAnswers, StreamDraft, SubscribeRequest,
     Subscribed, Subscriber, TopicAdmin, TopicDump, Upgraded,
 };
 use crate::testing::{Served, serve, view};
@@ -67,7 +67,7 @@ fn topic(name: &str) -> TopicName {
 
 fn place(draft: &Draft) -> Result<Receipt, Refusal> {
     if draft.topic.as_str() == "full" {
-        let refusal = Refusal::of_publish(Code::StorageFull, "the disk is full");
+        let refusal = Refusal::for_publish(Code::StorageFull, "the disk is full");
         return Err(refusal.topic(draft.topic.clone()).retry_after(1_500));
     }
     Ok(Receipt {
@@ -102,7 +102,7 @@ impl Publisher for Arc<Script> {
         mut drafts: mpsc::Receiver<StreamDraft>,
     ) -> BoxFuture<'static, Result<StreamAnswers, Refusal>> {
         if caller.authorization.as_deref() == Some("Bearer bad") {
-            let refusal = Refusal::of_publish(Code::Unauthenticated, "the token is not good");
+            let refusal = Refusal::for_publish(Code::Unauthenticated, "the token is not good");
             return std::future::ready(Err(refusal)).boxed();
         }
         let (answers, rx) = mpsc::channel(4);
@@ -116,7 +116,7 @@ impl Publisher for Arc<Script> {
                 script.withins.lock().push(within);
                 if draft.topic.as_str() == "hoard" {
                     hoard.push(seq);
-                    if hoard.len() < STREAM_DRAFTS {
+                    if hoard.len() < MAX_STREAM_DRAFTS {
                         continue;
                     }
                     let more = tokio::time::timeout(Duration::from_millis(200), drafts.recv());
@@ -137,7 +137,7 @@ impl Publisher for Arc<Script> {
                     return;
                 }
                 if draft.topic.as_str() == "expired" {
-                    let over = Refusal::of_publish(Code::TokenExpired, "the token has expired");
+                    let over = Refusal::for_publish(Code::TokenExpired, "the token has expired");
                     answers.send(Err(over)).await.unwrap();
                     return;
                 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::{Receipt, Refusal};
 
-use crate::public::{MAX_STREAM_BYTES, STREAM_DRAFTS};
+use crate::public::{MAX_STREAM_BYTES, MAX_STREAM_DRAFTS};
 
 /// A response, with the client's ID for the draft.
 pub(super) type Answer = (u64, Result<Receipt, Refusal>);
@@ -37,7 +37,7 @@ enum Slot {
 impl Window {
     /// Returns whether another draft may be read before a response is sent.
     pub(super) fn has_room(&self) -> bool {
-        self.pending.len() + self.parked < STREAM_DRAFTS && self.bytes < MAX_STREAM_BYTES
+        self.pending.len() + self.parked < MAX_STREAM_DRAFTS && self.bytes < MAX_STREAM_BYTES
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -116,7 +116,7 @@ mod tests {
     }
 
     fn refusal(detail: &str) -> Refusal {
-        Refusal::of_publish(Code::InvalidArgument, detail)
+        Refusal::for_publish(Code::InvalidArgument, detail)
     }
 
     fn ids(answers: &[Answer]) -> Vec<u64> {
@@ -143,7 +143,7 @@ mod tests {
     #[test]
     fn reading_stops_at_a_thousand_drafts_or_eight_mebibytes() {
         let mut window = Window::default();
-        for id in 0..STREAM_DRAFTS as u64 {
+        for id in 0..MAX_STREAM_DRAFTS as u64 {
             assert!(window.has_room(), "{id}");
             window.admit(id, topic("news"), 1);
         }

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use fanfare_broker::Broker;
 use fanfare_cluster::{ClusterHandle, ProposeFailed};
+use fanfare_core::checksums::DIVERGED_LAG;
 use fanfare_core::code::Code;
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
-use fanfare_core::likeness::UNLIKE;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::rule::PatternRules;
@@ -142,7 +142,7 @@ pub(crate) fn leaders(
     let reported = others.values().flat_map(|seen| &seen.heartbeat.replicas);
     let applied = applied(reported.chain(own));
     let mut see = |node: NodeId, replica: &ReplicaStatus| {
-        unlike.extend(&replica.likeness.unlike);
+        unlike.extend(&replica.checksums.unlike);
         let known = best.entry(replica.shard).or_default();
         if replica.leads && replica.term >= known.term {
             *known = ShardStatus {
@@ -175,7 +175,7 @@ pub(crate) fn leaders(
         for id in ids.filter(|id| unlike.contains(id)) {
             let known = best.entry(row.id).or_default();
             known.behind.retain(|(other, _)| *other != id);
-            known.behind.push((id, UNLIKE));
+            known.behind.push((id, DIVERGED_LAG));
         }
     }
     view.shards
@@ -262,7 +262,10 @@ impl Admin {
         let settled = !group.joint && group.members_committed;
         let voters = group.voters.into_iter().filter(|_| settled);
         Metadata {
-            leader: self.handle.leader().filter(|_| self.handle.is_informed()),
+            leader: self
+                .handle
+                .leader()
+                .filter(|_| self.handle.has_leader_contact()),
             voters: voters.filter_map(|id| view.node_of(id)).collect(),
         }
     }

@@ -17,7 +17,7 @@ use anyhow::{Context as _, Result, bail};
 pub use fanfare_cluster::Times;
 use fanfare_consensus::barrier::Barriers;
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_host::{Disk as _, Faults, Open, RealDisk, Trials};
+use fanfare_host::{Disk as _, FailPoints, Faults, Open, RealDisk};
 use parking_lot::Mutex;
 
 use crate::config::{Auth, Config, Edge};
@@ -106,7 +106,7 @@ pub struct Plan {
     /// For each node, the disk faults that tests inject. May be empty.
     pub faults: Vec<Faults>,
     /// For each node, the task and actor failures that tests inject. May be empty.
-    pub trials: Vec<Trials>,
+    pub trials: Vec<FailPoints>,
     /// Token keys and default permissions.
     pub auth: Auth,
     /// Whether callers without a credential are restricted to `auth.anonymous`.

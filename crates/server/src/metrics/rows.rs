@@ -45,7 +45,7 @@ fn broker(metrics: &fanfare_broker::Metrics) -> Vec<Row> {
         leaderships: Counter "reigns", "Times that a replica of this node became leader";
         elections: Counter "elections",
             "Of these, those without a handover: the former leader did not respond";
-        abdications: Counter "abdications", "Times that a replica of this node stopped leading";
+        leaderships_ended: Counter "abdications", "Times that a replica of this node stopped leading";
         diverged: Counter "replicas_diverged", "Replicas of shards led here whose state differed from the \
                                                 others";
         damaged: Counter "replicas_damaged",

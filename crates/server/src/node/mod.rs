@@ -25,7 +25,7 @@ use fanfare_cluster::{Cluster, ClusterHandle};
 use fanfare_consensus::barrier::Barriers;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::view::{Addresses, View};
-use fanfare_host::{Trials, descriptor_limit};
+use fanfare_host::{FailPoints, descriptor_limit};
 use fanfare_rpc::public::ShardStatus;
 use tokio::sync::watch;
 
@@ -64,7 +64,7 @@ pub struct Mode {
     /// Points at which tests pause a membership change.
     pub barriers: Barriers,
     /// Points at which tests make tasks and actors fail.
-    pub trials: Trials,
+    pub trials: FailPoints,
 }
 
 /// The reason why a node has to stop.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::pause::{Paused, Pauses, Standstill, Tell};
+use fanfare_core::pause::{PauseStats, Paused, Pauses, Tell};
 
 use super::shared::Shared;
 
@@ -15,7 +15,7 @@ const MIN_REPORTED_DELAY: Duration = Duration::from_millis(25);
 
 /// Watches for pauses until the node stops.
 pub(super) async fn watch(shared: Arc<Shared>) {
-    let (mut pauses, mut standstill) = (Pauses::default(), Standstill::default());
+    let (mut pauses, mut standstill) = (Pauses::default(), PauseStats::default());
     loop {
         let due = shared.clock.now() + Pauses::LOOK;
         shared.clock.sleep_until(due).await;
@@ -46,7 +46,7 @@ pub(super) async fn watch(shared: Arc<Shared>) {
                 let seconds = took.as_secs_f64();
                 tracing::warn!("the process did not run for {seconds:.1} s: {CAUSES}");
             }
-            Some(Tell::Often(all, of)) => {
+            Some(Tell::Repeatedly(all, of)) => {
                 let (all, of) = (all.as_secs_f64(), of.as_secs_f64());
                 tracing::warn!(
                     "the process did not run for {all:.0} of {of:.0} s, in several pauses: {CAUSES}"

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_cluster::ClusterHandle;
-use fanfare_core::readiness::{Facts, Other, Reach, Readiness, Reason};
+use fanfare_core::readiness::{Other, Reach, Readiness, ReadinessInput, Reason};
 use fanfare_rpc::server;
 
 use super::shared::Shared;
@@ -50,7 +50,7 @@ pub(super) async fn follow(shared: Arc<Shared>, handle: ClusterHandle, grpc: ser
     }
 }
 
-fn facts(shared: &Shared, handle: &ClusterHandle) -> Facts {
+fn facts(shared: &Shared, handle: &ClusterHandle) -> ReadinessInput {
     let view = Arc::clone(&shared.views.borrow());
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     let own = shared.replicas.borrow().clone();
@@ -58,13 +58,13 @@ fn facts(shared: &Shared, handle: &ClusterHandle) -> Facts {
     let led = shards.iter().filter(|shard| shard.leader.is_some());
     let reachable = handle.seen().into_values().filter(|seen| seen.alive);
     let log = shared.groups.store.log();
-    Facts {
+    ReadinessInput {
         store: log.store(),
         writing: log.waits_for(),
         shards: count(shards.len()),
         reach: Reach {
             led: count(led.count()),
-            informed: handle.is_informed(),
+            informed: handle.has_leader_contact(),
         },
         others: reachable
             .map(|seen| Other {

@@ -13,15 +13,15 @@ use anyhow::{Context as _, Result};
 use fanfare_cluster::{Admission, Cluster, Routes};
 use fanfare_consensus::barrier::Barriers;
 use fanfare_consensus::{GroupDeps, OnPoison, Pace, RaftServer, Reserve, Store, StoreOptions};
+use fanfare_core::checksums::Reports;
 use fanfare_core::id::NodeId;
-use fanfare_core::likeness::Reports;
 use fanfare_core::pause::Backlog;
 use fanfare_core::readiness::Reach;
 use fanfare_core::repair::Copy;
 use fanfare_core::view::{Addresses, View};
 use fanfare_edge::config::Tokens;
 use fanfare_edge::limits::Pressure;
-use fanfare_host::{Connector, Disk, Listener, Operation, PowerLost, beside_of};
+use fanfare_host::{Connector, Disk, Listener, Operation, PowerLost, run_blocking_for};
 use fanfare_rpc::client::{ClientSettings, PeerClients};
 use fanfare_rpc::identity::{Identity, Local};
 use fanfare_rpc::members::ReplicaStatus;
@@ -164,7 +164,7 @@ impl Shared {
         membership.cluster.clone_from(&config.cluster);
         membership.history_budget = config.history.budget;
         membership.version = crate::VERSION.to_owned();
-        membership.group = membership.group.electing_after(config.raft.election);
+        membership.group = membership.group.with_election_timeout(config.raft.election);
         membership.times = mode.times.unwrap_or_default();
         // Any node that reaches the peer port may join, because it has presented a certificate or
         // the configuration states that only nodes can reach the port.
@@ -229,7 +229,7 @@ async fn open_store(
     }
     let fatal = base.fatal.clone();
     let on_poison: OnPoison = Arc::new(move |error| {
-        if PowerLost::is_why(error) {
+        if PowerLost::is_cause_of(error) {
             return fail(&fatal, PowerLost.into());
         }
         let why = anyhow::anyhow!(
@@ -253,7 +253,7 @@ async fn open_store(
         let opened = Store::open(store_disk, dir, options, on_poison);
         opened.with_context(|| format!("cannot use the data directory {shown}"))
     };
-    let opened = beside_of(&**disk, Operation::Read, &config.data, open).await;
+    let opened = run_blocking_for(&**disk, Operation::Read, &config.data, open).await;
     opened.context("opening the store")?
 }
 

@@ -10,8 +10,8 @@ use axum::Router;
 use fanfare_broker::{Broker, BrokerDeps, BrokerOptions};
 use fanfare_cluster::{ClusterHandle, InitError, Seen};
 use fanfare_consensus::barrier::Barrier;
+use fanfare_core::checksums::Reports;
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::likeness::Reports;
 use fanfare_core::placement::meta_voters;
 use fanfare_core::view::{Command, Outcome};
 use fanfare_edge::Edge;
@@ -280,7 +280,7 @@ fn reports(others: &BTreeMap<NodeId, Seen>, own: &[ReplicaStatus]) -> Reports {
     for seen in others.values().filter(|seen| seen.alive) {
         let rows = seen.heartbeat.replicas.iter();
         for row in rows.filter(|row| here.contains(&row.shard)) {
-            reports.add(row.replica, seen.heartbeat.rules, row.likeness.clone());
+            reports.add(row.replica, seen.heartbeat.rules, row.checksums.clone());
         }
     }
     reports

@@ -80,7 +80,7 @@ pub(crate) async fn stop(
     shared.connections.close();
     shared.tracker.close();
     if let Some(broker) = broker.get() {
-        let snapshots = broker.snapshot_to_stop();
+        let snapshots = broker.snapshot_for_shutdown();
         stage(
             clock,
             "writing snapshots",

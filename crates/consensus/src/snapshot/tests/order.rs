@@ -133,5 +133,5 @@ async fn a_follower_answers_for_its_disk_alone_and_passes_for_none_that_forgot()
     cluster.kill(away).await;
     cluster.start(away).await;
     cluster.members[&away].holds(&numbers(600)).await;
-    assert_eq!(group.went_back(), []);
+    assert_eq!(group.regressed(), []);
 }

@@ -67,7 +67,10 @@ fn what_cannot_be_served_is_refused_with_its_reason() {
     let mut both = world();
     let refused = |why| Err(Blocked::Refused(why));
     for to in [Use::Publish, Use::Read] {
-        assert_eq!(serve(&mut both, "d", to, None), refused(Unserved::Durable));
+        assert_eq!(
+            serve(&mut both, "d", to, None),
+            refused(TopicRejection::Durable)
+        );
     }
     assert_eq!(serve(&mut both, "d", Use::Listen, None), Ok(()));
     let mut rules = explicit();
@@ -75,7 +78,7 @@ fn what_cannot_be_served_is_refused_with_its_reason() {
     both.0.apply(Command::SetRules(rules));
     assert_eq!(
         serve(&mut both, "new", Use::Listen, None),
-        refused(Unserved::NoSuchTopic)
+        refused(TopicRejection::NoSuchTopic)
     );
 }
 

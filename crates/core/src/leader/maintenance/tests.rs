@@ -105,8 +105,9 @@ fn above_the_share_the_largest_topics_are_trimmed() {
 fn a_begun_shard_is_reported_until_the_cluster_records_it() {
     let world = World::new();
     let mut maintenance = Maintenance::default();
-    let mut tells =
-        |secs, is_known| maintenance.tells_begun(Duration::from_secs(secs), is_known, &world.shard);
+    let mut tells = |secs, is_known| {
+        maintenance.should_report_begun(Duration::from_secs(secs), is_known, &world.shard)
+    };
     assert!(tells(1, false));
     assert!(!tells(2, false));
     assert!(!tells(6, true) && tells(6, false));

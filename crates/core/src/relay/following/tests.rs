@@ -21,8 +21,8 @@ fn said(rows: &[(u64, u64)]) -> (u64, u64) {
 }
 
 /// Attaches topics 1 to `count`, each with its number as the ID, at position 7-10.
-fn following(count: u64) -> Following<u64> {
-    let mut following = Following::default();
+fn following(count: u64) -> AttachmentTracker<u64> {
+    let mut following = AttachmentTracker::default();
     for topic in 1..=count {
         following.ask(AttachId(topic), HOME, topic, topic, second(0));
         assert_eq!(
@@ -34,7 +34,7 @@ fn following(count: u64) -> Following<u64> {
 }
 
 /// Delivers a digest. Returns true if the shard must attach again.
-fn hears(following: &mut Following<u64>, rows: &[(u64, u64)], now: u64) -> bool {
+fn hears(following: &mut AttachmentTracker<u64>, rows: &[(u64, u64)], now: u64) -> bool {
     let (count, sum) = said(rows);
     following.digest(HOME, count, sum, second(now))
 }
@@ -121,7 +121,7 @@ fn an_occasional_wrong_digest_is_tolerated() {
 
 #[test]
 fn the_number_of_remembered_detaches_is_bounded() {
-    let most = Following::<u64>::MAX_LEAVING as u64;
+    let most = AttachmentTracker::<u64>::MAX_LEAVING as u64;
     let mut edge = following(most + 10);
     for gone in 1..=most + 10 {
         edge.let_go(AttachId(gone));

@@ -16,7 +16,7 @@ type Effects = Vec<Effect<u64, Kept>>;
 
 struct Whole;
 
-impl Keep for Whole {
+impl RunStorage for Whole {
     type Run = Kept;
     const PAGES: u32 = 2;
 
@@ -73,8 +73,8 @@ fn live(all: &Kept, at: usize) -> Followed {
     });
     let served = [
         Effect::Served(1, Term(3)),
-        Effect::TellRules,
-        Effect::HaveLook,
+        Effect::SendRules,
+        Effect::WakeSessions,
     ];
     assert_eq!(effects, served);
     followed
@@ -163,7 +163,7 @@ fn a_hole_that_many_pages_do_not_fill_is_left_to_the_sessions() {
     let last = step(&mut followed, |followed, effects| {
         followed.page(1, Ok(page(&all, 2, 3)), &Whole, NOW, effects);
     });
-    assert_eq!(last[1..], [Effect::HaveLook, Effect::Attach]);
+    assert_eq!(last[1..], [Effect::WakeSessions, Effect::Attach]);
     assert_eq!(followed.last(), Some(all[8].position));
     assert_eq!(followed.next(all[2].position), Next::Below);
 }
@@ -196,7 +196,7 @@ fn a_refused_topic_is_attached_again_for_the_next_subscriber() {
         let why = Ended::TopicNotFound;
         followed.ended(&1, NODE, &why, Redirect::default(), effects);
     });
-    assert_eq!(refused, [Effect::TellNotFound]);
+    assert_eq!(refused, [Effect::SendNotFound]);
     assert!(followed.is_refused() && !followed.attach(2));
     assert!(followed.revive() && !followed.revive());
     assert!(followed.attach(2));

@@ -28,11 +28,11 @@ fn the_level_only_rises() {
 
 #[test]
 fn topics_are_made_once_the_shard_has_begun_and_knows_what_rules_there_are() {
-    assert!(!Shard::new(1).takes_topics(false));
+    assert!(!Shard::new(1).accepts_topics(false));
     let mut world = World::new();
-    assert!(world.shard.takes_topics(false) && !world.shard.takes_topics(true));
+    assert!(world.shard.accepts_topics(false) && !world.shard.accepts_topics(true));
     world.rules("news", retain(1));
-    assert!(world.shard.takes_topics(true));
+    assert!(world.shard.accepts_topics(true));
 }
 
 #[test]

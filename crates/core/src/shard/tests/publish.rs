@@ -114,10 +114,10 @@ fn the_leader_knows_when_a_key_is_too_old_to_propose() {
         ..RuleLayer::default()
     };
     world.create("quick", shorter).unwrap();
-    assert!(!world.shard.key_is_past(&name("quick"), 999));
-    assert!(world.shard.key_is_past(&name("quick"), 1_000));
-    assert!(!world.shard.key_is_past(&name("absent"), 2 * MINUTE - 1));
-    assert!(world.shard.key_is_past(&name("absent"), 2 * MINUTE));
+    assert!(!world.shard.key_has_expired(&name("quick"), 999));
+    assert!(world.shard.key_has_expired(&name("quick"), 1_000));
+    assert!(!world.shard.key_has_expired(&name("absent"), 2 * MINUTE - 1));
+    assert!(world.shard.key_has_expired(&name("absent"), 2 * MINUTE));
 }
 
 #[test]

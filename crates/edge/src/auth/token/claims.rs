@@ -345,7 +345,7 @@ impl Claims {
             "iat": issued,
             "exp": issued.saturating_add(self.lifetime.as_secs()),
         });
-        if !self.grants.is_nothing() {
+        if !self.grants.allows_nothing() {
             claims[claim] = written(&self.grants);
         }
         let key = EncodingKey::from_secret(secret.unwrap_or_default().as_bytes());

@@ -48,7 +48,7 @@ impl State {
             return self.send_error(hello.id, refusal);
         }
         let rights = self.control.rights();
-        if rights.subject.is_none() && rights.grants.is_nothing() {
+        if rights.subject.is_none() && rights.grants.allows_nothing() {
             let why = "a credential is required: send a token in `hello`";
             return self.end(Refusal::new(Code::Unauthenticated, why).field("token"));
         }
@@ -67,7 +67,12 @@ impl State {
 
     /// Takes note of a session that only an open node has.
     pub(super) fn is_let_in_to(&self, topic: &TopicName) {
-        if self.control.rights().grants.ends_for(Act::Subscribe, topic) {
+        if self
+            .control
+            .rights()
+            .grants
+            .will_deny(Act::Subscribe, topic)
+        {
             self.stats.is_let_in();
         }
     }

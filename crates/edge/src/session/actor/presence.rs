@@ -68,7 +68,7 @@ impl State {
         let grants = &self.control.rights().grants;
         if memberships
             .topics()
-            .any(|topic| grants.ends_for(Act::Presence, topic))
+            .any(|topic| grants.will_deny(Act::Presence, topic))
         {
             self.stats.is_let_in();
         }

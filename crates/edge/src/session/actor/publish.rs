@@ -25,10 +25,10 @@ impl State {
             .clone();
         let myself = myself.clone();
         let tasks = self.common.state.deps.tracker.apart();
-        tasks.spawn_for(
+        tasks.spawn_with_callback(
             async move { stream.turn(&draft, in_order).await },
             move |room| {
-                let failed = |_| Err(Refusal::of_publish(Code::Internal, Code::Internal.title()));
+                let failed = |_| Err(Refusal::for_publish(Code::Internal, Code::Internal.title()));
                 myself.send(Msg::Reserved(room.unwrap_or_else(failed)));
             },
         );
@@ -44,8 +44,8 @@ impl State {
                 let published = stream.submit(rights, room, draft, PUBLISH_WITHIN, in_order);
                 let myself = myself.clone();
                 let tasks = self.common.state.deps.tracker.apart();
-                tasks.spawn_for(published, move |result| {
-                    let unknown = |_| Err(Refusal::of_publish(Code::OutcomeUnknown, "it failed"));
+                tasks.spawn_with_callback(published, move |result| {
+                    let unknown = |_| Err(Refusal::for_publish(Code::OutcomeUnknown, "it failed"));
                     let result = result.unwrap_or_else(unknown);
                     myself.send(Msg::Published { id, result });
                 });

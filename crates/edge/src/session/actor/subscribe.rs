@@ -59,7 +59,7 @@ impl State {
         let (common, myself) = (self.common.clone(), myself.clone());
         let attached = async move { attach(&common, request).await.map(Box::new) };
         let tasks = self.common.state.deps.tracker.apart();
-        tasks.spawn_for(attached, move |result| {
+        tasks.spawn_with_callback(attached, move |result| {
             let internal = |_| Err(Refusal::new(Code::Internal, Code::Internal.title()));
             let result = result.unwrap_or_else(internal);
             // A session that ended meanwhile wants no answer.
@@ -112,7 +112,7 @@ impl State {
 
     /// Ends a topic. Where its client may ask again, cursors keep its place: the socket may be cut before that.
     fn let_go(&self, topic: &TopicName, why: &Refusal) {
-        if why.may_pass() {
+        if why.is_retryable() {
             self.output.leave(topic);
         } else {
             self.output.end(topic);

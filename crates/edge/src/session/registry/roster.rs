@@ -9,7 +9,7 @@ use fanfare_core::code::Code;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_rpc::roster::{
-    ClientOrder, ClientRow, ClientsPage, NAMED_TOPICS, SessionInfo, SessionRow, SessionsAsked,
+    ClientOrder, ClientRow, ClientsPage, MAX_LISTED_TOPICS, SessionInfo, SessionRow, SessionsAsked,
     SessionsPage, Target, Whom,
 };
 
@@ -68,7 +68,7 @@ impl Roster {
             count,
             lag,
             waiting,
-        } = row.output.status(whom.topic.as_ref(), NAMED_TOPICS)?;
+        } = row.output.status(whom.topic.as_ref(), MAX_LISTED_TOPICS)?;
         let now = self.0.state.deps.clock.now();
         let mut info = SessionInfo::from(SessionRow {
             session: self.0.name(number),

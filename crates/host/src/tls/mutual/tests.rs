@@ -48,7 +48,7 @@ impl Authority {
 }
 
 /// Starts a server that replies to each accepted client with its authenticated name.
-async fn greeter(secured: Secured) -> String {
+async fn greeter(secured: TlsAcceptor) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let tasks = tokio_util::task::TaskTracker::new();
@@ -77,7 +77,7 @@ async fn greeted(stream: io::Result<Stream>) -> io::Result<u8> {
 async fn who_has_a_certificate_of_the_authority_for_the_common_name_is_taken() {
     let kin = Authority::new();
     let address =
-        greeter(Secured::mutual(&kin.credentials("n2.prod.example"), None).unwrap()).await;
+        greeter(TlsAcceptor::mutual(&kin.credentials("n2.prod.example"), None).unwrap()).await;
     for (own, is) in [("n1.prod.example", 1), ("n2.prod.example", 0)] {
         let connector = MutualConnector::new(Arc::new(TcpConnector), &kin.credentials(own), false);
         let stream = connector.unwrap().connect(&address).await;
@@ -89,7 +89,7 @@ async fn who_has_a_certificate_of_the_authority_for_the_common_name_is_taken() {
 async fn nobody_else_is() {
     let kin = Authority::new();
     let address =
-        greeter(Secured::mutual(&kin.credentials("n1.prod.example"), None).unwrap()).await;
+        greeter(TlsAcceptor::mutual(&kin.credentials("n1.prod.example"), None).unwrap()).await;
     let names = [ALL, "n1.prod.example"];
     let shown = async |certificate: Option<Certificate>| {
         let builder = ClientConfig::builder_with_provider(provider());
@@ -148,7 +148,7 @@ async fn while_a_cluster_moves_both_ways_are_open() {
     let asks = async { greeted(connector.connect(&old).await).await.unwrap() };
     assert_eq!(tokio::join!(asks, older).0, b'!');
     let count = Arc::new(Cleartext::default());
-    let address = greeter(Secured::mutual(&own, Some(count)).unwrap()).await;
+    let address = greeter(TlsAcceptor::mutual(&own, Some(count)).unwrap()).await;
     let proven = greeted(connector.connect(&address).await).await;
     assert_eq!(proven.unwrap(), 1);
     let unproven = greeted(TcpConnector.connect(&address).await).await;
@@ -207,7 +207,7 @@ async fn a_certificate_ends_by_the_clock_of_who_judges_it() {
         Arc::clone(&clock) as _,
     );
     let own = own.unwrap();
-    let address = greeter(Secured::mutual(&own, None).unwrap()).await;
+    let address = greeter(TlsAcceptor::mutual(&own, None).unwrap()).await;
     let connector = MutualConnector::new(Arc::new(TcpConnector), &own, false).unwrap();
     assert_eq!(greeted(connector.connect(&address).await).await.unwrap(), 1);
     clock

@@ -48,7 +48,7 @@ async fn redirects_and_refusals_come_back_as_they_were_said() {
         Verdict::Reroute(redirect)
     );
     drafts.send(request(2, 2)).await.unwrap();
-    let refusal = Refusal::of_publish(Code::StorageFull, "no room");
+    let refusal = Refusal::for_publish(Code::StorageFull, "no room");
     assert_eq!(
         answers.recv().await.unwrap().verdict,
         Verdict::Refused(refusal)

@@ -1,7 +1,7 @@
 //! Round-trip tests for membership messages, including every kind of refusal.
 
+use fanfare_core::checksums::{Mark, StateChecksums};
 use fanfare_core::id::{ClusterId, DiskId, ReplicaId, ShardId, Term};
-use fanfare_core::likeness::{Likeness, Mark};
 use fanfare_core::readiness::Reach;
 use fanfare_core::rule::BadRule;
 use fanfare_core::view::{Refusal, View};
@@ -167,7 +167,7 @@ fn heartbeats_say_all_of_each_replica_and_have_a_bound() {
         leads: true,
         applied: 4,
         behind: vec![(ReplicaId(5), 6), (ReplicaId(7), 0)],
-        likeness: Likeness {
+        checksums: StateChecksums {
             marks: vec![Mark {
                 index: 64,
                 chain: 1 << 127,

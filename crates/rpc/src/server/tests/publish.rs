@@ -71,7 +71,7 @@ async fn a_refusal_says_its_code_outcome_advice_and_when_to_come_back() {
     let public = public().await;
     let status = publish(&public, draft("full")).await.unwrap_err();
     assert_eq!(status.code(), tonic::Code::ResourceExhausted);
-    let refusal = Refusal::of_publish(Code::StorageFull, "the disk is full");
+    let refusal = Refusal::for_publish(Code::StorageFull, "the disk is full");
     assert_eq!(
         told(&status),
         refusal.topic(topic("full")).retry_after(1_500)
@@ -254,13 +254,13 @@ async fn reading_stops_while_too_much_is_unanswered() {
     let (drafts, rx) = mpsc::channel(16);
     let mut answers = open(&public, rx).await.unwrap();
     let sending = async {
-        for id in 0..2 * STREAM_DRAFTS as u64 {
+        for id in 0..2 * MAX_STREAM_DRAFTS as u64 {
             drafts.send(sent(id, draft("hoard"))).await.unwrap();
         }
         drop(drafts);
     };
     let receiving = async {
-        for id in 0..2 * STREAM_DRAFTS as u64 {
+        for id in 0..2 * MAX_STREAM_DRAFTS as u64 {
             assert_eq!(answers.message().await.unwrap().unwrap().id, id);
         }
         assert_eq!(answers.message().await.unwrap(), None);

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use fanfare_edge::token::Issuer;
 use fanfare_host::{
-    Certificate, DirLock, File, HeldDir, Listener as _, Open, RealDisk, Secured, Space,
-    TcpConnector, TcpListener,
+    Certificate, DirLock, File, HeldDir, Listener as _, Open, RealDisk, Space, TcpConnector,
+    TcpListener, TlsAcceptor,
 };
 use fanfare_http::ManualClock;
 use parking_lot::Mutex;
@@ -56,7 +56,7 @@ impl FakeIssuer {
         let address = listener.local_addr().unwrap().to_string();
         let key = include_str!("../../../../host/testdata/node.key.pem");
         let chain = include_str!("../../../../host/testdata/node.pem");
-        let secured = Secured::new(&Certificate::read(chain, key).unwrap(), None).unwrap();
+        let secured = TlsAcceptor::new(&Certificate::read(chain, key).unwrap(), None).unwrap();
         let (count, asked) = watch::channel(0);
         let (ended, responded) = watch::channel(0);
         let response = Arc::new(Mutex::new(first));

@@ -23,7 +23,7 @@ pub struct Mark {
 
 /// What a replica reports about its own state and, if it leads, about the other replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Likeness {
+pub struct StateChecksums {
     /// Its newest checksums. Older binaries report none, and their replicas are not compared.
     pub marks: Vec<Mark>,
     /// Replicas whose state differs from the majority's, or that differ while no majority agrees.
@@ -42,13 +42,13 @@ pub struct Reports {
 }
 
 /// The lag that is reported for a diverged replica, since no number of entries would fix it.
-pub const UNLIKE: u64 = u64::MAX;
+pub const DIVERGED_LAG: u64 = u64::MAX;
 
 /// The result of comparing the replicas of a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// No difference was found.
-    Alike,
+    NoDifference,
     /// A majority of the voters agrees, and these replicas differ from it.
     Minority(BTreeSet<ReplicaId>),
     /// These replicas differ, and no majority agrees.
@@ -60,7 +60,7 @@ const CHECKSUM_INTERVAL: u64 = 64;
 
 /// Returns true if every replica records a checksum after the entry at `index`.
 #[must_use]
-pub fn is_common(index: u64) -> bool {
+pub fn is_checksum_index(index: u64) -> bool {
     index.is_multiple_of(CHECKSUM_INTERVAL)
 }
 
@@ -69,12 +69,12 @@ type Chains = BTreeMap<ReplicaId, Vec<Mark>>;
 impl Reports {
     /// Adds a node's report about one replica. `rules` is the code hash of the node's binary, or 0
     /// if it reports none.
-    pub fn add(&mut self, replica: ReplicaId, rules: u64, likeness: Likeness) {
+    pub fn add(&mut self, replica: ReplicaId, rules: u64, checksums: StateChecksums) {
         if rules != RULES {
             self.others.insert(replica);
         }
-        self.marks.insert(replica, likeness.marks);
-        self.unlike.extend(likeness.unlike);
+        self.marks.insert(replica, checksums.marks);
+        self.unlike.extend(checksums.unlike);
     }
 }
 
@@ -121,7 +121,7 @@ pub fn judge(reported: &Chains, voters: &BTreeSet<ReplicaId>) -> Verdict {
     match (minority.is_empty(), split.is_empty()) {
         (false, _) => Verdict::Minority(minority),
         (true, false) => Verdict::Split(split),
-        (true, true) => Verdict::Alike,
+        (true, true) => Verdict::NoDifference,
     }
 }
 
@@ -150,7 +150,7 @@ mod tests {
     fn a_replica_with_another_code_hash_is_recognized() {
         let mut reports = Reports::default();
         for (replica, rules) in [(1, RULES), (2, 0), (3, RULES + 1)] {
-            reports.add(ReplicaId(replica), rules, Likeness::default());
+            reports.add(ReplicaId(replica), rules, StateChecksums::default());
         }
         assert_ne!(RULES, 0);
         assert_eq!(reports.others, ids(&[2, 3]));
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn replicas_without_a_common_index_are_not_compared() {
-        assert_eq!(verdict(&[&[(9, 7)], &[(8, 6)], &[]]), Verdict::Alike);
+        assert_eq!(verdict(&[&[(9, 7)], &[(8, 6)], &[]]), Verdict::NoDifference);
         // One replica lags, and shares only an older index.
         let result = verdict(&[&[(4, 1), (9, 7)], &[(4, 1), (8, 6)], &[(4, 2)]]);
         assert_eq!(result, Verdict::Minority(ids(&[3])));
