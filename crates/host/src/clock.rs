@@ -73,12 +73,14 @@ impl Clock for RealClock {
 
 /// The system clock, sped up by a constant factor. It shortens the waits of tests that run in real
 /// time.
+#[cfg(any(test, feature = "testing"))]
 #[derive(Clone, Copy, Debug)]
 pub struct FastClock {
     real: RealClock,
     speed: u32,
 }
 
+#[cfg(any(test, feature = "testing"))]
 impl FastClock {
     /// Creates a clock that advances `speed` seconds in each real second.
     pub fn new(speed: u32) -> Self {
@@ -87,6 +89,7 @@ impl FastClock {
     }
 }
 
+#[cfg(any(test, feature = "testing"))]
 impl Clock for FastClock {
     fn now(&self) -> Duration {
         self.real.now() * self.speed

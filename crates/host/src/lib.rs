@@ -8,13 +8,16 @@ mod count;
 mod disk;
 mod escape;
 mod faulty;
-#[cfg(unix)]
+#[cfg(all(unix, any(test, feature = "testing")))]
 pub mod golden;
+#[cfg(any(test, feature = "testing"))]
 mod journal;
 mod log_throttle;
+#[cfg(any(test, feature = "testing"))]
 mod memory;
 mod net;
 mod peer_certificate;
+#[cfg(any(test, feature = "testing"))]
 mod power_cut;
 mod rng;
 mod rounds;
@@ -23,7 +26,9 @@ mod tls;
 mod usage;
 mod volatile;
 
-pub use clock::{Clock, FastClock, RealClock, within};
+#[cfg(any(test, feature = "testing"))]
+pub use clock::FastClock;
+pub use clock::{Clock, RealClock, within};
 pub use count::{Counter, Gauge, Histogram, Taken};
 #[cfg(unix)]
 pub use disk::RealDisk;
@@ -33,11 +38,14 @@ pub use disk::{
 };
 pub use escape::escape_controls;
 pub use faulty::{Faults, FaultyDisk, Held, Operation};
+#[cfg(any(test, feature = "testing"))]
 pub use journal::JournalDisk;
 pub use log_throttle::LogThrottle;
+#[cfg(any(test, feature = "testing"))]
 pub use memory::MemDisk;
 pub use net::{Connector, Listener, Socket, Stream, TcpConnector, TcpListener};
 pub use peer_certificate::Shown;
+#[cfg(any(test, feature = "testing"))]
 pub use power_cut::PowerCut;
 pub use rng::{Rng, SeededRng, SystemRng};
 pub use rounds::Rounds;

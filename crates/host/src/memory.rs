@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::volatile::missing;
 use crate::{Disk, File, Open, Space};
 
 type Bytes = Arc<Mutex<Vec<u8>>>;
@@ -38,10 +39,6 @@ impl MemDisk {
     pub(crate) fn make_dir(&self, path: &Path) {
         self.0.lock().dirs.insert(path.to_path_buf());
     }
-}
-
-pub(crate) fn missing(path: &Path) -> io::Error {
-    io::Error::new(io::ErrorKind::NotFound, path.display().to_string())
 }
 
 impl Disk for MemDisk {

@@ -11,8 +11,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::memory::missing;
 use crate::{DirLock, Disk, File, HeldDir, Open, Operation, Space};
+
+pub(crate) fn missing(path: &Path) -> io::Error {
+    io::Error::new(io::ErrorKind::NotFound, path.display().to_string())
+}
 
 /// The unit that a power cut keeps or loses atomically.
 const BLOCK: usize = 512;
