@@ -175,14 +175,6 @@ impl Feed {
         Some((appended, notices))
     }
 
-    /// Returns true if the topic is ephemeral and currently has these rules.
-    pub fn goes_by(&self, rules: &Rules) -> bool {
-        match &self.source {
-            Source::Stream(stream) => stream.rules() == rules,
-            Source::Shard { .. } => false,
-        }
-    }
-
     /// Returns the history of an ephemeral topic.
     pub fn history(&self) -> Option<&History> {
         match &self.source {
