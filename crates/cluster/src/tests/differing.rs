@@ -1,6 +1,8 @@
-//! Tests a metadata replica whose view differs from the others'.
+//! Tests the hash of the view that heartbeats carry, which detects a metadata replica that differs.
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::Duration;
 
 use super::THREE;
 use super::world::{World, reached};
@@ -28,4 +30,24 @@ async fn nodes_name_the_one_whose_metadata_differs() {
     *shared(2).view_hash.lock() = crate::shared::CachedHash::default();
     reached(|| remarks(0).contains("has other metadata than n3 at")).await;
     reached(|| remarks(2).contains("n1") && remarks(2).contains("n2")).await;
+}
+
+#[tokio::test]
+async fn heartbeats_are_made_while_views_are_published() {
+    let world = World::of(&THREE, 92);
+    let nodes = world.found(1).await;
+    let (done, finished) = mpsc::channel();
+    let (reader, writer) = (
+        nodes[0].0.cluster.shared.clone(),
+        nodes[0].0.cluster.shared.clone(),
+    );
+    let heartbeats = thread::spawn(move || (0..20_000).for_each(|_| drop(reader.own_heartbeat())));
+    thread::spawn(move || {
+        while !heartbeats.is_finished() {
+            writer.views.send_if_modified(|_| false);
+        }
+        done.send(heartbeats.join().is_ok())
+    });
+    // The runtime's only thread waits here, because a task of the node would join the deadlock.
+    assert_eq!(finished.recv_timeout(Duration::from_secs(120)), Ok(true));
 }
