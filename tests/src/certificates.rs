@@ -1,4 +1,4 @@
-//! Certificates for the nodes of stories, made as operators make them.
+//! Certificates for test nodes, generated with the command that operators use.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,16 +7,16 @@ use anyhow::{Result, ensure};
 
 use crate::process::binary;
 
-/// A directory with an authority and certificates of nodes of the cluster `tests`.
+/// A directory with a CA and node certificates for the cluster `tests`.
 pub struct Certificates(PathBuf);
 
 impl Certificates {
-    /// Makes them, and the directory.
+    /// Creates the directory and the certificates.
     pub fn make(dir: &Path, nodes: &[&str]) -> Result<Self> {
         Self::of("tests", dir, nodes)
     }
 
-    /// The same for another cluster.
+    /// Like `make`, for a cluster with another name.
     pub fn of(cluster: &str, dir: &Path, nodes: &[&str]) -> Result<Self> {
         let mut command = Command::new(binary()?);
         command.args(["cluster", "cert", "--cluster", cluster]);
@@ -26,22 +26,22 @@ impl Certificates {
         Ok(Self(dir.to_owned()))
     }
 
-    /// Whom clients are to believe.
+    /// Returns the path of the CA certificate that clients must trust.
     pub fn ca(&self) -> PathBuf {
         self.0.join("ca.pem")
     }
 
-    /// The certificate of a node.
+    /// Returns the path of a node's certificate.
     pub fn cert(&self, node: &str) -> PathBuf {
         self.0.join(format!("{node}.pem"))
     }
 
-    /// Its private key.
+    /// Returns the path of a node's private key.
     pub fn key(&self, node: &str) -> PathBuf {
         self.0.join(format!("{node}.key"))
     }
 
-    /// The settings by which a port of a node (`EDGE`, `GRPC`, `OPS`) speaks TLS.
+    /// Returns the settings that enable TLS on a node's port (`EDGE`, `GRPC` or `OPS`).
     pub fn port(&self, port: &str, node: &str) -> [(String, PathBuf); 2] {
         [
             (format!("FANFARE_{port}__TLS__CERT"), self.cert(node)),
@@ -49,7 +49,7 @@ impl Certificates {
         ]
     }
 
-    /// The settings by which a node proves who it is to the others.
+    /// Returns the settings that enable mutual TLS between nodes.
     pub fn peer(&self, node: &str) -> [(String, PathBuf); 3] {
         let [cert, key] = self.port("PEER", node);
         [cert, key, ("FANFARE_PEER__TLS__CA".to_owned(), self.ca())]

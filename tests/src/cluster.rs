@@ -1,4 +1,4 @@
-//! Nodes in this process over real sockets, for stories: start, publish, kill, look.
+//! An in-process test cluster on real sockets, with helpers to start, publish, kill and inspect.
 
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -29,44 +29,44 @@ use crate::wire::http;
 use crate::wire::session::Node;
 
 const LIMIT: Duration = Duration::from_secs(120);
-/// How long a whole story may take.
+/// The timeout of a whole test.
 const STORY: Duration = Duration::from_secs(600);
-/// How long one node may take to say what it sees, before the next one is asked.
+/// How long to wait for one node's view before trying the next node.
 const ASKED: Duration = Duration::from_secs(10);
 
-/// What a cluster of a story is made of.
+/// The configuration of a test cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Setup {
-    /// Nodes that make the cluster.
+    /// The number of founding nodes.
     pub nodes: usize,
-    /// Nodes after these that join it when the story starts them.
+    /// Additional nodes that join when the test starts them.
     pub spare: usize,
-    /// Bytes of history of each node; `None`: the default.
+    /// Each node's history budget in bytes, or `None` for the default.
     pub history_budget: Option<u64>,
-    /// Shards; 0: four.
+    /// The number of shards; 0 means four.
     pub shards: u32,
-    /// Keys that a shard knows at a time; `None`: two million.
+    /// The number of keys that a shard remembers, or `None` for two million.
     pub shard_keys: Option<usize>,
-    /// Sizes of each node's log; `None`: the usual ones.
+    /// Each node's log sizes, or `None` for the defaults.
     pub logs: Option<Logs>,
-    /// Times of membership; `None`: the usual ones.
+    /// Membership timings, or `None` for the defaults.
     pub times: Option<Times>,
-    /// Where the story stops a change of members, a node each.
+    /// For each node, the points at which the test pauses a membership change.
     pub barriers: Vec<Barriers>,
-    /// What the disk of each node is to fail; the story keeps clones.
+    /// The disk faults of each node. The test keeps clones to control them.
     pub faults: Vec<Faults>,
-    /// Which tasks and actors of each node are to fail.
+    /// The task and actor fail points of each node.
     pub trials: Vec<Trials>,
-    /// Keys of tokens, and what callers may do; by default there is no key.
+    /// Token keys and permissions. By default there is no key.
     pub auth: Auth,
-    /// Callers without a credential may do nothing but what `auth.anonymous` says.
+    /// Whether anonymous callers are restricted to the grants in `auth.anonymous`.
     pub closed: bool,
     /// Limits of each node.
     pub edge: Edge,
 }
 
 impl Setup {
-    /// So many nodes, and all as usual.
+    /// Returns the default configuration with this many nodes.
     pub fn of(nodes: usize) -> Self {
         Self {
             nodes,
@@ -75,7 +75,7 @@ impl Setup {
     }
 }
 
-/// A token that may do everything for an hour.
+/// Signs a token that grants everything for an hour.
 fn operator(secret: &str, claim: &str) -> Result<String> {
     let all = || Ok::<_, anyhow::Error>(vec![">".parse()?]);
     let claims = Claims {
@@ -92,23 +92,23 @@ fn operator(secret: &str, claim: &str) -> Result<String> {
     Ok(claims.sign(secret, claim)?)
 }
 
-/// A running cluster of a story.
+/// A running test cluster.
 pub struct Cluster {
     inner: Arc<dev::Cluster>,
     nodes: Vec<Node>,
     ops: Vec<String>,
     dir: tempfile::TempDir,
-    /// A token that may do everything, if the nodes have a secret.
+    /// A token that grants everything, if the nodes have a secret.
     operator: Option<String>,
 }
 
 impl Cluster {
-    /// Starts so many nodes with 4 shards, tells the story, ends the nodes.
+    /// Starts `nodes` nodes with 4 shards, runs the test and stops the nodes.
     pub fn run(nodes: usize, story: impl AsyncFnOnce(&Self) -> Result<()>) -> Result<()> {
         Self::run_with(Setup::of(nodes), story)
     }
 
-    /// The same, with so many bytes of history for each node.
+    /// Like `run`, with a history budget in bytes for each node.
     pub fn run_with_history(
         nodes: usize,
         budget: u64,
@@ -121,7 +121,7 @@ impl Cluster {
         Self::run_with(setup, story)
     }
 
-    /// The same, as it is set up.
+    /// Like `run`, with a custom configuration.
     pub fn run_with(setup: Setup, story: impl AsyncFnOnce(&Self) -> Result<()>) -> Result<()> {
         let founders = setup.nodes;
         let cluster = Self::start(setup)?;
@@ -136,7 +136,7 @@ impl Cluster {
 
     fn start(setup: Setup) -> Result<Self> {
         let count = setup.nodes + setup.spare;
-        // Logs of the nodes by RUST_LOG; another test of the process may have set them up.
+        // RUST_LOG enables the nodes' logs. Another test in this process may have set up logging.
         let filter = EnvFilter::builder().with_default_directive(LevelFilter::OFF.into());
         let filter = filter.from_env_lossy();
         let logs = tracing_subscriber::fmt().with_env_filter(filter);
@@ -190,7 +190,7 @@ impl Cluster {
         })
     }
 
-    /// Waits until every shard has a leader that every node knows: stories begin there.
+    /// Waits until every node knows a leader for every shard, which is where tests start.
     async fn led(&self, founders: usize) -> Result<()> {
         for node in self.nodes.iter().take(founders) {
             wait::until("leaders of all shards", LIMIT, || async {
@@ -218,22 +218,22 @@ impl Cluster {
         Ok(())
     }
 
-    /// Where the i-th node is reached, from 0.
+    /// Returns the addresses of the node at this index.
     pub fn node(&self, at: usize) -> &Node {
         &self.nodes[at]
     }
 
-    /// A token that may do everything, if the nodes have a secret.
+    /// Returns a token that grants everything, if the nodes have a secret.
     pub fn operator(&self) -> Option<&str> {
         self.operator.as_deref()
     }
 
-    /// Where the i-th node, from 0, has its data.
+    /// Returns the data directory of the node at this index.
     pub fn data(&self, at: usize) -> PathBuf {
         self.dir.path().join(format!("n{}", at + 1))
     }
 
-    /// The operator's endpoint of the i-th node.
+    /// Returns the ops address of the node at this index.
     pub fn ops(&self, at: usize) -> &str {
         &self.ops[at]
     }
@@ -251,7 +251,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The position with this offset in the topic's present stream, as text.
+    /// Formats the position of this offset in the topic's current epoch.
     pub async fn position(&self, topic: &str, offset: u64) -> Result<String> {
         let head = self.topic(topic).await?.head;
         let epoch = grpc::position(head)?.epoch;
@@ -293,7 +293,7 @@ impl Cluster {
         }
     }
 
-    /// Ends a topic.
+    /// Deletes a topic.
     pub async fn delete_topic(&self, topic: &str) -> Result<()> {
         let request = pb::DeleteTopicRequest {
             name: topic.to_owned(),
@@ -329,7 +329,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until a node has at least so many sessions.
+    /// Waits until a node has at least `least` sessions.
     pub async fn sessions(&self, at: usize, least: u64) -> Result<()> {
         wait::until("sessions", LIMIT, || async {
             let text = http::get(&self.ops[at], "/metrics").await?.text();
@@ -350,12 +350,12 @@ impl Cluster {
         Ok(name.shard(u32::try_from(view.shards.len())?).0)
     }
 
-    /// Which node leads the topic's shard.
+    /// Returns the index of the node that leads the topic's shard.
     pub async fn leader_of(&self, topic: &str) -> Result<usize> {
         self.leader_of_shard(self.shard_of(topic).await?).await
     }
 
-    /// The id the i-th node has in the cluster.
+    /// Returns the id of the node at this index.
     async fn id_of(&self, at: usize) -> Result<u64> {
         let view = self.view().await?;
         let here = |node: &&pb::Node| {
@@ -366,7 +366,7 @@ impl Cluster {
         Ok(node.id)
     }
 
-    /// Which node leads a shard.
+    /// Returns the index of the node that leads a shard.
     pub async fn leader_of_shard(&self, shard: u32) -> Result<usize> {
         wait::until("a leader", LIMIT, || async {
             let view = self.view().await?;
@@ -399,7 +399,7 @@ impl Cluster {
         .await
     }
 
-    /// The cluster as the first node that answers sees it.
+    /// Returns the view of the first node that responds.
     pub async fn view(&self) -> Result<pb::ClusterView> {
         let mut last = None;
         for node in &self.nodes {
@@ -415,8 +415,8 @@ impl Cluster {
         Err(last.context("no nodes")?)
     }
 
-    /// Has whoever leads a shard hand it to the i-th node, without waiting for the end. False if it
-    /// cannot be begun.
+    /// Asks a shard's leader to transfer it to node `to`, without waiting for completion. Returns
+    /// false if the transfer cannot start.
     pub async fn begin_transfer(&self, shard: u32, to: usize) -> Result<bool> {
         let successor = NodeId(self.id_of(to).await?);
         let leader = self.leader_of_shard(shard).await?;
@@ -425,12 +425,12 @@ impl Cluster {
         tokio::task::spawn_blocking(begin).await?
     }
 
-    /// The same, and waits until the node leads it; at once if it does already.
+    /// Transfers a shard and waits until node `to` leads it. Returns at once if it already does.
     pub async fn transfer(&self, shard: u32, to: usize) -> Result<()> {
         wait::until("the shard to be handed over", LIMIT, || async {
             let leader = self.leader_of_shard(shard).await?;
             if leader != to {
-                // Asked again while the successor cannot take over at once.
+                // Retry until the successor is able to take over.
                 let begun = self.begin_transfer(shard, to).await?;
                 anyhow::bail!("node {leader} leads; begun: {begun}");
             }
@@ -439,12 +439,12 @@ impl Cluster {
         .await
     }
 
-    /// The nodes themselves.
+    /// Returns the underlying cluster.
     pub fn inner(&self) -> &Arc<dev::Cluster> {
         &self.inner
     }
 
-    /// As if the node's power went.
+    /// Kills a node as if it had lost power.
     pub async fn kill(&self, at: usize) -> Result<()> {
         self.act(at, Act::Kill).await
     }
@@ -454,7 +454,7 @@ impl Cluster {
         self.act(at, Act::Start).await
     }
 
-    /// Does something to a node.
+    /// Applies an action to a node.
     pub async fn act(&self, at: usize, act: Act) -> Result<()> {
         let inner = self.inner.clone();
         tokio::task::spawn_blocking(move || inner.act(at, act)).await?

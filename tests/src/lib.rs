@@ -1,5 +1,5 @@
-//! Harness of the stories that need more than one crate: clients written against the wire, nodes
-//! as processes, conditions to wait for.
+//! The harness for integration tests: independent protocol clients, nodes as processes, and helpers
+//! that wait for conditions.
 
 pub mod certificates;
 pub mod chaos;

@@ -1,4 +1,4 @@
-//! The binary as an operator uses it: one command, its exit code and what it printed.
+//! Runs the binary as an operator would, and captures its exit code and output.
 
 use std::fmt;
 use std::process::{Child, Command, Stdio};
@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use crate::process::binary;
 use crate::wait;
 
-/// What a command said.
+/// The exit code and output of a command.
 #[derive(Clone, Debug)]
 pub struct Said {
     pub command: String,
@@ -20,7 +20,7 @@ pub struct Said {
 }
 
 impl Said {
-    /// The same, if the command succeeded; else an error with all that it said.
+    /// Returns `self` if the command succeeded, or an error that includes all of its output.
     pub fn done(self) -> Result<Self> {
         ensure!(self.code == Some(0), "{self}");
         Ok(self)
@@ -38,7 +38,7 @@ impl fmt::Display for Said {
     }
 }
 
-/// Runs `fanfare ARGS` with the gRPC endpoints of nodes to ask, for at most `limit`.
+/// Runs `fanfare ARGS` against these gRPC endpoints, for at most `limit`.
 pub async fn fanfare(args: &[&str], endpoints: &[String], limit: Duration) -> Result<Said> {
     let mut command = Command::new(binary()?);
     let urls: Vec<String> = endpoints
@@ -50,9 +50,9 @@ pub async fn fanfare(args: &[&str], endpoints: &[String], limit: Duration) -> Re
     say(command, &shown, limit).await
 }
 
-/// Runs any command, `shown` in messages, for at most `limit`; then it is killed.
+/// Runs a command and kills it after `limit`. `shown` is its name in error messages.
 pub async fn say(mut command: Command, shown: &str, limit: Duration) -> Result<Said> {
-    // Files, not pipes: what the command leaves running may keep them open.
+    // Use files, because a background process of the command could keep a pipe open.
     let (out, err) = (
         tempfile::NamedTempFile::new()?,
         tempfile::NamedTempFile::new()?,
@@ -81,12 +81,12 @@ pub async fn say(mut command: Command, shown: &str, limit: Duration) -> Result<S
     })
 }
 
-/// A child that does not outlive the wait for it.
+/// A child process that is killed on drop.
 struct Ended(Child);
 
 impl Drop for Ended {
     fn drop(&mut self) {
-        // An error: it has ended by itself.
+        // This fails if the child has already exited.
         drop(self.0.kill());
         drop(self.0.wait());
     }

@@ -1,16 +1,16 @@
-//! Ports for the nodes of tests, never given twice over all test processes that run side by side.
+//! Allocates ports for test nodes that are unique across all concurrent test processes.
 
 use std::net::TcpListener;
 
 use anyhow::{Context as _, Result};
 use parking_lot::Mutex;
 
-/// Below the ports that the system gives to outgoing connections, so that none takes one.
+/// The range lies below the ephemeral ports, so that no outgoing connection takes one.
 const FIRST: u16 = 10_000;
 const BLOCK: u16 = 64;
 const BLOCKS: u16 = 340;
 
-/// A block of ports, this process's own while it listens on the first of them.
+/// A block of ports, which this process owns while it listens on the first of them.
 struct Block {
     _claim: TcpListener,
     first: u16,
@@ -30,7 +30,7 @@ fn claim() -> Result<Block> {
     free.context("no block of free ports")
 }
 
-/// A port that nobody listens on and no other call in any test process is given meanwhile.
+/// Returns a free port that no other call in any running test process returns.
 pub fn free_port() -> Result<u16> {
     static BLOCKS: Mutex<Vec<Block>> = Mutex::new(Vec::new());
     let mut blocks = BLOCKS.lock();

@@ -19,7 +19,7 @@ use crate::wire::session::Node;
 const SOON: Duration = Duration::from_secs(120);
 const INSECURE: &str = "--insecure-open";
 
-/// The `fanfare` binary: `FANFARE_BIN`, or built now, in the profile of the tests.
+/// Returns the path in `FANFARE_BIN`, or builds `fanfare` with the profile of the tests.
 pub fn binary() -> Result<PathBuf> {
     static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     if let Ok(path) = std::env::var("FANFARE_BIN") {
@@ -41,15 +41,15 @@ fn build() -> Result<PathBuf> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo
         .current_dir(manifest)
-        // Of the workspace, with a test: what the tests were built with is not built again with
-        // other features.
+        // Selecting the workspace and a test resolves the same features as the test build, so that
+        // dependencies are not rebuilt.
         .args(["build", "--quiet", "--workspace", "--bin", "fanfare"])
         .args(["--test", "house"]);
     if profile == "release" {
         cargo.arg("--release");
     }
     ensure!(cargo.status()?.success(), "the binary does not build");
-    // The tests' own executable lies in TARGET/PROFILE/deps.
+    // The test executable is in TARGET/PROFILE/deps.
     let own = std::env::current_exe()?;
     let target = own
         .ancestors()
@@ -58,8 +58,8 @@ fn build() -> Result<PathBuf> {
     Ok(target.join("fanfare"))
 }
 
-/// How long a leader may be silent in tests, other than the default: a debug build on a busy machine
-/// falls silent for longer than a node of a real cluster that lives.
+/// Returns the election timeout for tests, if it is not the default. A debug build on a busy
+/// machine stalls for longer than a healthy production node does.
 pub fn election() -> Option<Duration> {
     cfg!(debug_assertions).then_some(Duration::from_secs(2))
 }
@@ -72,12 +72,12 @@ pub struct Process {
     pub ops: String,
     dir: PathBuf,
     args: Vec<String>,
-    /// What it runs; `None`: [`binary`].
+    /// The binary to run, or `None` for [`binary`].
     runs: Option<PathBuf>,
     env: Vec<(String, PathBuf)>,
-    /// Files and sockets that it may have open; `None`: as many as this process.
+    /// The file descriptor limit, or `None` to inherit that of this process.
     descriptors: Option<u32>,
-    /// Where its log goes; `None`: to its file.
+    /// The log destination, or `None` for its log file.
     logs_to: Option<fs::File>,
     child: Option<Child>,
 }
@@ -116,33 +116,34 @@ impl Process {
         })
     }
 
-    /// A node that will be a cluster of itself.
+    /// Prepares a node for a single-node cluster.
     pub fn alone(dir: &Path) -> Result<Self> {
         let peer = format!("127.0.0.1:{}", free_port()?);
         Self::new("n1", dir, &[], peer, &["--single-node"])
     }
 
-    /// From its next start on it runs this binary; `None`: the present one.
+    /// Sets the binary for the next start. `None` selects the current one.
     pub fn runs(&mut self, binary: Option<PathBuf>) {
         self.runs = binary;
     }
 
-    /// From its next start on it has this in its environment.
+    /// Sets an environment variable for the next start.
     pub fn env(&mut self, name: &str, value: &Path) {
         self.env.push((name.to_owned(), value.to_owned()));
     }
 
-    /// From its next start on it may have so many files and sockets open.
+    /// Sets the file descriptor limit for the next start.
     pub fn descriptors(&mut self, most: u32) {
         self.descriptors = Some(most);
     }
 
-    /// From its next start on it has nothing of that.
+    /// Clears the variables set by `env` for the next start.
     pub fn forget_env(&mut self) {
         self.env.clear();
     }
 
-    /// From its next start on callers without a credential may do everything, or what `auth` says.
+    /// Sets whether anonymous callers may do everything after the next start. If not, `auth`
+    /// applies.
     pub fn open_to_all(&mut self, open: bool) {
         self.args.retain(|arg| arg != INSECURE);
         if open {
@@ -150,12 +151,12 @@ impl Process {
         }
     }
 
-    /// From its next start on its log goes there, and to no file.
+    /// Redirects the log of the next start, instead of writing it to the log file.
     pub fn logs_to(&mut self, there: impl Into<OwnedFd>) {
         self.logs_to = Some(fs::File::from(there.into()));
     }
 
-    /// Starts the process; its log is appended to `NAME.log` beside its data.
+    /// Starts the process. Its log is appended to `NAME.log`, next to its data directory.
     pub fn start(&mut self) -> Result<()> {
         ensure!(self.child.is_none(), "{} runs already", self.name);
         fs::create_dir_all(&self.dir)?;
@@ -182,7 +183,7 @@ impl Process {
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log);
-        // Older binaries know no such setting.
+        // Older binaries do not have this setting.
         if let Some(election) = election().filter(|_| self.runs.is_none()) {
             command.env("FANFARE_RAFT__ELECTION", format!("{}s", election.as_secs()));
         }
@@ -190,12 +191,12 @@ impl Process {
         Ok(())
     }
 
-    /// Where the process writes its log.
+    /// Returns the path of the log file.
     pub fn log(&self) -> PathBuf {
         self.dir.join(format!("{}.log", self.name))
     }
 
-    /// Where the process keeps its data.
+    /// Returns the data directory.
     pub fn data(&self) -> PathBuf {
         self.dir.join(&self.name)
     }
@@ -205,7 +206,7 @@ impl Process {
         self.child.as_ref().map(Child::id)
     }
 
-    /// `kill -9`, and waits for its end.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) -> Result<()> {
         if let Some(mut child) = self.child.take() {
             child.kill()?;
@@ -222,7 +223,7 @@ impl Process {
         Ok(())
     }
 
-    /// Waits for the process to end by itself; its exit code.
+    /// Waits for the process to exit and returns its exit code.
     pub async fn exited(&mut self, limit: Duration) -> Result<Option<i32>> {
         let child = self.child.as_mut().context("not running")?;
         let status = wait::until("the process to end", limit, || {
@@ -234,7 +235,7 @@ impl Process {
         Ok(status.code())
     }
 
-    /// Waits until `/readyz` says so.
+    /// Waits until `/readyz` reports that the node is ready.
     pub async fn ready(&self) -> Result<()> {
         let ready = wait::until("readiness", SOON, || async {
             let answer = http::get(&self.ops, "/readyz").await?;
@@ -251,7 +252,7 @@ impl Process {
             .with_context(|| format!("{}:\n{}", self.name, self.tail()))
     }
 
-    /// The last lines of the log, for messages.
+    /// Returns the last lines of the log, for error messages.
     pub fn tail(&self) -> String {
         let text = fs::read_to_string(self.log()).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
@@ -265,18 +266,18 @@ impl Drop for Process {
     }
 }
 
-/// Processes that are one cluster, their data in a directory.
+/// The processes of one cluster, with their data in one directory.
 pub struct Processes {
     pub nodes: Vec<Process>,
 }
 
 impl Processes {
-    /// Starts `count` nodes in `dir` and makes a cluster of them.
+    /// Starts `count` nodes in `dir` and initializes the cluster.
     pub async fn start(count: usize, dir: &Path, shards: u32) -> Result<Self> {
         Self::start_with(count, dir, shards, None).await
     }
 
-    /// The same, with another binary than the present one.
+    /// Like `start`, optionally with another binary.
     pub async fn start_with(
         count: usize,
         dir: &Path,
@@ -289,12 +290,12 @@ impl Processes {
         Ok(cluster)
     }
 
-    /// Starts `count` nodes that could be a cluster and are none yet.
+    /// Starts `count` nodes without initializing the cluster.
     pub fn unmade(count: usize, dir: &Path, binary: Option<&PathBuf>) -> Result<Self> {
         Self::prepared(count, dir, |node| node.runs(binary.cloned()))
     }
 
-    /// The same, each of them as `prepare` leaves it.
+    /// Like `unmade`, but calls `prepare` on each node before it starts.
     pub fn prepared(count: usize, dir: &Path, prepare: impl Fn(&mut Process)) -> Result<Self> {
         let mut cluster = Self::laid_out(count, dir)?;
         for node in &mut cluster.nodes {
@@ -304,7 +305,7 @@ impl Processes {
         Ok(cluster)
     }
 
-    /// The same before any of them is started: each has its name and its addresses.
+    /// Assigns names and addresses to `count` nodes without starting them.
     pub fn laid_out(count: usize, dir: &Path) -> Result<Self> {
         let seeds: Vec<String> = (0..count)
             .map(|_| Ok(format!("127.0.0.1:{}", free_port()?)))
@@ -317,12 +318,12 @@ impl Processes {
         })
     }
 
-    /// Starts another node with an empty disk, whose seeds are the nodes that are there.
+    /// Starts another node with an empty disk and the existing nodes as its seeds.
     pub fn add(&mut self, name: &str) -> Result<usize> {
         self.add_prepared(name, |_| {})
     }
 
-    /// The same, as `prepare` leaves it.
+    /// Like `add`, but calls `prepare` on the node before it starts.
     pub fn add_prepared(&mut self, name: &str, prepare: impl Fn(&mut Process)) -> Result<usize> {
         let first = self.nodes.first().context("no node")?;
         let seeds: Vec<String> = self.nodes.iter().map(|node| node.peer.clone()).collect();
@@ -334,12 +335,12 @@ impl Processes {
         Ok(self.nodes.len() - 1)
     }
 
-    /// One node that is a cluster of itself.
+    /// Starts a single-node cluster.
     pub async fn single(dir: &Path) -> Result<Self> {
         Self::single_with(dir, &[]).await
     }
 
-    /// The same, with this in its environment.
+    /// Like `single`, with these environment variables.
     pub async fn single_with(dir: &Path, env: &[(&str, &str)]) -> Result<Self> {
         let mut node = Process::alone(dir)?;
         for (name, value) in env {
@@ -350,7 +351,7 @@ impl Processes {
         Ok(Self { nodes: vec![node] })
     }
 
-    /// `kill -9` of all at once: every signal is sent before any end is waited for.
+    /// Sends SIGKILL to all nodes before waiting for any of them to exit.
     pub fn kill_all(&mut self) -> Result<()> {
         for node in &mut self.nodes {
             if let Some(child) = &mut node.child {
@@ -360,14 +361,15 @@ impl Processes {
         self.nodes.iter_mut().try_for_each(Process::kill)
     }
 
-    /// Makes a cluster of them.
+    /// Initializes the cluster.
     pub async fn init(&self, shards: u32) -> Result<()> {
         let ops = &self.nodes[0].ops;
         let path = format!("/cluster/init?shards={shards}");
-        // Refused while a seed still starts; asking again is safe.
+        // The request is rejected while a seed is still starting, and it is safe to retry.
         let made = wait::until("the cluster to be made", SOON, || async {
             let made = http::post(ops, &path, "text/plain", "").await?;
-            // A member names its cluster; nodes of level 6 and below say so in words alone.
+            // A member returns its cluster's name. Up to feature level 6 it is only in the error
+            // text.
             let text = made.text();
             let before = text.contains("\"cluster\":") || text.contains("a member of cluster");
             ensure!(
@@ -382,7 +384,7 @@ impl Processes {
         made.with_context(|| self.nodes[0].tail())
     }
 
-    /// Which node leads a shard, as the first one sees it.
+    /// Returns the index of a shard's leader, according to the first node.
     pub async fn leader_of(&self, shard: u32) -> Result<usize> {
         wait::until("a leader", SOON, || async {
             let mut admin = ClusterAdminClient::new(grpc::channel(&self.nodes[0].node.grpc).await?);

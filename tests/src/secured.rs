@@ -1,4 +1,4 @@
-//! A cluster whose nodes speak TLS on every port but `ops`, and ways to it for clients that do not.
+//! A cluster with TLS on every port except `ops`, and tunnels for cleartext clients.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use crate::process::Processes;
 use crate::tunnel::{Inside, Tunnel};
 use crate::wire::session::Node;
 
-/// Starts it. What its nodes give as their addresses are the ways, which lead there as long as they are kept.
+/// Starts the cluster. The nodes' addresses are those of the tunnels, which work until dropped.
 pub async fn start(count: usize, dir: &Path, shards: u32) -> Result<(Processes, Vec<Tunnel>)> {
     let mut cluster = Processes::laid_out(count, dir)?;
     let names: Vec<&str> = cluster

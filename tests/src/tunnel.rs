@@ -1,4 +1,5 @@
-//! Clients that move to TLS: a port of this machine that stands for a node's, in cleartext or over TLS as it is told.
+//! A local port that forwards to a node in cleartext or over TLS, to simulate clients that migrate
+//! to TLS.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,14 +11,14 @@ use tokio::io::copy_bidirectional;
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Which protocol is spoken inside.
+/// The protocol inside the tunnel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Inside {
     Http1,
     Http2,
 }
 
-/// A way to one port of a node. New connections go as it was told last.
+/// A tunnel to one port of a node. New connections use the mode that was set last.
 pub struct Tunnel {
     address: SocketAddr,
     secure: Arc<AtomicBool>,
@@ -25,7 +26,7 @@ pub struct Tunnel {
 }
 
 impl Tunnel {
-    /// Opens a way to `to`; over TLS it believes this authority (PEM).
+    /// Opens a tunnel to `to`. Over TLS it trusts the CA certificate `ca` (PEM).
     pub async fn open(to: &str, inside: Inside, ca: &str) -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
@@ -41,7 +42,7 @@ impl Tunnel {
                 };
                 let connecting = connector.connect(&format!("{scheme}{to}"));
                 tokio::spawn(async move {
-                    // Whatever ends it, ends both: clients see what they would see without it.
+                    // Any error closes both sides, so clients see the same as without the tunnel.
                     if let Ok(mut far) = connecting.await {
                         drop(copy_bidirectional(&mut near, &mut far).await);
                     }
@@ -60,7 +61,7 @@ impl Tunnel {
         self.address.to_string()
     }
 
-    /// New connections go over TLS, or in cleartext.
+    /// Sets whether new connections use TLS.
     pub fn speak_tls(&self, tls: bool) {
         self.secure.store(tls, Ordering::Relaxed);
     }

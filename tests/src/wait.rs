@@ -1,4 +1,5 @@
-//! Waiting for conditions: a wait has a name and a limit, and says what it last saw.
+//! Waits for conditions. Each wait has a name and a timeout, and reports its last result on
+//! failure.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -6,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 
-/// Asks `probe` until it gives something, every 20 ms, for at most `limit`. On time-out the error
-/// names the condition and what the probe last answered.
+/// Calls `probe` every 20 ms until it succeeds, for at most `limit`. On timeout, the error names
+/// the condition and includes the probe's last error.
 pub async fn until<T, E, F>(name: &str, limit: Duration, probe: impl FnMut() -> F) -> Result<T>
 where
     F: Future<Output = Result<T, E>>,
@@ -16,7 +17,7 @@ where
     until_every(name, limit, Duration::from_millis(20), probe).await
 }
 
-/// The same, asked less often, where a probe costs something.
+/// Like `until`, with a custom interval for expensive probes.
 pub async fn until_every<T, E, F>(
     name: &str,
     limit: Duration,
@@ -46,7 +47,7 @@ where
     }
 }
 
-/// Bounds a future that should complete soon; the error names it.
+/// Awaits a future with a timeout. The error includes `name`.
 pub async fn soon<T>(name: &str, limit: Duration, future: impl Future<Output = T>) -> Result<T> {
     match tokio::time::timeout(limit, future).await {
         Ok(value) => Ok(value),

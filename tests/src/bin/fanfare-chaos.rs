@@ -1,5 +1,5 @@
-//! `fanfare-chaos`: a cluster in containers under load and faults. Started by itself once more, in
-//! namespaces of its own, it is the run.
+//! `fanfare-chaos`: runs a cluster in containers under load and faults. The supervisor executes
+//! this binary again, in new namespaces, for each run.
 
 use std::io::Read as _;
 use std::process::ExitCode;
@@ -22,9 +22,9 @@ fn main() -> anyhow::Result<ExitCode> {
     Ok(ExitCode::from(code))
 }
 
-/// Ends the run when the supervisor closes the standard input, or is no more.
+/// Ends the run when the supervisor closes standard input or exits.
 fn left() {
-    // An error is an end, too.
+    // A read error also ends the run.
     while matches!(std::io::stdin().read(&mut [0]), Ok(1..)) {}
     std::process::exit(130);
 }

@@ -1,5 +1,5 @@
-//! `fanfare-conform`: transcripts played to a client's driver, real nodes that it is cut off from, or random
-//! scenarios. Exit code 0 if all was as it must be, 1 otherwise.
+//! `fanfare-conform`: tests a client through its driver, with transcripts, forced disconnects from
+//! real nodes, or random scenarios. Exits with 0 if everything passed, and 1 otherwise.
 
 use std::process::ExitCode;
 

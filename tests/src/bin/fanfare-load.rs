@@ -1,5 +1,6 @@
-//! `fanfare-load`: load on three processes, kills on the way, judged by the checker. Exit code 0 if
-//! nothing was lost, repeated, out of order or left behind, 1 otherwise, and 2 if there were people of whom too little was judged.
+//! `fanfare-load`: puts load on three processes, optionally kills them, and runs the checker. Exits
+//! with 0 if nothing was lost, duplicated, reordered or left undelivered, 1 otherwise, and 2 if
+//! presence was simulated but too little of it could be verified.
 
 use std::io::Write as _;
 use std::process::ExitCode;

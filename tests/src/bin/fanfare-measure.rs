@@ -1,5 +1,5 @@
-//! `fanfare-measure`: memory of idle sessions, cost of a delivery, latency of a durable ack, each
-//! beside the machine's own in the same run.
+//! `fanfare-measure`: measures idle session memory, delivery cost and durable ack latency, each
+//! compared with a baseline from the same run.
 
 use std::io::Write as _;
 
@@ -9,7 +9,7 @@ use fanfare_tests::measure::{
     IdlePlan, MembersPlan, PositionsPlan, ReturnsPlan, StalledPlan, TopicsPlan, TransferPlan,
 };
 
-/// Figures of this machine. Build with --release before you believe them.
+/// Measure performance on this machine. Only a --release build gives meaningful figures.
 ///
 /// Examples:
 ///
@@ -33,7 +33,7 @@ enum Command {
     Positions(PositionsPlan),
     History(HistoryPlan),
     Members(MembersPlan),
-    /// What `fanout` compares with, as a process of its own.
+    /// The baseline for `fanout`, which runs as a separate process.
     #[command(hide = true)]
     BareSends {
         sockets: usize,
@@ -61,7 +61,7 @@ fn main() -> anyhow::Result<()> {
         Command::History(plan) => runtime.block_on(measure::history(&plan))?,
         Command::Members(plan) => runtime.block_on(measure::members(&plan))?,
         Command::Positions(plan) => measure::positions(&plan)?,
-        // Its nodes have runtimes of their own.
+        // The nodes of this measurement have their own runtimes.
         Command::Transfers(plan) => measure::transfers(&plan)?,
         Command::BareSends {
             sockets,

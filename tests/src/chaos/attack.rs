@@ -1,4 +1,4 @@
-//! Brings faults about and undoes them. Each is installed only when its effect was seen.
+//! Injects and reverts faults. A fault counts as installed only once its effect has been observed.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,20 +22,20 @@ const ERRORS: [i32; 2] = [5, 28];
 /// Seconds by which a clock jumps.
 const JUMPS: [i64; 6] = [-86_400, -600, -10, 10, 3_600, 86_400];
 
-/// Who attacks.
+/// The fault injector.
 pub(super) struct Attacker {
     rng: StdRng,
-    /// Cuts the power of volumes.
+    /// The tool that simulates a power loss on volumes.
     powercut: String,
-    /// What `roll` brings, if the cluster began with an older binary.
+    /// The binary that `roll` upgrades to, if the cluster started with an older one.
     new_binary: Option<PathBuf>,
     book: Arc<Book>,
 }
 
-/// A fault under way.
+/// An active fault.
 pub(super) struct Wound {
     pub(super) fault: Fault,
-    /// Indices of the nodes that it is about.
+    /// Indices of the affected nodes.
     pub(super) victims: Vec<usize>,
     rot: Option<Rot>,
     strobe: Option<tokio::task::JoinHandle<()>>,
@@ -65,8 +65,8 @@ impl Attacker {
         }
     }
 
-    /// Nodes for a fault, of those that no other fault is about: the one that leads most first, or
-    /// any. `None`: there are too few.
+    /// Chooses the nodes for a fault from those that no other fault affects: either the node that
+    /// leads the most shards first, or at random. Returns `None` if there are too few.
     pub(super) async fn choose(
         &mut self,
         fault: Fault,
@@ -74,13 +74,13 @@ impl Attacker {
         taken: &[usize],
     ) -> Option<Vec<usize>> {
         if fault == Fault::Join {
-            // The one that will be the last.
+            // The spare node is appended, so it gets the next index.
             return cluster.spare.as_ref().map(|_| vec![cluster.nodes.len()]);
         }
         let mut free = cluster.which(|node| node.up && node.well);
         free.retain(|at| !taken.contains(at));
         free.shuffle(&mut self.rng);
-        // Where another leader must follow, or may, the one that leads most is hit.
+        // A fault that can cause a leader change targets the node that leads the most shards.
         let may = matches!(fault, Fault::Pause | Fault::Delay | Fault::HalfClose);
         let leaders = fault.changes_leaders() || may;
         if leaders && let Ok(sight) = cluster.look(&[]).await {
@@ -96,7 +96,7 @@ impl Attacker {
         (free.len() == count).then_some(free)
     }
 
-    /// Brings a fault about. An error: its effect was not seen, and it is still to be undone.
+    /// Injects a fault. An error means that its effect was not observed; it must still be reverted.
     pub(super) async fn inflict(
         &mut self,
         fault: Fault,
@@ -134,7 +134,7 @@ impl Attacker {
             }
             Fault::Bridge => {
                 let (a, b) = (&cluster.nodes[first], &cluster.nodes[victims[1]]);
-                // The second drop is seen only by what the first one lets out.
+                // The second rule only sees the packets that the first one lets through.
                 let both = (network::drop_from(a, b), network::drop_from(b, a));
                 let (one, other) = tokio::join!(both.0, both.1);
                 one.and(other)
@@ -190,7 +190,7 @@ impl Attacker {
             Fault::Wipe => members::wipe(cluster, first).await,
             Fault::Roll => {
                 members::roll(cluster, self.new_binary.as_deref(), &self.book).await?;
-                // Only once: there is nothing newer.
+                // The cluster is upgraded only once, because there is no newer binary.
                 self.new_binary = None;
                 Ok(())
             }
@@ -209,7 +209,7 @@ impl Attacker {
 }
 
 impl Wound {
-    /// Has links lead through proxies, and sees them met.
+    /// Routes links through proxies and waits until each proxy has affected traffic.
     async fn lead(
         &mut self,
         cluster: &Cluster,
@@ -221,7 +221,7 @@ impl Wound {
         links.met().await
     }
 
-    /// Undoes the fault; the nodes run again, though not all may be well yet.
+    /// Reverts the fault. The nodes run again afterwards, but may not be healthy yet.
     pub(super) async fn heal(&mut self, cluster: &mut Cluster) -> Result<()> {
         let first = self.victims[0];
         match self.fault {
@@ -236,7 +236,7 @@ impl Wound {
             Fault::Cpu => life::feed(&cluster.nodes[first]).await,
             Fault::PartNode => network::join(&mut cluster.nodes[first], "peers").await,
             Fault::PartClients => network::join(&mut cluster.nodes[first], "clients").await,
-            // Nothing is to be undone.
+            // There is nothing to revert.
             Fault::Transfer => Ok(()),
             Fault::Roll => members::start_all(cluster).await,
             Fault::Delay | Fault::HalfClose | Fault::Unanswered | Fault::MetadataCut => {
@@ -266,7 +266,7 @@ impl Wound {
             Fault::ClockStrobe => {
                 if let Some(strobe) = self.strobe.take() {
                     strobe.abort();
-                    // It was ended: that is the error.
+                    // The task was aborted, so an error is expected.
                     drop(strobe.await);
                 }
                 clock::tell_the_truth(&cluster.nodes[first])
@@ -275,5 +275,5 @@ impl Wound {
     }
 }
 
-/// Longest time after a heal until all must be calm again.
+/// The maximum time for the cluster to become healthy after a fault is reverted.
 pub(super) const CALM: Duration = Duration::from_secs(120);

@@ -1,4 +1,4 @@
-//! Faults of the wall clock, by libfaketime; the monotonic clock stays true.
+//! Wall clock faults, injected with libfaketime. The monotonic clock is not affected.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use crate::wait;
 const SOON: Duration = Duration::from_secs(20);
 const LOOK: Duration = Duration::from_millis(500);
 
-/// Puts a node's wall clock forward or back by so many seconds, and waits until it dates a line of
-/// its log so: sessions end all the time.
+/// Shifts a node's wall clock by `seconds` and waits until a log timestamp shows the shift.
+/// Sessions end constantly, so there are always new log lines.
 pub(super) async fn jump(node: &Container, seconds: i64) -> Result<()> {
     node.control("clock", Some(&format!("{seconds:+}")))?;
     wait::until_every("the node to date a line so", SOON, LOOK, || async {
@@ -31,7 +31,7 @@ pub(super) async fn jump(node: &Container, seconds: i64) -> Result<()> {
     .await
 }
 
-/// Jumps a minute to and fro each second, until it is ended.
+/// Moves the clock a minute forward or back every second, until the task is aborted.
 pub(super) async fn strobe(node: Container) {
     let mut tick = tokio::time::interval(Duration::from_secs(1));
     for ahead in [true, false].into_iter().cycle() {
@@ -42,7 +42,7 @@ pub(super) async fn strobe(node: Container) {
     }
 }
 
-/// Says the truth again. The file stays: without it the shim goes on as it was.
+/// Restores the correct time. The file is kept, because without it the shim keeps its last offset.
 pub(super) fn tell_the_truth(node: &Container) -> Result<()> {
     node.control("clock", Some("+0"))
 }

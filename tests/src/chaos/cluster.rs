@@ -1,4 +1,4 @@
-//! The three containers: where they are reached, what they should be doing, what they see.
+//! The three containers: their addresses, their expected state and their view of the cluster.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -25,17 +25,17 @@ pub(super) struct Container {
     /// Its address on the peers' network.
     pub(super) peer: String,
     pub(super) disk: Disk,
-    /// Where its shims look.
+    /// The directory with the control files of its shims.
     pub(super) ctl: PathBuf,
-    /// Where its binary is, if it is not the image's.
+    /// The directory of its binary, if it does not use the one in the image.
     bin: PathBuf,
-    /// It should be running, at least as a process that may be stopped.
+    /// Whether its process is expected to exist, even if it is paused.
     pub(super) up: bool,
-    /// It should answer clients and peers now.
+    /// Whether it is expected to respond to clients and peers.
     pub(super) well: bool,
 }
 
-/// What Docker says of a container.
+/// A container's state as reported by Docker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct State {
     pub(super) status: String,
@@ -43,19 +43,19 @@ pub(super) struct State {
     pub(super) out_of_memory: bool,
 }
 
-/// All of them.
+/// All containers of a run.
 #[derive(Clone, Debug)]
 pub(super) struct Cluster {
     pub(super) nodes: Vec<Container>,
-    /// A node that may join. It is no member and does not run.
+    /// A node that can join later. It is not a member and is not running.
     pub(super) spare: Option<Container>,
-    /// Some nodes run an older binary, which does not say whom it hears.
+    /// Whether some nodes run an older binary, which does not report which peers it can reach.
     pub(super) old: bool,
 }
 
 impl Cluster {
-    /// Makes disks, starts the containers, and makes a cluster of them. `old`: the binary that they run
-    /// instead of the image's.
+    /// Creates the disks, starts the containers and initializes the cluster. `old` is a binary to
+    /// run instead of the one in the image.
     pub(super) async fn start(scratch: &Path, clocks: bool, old: Option<&Path>) -> Result<Self> {
         let mut nodes = Vec::new();
         for n in 1..=4 {
@@ -87,8 +87,8 @@ impl Cluster {
             async |args: &[&str]| docker::compose(scratch, clocks, old.is_some(), args).await;
         compose(&["up", "--no-start"]).await?;
         compose(&["up", "--detach", "n1", "n2", "n3"]).await?;
-        // docker-compose 1.29 connects what it does not start with its first network alone. An error: another
-        // version has done it.
+        // docker-compose 1.29 connects a container that it does not start to its first network
+        // only. An error means that another version has already connected it.
         let peers = [
             "network",
             "connect",
@@ -109,14 +109,14 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Indices of the nodes of which this holds.
+    /// Returns the indices of the nodes that match a predicate.
     pub(super) fn which(&self, holds: impl Fn(&Container) -> bool) -> Vec<usize> {
         let all = self.nodes.iter().enumerate();
         let which = all.filter(|(_, node)| holds(node));
         which.map(|(at, _)| at).collect()
     }
 
-    /// The cluster as all nodes that are well see it, but `without`.
+    /// Returns the combined view of all healthy nodes except `without`.
     pub(super) async fn look(&self, without: &[usize]) -> Result<Sight> {
         let seeing = self.which(|node| node.up && node.well);
         let seeing = seeing.iter().filter(|at| !without.contains(at));
@@ -125,7 +125,7 @@ impl Cluster {
         tokio::time::timeout(Duration::from_secs(2), look).await?
     }
 
-    /// Waits until all nodes hear each other, every shard is led, and no replica lags.
+    /// Waits until all nodes reach each other, every shard has a leader, and no replica lags.
     pub(super) async fn calm(&self, limit: Duration) -> Result<Sight> {
         let every = Duration::from_millis(200);
         wait::until_every("the cluster to be calm", limit, every, || async {
@@ -139,7 +139,7 @@ impl Cluster {
         .await
     }
 
-    /// The shards that these nodes lead; one that has left leads none.
+    /// Returns the shards that these nodes lead. A node that has left leads none.
     pub(super) fn led(&self, sight: &Sight, nodes: &[usize]) -> BTreeSet<u32> {
         let nodes = nodes.iter().filter_map(|at| self.nodes.get(*at));
         let led = nodes.map(|node| sight.led_by(&node.name));
@@ -148,7 +148,7 @@ impl Cluster {
 }
 
 impl Container {
-    /// What Docker says of it.
+    /// Returns the container's state as reported by Docker.
     pub(super) async fn state(&self) -> Result<State> {
         let format = "{{.State.Status}} {{.State.ExitCode}} {{.State.OOMKilled}}";
         let said = run("docker", &["inspect", "--format", format, &self.name]).await?;
@@ -161,7 +161,7 @@ impl Container {
         })
     }
 
-    /// Its process id, in the driver's namespace.
+    /// Returns the process id in the driver's namespace.
     pub(super) async fn pid(&self) -> Result<String> {
         let format = ["inspect", "--format", "{{.State.Pid}}", &self.name];
         let pid = run("docker", &format).await?.trim().to_owned();
@@ -169,13 +169,13 @@ impl Container {
         Ok(pid)
     }
 
-    /// Runs a command of this machine in its network.
+    /// Runs a host command in the container's network namespace.
     pub(super) async fn inside(&self, args: &[&str]) -> Result<String> {
         let pid = self.pid().await?;
         run("nsenter", &[&["-t", &pid, "-n"][..], args].concat()).await
     }
 
-    /// Waits for its end, which was brought about or is expected; its exit code.
+    /// Waits for the container to exit and returns its exit code.
     pub(super) async fn ended(&self) -> Result<i32> {
         let what = format!("{} to end", self.name);
         let ended = wait::until(&what, SOON, || async {
@@ -186,23 +186,23 @@ impl Container {
         ended.await
     }
 
-    /// Starts it again. It is well once it answers.
+    /// Starts the container again. It is healthy once it responds.
     pub(super) async fn start(&mut self) -> Result<()> {
         run("docker", &["start", &self.name]).await?;
         (self.up, self.well) = (true, true);
         Ok(())
     }
 
-    /// `kill -9`, and waits for its end.
+    /// Sends SIGKILL and waits for the container to exit.
     pub(super) async fn kill(&mut self) -> Result<()> {
         self.up = false;
-        // An error: it has ended by itself, as a node does whose disk fails.
+        // This fails if the node has already exited, as it does when its disk fails.
         drop(run("docker", &["kill", "--signal", "KILL", &self.name]).await);
         self.ended().await?;
         Ok(())
     }
 
-    /// From its next start on it runs this binary.
+    /// Sets the binary to run from the next start on.
     pub(super) fn runs(&self, binary: &Path) -> Result<()> {
         std::fs::create_dir_all(&self.bin)?;
         let new = self.bin.join("fanfare.new");
@@ -211,7 +211,7 @@ impl Container {
         Ok(())
     }
 
-    /// Tells the shim for the disk, or the one for the clock; `None`: no fault.
+    /// Writes the control file of the disk shim or the clock shim. `None` clears the fault.
     pub(super) fn control(&self, shim: &str, what: Option<&str>) -> Result<()> {
         let path = self.ctl.join(shim);
         match what {

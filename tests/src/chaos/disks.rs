@@ -1,5 +1,5 @@
-//! The nodes' volumes: files with ext4, mounted by loop devices, which can lose their power, fill
-//! up, rot, or become read-only.
+//! The nodes' volumes: ext4 images on loop devices, which can lose power, fill up, be corrupted or
+//! become read-only.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
@@ -29,7 +29,7 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// Makes it, empty, and mounts it at `scratch/disk/NAME`.
+    /// Creates an empty volume and mounts it at `scratch/disk/NAME`.
     pub(super) async fn make(scratch: &Path, name: &str) -> Result<Self> {
         let mount = scratch.join("disk").join(name);
         fs::create_dir_all(&mount)?;
@@ -45,19 +45,19 @@ impl Disk {
     async fn format(&self) -> Result<()> {
         File::create(&self.file)?.set_len(SIZE)?;
         let file = self.file.display().to_string();
-        // Few inodes: a node has few files, and a table of many takes time.
+        // A node has few files, and a large inode table takes long to create.
         run("mkfs.ext4", &["-q", "-F", "-T", "largefile", &file]).await?;
         Ok(())
     }
 
-    /// Gives it a new file system, without any file; its node must have ended.
+    /// Reformats the volume. Its node must have exited.
     pub(super) async fn empty(&self) -> Result<()> {
         self.unmount().await?;
         self.format().await?;
         self.mount().await
     }
 
-    /// Mounts it; replays its journal if it was cut off.
+    /// Mounts the volume, which replays the journal after a power loss.
     pub(super) async fn mount(&self) -> Result<()> {
         let (file, mount) = (self.file.display().to_string(), self.at());
         let options = "loop,errors=remount-ro";
@@ -66,7 +66,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Takes it off; its node must have ended.
+    /// Unmounts the volume. Its node must have exited.
     pub(super) async fn unmount(&self) -> Result<()> {
         wait::until(
             "the volume to be free",
@@ -88,12 +88,12 @@ impl Disk {
             file.write_all(b"x")?;
             file.sync_all()
         });
-        // An error: there is no such file.
+        // This fails if the file could not be created.
         drop(fs::remove_file(probe));
         written.is_ok()
     }
 
-    /// Fills it until half the reserve is free.
+    /// Fills the volume until only half of the reserve is free.
     pub(super) fn fill(&self) -> Result<()> {
         let free = rustix::fs::statvfs(&self.mount)?;
         let free = free.f_bavail * free.f_frsize;
@@ -103,12 +103,12 @@ impl Disk {
         Ok(())
     }
 
-    /// Gives back what `fill` took.
+    /// Frees the space that `fill` took.
     pub(super) fn free(&self) -> Result<()> {
         Ok(fs::remove_file(self.mount.join(BALLAST))?)
     }
 
-    /// Lets the kernel meet an error of the file system, after which it takes no writes.
+    /// Triggers a file system error in the kernel, after which the volume rejects writes.
     pub(super) async fn fail(&self) -> Result<()> {
         let device = run("findmnt", &["-no", "SOURCE", &self.at()]).await?;
         let device = device.trim().trim_start_matches("/dev/").to_owned();
@@ -117,18 +117,18 @@ impl Disk {
         Ok(())
     }
 
-    /// Checks and mends the file system of an unmounted volume.
+    /// Checks and repairs the file system of an unmounted volume.
     pub(super) async fn check(&self) -> Result<()> {
         let file = self.file.display().to_string();
         let mut command = std::process::Command::new("e2fsck");
         command.args(["-p", &file]);
         let said = crate::operator::say(command, "e2fsck", Duration::from_secs(60)).await?;
-        // 1: errors were mended.
+        // Exit code 1 means that errors were corrected.
         ensure!(matches!(said.code, Some(0 | 1)), "{said}");
         Ok(())
     }
 
-    /// Flips 16 bytes somewhere in the node's log; gives what undoes it.
+    /// Flips 16 bytes at a random place in the node's log. The result can undo the change.
     pub(super) fn rot(&self, rng: &mut StdRng) -> Result<Rot> {
         let mut segments: Vec<PathBuf> = fs::read_dir(self.mount.join("log"))?
             .map(|entry| Ok(entry?.path()))
@@ -137,7 +137,7 @@ impl Disk {
         ensure!(!segments.is_empty(), "there is no segment");
         let path = segments.swap_remove(rng.random_range(0..segments.len()));
         let mut file = File::options().read(true).write(true).open(&path)?;
-        // Segments may be longer than what is written of them.
+        // A segment file can be longer than the data written to it.
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
         let written = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
@@ -161,7 +161,7 @@ pub(super) struct Rot {
 }
 
 impl Rot {
-    /// Writes the bytes back, as a copy of the disk would have them.
+    /// Writes the original bytes back, as if restoring from a copy of the disk.
     pub(super) fn undo(&self) -> Result<()> {
         let mut file = File::options().write(true).open(&self.path)?;
         file.seek(SeekFrom::Start(self.at as u64))?;

@@ -1,5 +1,5 @@
-//! Docker as the driver uses it: a daemon of its own, the image of deploy/, the compose file, and
-//! the shims built on this machine.
+//! The driver's use of Docker: a private daemon, the image from deploy/, the compose file, and the
+//! shims built on this machine.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -21,12 +21,12 @@ pub(super) fn workspace() -> Result<PathBuf> {
     Ok(parent.context("no workspace")?.to_owned())
 }
 
-/// Runs a command; what it printed, or an error with all that it said.
+/// Runs a command and returns its output, or an error that includes all of its output.
 pub(super) async fn run(program: &str, args: &[&str]) -> Result<String> {
     run_within(program, args, LIMIT).await
 }
 
-/// The same, for what may take another time.
+/// Like `run`, with a custom timeout.
 pub(super) async fn run_within(program: &str, args: &[&str], limit: Duration) -> Result<String> {
     let mut command = Command::new(program);
     command.args(args);
@@ -40,12 +40,12 @@ pub(super) struct Daemon {
 }
 
 impl Daemon {
-    /// Starts it and waits until it answers. An error means that none can be had here.
+    /// Starts the daemon and waits until it responds. An error means that Docker cannot run here.
     pub(super) async fn start(scratch: &Path) -> Result<Self> {
         run("ip", &["link", "set", "lo", "up"]).await?;
         let log = File::create(scratch.join("dockerd.log"))?;
         let path = |name: &str| scratch.join(name).display().to_string();
-        // In a session of its own: Ctrl-C is for the driver, which then takes down what runs here.
+        // A separate session keeps Ctrl-C from the daemon: the driver receives it and tears down.
         let child = Command::new("setsid")
             .args(["dockerd", "--cgroup-parent", &format!("/{CGROUP}")])
             .args(["--data-root", &path("data"), "--exec-root", &path("exec")])
@@ -82,13 +82,13 @@ impl Daemon {
 
 impl Drop for Daemon {
     fn drop(&mut self) {
-        // An error: it has ended.
+        // This fails if the daemon has already exited.
         drop(self.child.kill());
         drop(self.child.wait());
     }
 }
 
-/// Makes the image that is deployed, from this binary.
+/// Builds the production image from this binary.
 pub(super) async fn image(binary: &Path) -> Result<()> {
     let script = workspace()?.join("deploy/image");
     let script = script.display().to_string();
@@ -96,7 +96,7 @@ pub(super) async fn image(binary: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Builds the shims into `scratch/lib`; a clock that lies only if one is installed.
+/// Builds the shims into `scratch/lib`. The clock shim is built only if libfaketime is installed.
 pub(super) async fn shims(scratch: &Path) -> Result<()> {
     let lib = scratch.join("lib");
     std::fs::create_dir_all(&lib)?;
@@ -115,15 +115,15 @@ pub(super) async fn shims(scratch: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Where Debian's faketime is, if it is installed.
+/// Returns the path of Debian's libfaketime, if it is installed.
 pub(super) fn faketime() -> Option<PathBuf> {
     let machine = std::env::consts::ARCH;
     let path = format!("/usr/lib/{machine}-linux-gnu/faketime/libfaketime.so.1");
     Some(PathBuf::from(path)).filter(|path| path.exists())
 }
 
-/// `docker-compose`, or Compose v2 where that is all there is. `old`: each node runs a binary of its own
-/// instead of the image's.
+/// Runs `docker-compose`, or Compose v2 if only that is installed. With `old`, each node runs its
+/// own binary instead of the one in the image.
 pub(super) async fn compose(scratch: &Path, clocks: bool, old: bool, args: &[&str]) -> Result<()> {
     let mut files = vec!["compose.yaml"];
     files.extend(old.then_some("old-binary.yaml"));
@@ -157,7 +157,7 @@ pub(super) async fn compose(scratch: &Path, clocks: bool, old: bool, args: &[&st
     Ok(())
 }
 
-/// The last so many lines that a container wrote, or `all`.
+/// Returns the last `lines` lines of a container's log; `lines` may be `all`.
 pub(super) async fn logs(name: &str, lines: &str) -> Result<String> {
     let mut command = Command::new("docker");
     command.args(["logs", "--tail", lines, name]);

@@ -1,4 +1,4 @@
-//! The faults, by name, and the mixes of them that make a run.
+//! The named faults, and the mixes of faults that a run draws from.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -6,24 +6,24 @@ use std::str::FromStr;
 
 macro_rules! faults {
     ($($(#[doc = $doc:literal])+ $variant:ident $name:literal $hold:expr;)*) => {
-        /// What can be done to the cluster.
+        /// A fault that can be injected into the cluster.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Fault {
             $($(#[doc = $doc])+ $variant,)*
         }
 
         impl Fault {
-            /// All of them.
+            /// All faults.
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
-            /// Its name in plans and reports.
+            /// Returns the name used in plans and reports.
             pub fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)*
                 }
             }
 
-            /// Seconds for which it lasts.
+            /// Returns the range of its duration, in seconds.
             pub fn seconds(self) -> RangeInclusive<u64> {
                 match self {
                     $(Self::$variant => $hold,)*
@@ -42,15 +42,15 @@ faults! {
     KillMajority "kill-majority" 1..=8;
     /// SIGSTOP of the node that leads most shards.
     Pause "pause" 2..=20;
-    /// The freezer's stop of any node.
+    /// Any node is suspended with the cgroup freezer.
     Freeze "freeze" 2..=20;
     /// SIGSTOP of all nodes.
     PauseAll "pause-all" 2..=10;
-    /// A node without the peers' network; its clients still reach it.
+    /// A node is disconnected from the peer network; its clients still reach it.
     PartNode "part-node" 5..=30;
-    /// A node without the clients' network; its peers still reach it.
+    /// A node is disconnected from the client network; its peers still reach it.
     PartClients "part-clients" 5..=30;
-    /// Packets of one node do not reach another; the way back is open.
+    /// Packets from one node to another are dropped; the reverse direction works.
     OneWay "one-way" 5..=30;
     /// Two nodes do not reach each other, and the third reaches both.
     Bridge "bridge" 5..=30;
@@ -58,21 +58,21 @@ faults! {
     Loss "loss" 5..=30;
     /// Connections of a node with its peers are reset again and again.
     Reset "reset" 5..=30;
-    /// What a node and its peers say to each other comes late.
+    /// Traffic between a node and its peers is delayed.
     Delay "delay" 5..=30;
     /// Connections between a node and its peers end at one side only.
     HalfClose "half-close" 5..=30;
-    /// A node's peers carry out what it asks, and it gets no answer.
+    /// A node's peers execute its requests, but the responses are lost.
     Unanswered "unanswered" 5..=30;
     /// Replicas of the metadata group do not reach each other; all others do.
     MetadataCut "metadata-cut" 20..=60;
-    /// A node's way to its peers takes a quarter to two megabits a second.
+    /// A node's bandwidth to its peers is limited to between 0.25 and 2 Mbit/s.
     Narrow "narrow" 5..=30;
     /// A volume with half the reserve left.
     FullDisk "full-disk" 10..=40;
     /// Each sync of a node takes longer.
     SlowDisk "slow-disk" 10..=40;
-    /// A sync fails: the node ends, and is started again.
+    /// A sync fails, so the node exits and is restarted.
     SyncError "sync-error" 2..=10;
     /// The kernel makes the volume read-only after an error.
     ReadOnly "read-only" 5..=20;
@@ -84,26 +84,26 @@ faults! {
     PowerAll "power-all" 1..=5;
     /// A node's wall clock jumps.
     Clock "clock" 10..=30;
-    /// A node's wall clock jumps to and fro each second.
+    /// A node's wall clock jumps back and forth every second.
     ClockStrobe "clock-strobe" 10..=20;
     /// A node has a tenth of a core.
     Cpu "cpu" 20..=40;
-    /// A node is stopped in order and started again.
+    /// A node is stopped gracefully and restarted.
     Restart "restart" 0..=2;
-    /// All that a node leads is handed over to the others, by an operator's command.
+    /// An operator command transfers all of a node's leaderships to the other nodes.
     Transfer "transfer" 0..=2;
     /// A fourth node joins, takes its share, and is removed.
     Join "join" 5..=30;
-    /// A node's disk is lost: another takes its place, and then a new one of its name.
+    /// A node loses its disk. A spare node replaces it, and then a new node with the old name
+    /// replaces the spare.
     Wipe "wipe" 0..=5;
-    /// All nodes are stopped in order and started again, one after the other, with a new binary if there
-    /// is one.
+    /// All nodes are restarted gracefully, one at a time, with a new binary if there is one.
     Roll "roll" 0..=2;
 }
 
 impl Fault {
-    /// True if a shard that was led by its victim must have another leader afterwards, or the same
-    /// one anew.
+    /// Returns true if the shards led by the affected node must have a new leader or term
+    /// afterwards.
     pub fn changes_leaders(self) -> bool {
         matches!(
             self,
@@ -121,8 +121,8 @@ impl Fault {
         )
     }
 
-    /// True if no other may come beside it: with another disk lost, acked messages would be, and who rolls
-    /// waits until all is calm.
+    /// Returns true if no other fault may run concurrently: losing a second disk would lose acked
+    /// messages, and a rolling restart waits for a healthy cluster.
     pub fn is_alone(self) -> bool {
         matches!(self, Self::Wipe | Self::Roll)
     }
@@ -163,7 +163,7 @@ pub enum Mix {
 }
 
 impl Mix {
-    /// In the order of a night.
+    /// All mixes, in the order of the nightly run.
     pub const ALL: [Self; 9] = [
         Self::Nothing,
         Self::Kill,
@@ -176,7 +176,7 @@ impl Mix {
         Self::Everything,
     ];
 
-    /// Its name.
+    /// Returns the name of the mix.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Nothing => "nothing",

@@ -1,5 +1,5 @@
-//! A publisher by hand: one request of HTTP a draft, many at a time, some without a key, some sent
-//! again on purpose, some that must be refused.
+//! A hand-written HTTP publisher that sends one request per draft, many concurrently. Some drafts
+//! have no key, some are deliberately sent twice, and some must be rejected.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,12 +16,12 @@ use tokio::task::JoinSet;
 use crate::load::{Book, Endpoints};
 use crate::wire::http;
 
-/// Requests under way at once; above that a draft waits for its turn.
+/// The maximum number of concurrent requests. Further drafts wait.
 const IN_FLIGHT: usize = 64;
-/// How long a node may take, and how long a draft is sent again.
+/// The timeout of one request, and how long a draft is retried.
 const PATIENCE: Duration = Duration::from_secs(7);
 const AGAIN: Duration = Duration::from_secs(60);
-/// The same after the end of all publishing, when every node should be well.
+/// The timeout after publishing has ended, when every node should be healthy.
 const AT_LAST: Duration = Duration::from_secs(20);
 
 /// One publisher.
@@ -30,17 +30,17 @@ pub(super) struct Hand {
     pub(super) name: String,
     pub(super) topics: Arc<Vec<String>>,
     pub(super) endpoints: Endpoints,
-    /// The node it goes to first.
+    /// The node that it tries first.
     pub(super) home: usize,
-    /// It never goes to another.
+    /// Whether it never fails over to another node.
     pub(super) pinned: bool,
     pub(super) pace: Duration,
     pub(super) book: Arc<Book>,
-    /// Drafts that must be refused, and were not.
+    /// The number of drafts that were accepted although they must be rejected.
     pub(super) taken: Arc<AtomicU64>,
 }
 
-/// A draft, as it is sent each time.
+/// A draft, which is identical in every attempt.
 struct Draft {
     name: String,
     topic: String,
@@ -50,7 +50,7 @@ struct Draft {
     first_sent: Duration,
 }
 
-/// What became of a sending.
+/// The outcome of one attempt.
 enum Fate {
     Acked,
     Refused,
@@ -58,7 +58,7 @@ enum Fate {
 }
 
 impl Hand {
-    /// Publishes until the book closes, and waits for every answer.
+    /// Publishes until the book is closed, then waits for all responses.
     pub(super) async fn run(self) -> Result<()> {
         let room = Arc::new(Semaphore::new(IN_FLIGHT));
         let mut under_way = JoinSet::new();
@@ -83,7 +83,7 @@ impl Hand {
         Ok(())
     }
 
-    /// Sends a draft, with a key again and again, until its fate is known.
+    /// Sends a draft. A draft with a key is retried until its outcome is known.
     async fn deliver(&self, n: u64) {
         let draft = self.draft(n);
         let mut endpoint = self.home;
@@ -109,7 +109,7 @@ impl Hand {
         let mut rng = rand::rng();
         let name = format!("{}-{n}", self.name);
         let topic = match rng.random_range(0..100) {
-            // No topic: a pattern.
+            // A pattern is not a valid topic.
             0 => "chaos.*".to_owned(),
             _ => self.topics[rng.random_range(0..self.topics.len())].clone(),
         };
@@ -183,7 +183,7 @@ impl Hand {
     }
 }
 
-/// What an answer says of a sending; an error if it says nothing that can be relied on.
+/// Converts a response into the outcome of an attempt. Fails if the response is inconclusive.
 fn told(op: u64, draft: &Draft, answer: &http::Answer) -> Result<(Event, Fate)> {
     let json = answer.json()?;
     let text = |member: &str| json[member].as_str().unwrap_or_default().to_owned();

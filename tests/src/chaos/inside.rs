@@ -1,5 +1,6 @@
-//! A run, inside namespaces of its own: cluster, clients, faults, heal, judgement, report. It takes
-//! nothing down: when its process ends, the kernel ends all that is in its namespaces.
+//! One run inside its own namespaces: starts the cluster and clients, injects and reverts faults,
+//! runs the checker and writes the report. There is no teardown, because the kernel destroys
+//! everything in the namespaces when this process exits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -25,15 +26,15 @@ use crate::load::pauses::pauses;
 use crate::load::{Book, Window};
 use crate::process;
 
-/// Faults at once whose pauses cannot be told apart.
+/// The label for concurrent faults, whose pauses cannot be attributed to one of them.
 const SEVERAL: &str = "several";
-/// Everything beside the steps of a run.
+/// The time allowed for everything other than the steps of a run.
 const REST: Duration = Duration::from_secs(900);
 
-/// Exit code if there can be no containers here.
+/// The exit code if containers cannot run on this machine.
 pub(super) const UNAVAILABLE: u8 = 69;
 
-/// Carries a run out and writes its report; the exit code of the command.
+/// Executes a run, writes its report and returns the exit code.
 pub async fn inside(plan: &Plan, scratch: &Path) -> Result<u8> {
     let screen = Screen::new();
     let daemon = match Daemon::start(scratch).await {
@@ -72,7 +73,7 @@ pub async fn inside(plan: &Plan, scratch: &Path) -> Result<u8> {
     Ok(report.colour().code())
 }
 
-/// Logs of the containers, as far as they can be had.
+/// Saves the container logs that are available.
 async fn logs(dir: &Path) {
     for name in ["n1", "n2", "n3", "n4"] {
         let log = docker::logs(name, "all")
@@ -121,7 +122,7 @@ async fn carry_out(
         wrongs: Vec::new(),
     };
     if let Err(why) = siege.carry_out(steps).await {
-        // What was seen so far is still worth a look.
+        // The observations so far are still useful for debugging.
         write(dir, &book.take())?;
         return Err(why);
     }
@@ -176,7 +177,7 @@ async fn carry_out(
     })
 }
 
-/// What the source was built from, if that can be told.
+/// Returns the commit that the source was built from, if it is known.
 async fn commit() -> String {
     let Ok(root) = docker::workspace() else {
         return String::new();
@@ -197,7 +198,7 @@ fn write(dir: &Path, lines: &[Line]) -> Result<()> {
     Ok(std::fs::write(path, serde_json::to_vec(&run)?)?)
 }
 
-/// The faults of a run, one step after the other.
+/// Executes the fault steps of a run in order.
 struct Siege {
     attacker: Attacker,
     troubles: Troubles,
@@ -205,7 +206,7 @@ struct Siege {
     book: std::sync::Arc<Book>,
     screen: Screen,
     tries: BTreeMap<Fault, Tries>,
-    /// Faults that found no node so far, since others had them all.
+    /// Faults that have not run yet because other faults occupied all nodes.
     owed: BTreeSet<Fault>,
     windows: Vec<Window>,
     recoveries: Vec<Duration>,
@@ -214,7 +215,7 @@ struct Siege {
 }
 
 impl Siege {
-    /// All steps, and then each fault alone that never came to be, until one leaves the cluster unwell.
+    /// Runs all steps, then each skipped fault on its own. Stops if the cluster does not recover.
     async fn carry_out(&mut self, steps: &[Step]) -> Result<()> {
         let mut well = true;
         for step in steps {
@@ -226,8 +227,8 @@ impl Siege {
         Ok(())
     }
 
-    /// Carries one step out; false if the cluster did not recover from it: what followed would tell
-    /// nothing about other faults.
+    /// Runs one step. Returns false if the cluster did not recover, in which case later steps would
+    /// prove nothing about their faults.
     async fn step(&mut self, step: &Step) -> Result<bool> {
         self.screen.now("calm");
         tokio::time::sleep(step.rest).await;
@@ -293,7 +294,8 @@ impl Siege {
         Ok(true)
     }
 
-    /// Brings one fault about, if there are nodes left for it; true if its effect was seen.
+    /// Injects one fault if nodes are available for it. The flag is true if its effect was
+    /// observed.
     async fn inflict(&mut self, fault: Fault, wounds: &[(Wound, bool)]) -> Option<(Wound, bool)> {
         let taken = wounds.iter().flat_map(|(wound, _)| wound.victims.clone());
         let taken: Vec<usize> = taken.collect();
@@ -339,7 +341,7 @@ impl Siege {
         Some((wound, done.is_ok()))
     }
 
-    /// True if an error is the cluster's own, which is written down.
+    /// Returns true, and records the error, if it was caused by the cluster and not by the harness.
     fn is_broken(&mut self, why: &anyhow::Error) -> bool {
         let broken = why.is::<Broken>();
         if broken {
@@ -367,7 +369,7 @@ impl Siege {
         self.book.note("run", event);
     }
 
-    /// Sees that every node that should run does, and what it takes.
+    /// Checks that every node that should be running is, and samples its resource usage.
     async fn look_after(&mut self) -> Result<()> {
         for node in &mut self.cluster.nodes {
             let state = node.state().await?;
@@ -389,7 +391,7 @@ impl Siege {
         Ok(())
     }
 
-    /// What the nodes took and what they wrote, which goes into the run's directory.
+    /// Returns the nodes' resource usage and saves their logs in the run's directory.
     async fn usage(&mut self, dir: &Path) -> Result<Vec<Usage>> {
         let mut all = Vec::new();
         for node in self.cluster.nodes.iter().chain(&self.cluster.spare) {

@@ -1,4 +1,4 @@
-//! Faults of processes: killed, stopped, starved, restarted.
+//! Process faults: kill, pause, CPU throttling and restart.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::wait;
 const CORES: &str = "0.6";
 const SOON: Duration = Duration::from_secs(10);
 
-/// Kills these nodes at once, and sees them ended.
+/// Kills these nodes simultaneously and waits for them to exit.
 pub(super) async fn kill(cluster: &mut Cluster, which: &[usize]) -> Result<()> {
     signal(cluster, which, "KILL").await?;
     for at in which {
@@ -33,7 +33,7 @@ pub(super) async fn start(cluster: &mut Cluster, which: &[usize]) -> Result<()> 
     Ok(())
 }
 
-/// Stops these nodes' processes, and sees them stopped.
+/// Sends SIGSTOP to these nodes and waits until they are stopped.
 pub(super) async fn pause(cluster: &mut Cluster, which: &[usize]) -> Result<()> {
     signal(cluster, which, "STOP").await?;
     for at in which {
@@ -51,7 +51,7 @@ pub(super) async fn pause(cluster: &mut Cluster, which: &[usize]) -> Result<()> 
     Ok(())
 }
 
-/// Lets stopped processes go on.
+/// Resumes stopped processes.
 pub(super) async fn go_on(cluster: &mut Cluster, which: &[usize]) -> Result<()> {
     signal(cluster, which, "CONT").await?;
     for at in which {
@@ -71,7 +71,7 @@ async fn signal(cluster: &Cluster, which: &[usize], signal: &str) -> Result<()> 
     Ok(())
 }
 
-/// Stops a node by the freezer, which no signal ends.
+/// Suspends a node with the cgroup freezer, which no signal can undo.
 pub(super) async fn freeze(node: &mut Container) -> Result<()> {
     run("docker", &["pause", &node.name]).await?;
     node.well = false;
@@ -80,14 +80,14 @@ pub(super) async fn freeze(node: &mut Container) -> Result<()> {
     Ok(())
 }
 
-/// Ends the freezer's stop.
+/// Resumes a frozen node.
 pub(super) async fn thaw(node: &mut Container) -> Result<()> {
     run("docker", &["unpause", &node.name]).await?;
     node.well = true;
     Ok(())
 }
 
-/// Stops a node in order; it must end with 0.
+/// Stops a node gracefully. It must exit with 0.
 pub(super) async fn stop(node: &mut Container) -> Result<()> {
     node.up = false;
     run("docker", &["stop", "--time", "60", &node.name]).await?;
@@ -97,7 +97,7 @@ pub(super) async fn stop(node: &mut Container) -> Result<()> {
     Ok(())
 }
 
-/// Hands each shard that a node leads to one of the others, and sees it led there.
+/// Transfers each shard that a node leads to another node, and waits for the new leader.
 pub(super) async fn hand_over(cluster: &Cluster, from: usize) -> Result<()> {
     let led = cluster.led(&cluster.look(&[]).await?, &[from]);
     ensure!(!led.is_empty(), "it leads nothing");
@@ -120,7 +120,7 @@ pub(super) async fn hand_over(cluster: &Cluster, from: usize) -> Result<()> {
     Ok(())
 }
 
-/// Leaves a node a tenth of a core, and sees it throttled.
+/// Limits a node to a tenth of a core and waits until it is throttled.
 pub(super) async fn starve(node: &Container) -> Result<()> {
     let before = throttled(node).await?;
     run("docker", &["update", "--cpus", "0.1", &node.name]).await?;
@@ -133,13 +133,13 @@ pub(super) async fn starve(node: &Container) -> Result<()> {
     Ok(())
 }
 
-/// Gives the node its cores back.
+/// Restores the node's CPU limit.
 pub(super) async fn feed(node: &Container) -> Result<()> {
     run("docker", &["update", "--cpus", CORES, &node.name]).await?;
     Ok(())
 }
 
-/// How often the kernel has throttled the container, by either version of cgroups.
+/// Returns how often the kernel has throttled the container. Supports cgroups v1 and v2.
 async fn throttled(node: &Container) -> Result<u64> {
     let id = run("docker", &["inspect", "--format", "{{.Id}}", &node.name]).await?;
     let below = PathBuf::from(CGROUP).join(id.trim()).join("cpu.stat");

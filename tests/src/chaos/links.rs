@@ -1,4 +1,4 @@
-//! Faults of what nodes say to each other: their connections lead through proxies of this process.
+//! Faults in the traffic between nodes, injected by routing it through proxies in this process.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,20 +14,20 @@ const SOON: Duration = Duration::from_secs(20);
 const GATEWAY: &str = "172.30.0.1:0";
 const PORT: &str = "7070";
 
-/// Links that lead through proxies, from each first node to the second.
+/// Directed links between nodes that are routed through proxies.
 #[derive(Default)]
 pub(super) struct Links(Vec<Link>);
 
 struct Link {
     proxy: Proxy,
     from: usize,
-    /// What leads the node's connections there: the table, and the rule in it.
+    /// The iptables rules that redirect the node's connections, each with its table.
     rules: [(&'static str, String); 2],
 }
 
 impl Links {
-    /// Ends the connections from nodes to others, and has all later ones lead through proxies. What was
-    /// begun before an error is still to be closed.
+    /// Resets the connections between these pairs of nodes and routes new ones through proxies.
+    /// After an error, the links opened so far must still be closed.
     pub(super) async fn open(
         &mut self,
         cluster: &Cluster,
@@ -38,7 +38,8 @@ impl Links {
         for (from, to) in pairs.iter().copied() {
             let target: SocketAddr = format!("{}:{PORT}", cluster.nodes[to].peer).parse()?;
             let proxy = Proxy::open(GATEWAY.parse()?, target, manner).await?;
-            // From its address on the peers' network: without that it must not reach the proxy either.
+            // Match the node's address on the peer network: a node that is disconnected from that
+            // network must not reach the proxy either.
             let own = &cluster.nodes[from].peer;
             let there = format!("-p tcp -s {own} -d {} --dport {PORT}", target.ip());
             let rules = [
@@ -46,8 +47,8 @@ impl Links {
                     "nat",
                     format!("{there} -j DNAT --to-destination {}", proxy.address()),
                 ),
-                // Only what was connected before still has the old address here. The other end must hear
-                // of the end.
+                // Only existing connections still have the original address here. Resets are let
+                // through so that the other end sees the connection close.
                 (
                     "filter",
                     format!("{there} ! --tcp-flags RST RST -j REJECT --reject-with tcp-reset"),
@@ -62,7 +63,7 @@ impl Links {
         Ok(())
     }
 
-    /// Waits until each proxy has shown its manner.
+    /// Waits until each proxy has applied its fault at least once.
     pub(super) async fn met(&self) -> Result<()> {
         wait::until("the proxies to be met", SOON, || async {
             let idle = self.0.iter().position(|link| link.proxy.met() == 0);
@@ -72,7 +73,7 @@ impl Links {
         .await
     }
 
-    /// Has all lead straight to the nodes again; what was connected ends.
+    /// Restores direct routing, which closes the proxied connections.
     pub(super) async fn close(self, cluster: &Cluster) -> Result<()> {
         for link in self.0 {
             let node = &cluster.nodes[link.from];
@@ -80,7 +81,7 @@ impl Links {
                 let Err(why) = change(node, "-D", table, rule).await else {
                     continue;
                 };
-                // A node that ended took its rules along.
+                // The rules of a node that exited are gone with its namespace.
                 if node.pid().await.is_ok() {
                     let list = ["iptables", "-w", "-t", table, "-S", "OUTPUT"];
                     let left = node.inside(&list).await?;
@@ -100,21 +101,21 @@ async fn change(node: &Container, how: &str, table: &str, rule: &str) -> Result<
     Ok(())
 }
 
-/// Both ways between one node and all others.
+/// Returns the links in both directions between one node and all others.
 pub(super) fn around(cluster: &Cluster, at: usize) -> Vec<(usize, usize)> {
     let out = out_of(cluster, at);
     let back: Vec<_> = out.iter().map(|(from, to)| (*to, *from)).collect();
     [out, back].concat()
 }
 
-/// From one node to all others that are well.
+/// Returns the links from one node to all other healthy nodes.
 pub(super) fn out_of(cluster: &Cluster, at: usize) -> Vec<(usize, usize)> {
     let others = cluster.which(|node| node.up && node.well);
     let others = others.into_iter().filter(|other| *other != at);
     others.map(|other| (at, other)).collect()
 }
 
-/// Between all nodes that are well, both ways.
+/// Returns the links between all healthy nodes, in both directions.
 pub(super) fn all(cluster: &Cluster) -> Vec<(usize, usize)> {
     let from = cluster.which(|node| node.up && node.well);
     from.into_iter()

@@ -1,5 +1,5 @@
-//! Faults that are an operator's work: a node joins and leaves, one is replaced whose disk is lost, all
-//! are started anew one after the other, with a new binary if there is one.
+//! Operator actions used as faults: adding and removing a node, replacing a node that lost its
+//! disk, and a rolling restart, with a new binary if there is one.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,18 +13,18 @@ use super::life;
 use crate::load::Book;
 use crate::wait;
 
-/// How long an operator's command may take: shards move while others are served.
+/// The timeout of an operator command. It is long because shards move under load.
 const WORK: Duration = Duration::from_secs(150);
-/// More steps than any binary knows.
+/// An upper bound on the number of feature levels in any binary.
 const LEVELS: usize = 64;
 const SOON: Duration = Duration::from_secs(60);
 
-/// The cluster did what it must not: a finding, not a trouble of the run.
+/// An error caused by incorrect cluster behaviour, as opposed to a problem in the harness.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Broken(pub(super) String);
 
-/// Starts the spare node, and waits until all others hear it. It is the last one then.
+/// Starts the spare node, appends it to the cluster and waits until all others reach it.
 pub(super) async fn join(cluster: &mut Cluster) -> Result<()> {
     let mut spare = cluster.spare.take().context("there is no spare node")?;
     let started = spare.start().await;
@@ -34,8 +34,8 @@ pub(super) async fn join(cluster: &mut Cluster) -> Result<()> {
     heard(cluster, &name).await
 }
 
-/// Removes the last node: what it has moves to the others, and it ends by itself. It is spare again, with
-/// an empty disk.
+/// Removes the last node, which hands over its replicas and exits. It then becomes the spare again,
+/// with an empty disk.
 pub(super) async fn leave(cluster: &mut Cluster) -> Result<()> {
     let name = cluster.nodes.last().context("no node")?.name.clone();
     cluster.calm(WORK).await?;
@@ -50,7 +50,7 @@ pub(super) async fn leave(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Takes a node's data from it. What starts on its empty disk must refuse.
+/// Erases a node's data. The node must refuse to start on the empty disk.
 pub(super) async fn wipe(cluster: &mut Cluster, at: usize) -> Result<()> {
     life::kill(cluster, &[at]).await?;
     let node = &cluster.nodes[at];
@@ -69,8 +69,8 @@ pub(super) async fn wipe(cluster: &mut Cluster, at: usize) -> Result<()> {
     Ok(())
 }
 
-/// Has the spare node take over from one whose data is lost; that one comes back as a new node, and the
-/// spare one leaves.
+/// Replaces a node that lost its data with the spare. The old node then rejoins as a new one, and
+/// the spare leaves.
 pub(super) async fn replace(cluster: &mut Cluster, at: usize) -> Result<()> {
     join(cluster).await?;
     let old = cluster.nodes[at].name.clone();
@@ -83,8 +83,8 @@ pub(super) async fn replace(cluster: &mut Cluster, at: usize) -> Result<()> {
     leave(cluster).await
 }
 
-/// Stops and starts all nodes one after the other, each when all is calm after the one before; with
-/// `binary` if there is one, after which the cluster is raised to its level.
+/// Restarts the nodes one at a time, waiting for a healthy cluster in between. If `binary` is
+/// given, the nodes switch to it and the feature level is raised afterwards.
 pub(super) async fn roll(cluster: &mut Cluster, binary: Option<&Path>, book: &Book) -> Result<()> {
     if let Some((binary, spare)) = binary.zip(cluster.spare.as_ref()) {
         spare.runs(binary)?;
@@ -127,7 +127,7 @@ pub(super) async fn start_all(cluster: &mut Cluster) -> Result<()> {
     life::start(cluster, &stopped).await
 }
 
-/// Runs `fanfare ARGS` on a node that is well.
+/// Runs `fanfare ARGS` on a healthy node.
 async fn operator(cluster: &Cluster, args: &[&str]) -> Result<String> {
     let well = |node: &&Container| node.up && node.well;
     let node = cluster.nodes.iter().find(well).context("no node is well")?;

@@ -1,5 +1,5 @@
-//! A cluster in containers under attack: three nodes of the image that is deployed, on disks and
-//! networks of their own, with faults of the machine's kernel, judged by what clients were told.
+//! Chaos tests: three nodes of the production image, each with its own disk and networks, under
+//! faults injected through the kernel. The checker verifies what the clients observed.
 
 mod attack;
 mod clock;

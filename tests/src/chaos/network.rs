@@ -1,4 +1,4 @@
-//! Faults of networks, made on this machine in the nodes' own network namespaces.
+//! Network faults, injected from the host into the nodes' network namespaces.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const SOON: Duration = Duration::from_secs(15);
 const PEERS: &str = "172.30.0.0/24";
 const RULES: [&str; 2] = ["INPUT", "OUTPUT"];
 
-/// Takes a node off the peers' network, and waits until the others miss it.
+/// Disconnects a node from the peer network and waits until the others notice.
 pub(super) async fn part_node(cluster: &mut Cluster, at: usize) -> Result<()> {
     let name = cluster.nodes[at].name.clone();
     run("docker", &["network", "disconnect", "peers", &name]).await?;
@@ -26,7 +26,7 @@ pub(super) async fn part_node(cluster: &mut Cluster, at: usize) -> Result<()> {
     missed.await
 }
 
-/// Takes a node off the clients' network, and sees that no client reaches it.
+/// Disconnects a node from the client network and verifies that it is unreachable.
 pub(super) async fn part_clients(node: &mut Container) -> Result<()> {
     run("docker", &["network", "disconnect", "clients", &node.name]).await?;
     node.well = false;
@@ -48,14 +48,15 @@ pub(super) async fn join(node: &mut Container, network: &str) -> Result<()> {
     Ok(())
 }
 
-/// Lets no packet of `from` reach `to`, and sees some dropped. The way back is open.
+/// Drops all packets from `from` to `to` and waits until some were dropped. The reverse direction
+/// still works.
 pub(super) async fn drop_from(to: &Container, from: &Container) -> Result<()> {
     let rule = ["-A", "INPUT", "-s", &from.peer, "-j", "DROP"];
     to.inside(&[&["iptables"][..], &rule].concat()).await?;
     counted(to, "DROP").await
 }
 
-/// Loses a share of the packets between a node and its peers, both ways.
+/// Drops a percentage of the packets between a node and its peers, in both directions.
 pub(super) async fn lose(node: &Container, percent: u64) -> Result<()> {
     let share = format!("0.{percent:02}");
     for (chain, side) in RULES.into_iter().zip(["-s", "-d"]) {
@@ -66,7 +67,7 @@ pub(super) async fn lose(node: &Container, percent: u64) -> Result<()> {
     counted(node, "DROP").await
 }
 
-/// Answers one packet in fifty from a node's peers with a reset, and sees some answered.
+/// Rejects one in fifty packets from a node's peers with a reset, and waits for the first.
 pub(super) async fn reset(node: &Container) -> Result<()> {
     let rule = ["iptables", "-A", "INPUT", "-p", "tcp", "-s", PEERS];
     let chance = [
@@ -83,7 +84,7 @@ pub(super) async fn reset(node: &Container) -> Result<()> {
     counted(node, "REJECT").await
 }
 
-/// Waits until a rule with this target has met a packet.
+/// Waits until a rule with this target has matched a packet.
 async fn counted(node: &Container, target: &str) -> Result<()> {
     let seen = wait::until("packets to be met", SOON, || async {
         let rules = node.inside(&["iptables", "-nvxL", "INPUT"]).await?;
@@ -95,7 +96,7 @@ async fn counted(node: &Container, target: &str) -> Result<()> {
     seen.await
 }
 
-/// Ends drops and losses at a node.
+/// Removes the rules that drop packets at a node.
 pub(super) async fn flush(node: &Container) -> Result<()> {
     for chain in RULES {
         node.inside(&["iptables", "-F", chain]).await?;
@@ -103,7 +104,7 @@ pub(super) async fn flush(node: &Container) -> Result<()> {
     Ok(())
 }
 
-/// Narrows a node's way to its peers, and sees packets wait.
+/// Limits a node's bandwidth to its peers and waits until packets are queued.
 pub(super) async fn narrow(node: &Container, kbit: u64) -> Result<()> {
     let device = device(node).await?;
     let rate = format!("{kbit}kbit");
@@ -120,7 +121,7 @@ pub(super) async fn narrow(node: &Container, kbit: u64) -> Result<()> {
     seen.await
 }
 
-/// Gives the node its way back.
+/// Removes the bandwidth limit.
 pub(super) async fn widen(node: &Container) -> Result<()> {
     let device = device(node).await?;
     node.inside(&["tc", "qdisc", "del", "dev", &device, "root"])

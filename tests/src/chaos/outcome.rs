@@ -1,5 +1,5 @@
-//! Figures read from the observations of a run: resumes by transport, latencies calm and under
-//! fault, changes of epochs.
+//! Statistics computed from the observations of a run: resumes by transport, latency with and
+//! without faults, and epoch changes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 
 use crate::load::people::MEMBERS;
 
-/// A time in which something was wrong.
+/// An interval during which a fault was active.
 pub(super) type Span = (Duration, Duration);
 
-/// How much later clients may still notice it.
+/// How long after a fault clients may still be affected by it.
 const AFTER: Duration = Duration::from_secs(5);
 
 /// Resumes over one transport.
@@ -23,27 +23,27 @@ pub(super) struct Resumes {
     pub(super) recovered: u64,
     pub(super) gaps: u64,
     pub(super) under_fault: u64,
-    /// Milliseconds from asking to being answered.
+    /// Milliseconds from request to response.
     pub(super) took: Histogram<u64>,
 }
 
-/// What the lines of a run say.
+/// The statistics of a run.
 #[derive(Clone, Debug)]
 pub(super) struct Figures {
     pub(super) resumes: BTreeMap<String, Resumes>,
-    /// Microseconds from the first sending of a draft to a subscriber, calm and under fault.
+    /// Microseconds from a draft's first send to its delivery, without and with faults.
     pub(super) calm: Histogram<u64>,
     pub(super) faulty: Histogram<u64>,
-    /// Times an ephemeral topic began anew, and those of them in which nothing was wrong.
+    /// How often an ephemeral topic started a new epoch, and how often it did so without a fault.
     pub(super) epochs: u64,
     pub(super) unexpected_epochs: u64,
-    /// Acks by what they reached.
+    /// Ack counts by ack level.
     pub(super) acked: BTreeMap<String, u64>,
-    /// Drafts by what their publishers know in the end, however often each was sent.
+    /// Draft counts by the final outcome that the publisher saw, regardless of retries.
     pub(super) fates: Fates,
 }
 
-/// What became of drafts.
+/// The final outcomes of drafts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Fates {
     pub(super) drafts: u64,
@@ -52,7 +52,7 @@ pub(super) struct Fates {
 }
 
 impl Fates {
-    /// Those whose publishers gave up without an answer.
+    /// Returns the number of drafts whose publishers gave up without a response.
     pub(super) fn unknown(self) -> u64 {
         self.drafts - self.acked - self.refused
     }
@@ -86,7 +86,7 @@ impl Fates {
 }
 
 impl Figures {
-    /// Reads lines, which are in the order of time.
+    /// Computes the statistics from lines that are sorted by time.
     pub(super) fn of(lines: &[Line], faults: &[Span]) -> Self {
         let within = |t: u64| {
             let t = Duration::from_nanos(t);
@@ -177,7 +177,7 @@ impl Figures {
         resumes.took.saturating_record(took / 1_000_000);
     }
 
-    /// The same for programs.
+    /// Returns the statistics as JSON.
     pub(super) fn json(&self) -> Value {
         let latency = |h: &Histogram<u64>| {
             let at = |share| h.value_at_quantile(share);

@@ -1,4 +1,4 @@
-//! What a run attacks, and for how long. Also the flags of the command.
+//! The faults and duration of a run, which are also the command's flags.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -23,42 +23,42 @@ Examples:
 
 Exit codes: 0 GREEN, 1 RED, 2 INCONCLUSIVE (or wrong use), 69 no containers can be run here.";
 
-/// Three nodes in containers under load and faults, judged by the contract's checker. Needs Linux,
-/// root, Docker's daemon (it starts one of its own) and docker-compose.
+/// Run three nodes in containers under load and faults, and verify the contract. Requires Linux,
+/// root, dockerd (a private daemon is started) and docker-compose.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "fanfare-chaos", after_help = EXAMPLES)]
 pub struct Plan {
-    /// What is attacked, and how: see below.
+    /// The kind of run: see below.
     #[arg(default_value = "smoke")]
     pub tier: Tier,
-    /// Decides the order of the faults, their victims and their length.
+    /// Seed for the order, targets and duration of the faults.
     #[arg(default_value_t = 1)]
     pub seed: u64,
-    /// Minutes of faults of each mix of `standard` and of each round of `soak`.
+    /// Minutes of faults for each mix of `standard` and each round of `soak`.
     #[arg(long, default_value_t = 12)]
     pub minutes: u64,
     /// Hours of `soak`.
     #[arg(long, default_value_t = 8)]
     pub hours: u64,
-    /// These faults in this order, divided by commas, instead of those of the tier.
+    /// Comma-separated faults to run in this order, instead of those of the tier.
     #[arg(long, value_delimiter = ',')]
     pub faults: Vec<Fault>,
-    /// The cluster begins with this binary, which `roll` replaces by the present one.
+    /// Start the cluster with this binary; `roll` replaces it with the current one.
     #[arg(long)]
     pub old_binary: Option<PathBuf>,
-    /// Publishes a second, over all topics.
+    /// Publishes per second, across all topics.
     #[arg(long, default_value_t = 240)]
     pub rate: u64,
     /// Subscribers, spread over topics, transports and nodes.
     #[arg(long, default_value_t = 24)]
     pub subscribers: usize,
-    /// People who come and go in a few topics; 0: presence is not judged.
+    /// Simulated users who join and leave a few topics; 0 disables the presence checks.
     #[arg(long, default_value_t = PEOPLE)]
     pub people: usize,
-    /// Where report, observations and logs go; default: `target/chaos/TIER-SEED`.
+    /// Directory for the report, observations and logs; default: `target/chaos/TIER-SEED`.
     #[arg(long)]
     pub dir: Option<PathBuf>,
-    /// Where the disks and images of the run are, which the supervisor made.
+    /// Directory for the run's disks and images, created by the supervisor.
     #[arg(long, hide = true)]
     pub scratch: Option<PathBuf>,
     /// Print the report as JSON.
@@ -134,7 +134,7 @@ impl Plan {
         format!("{}-{}", self.tier, self.seed).replace(':', "-")
     }
 
-    /// The command that repeats it.
+    /// Returns the command that reproduces this run.
     pub fn command(&self) -> String {
         let mut command = format!("just chaos {} {}", self.tier, self.seed);
         if matches!(self.tier, Tier::Standard(_)) && self.minutes != 12 {

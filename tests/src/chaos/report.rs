@@ -1,5 +1,5 @@
-//! The report of a run, and its colour: RED if the cluster broke a promise, INCONCLUSIVE if the run
-//! cannot tell, GREEN if neither.
+//! The report of a run and its result: RED if the cluster violated a guarantee, INCONCLUSIVE if the
+//! run has too little evidence, and GREEN otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,9 +12,9 @@ use super::fault::Fault;
 use super::outcome::Figures;
 use crate::load::{Pauses, Table};
 
-/// Fewer acks say nothing.
+/// The minimum number of acks for a conclusive run.
 const ACKS: u64 = 5_000;
-/// Nor do fewer changes of members.
+/// The minimum number of member changes for a conclusive run.
 const CHANGES: u64 = 100;
 
 /// How a run ended.
@@ -46,47 +46,47 @@ impl fmt::Display for Colour {
     }
 }
 
-/// How often a fault was tried, by what became of it.
+/// The attempts to inject one fault, counted by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tries {
     pub(super) installed: u64,
     pub(super) skipped: u64,
-    /// Brought about, and its effect was not seen.
+    /// Injected, but no effect was observed.
     pub(super) indeterminate: u64,
-    /// Of those installed, after how many a shard of the victims was led anew.
+    /// The number of installed faults after which a shard of the targets had a new leader or term.
     pub(super) led_anew: u64,
 }
 
-/// One node's process.
+/// The resource usage of one node's process.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Usage {
     pub(super) name: String,
-    /// Most memory and descriptors seen, in KiB and in number.
+    /// Peak memory in KiB and peak number of file descriptors.
     pub(super) memory: u64,
     pub(super) descriptors: u64,
     pub(super) panics: u64,
     pub(super) errors: u64,
 }
 
-/// Everything that a run showed.
+/// The results of a run.
 pub(super) struct Report {
     pub(super) command: String,
     pub(super) seed: u64,
     pub(super) commit: String,
     pub(super) length: Duration,
-    /// What the run was to do at least once.
+    /// The faults that the run had to inject at least once.
     pub(super) planned: BTreeSet<Fault>,
     pub(super) judges_presence: bool,
     pub(super) tries: BTreeMap<Fault, Tries>,
     pub(super) judged: Judged,
     pub(super) figures: Figures,
     pub(super) pauses: Vec<Pauses>,
-    /// From each heal until all was calm.
+    /// The time from reverting each fault until the cluster was healthy.
     pub(super) recoveries: Vec<Duration>,
     pub(super) leader_changes: u64,
     pub(super) terms: u64,
     pub(super) usage: Vec<Usage>,
-    /// Broken promises that no line of a client shows.
+    /// Violated guarantees that do not show in the clients' observations.
     pub(super) wrongs: Vec<String>,
     /// What went wrong with the run itself.
     pub(super) troubles: Vec<String>,
@@ -103,7 +103,7 @@ impl Report {
         }
     }
 
-    /// What keeps the run from telling anything.
+    /// Returns the reasons why the run is inconclusive.
     fn lacks(&self) -> Vec<String> {
         let mut lacks = self.troubles.clone();
         for fault in &self.planned {
@@ -151,7 +151,7 @@ impl Report {
         self.figures.acked.get(&name).copied().unwrap_or(0)
     }
 
-    /// The same for programs.
+    /// Returns the report as JSON.
     pub(super) fn json(&self) -> Value {
         let tries = self.tries.iter().map(|(fault, t)| {
             let row = json!({

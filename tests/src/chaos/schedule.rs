@@ -1,4 +1,4 @@
-//! What happens when: steps of faults with rest between them, decided by a seed.
+//! The fault schedule: steps with quiet periods between them, derived from a seed.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use super::plan::{Plan, Tier};
 /// Power cuts of all nodes in a row.
 const CUTS: usize = 20;
 
-/// Some faults at once, and the rest before them.
+/// A set of concurrent faults, and the quiet period before them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
     pub rest: Duration,
-    /// None: nothing happens in its time.
+    /// Empty for a step without faults.
     pub faults: Vec<Fault>,
     pub hold: Duration,
 }
@@ -53,7 +53,7 @@ pub fn schedule(plan: &Plan) -> Vec<Step> {
     }
 }
 
-/// A step for a fault that found no node in its own.
+/// Returns a step for a fault that was skipped because no node was available.
 pub(super) fn alone(fault: Fault) -> Step {
     Step {
         rest: Duration::from_secs(5),
@@ -62,7 +62,7 @@ pub(super) fn alone(fault: Fault) -> Step {
     }
 }
 
-/// One fault after the other, none for long.
+/// Schedules the faults one at a time, each for a short duration.
 fn single(faults: &[Fault], rest: std::ops::RangeInclusive<u64>, rng: &mut StdRng) -> Vec<Step> {
     let step = |fault: &Fault| {
         let (shortest, longest) = fault.seconds().into_inner();
@@ -75,8 +75,8 @@ fn single(faults: &[Fault], rest: std::ops::RangeInclusive<u64>, rng: &mut StdRn
     faults.iter().map(step).collect()
 }
 
-/// One to three faults of a mix at once, a quarter of the steps without any. Each of the mix comes
-/// once before any comes again.
+/// Schedules one to three concurrent faults of a mix per step, and none in a quarter of the steps.
+/// Every fault of the mix runs once before any is repeated.
 fn mixed(mix: Mix, length: Duration, rng: &mut StdRng) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut pool: Vec<Fault> = Vec::new();
@@ -102,7 +102,7 @@ fn mixed(mix: Mix, length: Duration, rng: &mut StdRng) -> Vec<Step> {
             pool.append(&mut faults);
             faults.push(lone);
         }
-        // What joins first leaves last, when all others are healed.
+        // A node joins first, so that it leaves last, after all other faults are reverted.
         faults.sort_by_key(|fault| *fault != Fault::Join);
         let longest = faults.iter().map(|fault| *fault.seconds().end()).max();
         let hold = seconds(2..=longest.unwrap_or(20), rng);

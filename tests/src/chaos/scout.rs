@@ -1,5 +1,5 @@
-//! Looks at the cluster each second: who leads which shard in which term, and where topics begin
-//! and end on each node, which the judge holds against gaps.
+//! Samples the cluster every second: each shard's leader and term, and each topic's first and last
+//! position on each node. The checker compares reported gaps with these samples.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use crate::wire::grpc::{self, pb};
 use crate::wire::session::Node;
 
-/// How long a node may take to answer before it is passed over.
+/// The timeout after which a node is skipped.
 const PATIENCE: Duration = Duration::from_millis(800);
 
-/// A shard that is led anew: by another node, or by the same in another term.
+/// A leader change: another node leads the shard, or the same node in a new term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Change {
     pub(super) at: Duration,
@@ -61,7 +61,7 @@ impl Sightings {
     }
 }
 
-/// Looks each second, for ever.
+/// Samples the cluster every second, forever.
 pub(super) async fn scout(nodes: Vec<(String, Node)>, book: Arc<Book>, seen: Sightings) {
     let mut tick = tokio::time::interval(Duration::from_secs(1));
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -71,7 +71,7 @@ pub(super) async fn scout(nodes: Vec<(String, Node)>, book: Arc<Book>, seen: Sig
             let look = look(name, node, &book, &seen);
             tokio::time::timeout(PATIENCE, look)
         });
-        // A node that does not answer is the point of the run.
+        // Nodes are expected to be unreachable during faults.
         drop(join_all(asked).await);
     }
 }
@@ -116,7 +116,7 @@ mod tests {
         seen.see(at(1), &view(Some(1), 3));
         seen.see(at(2), &view(None, 4));
         seen.see(at(3), &view(Some(2), 5));
-        // A node that was away still tells of the old term.
+        // A node that was disconnected still reports the old term.
         seen.see(at(4), &view(Some(1), 3));
         seen.see(at(5), &view(Some(2), 5));
         let change = Change {

@@ -1,4 +1,4 @@
-//! What is shown while a run goes on: its time, the fault of the moment, acks, verdicts so far.
+//! Progress output: elapsed time, the current fault, acks and verdicts so far.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 
 use crate::load::Book;
 
-/// Seconds between two lines where nobody sits at a terminal.
+/// Seconds between progress lines when the output is not a terminal.
 const SELDOM: u64 = 15;
 
-/// Shared by all who have something to show.
+/// A shared handle for progress output.
 #[derive(Clone, Debug)]
 pub(super) struct Screen {
     begun: Instant,
@@ -29,13 +29,13 @@ impl Screen {
         }
     }
 
-    /// Shows a line that stays.
+    /// Prints a permanent line.
     pub(super) fn say(&self, what: &str) {
         let clear = if self.terminal { "\r\x1b[K" } else { "" };
         self.write(&format!("{clear}{} {what}\n", self.time()));
     }
 
-    /// Says what is under way now.
+    /// Sets the current activity.
     pub(super) fn now(&self, what: &str) {
         what.clone_into(&mut self.now.lock());
     }
@@ -46,11 +46,11 @@ impl Screen {
     }
 
     fn write(&self, text: &str) {
-        // Progress is a courtesy: a closed stderr stops nothing.
+        // Progress output is optional, so a closed stderr is ignored.
         drop(std::io::stderr().write_all(text.as_bytes()));
     }
 
-    /// Judges the book as it is written, and shows where the run stands, for ever.
+    /// Checks observations as they are recorded and prints progress, forever.
     pub(super) async fn watch(self, book: Arc<Book>, run: Run) {
         let mut judge = Judge::of(run);
         let mut tick = tokio::time::interval(Duration::from_secs(1));
@@ -82,7 +82,7 @@ impl Screen {
     }
 }
 
-/// Those above 0, by name.
+/// Formats the verdicts that have a nonzero count.
 fn verdicts(report: &Report) -> String {
     let given = report.verdicts.iter().filter(|(_, count)| **count > 0);
     let given: Vec<String> = given

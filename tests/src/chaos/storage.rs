@@ -1,4 +1,4 @@
-//! Faults of disks and of power.
+//! Disk faults and power loss.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use crate::wait;
 
 const SOON: Duration = Duration::from_secs(30);
 
-/// Cuts the power of these nodes: what was not flushed is gone, then the nodes are. Their volumes
-/// are mounted again; the nodes are still to be started.
+/// Simulates a power loss: discards unflushed writes, then kills the nodes. Their volumes are
+/// remounted, but the caller must restart the nodes.
 pub(super) async fn cut(cluster: &mut Cluster, which: &[usize], tool: &str) -> Result<()> {
     for at in which {
         cluster.nodes[*at].up = false;
@@ -28,7 +28,7 @@ pub(super) async fn cut(cluster: &mut Cluster, which: &[usize], tool: &str) -> R
         let dead = !cluster.nodes[*at].disk.takes_writes();
         ensure!(dead, "the volume of {name} still takes writes");
     }
-    // A node may have ended by itself: its disk fails.
+    // A node may have exited already because its disk failed.
     for at in which {
         cluster.nodes[*at].kill().await?;
     }
@@ -42,7 +42,7 @@ pub(super) async fn cut(cluster: &mut Cluster, which: &[usize], tool: &str) -> R
     Ok(())
 }
 
-/// Fills a volume, and waits until its node says so.
+/// Fills a volume and waits until its node reports it as full.
 pub(super) async fn fill(cluster: &Cluster, at: usize) -> Result<()> {
     let node = &cluster.nodes[at];
     node.disk.fill()?;
@@ -60,7 +60,7 @@ pub(super) async fn slow(node: &Container, ms: u64) -> Result<()> {
     met(node).await
 }
 
-/// Lets the next sync of a node fail, after which it must end by itself.
+/// Makes a node's next sync fail, after which the node must exit.
 pub(super) async fn fail_sync(node: &mut Container, error: i32) -> Result<()> {
     node.up = false;
     node.control("disk", Some(&format!("{error} 0")))?;
@@ -70,7 +70,7 @@ pub(super) async fn fail_sync(node: &mut Container, error: i32) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the shim has met its fault.
+/// Waits until the shim has injected its fault.
 async fn met(node: &Container) -> Result<()> {
     let seen = node.ctl.join("disk.seen");
     wait::until("a sync to meet the fault", SOON, || async {
@@ -82,15 +82,15 @@ async fn met(node: &Container) -> Result<()> {
     Ok(())
 }
 
-/// Ends what the shim does to a node's disk.
+/// Clears the fault of a node's disk shim.
 pub(super) fn mend(node: &Container) -> Result<()> {
     node.control("disk", None)?;
     node.control("disk.seen", None)
 }
 
-/// Lets the kernel make a volume read-only, as it does after an error.
+/// Makes the kernel remount a volume read-only, as it does after an error.
 pub(super) async fn read_only(node: &mut Container) -> Result<()> {
-    // It ends by itself as soon as it writes.
+    // The node exits as soon as it tries to write.
     (node.up, node.well) = (false, false);
     node.disk.fail().await?;
     ensure!(!node.disk.takes_writes(), "the volume still takes writes");
@@ -115,7 +115,7 @@ pub(super) async fn rot(cluster: &mut Cluster, at: usize, rng: &mut StdRng) -> R
     Ok(rot)
 }
 
-/// If the node refuses to start with the bad bytes, gives it the good ones of a copy.
+/// Restores the original bytes if the node refuses to start with the corrupt ones.
 pub(super) async fn restore(node: &mut Container, rot: Option<&Rot>) -> Result<()> {
     let started = wait::until("the node to start or to refuse", SOON, || async {
         let state = node.state().await?;

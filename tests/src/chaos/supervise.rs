@@ -1,5 +1,5 @@
-//! Starts runs in namespaces of their own and leaves nothing of them: not after their end, not after
-//! Ctrl-C, and not after a supervisor that was killed, whose remains the next one takes away.
+//! Starts each run in its own namespaces and cleans up after it, including after Ctrl-C. If a
+//! supervisor is killed, the next one removes what it left behind.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -33,10 +33,10 @@ const TOOLS: [(&str, &str); 13] = [
     ("ldd", "libc-bin"),
 ];
 const SCRATCH: &str = "run.";
-/// What a run has for its end when it is told to stop.
+/// How long a run may take to exit after it is asked to stop.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// Carries out all runs of the plan; the exit code of the worst.
+/// Executes all runs of the plan and returns the worst exit code.
 pub async fn supervise(plan: &Plan) -> Result<u8> {
     if let Some(why) = unavailable() {
         let line = format!("chaos: NOT run: {why}\n");
@@ -55,7 +55,7 @@ pub async fn supervise(plan: &Plan) -> Result<u8> {
         drop(scratch);
         match code? {
             Some(code) => codes.push(code),
-            // Stopped by whoever started it.
+            // The supervisor received a signal.
             None => return Ok(130),
         }
     }
@@ -64,7 +64,7 @@ pub async fn supervise(plan: &Plan) -> Result<u8> {
     Ok(worst.unwrap_or(Colour::Green.code()))
 }
 
-/// Why no containers can be run here, if that can be seen at once.
+/// Returns the reason why containers cannot run here, if a quick check finds one.
 fn unavailable() -> Option<String> {
     use std::os::unix::fs::MetadataExt as _;
     if !fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0) {
@@ -79,7 +79,7 @@ fn unavailable() -> Option<String> {
     Some(format!("there is no {tool} (Debian: {package})"))
 }
 
-/// What ends a run early.
+/// The signals that stop a run early.
 struct Stop {
     signals: [Signal; 3],
 }
@@ -104,10 +104,10 @@ impl Stop {
         }
     }
 
-    /// One run; its exit code, or `None` if it was stopped.
+    /// Executes one run and returns its exit code, or `None` if it was stopped.
     async fn run(&mut self, plan: &Plan, scratch: &Scratch, binary: &Path) -> Result<Option<u8>> {
         let mut child = start(plan, &scratch.dir, binary)?;
-        // A run ends when this end of its standard input closes: also if this process is killed.
+        // A run exits when its standard input closes, which also happens if this process is killed.
         let input = child.stdin.take();
         let mut stopped = false;
         let ended = async |child: &mut Child, limit| {
@@ -161,7 +161,7 @@ fn start(plan: &Plan, scratch: &Path, binary: &Path) -> Result<Child> {
             format!("unix://{}/docker.sock", scratch.display()),
         )
         .env("DOCKER_CONFIG", scratch.join("config"))
-        // Errors are shown with all that led to them, in words.
+        // Errors are printed with their chain of causes, so a backtrace is not needed.
         .env("RUST_LIB_BACKTRACE", "0")
         .stdin(Stdio::piped());
     if !plan.faults.is_empty() {
@@ -180,10 +180,10 @@ fn start(plan: &Plan, scratch: &Path, binary: &Path) -> Result<Child> {
     command.spawn().context("starting a run in its namespaces")
 }
 
-/// Disks, images and containers of a run, until it is dropped.
+/// The disks, images and containers of a run, which are removed on drop.
 struct Scratch {
     dir: PathBuf,
-    /// Locked as long as somebody needs the directory.
+    /// Held while the directory is in use.
     _lock: File,
 }
 
@@ -199,13 +199,13 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // What cannot be removed now is taken by the next sweep.
+        // The next sweep removes anything that cannot be removed now.
         drop(fs::remove_dir_all(&self.dir));
         ungroup();
     }
 }
 
-/// Takes away what runs left whose supervisors were killed.
+/// Removes the leftovers of runs whose supervisors were killed.
 fn sweep(place: &Path) -> Result<()> {
     for entry in fs::read_dir(place)? {
         let dir = entry?.path();
@@ -222,7 +222,7 @@ fn sweep(place: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Removes the cgroups of containers that are gone; those of others are busy and stay.
+/// Removes the cgroups of exited containers. Those still in use cannot be removed and remain.
 fn ungroup() {
     let mut roots = vec![PathBuf::from("/sys/fs/cgroup")];
     let hierarchies = fs::read_dir("/sys/fs/cgroup").into_iter().flatten();

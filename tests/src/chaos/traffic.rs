@@ -1,5 +1,5 @@
-//! The clients of a run: publishers over gRPC and HTTP, subscribers that change node and transport,
-//! and at the end what every node holds.
+//! The clients of a run: gRPC and HTTP publishers, and subscribers that switch node and transport.
+//! Also reads what every node has stored at the end.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,18 +29,18 @@ const EPHEMERAL: usize = 4;
 /// Messages that the first topic of each class keeps.
 const FEW: u64 = 200;
 const MANY: u64 = 1_000_000;
-/// Bytes that each keeps: more than a run publishes to it.
+/// Bytes that each topic retains, which is more than a run publishes to it.
 const BYTES: u64 = 16 << 20;
-/// Streams over gRPC, which send half of all drafts, and publishers over HTTP; two of these are
-/// pinned to a node.
+/// The number of gRPC streams, which send half of all drafts, and of HTTP publishers, two of which
+/// are pinned to a node.
 const STREAMS: usize = 3;
 const HANDS: usize = 5;
 const PINNED: usize = 2;
-/// Silence after which a client goes to another node. A quiet node says something sooner.
+/// The idle timeout after which a client switches nodes. Heartbeats arrive more often.
 const SILENCE: Duration = Duration::from_secs(8);
 /// How long a subscriber stays with a node, on average.
 const STAY: Duration = Duration::from_secs(20);
-/// What subscribers have after the end of all publishing.
+/// How long subscribers have to catch up after publishing ends.
 const SETTLE: Duration = Duration::from_secs(60);
 /// T_heal (C26).
 pub(super) const HEAL: Duration = Duration::from_secs(30);
@@ -53,7 +53,7 @@ pub(super) fn topics() -> Vec<String> {
     durable.chain(ephemeral).collect()
 }
 
-/// How the cluster is set up, for the judge.
+/// Describes the cluster's configuration for the checker.
 pub(super) fn setup() -> Run {
     let rule = |topic: String| Rule {
         retain_count: Some(if topic.ends_with(".0") { FEW } else { MANY }),
@@ -64,12 +64,12 @@ pub(super) fn setup() -> Run {
         replicas: 3,
         heal_ms: u64::try_from(HEAL.as_millis()).unwrap_or(u64::MAX),
         rules: topics().into_iter().map(rule).collect(),
-        // After lost packets TCP may wait for longer than pings take to give the connection up (7 s). Then a new one is
-        // made (1.5 s).
+        // After packet loss, TCP can back off for longer than the ping timeout (7 s). Reconnecting
+        // then takes another 1.5 s.
         relink_ms: 8_500,
         ..Run::default()
     };
-    // The containers have it from here.
+    // The containers inherit this variable.
     match std::env::var_os("FANFARE_RAFT__ELECTION") {
         Some(_) => people::with_slow_nodes(run),
         None => run,
@@ -86,17 +86,17 @@ pub(super) struct Traffic {
     taken: Arc<AtomicU64>,
 }
 
-/// What the end of the traffic showed beside the book.
+/// Final results that are not recorded in the book.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ended {
     /// Subscribers that never reached the head.
     pub(super) behind: Vec<String>,
-    /// Drafts that had to be refused, and were not.
+    /// The number of drafts that were accepted although they must be rejected.
     pub(super) taken: u64,
 }
 
 impl Traffic {
-    /// Sets the rules of the topics, and starts.
+    /// Sets the topic rules and starts the clients.
     pub(super) async fn start(plan: &Plan, nodes: &[Node]) -> Result<Self> {
         rules(nodes.first().context("no node")?).await?;
         let book = Arc::new(Book::new(DAY, SETTLE));
@@ -165,7 +165,7 @@ impl Traffic {
         })
     }
 
-    /// Ends the publishing, waits until everything acked is read, and reads what the nodes hold.
+    /// Stops publishing, waits until every acked message is delivered, and reads the stored data.
     pub(super) async fn finish(mut self) -> Result<Ended> {
         self.people.finish().await;
         self.book.close();
@@ -186,7 +186,7 @@ impl Traffic {
     }
 }
 
-/// Reads into the book what the nodes hold; the names of those that were read.
+/// Records the nodes' stored data in the book and returns the names of the nodes that were read.
 pub(super) async fn dump(book: &Book, nodes: &[Node]) -> Result<Vec<String>> {
     let endpoint = nodes.first().context("no node")?;
     let held = finals::holdings(endpoint).await?;

@@ -1,4 +1,5 @@
-//! What each fault means for presence: which nodes the judge cannot take for well, and which do not hear their clients.
+//! The effect of each fault on presence: which nodes the checker must treat as unhealthy, and which
+//! nodes cannot receive from their clients.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,10 +10,10 @@ use super::cluster::Cluster;
 use super::fault::Fault;
 use crate::load::Book;
 
-/// Writes the troubles of the faults under way into the book.
+/// Records the effects of the active faults in the book.
 pub(super) struct Troubles {
     book: Arc<Book>,
-    /// Nodes that may not reach all others. That outlasts a repair, while TCP waits to try again.
+    /// Nodes that may not reach all others. This outlasts the fault while TCP backs off.
     cut: BTreeSet<usize>,
 }
 
@@ -22,7 +23,7 @@ impl Troubles {
         Self { book, cut }
     }
 
-    /// A fault is about to be caused.
+    /// Records that a fault is about to be injected.
     pub(super) fn begin(&mut self, fault: Fault, victims: &[usize], cluster: &Cluster) {
         self.hang_up(fault, cluster, false);
         for (at, container) in cluster.nodes.iter().enumerate() {
@@ -39,7 +40,7 @@ impl Troubles {
         }
     }
 
-    /// `metadata-cut` closes all connections between nodes while it is caused, and again while it is undone.
+    /// Records that `metadata-cut` closes all peer connections, when it is injected or reverted.
     pub(super) fn hang_up(&self, fault: Fault, cluster: &Cluster, over: bool) {
         if fault == Fault::MetadataCut {
             for container in &cluster.nodes {
@@ -48,7 +49,7 @@ impl Troubles {
         }
     }
 
-    /// It has been undone.
+    /// Records that a fault has been reverted.
     pub(super) fn healed(&self, fault: Fault, victims: &[usize], cluster: &Cluster) {
         self.hang_up(fault, cluster, true);
         for container in victims.iter().filter_map(|at| cluster.nodes.get(*at)) {
@@ -61,7 +62,7 @@ impl Troubles {
         }
     }
 
-    /// All nodes hear each other again.
+    /// Records that all nodes reach each other again.
     pub(super) fn calm(&mut self, cluster: &Cluster) {
         for at in std::mem::take(&mut self.cut) {
             let container = cluster.nodes.get(at).or(cluster.spare.as_ref());
@@ -72,7 +73,7 @@ impl Troubles {
     }
 }
 
-/// `None`: all promises of presence hold under it. `roll` tells of each node in its turn.
+/// Returns `None` if all presence guarantees hold under the fault. `roll` records each node itself.
 fn trouble(fault: Fault) -> Option<Trouble> {
     match fault {
         Fault::KillLeader
@@ -103,7 +104,8 @@ fn trouble(fault: Fault) -> Option<Trouble> {
     }
 }
 
-/// True if its victim may go on leading while its links break or stall: then it is the others who do not reach the leader.
+/// Returns true if the target may remain leader while its links break or stall, in which case it is
+/// the other nodes that cannot reach the leader.
 fn troubles_peers(fault: Fault) -> bool {
     matches!(
         fault,

@@ -1,17 +1,17 @@
-//! Drafts that come by POST, as if each were a `publish` frame (protocol section 3).
+//! Drafts received by POST, each treated as a `publish` frame (protocol section 3).
 
 use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
 use super::door::Visit;
 
-/// A request with its drafts, answered once each of them is.
+/// A request with its drafts. The response is sent once every draft has a result.
 pub(super) struct Batch {
     visit: Option<Visit>,
     /// The number of the first draft.
     first: u64,
     answers: Vec<Option<Value>>,
-    /// One message with its members in the URL and in headers.
+    /// Whether this is a single message, with its fields in the URL and headers.
     single: bool,
 }
 
@@ -53,19 +53,19 @@ impl Batch {
         self.first + self.answers.len() as u64
     }
 
-    /// Whether this draft came with it.
+    /// Returns whether the request contains this draft.
     pub(super) fn holds(&self, id: u64) -> bool {
         (self.first..self.end()).contains(&id)
     }
 
-    /// Cuts the connection that it came on.
+    /// Resets the request's connection.
     pub(super) fn reset(&self) {
         if let Some(visit) = &self.visit {
             visit.cutter.reset();
         }
     }
 
-    /// Answers a draft, by an `ack` or an `error`. The request is answered with the last of them.
+    /// Sets a draft's result, an `ack` or an `error`. The last result triggers the response.
     pub(super) fn answer(&mut self, id: u64, frame: &Value) {
         let index = id - self.first;
         let mut members = frame.clone();

@@ -1,5 +1,5 @@
-//! The addresses at which a client finds the server of a transcript: each request becomes a visit, for the
-//! player to answer.
+//! The listeners of a transcript's mock server. Each request becomes a `Visit`, to which the player
+//! responds.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -28,10 +28,10 @@ use crate::port::free_port;
 
 pub(super) type Body = BoxBody<Bytes, Infallible>;
 
-/// What comes next of a body that comes bit by bit.
+/// The next part of a streaming body.
 pub(super) enum Bit {
     Data(Bytes),
-    /// The connection is cut after what came before.
+    /// Closes the connection after the preceding data.
     Cut {
         resets: bool,
     },
@@ -69,15 +69,15 @@ impl Kind {
     }
 }
 
-/// A request that waits for its answer.
+/// A request that is waiting for its response.
 pub(super) struct Visit {
-    /// Which of the addresses, from 0.
+    /// The index of the address that received it.
     pub(super) at: usize,
     pub(super) kind: Kind,
     pub(super) uri: Uri,
     pub(super) headers: HeaderMap,
     pub(super) body: Bytes,
-    /// Of a WebSocket.
+    /// Present for a WebSocket request.
     pub(super) upgrade: Option<OnUpgrade>,
     pub(super) cutter: Arc<Cutter>,
     answer: oneshot::Sender<Response<Body>>,
@@ -100,13 +100,13 @@ impl Visit {
         value.and_then(|value| value.to_str().ok()).unwrap_or("")
     }
 
-    /// Answers.
+    /// Sends the response.
     pub(super) fn answer(self, response: Response<Body>) {
-        // Who has gone needs no answer.
+        // The client may have disconnected.
         drop(self.answer.send(response));
     }
 
-    /// Answers with a body that is known.
+    /// Responds with a complete body.
     pub(super) fn say(self, status: u16, content_type: &str, body: impl Into<Bytes>) {
         let response = Response::builder()
             .status(status)
@@ -115,7 +115,7 @@ impl Visit {
         self.answer(response.expect("a plain answer"));
     }
 
-    /// Answers with a body that comes bit by bit; it ends when the sender is dropped.
+    /// Responds with a streaming body, which ends when the sender is dropped.
     pub(super) fn stream(self, content_type: &str) -> mpsc::UnboundedSender<Bit> {
         let (bits, body) = mpsc::unbounded_channel();
         let cutter = Arc::clone(&self.cutter);
@@ -136,7 +136,7 @@ impl Visit {
         bits
     }
 
-    /// Answers with a problem of this code, and the status that belongs to it.
+    /// Responds with a problem document and the HTTP status of its code.
     pub(super) fn refuse(self, problem: &Value) {
         let code = Code::by_name(problem["code"].as_str().unwrap_or_default());
         let status = code.and_then(Code::http).unwrap_or(503);
@@ -149,7 +149,7 @@ impl Visit {
         self.say(status, "application/problem+json", body.to_string());
     }
 
-    /// Lets it speak as a WebSocket from now on.
+    /// Accepts the WebSocket upgrade.
     pub(super) fn answer_upgrade(self) {
         let key = self.header("sec-websocket-key").to_owned();
         let mut response = Response::builder()
@@ -164,7 +164,7 @@ impl Visit {
     }
 }
 
-/// Percent signs and `+` of a query, resolved.
+/// Decodes percent escapes and `+` in a query.
 fn decode(text: &str) -> String {
     let mut out = Vec::new();
     let mut rest = text.as_bytes();
@@ -240,13 +240,13 @@ impl Door {
     pub(super) async fn close(&mut self) {
         if let Some(listening) = self.listening.take() {
             listening.abort();
-            // It is closed once the task is gone.
+            // The port is closed once the task has finished.
             drop(listening.await);
         }
     }
 }
 
-/// Answers the requests of one connection until that ends.
+/// Serves the requests of one connection until it closes.
 async fn serve(
     socket: Socket,
     at: usize,
@@ -262,15 +262,15 @@ async fn serve(
             let (answer, answered) = oneshot::channel();
             let visit = visit(request, at, cutter, answer).await?;
             drop(visits.send(visit));
-            // Without an answer the connection ends, as if its server had.
+            // Without a response the connection closes, as if the server had exited.
             answered.await.map_err(anyhow::Error::from)
         }
     });
-    // Each request on a connection of its own: where a door is closed, no earlier one is left to ask on.
+    // Keep-alive is off, so that a client cannot reuse a connection to an address that is closed.
     let connection = http1::Builder::new()
         .keep_alive(false)
         .serve_connection(TokioIo::new(socket), service);
-    // How it ended is for the client to notice.
+    // Connection errors are for the client to handle.
     drop(connection.with_upgrades().await);
 }
 

@@ -1,5 +1,6 @@
-//! The program that uses a client as an application would (`clients/conformance/README.md`): commands go in,
-//! what the application saw comes out, a line of JSON each.
+//! Runs a driver, the program that uses a client as an application would
+//! (`clients/conformance/README.md`). It reads commands and prints observations, one JSON line
+//! each.
 
 use std::process::Stdio;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::sync::{Mutex, mpsc};
 
-/// What is kept of its standard error.
+/// The number of standard error lines to keep.
 const ERRORS: usize = 40;
 
 /// A running driver.
@@ -22,7 +23,7 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    /// Starts a command of the shell; what it prints goes to `lines`. A line that is no JSON is an error of it.
+    /// Starts a shell command and sends its output to `lines`. A non-JSON line is a driver error.
     pub(super) fn start(command: &str, lines: mpsc::UnboundedSender<Value>) -> Result<Self> {
         let mut shell = Command::new("sh");
         shell.arg("-c").arg(format!("exec {command}"));
@@ -59,12 +60,12 @@ impl Driver {
         })
     }
 
-    /// Gives it a command.
+    /// Sends a command.
     pub(super) async fn tell(&self, command: &Value) -> Result<()> {
         self.tell_all(std::slice::from_ref(command)).await
     }
 
-    /// Gives it several commands in one write, so that it can begin them in the same tick.
+    /// Sends several commands in one write, so that the driver can start them in the same tick.
     pub(super) async fn tell_all(&self, all: &[Value]) -> Result<()> {
         let mut commands = self.commands.lock().await;
         let commands = commands.as_mut().context("it was told to end")?;
@@ -73,7 +74,7 @@ impl Driver {
         sent.with_context(|| format!("the driver has ended:\n{}", self.errors()))
     }
 
-    /// Closes its standard input, and gives it some time to end by itself. False: it did not.
+    /// Closes the driver's standard input. Returns false if it does not exit within `limit`.
     pub(super) async fn end(&mut self, limit: Duration) -> bool {
         *self.commands.lock().await = None;
         let ended = tokio::time::timeout(limit, self.child.wait()).await;

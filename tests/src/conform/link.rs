@@ -1,5 +1,5 @@
-//! A session as the server of a transcript has it, on any transport: frames as on a WebSocket come in and go
-//! out, and each transport spells them its own way (protocol sections 4 to 6).
+//! A session of the mock server on any transport. It exchanges WebSocket-style frames with the
+//! player and translates them for each transport (protocol sections 4 to 6).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,15 +29,15 @@ pub(super) struct Heard {
     pub(super) frame: Value,
 }
 
-/// What a WebSocket is told to do.
+/// A command for a WebSocket task.
 enum Order {
     Text(String),
     Close(u16, String),
-    /// The connection is cut: with a reset, or as by a process that ends.
+    /// Closes the connection, with a reset or as an exiting process would.
     Cut {
         resets: bool,
     },
-    /// It neither reads nor writes any more.
+    /// Stops reading and writing.
     Stall,
 }
 
@@ -47,7 +47,7 @@ enum Way {
     Poll(Box<Polls>),
 }
 
-/// An event stream: its head is sent with the first event, since until then it can be refused.
+/// An event stream. Its headers are sent with the first event, so it can be rejected until then.
 enum Events {
     Asked(Box<Visit>),
     Open(mpsc::UnboundedSender<Bit>),
@@ -57,32 +57,32 @@ enum Events {
 /// One session.
 pub(super) struct Link {
     pub(super) kind: Kind,
-    /// Which of the addresses it came to.
+    /// The index of the address that received it.
     pub(super) at: usize,
     pub(super) cutter: Arc<Cutter>,
     way: Way,
-    /// Where each topic stands: after what was sent last.
+    /// The position of each topic after the last item sent.
     stands: BTreeMap<String, Position>,
-    /// From where a topic was asked, until something of it is sent.
+    /// The requested start of each topic, until something is sent for it.
     asked: BTreeMap<String, Value>,
     stalled: bool,
-    /// It was ended: the client's next poll begins another.
+    /// Whether the session was ended, so that the client's next poll starts a new one.
     over: bool,
 }
 
-/// What a client that polls was not told yet, and the poll that waits.
+/// The data not yet sent to a polling client, and its pending poll.
 #[derive(Default)]
 struct Polls {
     waiting: Option<Visit>,
     topics: BTreeMap<String, Value>,
-    /// Where the client stands in each topic after the last answer.
+    /// The client's position in each topic after the last response.
     told: BTreeMap<String, Position>,
     items: Vec<Value>,
-    /// Something is to be told, items or not.
+    /// Whether a response is due, with or without items.
     due: bool,
-    /// Instead of an answer.
+    /// An error to send instead of the response.
     refusal: Option<Value>,
-    /// So many bytes of the next answer arrive.
+    /// The number of bytes of the next response to deliver before the connection is reset.
     cut_after: Option<u64>,
 }
 
@@ -121,7 +121,7 @@ impl Link {
         }
     }
 
-    /// Takes a poll that goes on where this session stands; any other is given back.
+    /// Accepts a poll that continues from this session's position. Returns any other request.
     pub(super) fn go_on(&mut self, visit: Visit) -> Option<Visit> {
         let Way::Poll(polls) = &mut self.way else {
             return Some(visit);
@@ -149,8 +149,8 @@ impl Link {
         frames.iter().any(has)
     }
 
-    /// Where a topic stands that another request of the same client asks for again, as when it adds a topic to
-    /// those of its URL. `None`: it was not told so.
+    /// Returns the position of a topic that a new request from the same client asks for again, as
+    /// when it adds a topic to its URL. Returns `None` if this session did not send that position.
     pub(super) fn knows(&self, frame: &Value) -> Option<Position> {
         let topic = frame["topic"].as_str().unwrap_or_default();
         let stands = match &self.way {
@@ -163,7 +163,7 @@ impl Link {
         same.then_some(*at)
     }
 
-    /// What no poll was told yet: the next one is, whatever its topics are.
+    /// Takes the items that no poll has received. The next poll gets them, whatever its topics.
     pub(super) fn untold(&mut self) -> Vec<Value> {
         match &mut self.way {
             Way::Poll(polls) if !self.over => std::mem::take(&mut polls.items),
@@ -171,7 +171,7 @@ impl Link {
         }
     }
 
-    /// Goes on with a topic of an earlier request.
+    /// Continues a topic from an earlier request.
     pub(super) fn resume(&mut self, frame: &Value, at: Position) -> Result<()> {
         let mut said = json!({
             "type": "subscribed", "topic": frame["topic"], "class": "durable", "answer": "latest", "head": at.to_string(),
@@ -182,7 +182,7 @@ impl Link {
         }
         self.follow(&said);
         match &mut self.way {
-            // It is said with the next items.
+            // This is sent with the next items.
             Way::Poll(polls) => {
                 let topic = frame["topic"].as_str().unwrap_or_default();
                 polls.topics.insert(topic.to_owned(), said);
@@ -235,7 +235,7 @@ impl Link {
             Way::Poll(polls) => match kind {
                 "subscribed" => {
                     let topic = frame["topic"].as_str().unwrap_or_default().to_owned();
-                    // Whoever is behind is told so with the items.
+                    // A client that is behind gets this together with the items.
                     polls.due |= frame["from"].is_null() || frame["from"] == frame["head"];
                     polls.topics.insert(topic, frame.clone());
                 }
@@ -262,7 +262,7 @@ impl Link {
         Ok(())
     }
 
-    /// Closes with a code; over HTTP the answer ends.
+    /// Closes with a code. Over HTTP, the response ends.
     pub(super) fn close(&mut self, code: u16, reason: &str) {
         self.over = true;
         match &mut self.way {
@@ -272,7 +272,8 @@ impl Link {
         }
     }
 
-    /// Cuts the connection, after what was sent on it: with a reset, or as a process that ends.
+    /// Closes the connection after the data already sent, with a reset or as an exiting process
+    /// would.
     pub(super) fn cut(&mut self, resets: bool) {
         self.over = true;
         match &self.way {
@@ -284,29 +285,29 @@ impl Link {
         }
     }
 
-    /// Cuts the connection once so many bytes of what is sent next have arrived.
+    /// Resets the connection after `bytes` more bytes have been delivered.
     pub(super) fn cut_after(&mut self, bytes: u64) {
         match &mut self.way {
-            // It may come on another connection than the last one.
+            // The next poll may use another connection.
             Way::Poll(polls) => polls.cut_after = Some(bytes),
             Way::Ws(_) | Way::Sse(_) => self.cutter.reset_after(bytes),
         }
     }
 
-    /// Has the client know that it is connected, and no more.
+    /// Lets the client see that it is connected, without sending a frame.
     pub(super) fn open(&mut self) {
         if let Way::Sse(stream) = &mut self.way {
             stream.open();
         }
     }
 
-    /// From here on this topic was asked.
+    /// Records the requested start of a topic.
     pub(super) fn on_asked(&mut self, frame: &Value) {
         let topic = frame["topic"].as_str().unwrap_or_default();
         self.asked.insert(topic.to_owned(), frame["from"].clone());
     }
 
-    /// From now on nothing is heard of it, and nothing read.
+    /// Stops sending and reading.
     pub(super) fn stall(&mut self) {
         self.stalled = true;
         if let Way::Ws(orders) = &self.way {
@@ -314,8 +315,9 @@ impl Link {
         }
     }
 
-    /// Follows a frame: the cursors after each of its items, or the one that any other frame has. If there are several
-    /// topics only the last item has one, as in the events that a node writes.
+    /// Applies a frame and returns the cursor after each of its items, or the single cursor of any
+    /// other frame. With several topics only the last item has a cursor, as in a real node's
+    /// events.
     fn follow_each(&mut self, frame: &Value) -> Vec<String> {
         let Some(items) = frame["items"].as_array() else {
             self.follow(frame);
@@ -334,7 +336,7 @@ impl Link {
         cursors
     }
 
-    /// Where topics stand after this frame.
+    /// Updates the topic positions from this frame.
     fn follow(&mut self, frame: &Value) {
         let place = |text: &Value| text.as_str().and_then(|text| text.parse::<Position>().ok());
         if frame["type"] == "subscribed"
@@ -367,7 +369,7 @@ impl Link {
         cursor.to_string()
     }
 
-    /// Answers the poll that waits, if there is something to tell.
+    /// Responds to the pending poll if there is anything to send.
     fn flush(&mut self) {
         let cursor = self.cursor();
         let Way::Poll(polls) = &mut self.way else {
@@ -379,7 +381,7 @@ impl Link {
         let Some(visit) = polls.waiting.take() else {
             return;
         };
-        // A node answers once it has attached all topics of a poll.
+        // A node responds once it has attached all topics of a poll.
         let attached = |frame: &Value| {
             let topic = frame["topic"].as_str().unwrap_or_default();
             polls.topics.contains_key(topic)
@@ -401,7 +403,7 @@ impl Link {
             json!({"topics": polls.topics, "items": items, "more": false, "cursor": cursor});
         visit.say(200, "application/json", answer.to_string());
         polls.told.clone_from(&self.stands);
-        // From here on it is asked for the rest.
+        // The next poll continues from here.
         for (topic, told) in &mut polls.topics {
             let at = self.stands.get(topic).map(ToString::to_string);
             told["answer"] = json!("recovered");
@@ -471,7 +473,7 @@ async fn carry(
                 Some(Err(_)) | None => return,
             },
         };
-        // Nobody listens to a client that is turned away.
+        // The frames of a rejected client have no receiver.
         drop(heard.send(Heard { link, frame }));
     }
 }

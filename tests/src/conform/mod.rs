@@ -1,5 +1,5 @@
-//! Conformance of clients: transcripts played to their drivers, real nodes behind a relay that cuts, and random
-//! scenarios (`clients/conformance`).
+//! Client conformance tests: transcripts played to drivers, real nodes behind a relay that breaks
+//! connections, and random scenarios (`clients/conformance`).
 
 mod batch;
 mod door;

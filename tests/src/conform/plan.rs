@@ -19,21 +19,22 @@ const EXAMPLES: &str = "Examples:
     fanfare-conform --driver 'node clients/js/test/driver.js' --seeds 1..100 --at-once 16
     fanfare-conform --driver 'node clients/js/test/driver.js' --seeds 17 --over sse --keep logs";
 
-/// Tests a client of any language: by transcripts, by cutting it off from real nodes, or by random scenarios.
+/// Test a client in any language with transcripts, forced disconnects from real nodes, or random
+/// scenarios.
 ///
-/// The client is reached through its driver, a small program (clients/conformance/README.md). The exit code is 0 if
-/// all was as it must be, 1 otherwise.
+/// The client is controlled through its driver, a small program (clients/conformance/README.md).
+/// The exit code is 0 if everything passed, and 1 otherwise.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "fanfare-conform", after_help = EXAMPLES)]
 pub struct Plan {
     /// The command that starts the client's driver.
     #[arg(long, value_name = "COMMAND")]
     pub driver: String,
-    /// Only transcripts with this in their name, or of this rule. May be given again.
+    /// Play only transcripts whose name contains this, or that test this rule. Can be repeated.
     #[arg(long, value_name = "NAME")]
     pub only: Vec<String>,
-    /// Only over these transports, divided by commas: what the client has. With --seeds there are also `shortpoll`,
-    /// `tail` and `grpc`.
+    /// Comma-separated transports that the client supports. With --seeds, `shortpoll`, `tail` and
+    /// `grpc` are also available.
     #[arg(
         long,
         value_name = "TRANSPORTS",
@@ -41,34 +42,36 @@ pub struct Plan {
         default_value = "ws,sse,poll"
     )]
     pub over: Vec<String>,
-    /// What the client lacks, divided by commas: `shared` (one connection for all subscriptions), `refresh` (of a
-    /// token, in place), `status` (lines about the connection). Transcripts that need the first two are named and not
-    /// played; of the others, steps that see a status are left out.
+    /// Comma-separated features that the client lacks: `shared` (one connection for all
+    /// subscriptions), `refresh` (in-place token refresh), `status` (connection status lines).
+    /// Transcripts that need one of the first two are listed and skipped; without `status`, the
+    /// steps that expect a status are skipped.
     #[arg(long, value_name = "NEEDS", value_delimiter = ',')]
     pub without: Vec<String>,
-    /// In how many places, each in a run of its own, the answers of a transcript are divided.
+    /// Number of places at which to split a transcript's responses, each in a separate run.
     #[arg(long, value_name = "COUNT", default_value_t = 3)]
     pub places: u64,
-    /// Play each transcript once, in turn with its answers whole and byte by byte: half of the work, for a quick look.
-    /// With --seeds: run each seed over one transport, in turn.
+    /// Play each transcript once, alternating between whole and byte-by-byte responses, which
+    /// halves the work. With --seeds: run each seed over one transport, in rotation.
     #[arg(long, conflicts_with = "places")]
     pub once: bool,
-    /// Transcripts or seeds that run at a time.
+    /// Number of transcripts or seeds to run concurrently.
     #[arg(long, value_name = "COUNT", default_value_t = 4)]
     pub at_once: usize,
-    /// Say which transcripts there are and which rules they test, and play none.
+    /// List the transcripts and the rules that they test, without playing them.
     #[arg(long)]
     pub list: bool,
-    /// Where the transcripts are. Default: clients/conformance/transcripts.
+    /// Directory of the transcripts. Default: clients/conformance/transcripts.
     #[arg(long, value_name = "DIRECTORY")]
     pub transcripts: Option<PathBuf>,
-    /// Instead of transcripts: how often the client is cut off from three real nodes, under load.
+    /// Instead of transcripts: disconnect the client this many times from three real nodes under
+    /// load.
     #[arg(long, value_name = "COUNT")]
     pub reconnects: Option<u64>,
-    /// With --reconnects: end after this time, however many cuts there were by then.
+    /// With --reconnects: stop after this many minutes, regardless of the number of disconnects.
     #[arg(long, value_name = "COUNT", requires = "reconnects")]
     pub minutes: Option<u64>,
-    /// With --reconnects: messages a second.
+    /// With --reconnects: messages per second.
     #[arg(long, value_name = "COUNT", default_value_t = 100)]
     pub rate: u64,
     /// Instead of transcripts: run the random scenarios of these seeds against three real nodes. `7` is one seed, and

@@ -1,4 +1,5 @@
-//! Plays the server of one transcript, step by step, and compares what the client and its application do.
+//! Acts as the server of one transcript, step by step, and verifies what the client and its
+//! application do.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -18,29 +19,29 @@ use super::script::{self, Script};
 use super::socket::{Knife, Pieces};
 use super::spelling;
 
-/// How long a step waits for the client, also on a busy machine. Where time matters, the transcript says so.
+/// The timeout of a step, long enough for a busy machine. Transcripts set their own if it matters.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long a driver may take to start.
 const START: Duration = Duration::from_secs(60);
-/// After the last step: what comes then was not asked for.
+/// How long to watch for unexpected activity after the last step.
 const AFTERWARDS: Duration = Duration::from_millis(60);
-/// The link of drafts that came by POST.
+/// The link number of drafts received by POST.
 const BY_POST: usize = usize::MAX;
 
 /// How a transcript is played.
 #[derive(Clone, Debug)]
 pub(super) struct Staging {
     pub(super) driver: String,
-    /// The only transport of the client; `None`: it chooses.
+    /// The client's only transport, or `None` if the client chooses.
     pub(super) over: Option<Kind>,
     pub(super) pieces: Pieces,
     /// The driver prints the status.
     pub(super) tells: bool,
 }
 
-/// What a performance came to.
+/// The result of playing a transcript.
 pub(super) struct Played {
-    /// Bytes that the server sent: between any two of them it could have been divided.
+    /// The number of bytes that the server sent, which gives the possible split points.
     pub(super) sent: u64,
     pub(super) took: Duration,
 }
@@ -72,30 +73,30 @@ pub(super) struct Player<'a> {
     over: Option<Kind>,
     pub(super) driver: Driver,
     pub(super) doors: Vec<Door>,
-    /// What visitors of each kind find, by address; else the server answers.
+    /// Overrides by address and request kind. Without one, the server responds normally.
     pub(super) rules: BTreeMap<(usize, &'static str), Value>,
     pub(super) links: Vec<Link>,
-    /// Links that the transcript does not speak of: they end with the player.
+    /// Links that the transcript does not mention. They are closed with the player.
     pub(super) parked: Vec<Link>,
     pub(super) batches: Vec<Batch>,
     pages: BTreeMap<u64, Visit>,
-    /// Requests that are never answered.
+    /// Requests that never get a response.
     pub(super) silent: Vec<Visit>,
-    /// Frames and lines that no step has asked for yet.
+    /// Frames and lines that no step has consumed yet.
     pub(super) frames: Vec<Heard>,
     pub(super) lines: Vec<Value>,
     pub(super) named: BTreeMap<String, Heard>,
     /// The latest `subscribe` of each topic, and the `hello` of each link.
     pub(super) subscribes: BTreeMap<String, Heard>,
     hellos: BTreeMap<usize, Value>,
-    /// The driver has said that its client is closed: it may end.
+    /// Whether the driver has reported that its client is closed, after which it may exit.
     closed: bool,
     next: u64,
     visits: mpsc::UnboundedReceiver<Visit>,
     heard: mpsc::UnboundedReceiver<Heard>,
     told: mpsc::UnboundedReceiver<Value>,
     hears: mpsc::UnboundedSender<Heard>,
-    /// To which of the addresses the client came last.
+    /// The index of the address that the client used last.
     pub(super) address: usize,
     /// When the last step was over.
     pub(super) since: Instant,
@@ -147,7 +148,7 @@ impl<'a> Player<'a> {
         })
     }
 
-    /// Waits until the driver has a client: no step is about how long its language takes to start.
+    /// Waits until the driver has created its client, so that startup time counts against no step.
     async fn begin(&mut self) -> Result<()> {
         let told = self
             .until(START, |player| Ok((!player.lines.is_empty()).then_some(())))
@@ -162,7 +163,7 @@ impl<'a> Player<'a> {
         Ok(())
     }
 
-    /// Hears the client and its application until `pick` finds what it looks for; `None`: the time is over.
+    /// Processes client and driver events until `pick` returns a value. Returns `None` on timeout.
     pub(super) async fn until<T>(
         &mut self,
         limit: Duration,
@@ -190,7 +191,7 @@ impl<'a> Player<'a> {
         }
     }
 
-    /// The next frame that is wanted: the first of its type, and of its topic if that is named.
+    /// Waits for the first frame with the expected type and, if one is given, topic.
     pub(super) async fn expect(&mut self, step: &Value) -> Result<Heard> {
         let wanted = &step["expect"];
         let mut limit = step["within_ms"]
@@ -242,7 +243,7 @@ impl<'a> Player<'a> {
         Ok(heard)
     }
 
-    /// A visitor is let in, or finds what the transcript says.
+    /// Accepts a request, or applies the override that the transcript has set.
     fn enter(&mut self, visit: Visit) -> Result<()> {
         ensure!(
             visit.query("token").is_empty(),
@@ -250,7 +251,7 @@ impl<'a> Player<'a> {
             visit.uri
         );
         if !self.doors[visit.at].is_open() {
-            // It came on a connection from before: a server that is gone answers on none.
+            // The request used an older connection, and a server that is down responds on none.
             visit.cutter.reset();
             return Ok(());
         }
@@ -258,7 +259,8 @@ impl<'a> Player<'a> {
         match rule {
             None => {}
             Some(rule) if visit.kind == Kind::Ws && rule["code"].is_string() => {
-                // A node says it once the socket is open, since browsers hide refused handshakes.
+                // A node sends the error after the upgrade, because browsers hide rejected
+                // handshakes.
                 let (mute, _) = mpsc::unbounded_channel();
                 let mut link = Link::accept(BY_POST, visit, &mute);
                 let mut word = rule;
@@ -296,7 +298,7 @@ impl<'a> Player<'a> {
                 self.next += 1;
             }
             Kind::Ws => {
-                // Until `hello` names another one.
+                // This token applies until `hello` carries another one.
                 if let Some(token) = visit.header("authorization").strip_prefix("Bearer ") {
                     self.hellos
                         .insert(self.links.len(), json!({"token": token}));
@@ -309,7 +311,7 @@ impl<'a> Player<'a> {
         Ok(())
     }
 
-    /// A stream or a poll comes. What an earlier one was told of its topics holds for it, too.
+    /// Handles a stream or poll request. It inherits the topic state of an earlier request.
     fn attend(&mut self, mut visit: Visit) -> Result<()> {
         let number = self.links.len();
         // Some clients have a request for all topics, others one for each.
@@ -323,7 +325,7 @@ impl<'a> Player<'a> {
         let earlier = |link: &Link| link.kind != Kind::Ws && link.has_any(&asked);
         let before = self.links.iter().rposition(earlier);
         if let Some(before) = before {
-            // It stands for what was asked there.
+            // The new request replaces the subscriptions of the earlier one.
             self.frames.retain(|heard| heard.link != before);
         }
         let untold = before.map(|before| self.links[before].untold());
@@ -352,7 +354,8 @@ impl<'a> Player<'a> {
         Ok(())
     }
 
-    /// A poll that does not wait reads a page, unless that is how this client subscribes.
+    /// Returns whether this poll reads a page: it does not wait, and is not how the client
+    /// subscribes.
     fn is_page(&self, visit: &Visit) -> bool {
         // `min_position` waits for a write, not for what comes next.
         let waits = !visit.query("wait").is_empty() && visit.query("min_position").is_empty();
@@ -394,7 +397,7 @@ impl<'a> Player<'a> {
             }
             "ping" => {
                 let pong = json!({"type": "pong", "id": heard.frame["id"]});
-                // One that is silent answers none.
+                // A stalled link sends no pong.
                 drop(self.links[heard.link].send(&pong));
             }
             "unsubscribe" => {
@@ -408,7 +411,7 @@ impl<'a> Player<'a> {
         Ok(())
     }
 
-    /// Answers a page that was asked for.
+    /// Responds to a page request.
     pub(super) fn show(&mut self, name: &str, answer: &Value) -> Result<()> {
         let heard = self.named.get(name).context("no page has this name")?;
         let id = heard.frame["id"].as_u64().unwrap_or_default();
@@ -423,7 +426,7 @@ impl<'a> Player<'a> {
         Ok(())
     }
 
-    /// The link that a step means: named, else that of the topic, else the last one.
+    /// Returns the link that a step refers to: the named one, else the topic's, else the last one.
     pub(super) fn link(&mut self, step: &Value, topic: Option<&str>) -> Result<&mut Link> {
         let named = step["to"].as_str().map(|name| {
             let named = self.named.get(name);
@@ -439,7 +442,7 @@ impl<'a> Player<'a> {
         self.links.get_mut(number).context("no connection is open")
     }
 
-    /// What came and was not asked for, for messages.
+    /// Describes the unconsumed frames and lines, for error messages.
     fn unread(&self) -> String {
         let mut text = String::new();
         for heard in self.frames.iter().take(12) {
@@ -455,7 +458,7 @@ impl<'a> Player<'a> {
         text
     }
 
-    /// Nothing may be left that has a meaning.
+    /// Fails if any significant frame or line is left unconsumed.
     pub(super) async fn nothing_else(&mut self) -> Result<()> {
         self.until(AFTERWARDS, |_| Ok(None::<()>)).await?;
         let heard = self.frames.iter().find(|one| {

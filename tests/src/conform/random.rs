@@ -101,7 +101,7 @@ pub async fn run_seeds(plan: &Plan, seeds: RangeInclusive<u64>) -> Result<bool> 
     Ok(passed > 0 && failed == 0)
 }
 
-/// Takes one run after the other, behind a relay of its own.
+/// Executes runs one at a time, behind a relay of its own.
 async fn work<'a>(
     plan: &Plan,
     dir: &Path,

@@ -1,5 +1,5 @@
-//! The way between clients and real nodes: it cuts within a frame, delays, swallows, answers in place of a node that
-//! is gone, blocks one transport after the other, and limits requests as a proxy does.
+//! A proxy between clients and real nodes. It can reset connections mid-frame, delay or drop data,
+//! respond for a node that is down, block individual transports, and limit request sizes.
 
 use std::time::Duration;
 
@@ -12,24 +12,24 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::port::free_port;
 
-/// What happens to all connections that are open.
+/// A fault applied to all open connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// So many more bytes arrive at the client, then a reset.
+    /// Delivers `after` more bytes to the client, then resets.
     Cut { after: usize },
-    /// Nothing moves for so long, then it goes on.
+    /// Pauses traffic for this long.
     Delay(Duration),
-    /// What is sent either way is lost for so long, then a reset.
+    /// Drops traffic in both directions for this long, then resets.
     Swallow(Duration),
 }
 
-/// What new connections find.
+/// How new connections are treated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Weather {
     Fair,
-    /// A proxy whose server is gone.
+    /// Responds like a proxy whose upstream is down.
     BadGateway,
-    /// Requests for paths that begin so are reset.
+    /// Resets requests whose path has this prefix.
     Blocked(&'static str),
     /// Nothing listens, so a client knows that it has sent nothing.
     Down,
@@ -64,12 +64,12 @@ impl Limits {
     }
 }
 
-/// What a cut that waits for bytes waits at most.
+/// How long `Fault::Cut` waits for its remaining bytes.
 const QUIET: Duration = Duration::from_millis(300);
 /// After a refusal, the rest of the request is read for at most this long.
 const LINGER: Duration = Duration::from_secs(10);
 
-/// An address for each node.
+/// A proxy with one address for each node.
 pub(super) struct Relay {
     urls: Vec<String>,
     weather: watch::Sender<Weather>,
@@ -95,7 +95,7 @@ impl Relay {
                     listener = open;
                     let (node, faults) = (node.clone(), faults.subscribe());
                     let (now, limits) = (*weather.borrow(), *limits.borrow());
-                    // How it ends is for the client to notice.
+                    // Connection errors are for the client to handle.
                     tokio::spawn(
                         async move { drop(carry(client, &node, now, limits, faults).await) },
                     );
@@ -116,17 +116,17 @@ impl Relay {
         &self.urls
     }
 
-    /// From now on new connections find this.
+    /// Sets how new connections are treated.
     pub(super) fn turn(&self, weather: Weather) {
         self.weather.send_replace(weather);
     }
 
-    /// From now on new connections have these limits.
+    /// Sets the limits for new connections.
     pub(super) fn limit(&self, limits: Limits) {
         self.limits.send_replace(limits);
     }
 
-    /// Something happens to the connections that are open.
+    /// Applies a fault to the open connections.
     pub(super) fn strike(&self, fault: Fault) {
         self.faults.send_replace(Some(fault));
     }
@@ -202,7 +202,7 @@ async fn carry(
     }
     let connected = TcpStream::connect(node).await;
     let Ok(mut server) = connected else {
-        // As if the node's own port refused.
+        // Reset, as if the node's port had refused the connection.
         return Ok(client.set_zero_linger()?);
     };
     server.set_nodelay(true)?;
@@ -247,7 +247,7 @@ async fn carry(
     }
 }
 
-/// So many more bytes arrive at the client.
+/// Forwards up to `left` more bytes to the client.
 async fn last_bytes(client: &mut TcpStream, server: &mut TcpStream, mut left: usize) -> Result<()> {
     let mut buffer = vec![0; 4 << 10];
     while left > 0 {
@@ -257,12 +257,12 @@ async fn last_bytes(client: &mut TcpStream, server: &mut TcpStream, mut left: us
         client.write_all(&buffer[..passed]).await?;
         left -= passed;
     }
-    // Before a reset what has arrived must be read, or it is lost with it.
+    // A reset discards unread data, so give the client time to read it.
     sleep_until(Instant::now() + Duration::from_millis(10)).await;
     Ok(())
 }
 
-/// Reads both sides and passes nothing on.
+/// Reads and discards data from both sides.
 async fn lose(client: &mut TcpStream, server: &mut TcpStream) -> Result<()> {
     let (mut up, mut down) = (vec![0; 4 << 10], vec![0; 4 << 10]);
     loop {
@@ -271,7 +271,7 @@ async fn lose(client: &mut TcpStream, server: &mut TcpStream) -> Result<()> {
             read = server.read(&mut down) => read?,
         };
         if read == 0 {
-            // It stays open to the other side.
+            // The other side must not see the connection close.
             std::future::pending::<()>().await;
         }
     }

@@ -1,4 +1,4 @@
-//! All transcripts over all transports, with their answers divided in many places.
+//! Plays all transcripts over all transports, with the responses split at many places.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -13,10 +13,10 @@ use super::player::{Played, Staging, play};
 use super::script::{CAN, Script, read_all};
 use super::socket::Pieces;
 
-/// What takes longer than this is divided after each byte, and in no single places.
+/// A transcript that takes longer is played byte by byte, but not with individual splits.
 const LONG: Duration = Duration::from_secs(3);
 
-/// Plays the transcripts of a plan and says how each went. True: all passed.
+/// Plays the transcripts of a plan and prints each result. Returns true if all passed.
 pub async fn play_all(plan: &Plan) -> Result<bool> {
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("../clients/conformance/transcripts");
     let folder = plan.transcripts.as_deref().unwrap_or(&own);
@@ -119,7 +119,7 @@ pub async fn play_all(plan: &Plan) -> Result<bool> {
     Ok(failed.is_empty())
 }
 
-/// Plays a transcript whole, then with its answers byte by byte, then divided in single places.
+/// Plays a transcript with whole responses, then byte by byte, then with one split at a time.
 async fn in_pieces(script: &Script, staging: Staging, places: u64) -> Result<(Duration, u64)> {
     let Played { sent, took } = play(script, &staging).await?;
     let mut all = vec![Pieces::Each];

@@ -12,22 +12,22 @@ use super::door::Kind;
 #[derive(Clone, Debug)]
 pub(super) struct Script {
     pub(super) name: String,
-    /// What it tests, by the names of the design and the protocol.
+    /// The names of the design and protocol rules that it tests.
     pub(super) rules: Vec<String>,
     /// The transports that it is played over, each in turn. With `None` the client chooses.
     pub(super) over: Vec<Option<Kind>>,
-    /// What a client must have to play it: a transport, or `shared`.
+    /// The features that a client needs for it: a transport, or `shared`.
     pub(super) needs: Vec<String>,
     /// How many addresses the server has.
     pub(super) addresses: usize,
     /// Further members of the driver's `connect`.
     pub(super) connect: Map<String, Value>,
-    /// Members of `welcome` that differ from what a node says.
+    /// Members of `welcome` that differ from those of a real node.
     pub(super) welcome: Map<String, Value>,
     pub(super) steps: Vec<Value>,
 }
 
-/// What a step does: its first member.
+/// The step types. A step's first member gives its type.
 const STEPS: [&str; 14] = [
     "app", "expect", "serve", "send", "text", "ack", "error", "reply", "page", "saw", "cut",
     "stall", "door", "quiet",
@@ -57,7 +57,7 @@ pub(super) fn read_all(folder: &Path) -> Result<Vec<Script>> {
     Ok(scripts)
 }
 
-/// A transcript for each row of its `each`: the members of a row take the place of `@NAME`.
+/// Expands `each` into one transcript per row, substituting the row's members for `@NAME`.
 fn each(script: &Value) -> Result<Vec<Value>> {
     let Some(rows) = script["each"].as_array() else {
         return Ok(vec![script.clone()]);
@@ -99,7 +99,7 @@ fn filled(value: &Value, row: &Map<String, Value>) -> Value {
     }
 }
 
-/// What some clients lack, and `--without` names.
+/// The optional client features that `--without` accepts.
 pub(super) const CAN: [&str; 3] = ["shared", "status", "refresh"];
 
 impl Script {
@@ -110,7 +110,7 @@ impl Script {
         Self::members(value, name).with_context(|| format!("transcript `{name}`"))
     }
 
-    /// The same conversation with a client that says nothing of its connection.
+    /// Removes the status steps, for a client that does not report its connection status.
     pub(super) fn without_status(&mut self) {
         self.steps.retain(|step| step["saw"] != "status");
     }
@@ -171,7 +171,7 @@ impl Script {
     }
 }
 
-/// What a step does.
+/// Returns the type of a step.
 pub(super) fn step_of(step: &Value) -> Result<&'static str> {
     let found = STEPS.iter().find(|name| step.get(**name).is_some());
     found
@@ -179,7 +179,7 @@ pub(super) fn step_of(step: &Value) -> Result<&'static str> {
         .with_context(|| format!("what does this step do? {step}"))
 }
 
-/// The items of a frame as they are sent: `news 7-42 hi` is a message, `news 7-1..50` are fifty.
+/// Expands the item shorthand: `news 7-42 hi` is one message, and `news 7-1..50` is fifty.
 pub(super) fn items(of: &Value) -> Result<Value> {
     let mut out = Vec::new();
     for item in of.as_array().context("`items` is no array")? {
@@ -204,7 +204,7 @@ pub(super) fn items(of: &Value) -> Result<Value> {
     Ok(out.into())
 }
 
-/// An item with what every item has.
+/// Fills in the members that every item must have.
 fn whole(item: &Value) -> Value {
     let mut whole = item.clone();
     if whole["reason"].is_string() {
@@ -224,13 +224,13 @@ fn whole(item: &Value) -> Value {
     whole
 }
 
-/// Says which members of `found` are not as `wanted`; `null` wants none.
+/// Describes the members of `found` that differ from `wanted`. `null` requires absence.
 pub(super) fn difference(wanted: &Value, found: &Value, besides: &[&str]) -> Option<String> {
     let members = wanted.as_object()?.iter();
     let mut members = members.filter(|(name, _)| !besides.contains(&name.as_str()));
     members.find_map(|(name, value)| {
         let there = found.get(name).unwrap_or(&Value::Null);
-        // `*`: whatever it is, it is there.
+        // `*` matches any value that is present.
         let fits = there == value || (value == "*" && !there.is_null());
         (!fits).then(|| format!("`{name}` is {there}, expected {value}"))
     })

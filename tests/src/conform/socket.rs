@@ -1,4 +1,4 @@
-//! A connection whose answers arrive in pieces, and that can be cut at any byte.
+//! A connection that splits its responses into pieces and can be closed at any byte.
 
 use std::io;
 use std::pin::Pin;
@@ -14,26 +14,26 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 /// Long enough for the other side to read what has arrived.
 const APART: Duration = Duration::from_millis(4);
-/// After the last byte, before a reset: the kernel keeps single bytes until earlier ones are acked, which takes up to
-/// 40 ms while the other side says nothing, and drops them with a reset.
+/// The delay between the last byte and a reset. The kernel holds small writes until earlier ones
+/// are acked, which takes up to 40 ms with a silent peer, and a reset discards them.
 pub(super) const ARRIVED: Duration = Duration::from_millis(120);
-/// Of bytes that are sent one by one, so many go between two pauses.
+/// When sending byte by byte, the number of bytes between two pauses.
 const RUN: u64 = 13;
-/// Beyond so many nothing new comes apart.
+/// Splitting beyond this many bytes would test nothing new.
 const ALONE: u64 = 4 << 10;
 
-/// Where the answers of a run are divided.
+/// Where the responses of a run are split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pieces {
     /// Nowhere.
     Whole,
     /// After each byte.
     Each,
-    /// After so many bytes of all that is sent.
+    /// After this many bytes in total.
     At(u64),
 }
 
-/// What the connections of a run share: where they divide, and how much was sent.
+/// State shared by the connections of a run: where to split, and how much has been sent.
 #[derive(Debug)]
 pub(super) struct Knife {
     pieces: Pieces,
@@ -53,7 +53,7 @@ impl Knife {
         self.sent.load(Ordering::Relaxed)
     }
 
-    /// How many of `wanted` bytes leave at once.
+    /// Returns how many of `wanted` bytes to send in one write.
     fn most(&self, wanted: usize) -> usize {
         match self.pieces {
             Pieces::Whole => wanted,
@@ -66,7 +66,7 @@ impl Knife {
         }
     }
 
-    /// So many have left. True: the next ones come apart.
+    /// Records sent bytes. Returns true if a pause must separate them from the next ones.
     fn on_sent(&self, count: usize) -> bool {
         let count = count as u64;
         let sent = self.sent.fetch_add(count, Ordering::Relaxed) + count;
@@ -82,11 +82,11 @@ impl Knife {
 #[derive(Debug)]
 pub(super) struct Cutter {
     ended: CancellationToken,
-    /// Without a reset: as a process closes its socket.
+    /// Whether to close normally instead of with a reset.
     politely: AtomicBool,
-    /// So many bytes may leave, then it is cut.
+    /// The number of bytes that may be sent before the connection is closed.
     left: AtomicU64,
-    /// It is cut as soon as nothing waits to be written.
+    /// Whether to close as soon as all pending data is written.
     last: AtomicBool,
 }
 
@@ -102,34 +102,34 @@ impl Default for Cutter {
 }
 
 impl Cutter {
-    /// Now, with a reset.
+    /// Resets the connection immediately.
     pub(super) fn reset(&self) {
         self.now(true);
     }
 
-    /// Now, as a process that ends.
+    /// Closes the connection immediately, as an exiting process would.
     pub(super) fn end(&self) {
         self.now(false);
     }
 
-    /// Now: with a reset, or as a process that ends.
+    /// Closes the connection immediately, with a reset if `resets` is true.
     pub(super) fn now(&self, resets: bool) {
         self.politely.store(!resets, Ordering::Relaxed);
         self.ended.cancel();
     }
 
-    /// Once all that was handed to the connection has left.
+    /// Closes the connection once all pending data is written.
     pub(super) fn once_written(&self, resets: bool) {
         self.politely.store(!resets, Ordering::Relaxed);
         self.last.store(true, Ordering::Relaxed);
     }
 
-    /// Once so many more bytes have left.
+    /// Resets the connection after `bytes` more bytes have been sent.
     pub(super) fn reset_after(&self, bytes: u64) {
         self.left.store(bytes, Ordering::Relaxed);
     }
 
-    /// Waits for the cut.
+    /// Waits until the connection is closed through this handle.
     pub(super) async fn cut(&self) {
         self.ended.cancelled().await;
     }
@@ -142,7 +142,7 @@ pub(super) struct Socket {
     cutter: Arc<Cutter>,
     ended: Pin<Box<WaitForCancellationFutureOwned>>,
     pause: Option<Pin<Box<Sleep>>>,
-    /// Before the cut that comes once all is written.
+    /// The delay between the last write and the close.
     rest: Option<Pin<Box<Sleep>>>,
 }
 
@@ -159,7 +159,7 @@ impl Socket {
         }
     }
 
-    /// An error once it is cut.
+    /// Returns an error once the cutter has closed the connection.
     fn poll_cut(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if self.ended.as_mut().poll(cx).is_pending() {
             return Ok(());
@@ -213,7 +213,7 @@ impl AsyncWrite for Socket {
         Poll::Ready(Ok(sent))
     }
 
-    /// Who writes here calls this once it has nothing left to write.
+    /// The writer flushes when it has nothing left to write, which triggers a deferred close.
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
         if self.cutter.last.load(Ordering::Relaxed) {

@@ -1,11 +1,11 @@
-//! How HTTP spells the frames of a WebSocket: URLs as `subscribe`s, and frames as server-sent events.
+//! Maps WebSocket frames to HTTP: URLs to `subscribe` frames, and frames to server-sent events.
 
 use fanfare_core::cursor::Cursor;
 use serde_json::{Value, json};
 
 use super::door::Visit;
 
-/// The frames that the URL of a stream or a poll amounts to: one `subscribe` a topic.
+/// Converts the URL of a stream or a poll into one `subscribe` frame per topic.
 pub(super) fn asked(visit: &Visit) -> Vec<Value> {
     let froms = visit.query("from");
     let cursors = [
@@ -28,7 +28,7 @@ pub(super) fn asked(visit: &Visit) -> Vec<Value> {
     topics.map(subscribe).collect()
 }
 
-/// Says in `from` where a `subscribe` begins, as a node reads it: a position in a cursor goes first.
+/// Sets `from` to the start that a node would use: a position in a cursor takes precedence.
 pub(super) fn place(frame: &mut Value, hello: Option<&Value>) {
     let own = frame["cursor"].as_str();
     let cursor = own.or_else(|| hello?["cursor"].as_str());
@@ -44,7 +44,8 @@ pub(super) fn place(frame: &mut Value, hello: Option<&Value>) {
     }
 }
 
-/// A frame as server-sent events. `cursors`: one for each item, or that of another frame; an empty one is left out.
+/// Encodes a frame as server-sent events. `cursors` has one cursor per item, or a single one for
+/// any other frame. Empty cursors are omitted.
 pub(super) fn events(frame: &Value, cursors: &[String]) -> String {
     let event = |name: &str, cursor: &str, data: &Value| {
         let name = match name {

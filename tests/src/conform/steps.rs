@@ -14,9 +14,9 @@ use super::script::{self, step_of};
 
 /// How long the application has to see something.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// A connection that dies after it was opened lives so long.
+/// The lifetime of a connection that is closed soon after it opens.
 const SHORT: Duration = Duration::from_millis(30);
-/// What a proxy says whose server is gone.
+/// The error page of a proxy whose upstream is down.
 const PAGE: &str = "<html><body><h1>Sorry</h1><p>{\"code\":\"no problem\"}</p></body></html>";
 
 impl Player<'_> {
@@ -95,7 +95,7 @@ impl Player<'_> {
         Ok(())
     }
 
-    /// The step with members of earlier frames in the place of `$NAME.MEMBER`.
+    /// Substitutes members of earlier frames for `$NAME.MEMBER` in a step.
     fn resolved(&self, step: &Value, number: u64) -> Result<Value> {
         let mut step = numbered(step, number);
         let members = step["expect"].as_object_mut().context("no object")?;
@@ -113,7 +113,7 @@ impl Player<'_> {
         Ok(step)
     }
 
-    /// `serve`: a `subscribe` comes and is answered.
+    /// `serve`: expects a `subscribe` and responds to it.
     async fn serve(&mut self, step: &Value) -> Result<()> {
         let mut asked = step.clone();
         asked["expect"] = json!({"type": "subscribe", "topic": step["serve"]});
@@ -177,7 +177,7 @@ impl Player<'_> {
         Ok(())
     }
 
-    /// `ack`: a draft is placed; with `count`, several one after the other.
+    /// `ack`: acknowledges a draft, or `count` consecutive drafts.
     fn ack(&mut self, step: &Value) -> Result<()> {
         let name = text(step, "ack");
         let Some(count) = step["count"].as_u64() else {
@@ -256,7 +256,7 @@ impl Player<'_> {
         let found = self.until(limit, |player| {
             let wanted = |line: &Value| {
                 let same = |name: &str| step.get(name).is_none_or(|value| line[name] == *value);
-                // Those between are of no interest.
+                // Intermediate statuses are ignored.
                 same("saw")
                     && same("as")
                     && (!is_status || script::difference(step, line, &besides).is_none())
@@ -309,7 +309,7 @@ impl Player<'_> {
         Ok(())
     }
 
-    /// `door`: what visitors find from now on, at one address (`at`) or all.
+    /// `door`: sets how new requests are treated, at one address (`at`) or at all of them.
     async fn door(&mut self, step: &Value) -> Result<()> {
         let only = (step["at"] == "last").then_some(self.address);
         for (at, door) in self.doors.iter_mut().enumerate() {
@@ -341,7 +341,7 @@ impl Player<'_> {
         Ok(())
     }
 
-    /// A visitor finds something else than the server.
+    /// Applies a `door` rule to a request instead of serving it.
     pub(super) fn turn_away(&mut self, visit: Visit, rule: &Value) {
         let cutter = std::sync::Arc::clone(&visit.cutter);
         let opened = |visit| {
@@ -358,9 +358,9 @@ impl Player<'_> {
                 visit.say(status.unwrap_or(502), "text/html", PAGE);
             }
             Value::Object(_) => visit.refuse(rule),
-            // The connection stays open, and nothing comes.
+            // The connection stays open without a response.
             rule if rule == "silent" => self.silent.push(visit),
-            // Opened, and nothing after that: as behind a proxy that buffers.
+            // The stream opens but delivers nothing, as behind a buffering proxy.
             rule if rule == "mute" => {
                 let mut link = opened(visit);
                 link.stall();
@@ -378,7 +378,7 @@ impl Player<'_> {
     }
 }
 
-/// The step with a number in the place of each `#`.
+/// Substitutes a number for each `#` in a step.
 fn numbered(value: &Value, number: u64) -> Value {
     match value {
         Value::String(text) if text == "#" => json!(number),

@@ -1,5 +1,5 @@
-//! The client, cut off from three real nodes again and again, under load: what its application saw is judged as one
-//! session that was never interrupted.
+//! Repeatedly disconnects a client from three real nodes under load. What its application observed
+//! is checked as if it were one uninterrupted session.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -25,16 +25,16 @@ use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use crate::wire::grpc::pb::topic_admin_client::TopicAdminClient;
 use crate::wire::grpc::{self, pb};
 
-/// After the last fault everything must be well again within this time.
+/// The time allowed for recovery after the last fault.
 const HEAL: Duration = Duration::from_secs(60);
-/// A client that is on its own waits for its back-off.
+/// The time allowed for a client to reconnect without `retry`, which includes its backoff.
 const ALONE: Duration = Duration::from_secs(90);
-/// Whoever waits presses the button again after this time.
+/// The interval at which `retry` is called while waiting.
 const PRESSED: Duration = Duration::from_millis(500);
-/// So many messages arrive between two cuts.
+/// The number of messages delivered between two disconnects.
 const BETWEEN: u64 = 10;
 
-/// Cuts the client off so many times. True: its application noticed nothing.
+/// Disconnects the client `reconnects` times. Returns true if its application was unaffected.
 pub async fn torture(plan: &Plan, reconnects: u64) -> Result<bool> {
     let scratch = tempfile::tempdir()?;
     let dir = plan.keep.as_deref().unwrap_or(scratch.path());
@@ -64,12 +64,13 @@ pub async fn torture(plan: &Plan, reconnects: u64) -> Result<bool> {
         if number % 100 == 50 {
             kill(&mut cluster, &witness).await?;
         }
-        // Every two hundredth time it comes back by itself.
+        // One time in 200, the client must reconnect without `retry`.
         let alone = number % 200 == 199;
         let before = witness.seen();
         let limit = if alone { ALONE } else { HEAL };
         let goes_on = witness.until(limit, |witness| witness.seen() >= before + BETWEEN);
-        // A client that has not noticed the cut yet has no reason to connect, and backs off afterwards.
+        // Keep calling `retry`: a client that has not noticed the disconnect yet ignores the call
+        // and backs off afterwards.
         let pressing = async {
             if alone {
                 return std::future::pending().await;
@@ -103,7 +104,7 @@ pub async fn torture(plan: &Plan, reconnects: u64) -> Result<bool> {
     judge(&cluster, &book, dir).await
 }
 
-/// What happens to the connections this time, and for how long: its name.
+/// Injects the fault for this round, waits for it to end, and returns its name.
 async fn strike(relay: &Relay, number: u64) -> String {
     let after = rand::rng().random_range(0..400);
     let cut = Fault::Cut { after };
@@ -121,7 +122,7 @@ async fn strike(relay: &Relay, number: u64) -> String {
     };
     relay.turn(weather);
     relay.strike(fault);
-    // So long it lasts; a delay ends with a cut.
+    // Wait for the duration of the fault. A delay is followed by a reset.
     sleep(some_time).await;
     if matches!(fault, Fault::Delay(_)) {
         relay.strike(cut);
@@ -140,7 +141,7 @@ async fn kill(cluster: &mut Processes, witness: &Witness) -> Result<()> {
     node.ready().await
 }
 
-/// Nothing may be trimmed while a client is away.
+/// Sets retention high enough that nothing is trimmed while a client is disconnected.
 async fn retain(grpc: &str) -> Result<()> {
     let mut admin = TopicAdminClient::new(grpc::channel(grpc).await?);
     let rules = pb::Rules {
@@ -185,7 +186,7 @@ async fn judge(cluster: &Processes, book: &Book, dir: &Path) -> Result<bool> {
     lines.iter().try_for_each(|line| recorder.record(line))?;
     recorder.flush()?;
     let mut judge = Judge::of(Run {
-        // All that was acked was waited for.
+        // The run has already waited for every acked message.
         heal_ms: 0,
         dedup_ms: None,
         ..Run::with_replicas(held.replicas)
@@ -198,7 +199,7 @@ async fn judge(cluster: &Processes, book: &Book, dir: &Path) -> Result<bool> {
     Ok(clean)
 }
 
-/// Where a node stands with each topic.
+/// Returns the head of each topic on a node.
 async fn heads(holding: &finals::Holding) -> Result<BTreeMap<String, Position>> {
     let mut admin = ClusterAdminClient::new(grpc::channel(&holding.grpc).await?);
     let mut heads = BTreeMap::new();
@@ -212,7 +213,7 @@ async fn heads(holding: &finals::Holding) -> Result<BTreeMap<String, Position>> 
     Ok(heads)
 }
 
-/// Progress: a closed standard error stops nothing.
+/// Prints progress. A closed standard error is ignored.
 fn say(line: &str) -> Result<()> {
     drop(writeln!(std::io::stderr(), "{line}"));
     Ok(())

@@ -1,4 +1,5 @@
-//! The drivers of a torture run: one publishes, one reads, and the book has what their applications saw.
+//! The two drivers of a torture run, a publisher and a subscriber. Their observations are recorded
+//! in the book.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,10 +22,10 @@ use crate::wait;
 pub(super) const TOPICS: [&str; 2] = ["torture.a", "torture.b"];
 const READER: &str = "reader";
 const PUBLISHER: &str = "publisher";
-/// Below the thousand that a client keeps.
+/// The limit on pending drafts, below the 1,000 that a client queues.
 const MOST: usize = 800;
 
-/// What both drivers said so far.
+/// The state reported by both drivers so far.
 #[derive(Default)]
 struct Notes {
     /// Drafts without an outcome, by their number.
@@ -33,7 +34,7 @@ struct Notes {
     reached: Mutex<BTreeMap<String, Position>>,
     seen: AtomicU64,
     over: AtomicBool,
-    /// What must not be: the first of it.
+    /// The first violation, if any.
     wrong: Mutex<Option<String>>,
 }
 
@@ -47,7 +48,7 @@ pub(super) struct Witness {
 }
 
 impl Witness {
-    /// Starts both. Publishing begins once the reader's subscriptions are answered.
+    /// Starts both drivers. Publishing begins once the subscriptions are confirmed.
     pub(super) async fn start(
         driver: &str,
         urls: &[String],
@@ -132,7 +133,7 @@ impl Witness {
         self.publisher.lock().await.tell(&retry).await
     }
 
-    /// Waits for something that the drivers say.
+    /// Waits until the drivers' output satisfies a condition.
     pub(super) async fn until(&self, limit: Duration, is: impl Fn(&Self) -> bool) -> Result<()> {
         let waited = wait::until("the clients", limit, || async {
             if let Some(wrong) = &*self.notes.wrong.lock() {
@@ -150,7 +151,8 @@ impl Witness {
         waited.await.with_context(told)?.with_context(told)
     }
 
-    /// Publishes nothing new; waits until each draft has its outcome and all that was acked was read; ends both.
+    /// Stops publishing, waits until every draft has an outcome and every acked message is
+    /// delivered, and stops both drivers.
     pub(super) async fn finish(&mut self, limit: Duration) -> Result<()> {
         self.notes.over.store(true, Ordering::Relaxed);
         // A draft whose outcome is unknown is tried for a minute.
@@ -182,7 +184,7 @@ impl Witness {
 }
 
 impl Notes {
-    /// Notes what a driver says.
+    /// Records a line of a driver's output.
     fn hear(&self, book: &Book, by: &str, line: &Value) -> Result<()> {
         let text = |member: &str| line[member].as_str().unwrap_or_default().to_owned();
         let place = |member: &str| text(member).parse::<Position>().map_err(anyhow::Error::msg);
@@ -260,7 +262,7 @@ impl Notes {
         Ok(())
     }
 
-    /// The draft of this name has its outcome.
+    /// Removes a draft from the pending ones because it has an outcome.
     fn ended(&self, name: &str) -> Result<(u64, &'static str)> {
         let op = name.parse()?;
         let topic = self.waiting.lock().remove(&op);
@@ -268,7 +270,8 @@ impl Notes {
     }
 }
 
-/// Publishes at a rate, in turn to each topic, while the client keeps up. What a busy machine delays is made up for.
+/// Publishes round-robin to the topics at a fixed rate while the client keeps up. Catches up after
+/// delays on a busy machine.
 async fn publish(
     driver: Arc<tokio::sync::Mutex<Driver>>,
     book: Arc<Book>,

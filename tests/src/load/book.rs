@@ -1,4 +1,4 @@
-//! The book of a run: every observation with its time, and what was acked, for those who wait.
+//! The book of a run: every observation with its timestamp, and the acked positions to wait for.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use crate::wire::session::Node;
 
-/// All that was seen, by all clients of the run.
+/// The observations of all clients of a run.
 pub struct Book {
     clock: RealClock,
     lines: Mutex<Vec<Line>>,
@@ -19,19 +19,19 @@ pub struct Book {
     acked: Mutex<BTreeMap<String, Position>>,
     /// Draft of each payload's hash.
     drafts: Mutex<BTreeMap<String, String>>,
-    /// Until when packets of clients were lost on the way to a node, by its edge.
+    /// By edge address, the time until which client packets to that node may have been lost.
     deaf: Mutex<BTreeMap<String, Duration>>,
     next_op: AtomicU64,
     acks: AtomicU64,
     messages: AtomicU64,
-    /// When nothing new is published any more, in nanoseconds of the run.
+    /// When publishing ends, in nanoseconds since the start of the run.
     end: AtomicU64,
     settle: Duration,
 }
 
 impl Book {
-    /// An empty book; the run's time begins now. Publishing ends after `length`, and whoever has
-    /// not read everything `settle` later never will.
+    /// Creates an empty book and starts the run's clock. Publishing ends after `length`, and
+    /// subscribers then have `settle` to catch up.
     pub fn new(length: Duration, settle: Duration) -> Self {
         let clock = RealClock::new();
         let end = AtomicU64::new(nanos(clock.now() + length));
@@ -49,29 +49,29 @@ impl Book {
         }
     }
 
-    /// Time of the run.
+    /// Returns the time since the start of the run.
     pub fn now(&self) -> Duration {
         self.clock.now()
     }
 
-    /// The same, as lines have it.
+    /// Returns `now` in nanoseconds, as used in lines.
     pub fn nanos(&self) -> u64 {
         nanos(self.now())
     }
 
-    /// Notes that a node's trouble is about to begin, or is over.
+    /// Records that a fault on a node is about to begin, or has ended.
     pub fn trouble(&self, node: &Node, what: Trouble, over: bool) {
         let node = node.edge.clone();
         self.note("run", Event::Trouble { node, what, over });
     }
 
-    /// From now on, packets of clients may be lost on the way to a node, or are not any more.
+    /// Records whether client packets to a node may be lost from now on.
     pub(crate) fn deaf(&self, node: &Node, deaf: bool) {
         let until = if deaf { Duration::MAX } else { self.now() };
         self.deaf.lock().insert(node.edge.clone(), until);
     }
 
-    /// True if that was so at any moment since then.
+    /// Returns true if client packets to a node may have been lost at any time after `since`.
     pub(crate) fn was_deaf(&self, node: &Node, since: Duration) -> bool {
         let deaf = self.deaf.lock();
         deaf.get(&node.edge).is_some_and(|until| *until >= since)
@@ -109,22 +109,22 @@ impl Book {
         self.lines.lock().push(line);
     }
 
-    /// Nothing new is published from now on.
+    /// Ends publishing now.
     pub fn close(&self) {
         self.end.fetch_min(nanos(self.now()), Ordering::Relaxed);
     }
 
-    /// When nothing new is published any more.
+    /// Returns the time at which publishing ends.
     pub fn end(&self) -> Duration {
         Duration::from_nanos(self.end.load(Ordering::Relaxed))
     }
 
-    /// When what is still missing is counted as missing.
+    /// Returns the deadline after which undelivered messages count as missing.
     pub fn give_up(&self) -> Duration {
         self.end() + self.settle
     }
 
-    /// A number no other sending of the run has.
+    /// Returns a unique id for a publish attempt.
     pub fn op(&self) -> u64 {
         self.next_op.fetch_add(1, Ordering::Relaxed)
     }
@@ -152,7 +152,7 @@ impl Book {
         self.lines.lock().get(n..).unwrap_or_default().to_vec()
     }
 
-    /// All lines by time; the book is empty afterwards.
+    /// Removes and returns all lines, sorted by time.
     pub fn take(&self) -> Vec<Line> {
         let mut lines = std::mem::take(&mut *self.lines.lock());
         lines.sort_by_key(|line| line.t);

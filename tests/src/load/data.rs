@@ -1,5 +1,5 @@
-//! What constant load does to a node: bytes of its data directory and memory over time, and how
-//! long it takes to start again with all that it keeps.
+//! Measures a node under constant load: data directory size and memory over time, and how long it
+//! takes to restart with all of its data.
 
 use std::fmt;
 use std::io::Write as _;
@@ -25,34 +25,34 @@ const MIB: f64 = (1 << 20) as f64;
 #[derive(Clone, Debug)]
 pub struct Sample {
     pub at: Duration,
-    /// Bytes that one copy of what all topics retain takes, by the nodes' own count.
+    /// The size of one copy of all retained messages, as reported by the nodes.
     pub retained: u64,
-    /// Of each node: bytes its data directory takes on disk, and its resident memory.
+    /// For each node, the size of its data directory and its resident memory.
     pub nodes: Vec<(u64, u64)>,
 }
 
-/// A node stopped in order and started again under the load.
+/// A graceful restart of a node under load.
 #[derive(Clone, Debug)]
 pub struct Restart {
     pub node: String,
     /// Bytes of its data directory when it was stopped.
     pub data: u64,
     pub retained: u64,
-    /// From SIGTERM to its end.
+    /// The time from SIGTERM to exit.
     pub stop: Duration,
-    /// From its start to a `/readyz` that says so.
+    /// The time from start until `/readyz` succeeds.
     pub ready: Duration,
     /// From its start until no replica lags.
     pub caught_up: Duration,
 }
 
-/// What was seen.
+/// The results of the measurement.
 #[derive(Clone, Debug)]
 pub struct DataReport {
     pub names: Vec<String>,
     pub samples: Vec<Sample>,
     pub restart: Restart,
-    /// Most bytes that a data directory may take.
+    /// The size limit of a data directory, in bytes.
     pub most: Option<u64>,
 }
 
@@ -63,12 +63,12 @@ impl DataReport {
         all.map(|(data, _)| *data).max().unwrap_or(0)
     }
 
-    /// True unless a directory was ever larger than it may be.
+    /// Returns true if no data directory ever exceeded the limit.
     pub fn is_within(&self) -> bool {
         self.most.is_none_or(|most| self.largest() <= most)
     }
 
-    /// The same for programs.
+    /// Returns the report as JSON.
     pub fn json(&self) -> Value {
         let sample = |sample: &Sample| {
             let nodes = sample.nodes.iter();
@@ -151,7 +151,7 @@ impl fmt::Display for Sample {
     }
 }
 
-/// Watches the load for the plan's minutes, then starts the last node again under it.
+/// Samples the nodes for the planned duration, then restarts the last node under load.
 pub(super) async fn watch(
     plan: &Plan,
     cluster: &mut Processes,
@@ -165,7 +165,7 @@ pub(super) async fn watch(
         tick.tick().await;
         let at = traffic.book().now().saturating_sub(begun);
         let sample = sample(cluster, at).await?;
-        // Progress is a courtesy: a closed stderr stops nothing.
+        // Progress output is optional, so a closed stderr is ignored.
         drop(writeln!(std::io::stderr(), "{sample}"));
         samples.push(sample);
         if at >= length {
@@ -229,8 +229,8 @@ async fn restart(plan: &Plan, cluster: &mut Processes) -> Result<Restart> {
     })
 }
 
-/// Bytes retained of all topics, by what the first node says. On a busy machine a leader may not
-/// hear its majority for a moment: then it is asked again.
+/// Returns the retained bytes of all topics, according to the first node. Retries, because on a
+/// busy machine a leader may briefly lose contact with its quorum.
 async fn retained(cluster: &Processes) -> Result<u64> {
     let limit = Duration::from_secs(60);
     let often = Duration::from_millis(500);
@@ -256,7 +256,7 @@ async fn listed(cluster: &Processes) -> Result<u64> {
     }
 }
 
-/// Bytes that a directory takes on disk. What vanishes meanwhile counts nothing.
+/// Returns the disk usage of a directory. Files that are deleted meanwhile are not counted.
 fn on_disk(dir: &Path) -> Result<u64> {
     let mut bytes = 0;
     for entry in std::fs::read_dir(dir).with_context(|| dir.display().to_string())? {

@@ -1,5 +1,4 @@
-//! The endpoints that clients know, as a list that changes under them, and how they choose among them: what a
-//! balancer would do.
+//! The changing list of endpoints that clients use, with the selection logic of a load balancer.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,7 +25,7 @@ impl Endpoint {
     }
 }
 
-/// A subscriber's stay with a node, which counts until it is dropped.
+/// A subscriber's session on a node, which is counted until this is dropped.
 pub(crate) struct Stay {
     pub(crate) node: Node,
     sessions: Arc<AtomicUsize>,
@@ -45,15 +44,15 @@ impl Endpoints {
         Self(Arc::new(RwLock::new(endpoints.collect())))
     }
 
-    /// The `n`-th endpoint, around and around; none if the list is empty.
+    /// Returns the `n`-th endpoint, wrapping around, or `None` if the list is empty.
     pub fn at(&self, n: usize) -> Option<Node> {
         let endpoints = self.0.read();
         let endpoint = endpoints.get(n % endpoints.len().max(1));
         endpoint.map(|endpoint| endpoint.node.clone())
     }
 
-    /// Where a subscriber goes that comes from `last`: of two other nodes the one with fewer sessions, as the proxy
-    /// files of deploy/ have it.
+    /// Chooses the next node for a subscriber that was on `last`: the one of two other nodes that
+    /// has fewer sessions, as in the proxy configurations in deploy/.
     pub(crate) fn stay(&self, last: &Node) -> Option<Stay> {
         let endpoints = self.0.read();
         let others = endpoints.iter().filter(|other| other.node != *last);
@@ -72,7 +71,7 @@ impl Endpoints {
         endpoints.iter().map(|e| e.node.clone()).collect()
     }
 
-    /// A node is reached from now on.
+    /// Adds a node to the list.
     pub fn open(&self, node: Node) {
         let mut endpoints = self.0.write();
         if endpoints.iter().all(|known| known.node != node) {
@@ -80,7 +79,7 @@ impl Endpoints {
         }
     }
 
-    /// A node is not given to anybody any more; who has a session there keeps it.
+    /// Removes a node from the list. Its existing sessions continue.
     pub fn close(&self, node: &Node) {
         let mut endpoints = self.0.write();
         endpoints.retain(|known| known.node != *node);

@@ -1,4 +1,4 @@
-//! What the nodes hold when all is over: every shard of every node, as observations.
+//! Records the final contents of every shard on every node as observations.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::wire::session::Node;
 /// Which replicas the cluster has, by its own view.
 pub(crate) struct Holdings {
     pub(crate) nodes: Vec<Holding>,
-    /// Replicas of a shard; of the shard that has most.
+    /// The highest replica count of any shard.
     pub(crate) replicas: usize,
     shards: u32,
 }
@@ -40,7 +40,7 @@ pub(crate) fn shard_of(topic: &str, shards: u32) -> u32 {
         .map_or(0, |name: TopicName| name.shard(shards).0)
 }
 
-/// Asks a node who holds what.
+/// Asks a node where the replicas are.
 pub(crate) async fn holdings(endpoint: &Node) -> Result<Holdings> {
     let mut admin = ClusterAdminClient::new(grpc::channel(&endpoint.grpc).await?);
     let view = admin.get_view(pb::GetViewRequest {}).await?.into_inner();

@@ -1,5 +1,6 @@
-//! Presence in a rolling upgrade from a release without it: new nodes refuse all of it as old ones do, and harm
-//! nobody with that, until the level is raised. Then it works at every node, without a restart.
+//! Checks presence during a rolling upgrade from a release without it. Until the feature level is
+//! raised, new nodes must reject presence requests as old nodes do, without side effects.
+//! Afterwards presence must work on every node without a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +20,7 @@ use crate::wire::ws::Ws;
 
 const TOPIC: &str = "upgrade.here";
 const MEMBERS: &str = "$members.upgrade.here";
-/// What a new node must advise.
+/// The command that a new node's error must suggest.
 const ADVICE: &str = "fanfare cluster upgrade";
 /// Counters of a node that rise when a link of it breaks.
 const BREAKS: [&str; 2] = [
@@ -59,12 +60,12 @@ impl Refusals {
         Ok(Some(Self(all)))
     }
 
-    /// A new node gives the codes of an old one, and says what to do.
+    /// Verifies that a new node returns the same codes as an old one, and suggests the fix.
     async fn are_those_of(&self, node: &Node) -> Result<()> {
         let new = Self::of(node).await?;
         let new = new.with_context(|| format!("{} offers presence", node.edge))?;
         for ((what, old), new) in self.0.iter().zip(new.0.values()) {
-            // Early releases ask for a credential for topics of the system, though none would help.
+            // Early releases ask for a credential for system topics, although none would help.
             let is_corrected = matches!(&*old.code, "unauthenticated" | "forbidden")
                 && new.code == "invalid_topic";
             ensure!(
@@ -72,7 +73,7 @@ impl Refusals {
                 "{what}: the old release says `{old}`, the new one `{new}`"
             );
         }
-        // Here an old node has no word of its own: it lacks the service, and overlooks the grant.
+        // An old node has no comparable error here: it lacks the service and ignores the grant.
         for (what, asked) in [
             ("Presence.List", ask(Way::Grpc, node, TOPIC).await.map(drop)),
             (
@@ -91,10 +92,11 @@ impl Refusals {
 }
 
 impl Operator<'_> {
-    /// The first `new` nodes run the new release, and the level is still the old one.
+    /// Verifies the rejections while the first `new` nodes are upgraded and the level is unchanged.
     pub(super) async fn refuses_presence(&self, old: &Refusals, new: usize) -> Result<()> {
         let (new, others) = self.cluster.nodes.split_at(new);
-        // A leader may change at any time, and links with it. What the requests break, they break every time.
+        // Retry, because a leader change can break links at any time. A link that these requests
+        // break would break on every attempt.
         let undisturbed = wait::until_every("no link to break", self.limit(), LOOK, || async {
             let before = self.breaks().await?;
             for process in new {
@@ -130,8 +132,8 @@ impl Operator<'_> {
         Ok(all)
     }
 
-    /// The level has been raised: people join each node over every transport, and every node lists them all, and
-    /// nobody who was refused.
+    /// Verifies presence after the level is raised: members join each node over every transport,
+    /// and every node lists all of them and none that was rejected earlier.
     pub(super) async fn has_presence(&self) -> Result<()> {
         let (mut connections, mut joined) = (Vec::new(), BTreeSet::new());
         for process in &self.cluster.nodes {
@@ -141,7 +143,7 @@ impl Operator<'_> {
                 Ok(())
             })
             .await?;
-            // A long poll would hold the others up until the first polls have run out.
+            // A long poll would delay the other joins until the first polls had expired.
             let quick = |transport: &Transport| *transport != Transport::LongPoll;
             for transport in Transport::ALL.into_iter().filter(quick) {
                 let id = format!("{}-{transport}", process.name);
@@ -163,7 +165,7 @@ impl Operator<'_> {
             let event = follow(Transport::Ws, node).await?;
             ensure!(event == "$members", "{MEMBERS} begins with {event}");
         }
-        // Its name would be taken if a refusal had made it all the same.
+        // This name would be taken if a rejected request had created the key anyway.
         create_key(&self.cluster.nodes[0].node, "here").await?;
         let count = joined.len();
         tell(&format!(
@@ -190,7 +192,7 @@ async fn offers_presence(node: &Node) -> Result<bool> {
     Ok(features.any(|feature| feature == "presence"))
 }
 
-/// The event of the first message of the topic's members.
+/// Subscribes to the topic's members and returns the event of the first message.
 async fn follow(transport: Transport, node: &Node) -> Result<String> {
     let path = match transport {
         Transport::Ws => return follow_ws(node).await,
@@ -198,7 +200,7 @@ async fn follow(transport: Transport, node: &Node) -> Result<String> {
         Transport::ShortPoll => Some("poll"),
         _ => None,
     };
-    // A session would not tell the code of a refusal.
+    // `Session` does not expose the error code, so send the request directly.
     if let Some(path) = path {
         let url = format!("/v1/{path}?topic={}", http::encode(MEMBERS));
         let asked = tokio::time::timeout(Duration::from_secs(30), http::get(&node.edge, &url));

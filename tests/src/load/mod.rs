@@ -1,5 +1,5 @@
-//! Load on a cluster: publishers over gRPC to all nodes, subscribers over every transport, kills or
-//! planned operations on the way, and a judgement of everything that clients were told.
+//! A load test: gRPC publishers on all nodes, subscribers on every transport, kills or planned
+//! operations during the run, and a check of everything that the clients observed.
 
 mod book;
 mod data;

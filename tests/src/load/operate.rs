@@ -1,5 +1,5 @@
-//! Planned operations in turn, by the commands of an operator, each begun when all is calm after
-//! the one before: shards led and replicated, clients at their rate.
+//! Runs planned operations in sequence with operator commands. Each starts once the cluster is
+//! stable: all shards have leaders and replicas, and the clients run at their rate.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -19,12 +19,12 @@ use crate::wait;
 use crate::wire::grpc::pb;
 use crate::wire::session::Node;
 
-/// How often the cluster is looked at.
+/// The interval between checks of the cluster.
 const LOOK: Duration = Duration::from_millis(200);
-/// Share of the rate, in percent, at which the load counts as running at its rate.
+/// The percentage of the planned rate at which the load counts as running normally.
 const AT_RATE: u64 = 80;
 
-/// Who carries the operations out.
+/// Executes the operations.
 pub(super) struct Operator<'a> {
     pub(super) plan: &'a Plan,
     pub(super) cluster: &'a mut Processes,
@@ -42,7 +42,7 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Carries all out. Afterwards every node that is left runs, and no other.
+    /// Executes all operations. Afterwards exactly the remaining members are running.
     pub(super) async fn carry_out(mut self, operations: &[Operation]) -> Result<Vec<Window>> {
         self.calm().await?;
         let before = self.traffic.book().now();
@@ -182,7 +182,7 @@ impl<'a> Operator<'a> {
         Ok(())
     }
 
-    /// Stops a node in order and starts it again.
+    /// Restarts a node gracefully.
     pub(super) async fn again(&mut self, operation: Operation, at: usize) -> Result<()> {
         let name = self.cluster.nodes[at].name.clone();
         let begun = self.begin(operation, &name).await?;
@@ -207,7 +207,7 @@ impl<'a> Operator<'a> {
         format!("n{}", known.max().unwrap_or(0) + 1)
     }
 
-    /// Asks the others: a removed node ends by itself.
+    /// Waits until the other nodes report a node as gone. The removed node itself exits.
     async fn gone(&self, name: &str) -> Result<()> {
         let others = self.cluster.nodes.iter().filter(|node| node.name != name);
         let endpoints: Vec<String> = others.map(|node| node.node.grpc.clone()).collect();
@@ -226,7 +226,7 @@ impl<'a> Operator<'a> {
         .await
     }
 
-    /// Runs `fanfare ARGS`, asking the nodes that run.
+    /// Runs `fanfare ARGS` against the running nodes.
     async fn command(&self, args: &[&str]) -> Result<()> {
         let endpoints = sight::endpoints(self.cluster);
         let said = operator::fanfare(args, &endpoints, self.limit()).await?;
@@ -259,7 +259,7 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// A node is about to send its clients away, or that is over.
+    /// Records that a node is about to disconnect its clients, or is back.
     pub(super) fn down(&self, node: &Node, over: bool) {
         self.traffic.book().trouble(node, Trouble::Down, over);
     }
@@ -279,7 +279,7 @@ impl<'a> Operator<'a> {
         Ok(())
     }
 
-    /// Waits until every shard is calm and the load has run at its rate for a second.
+    /// Waits until every shard is stable and the load has run at its rate for a second.
     pub(super) async fn calm(&self) -> Result<Sight> {
         let endpoints = sight::endpoints(self.cluster);
         wait::until_every("calm", self.limit(), LOOK, || async {
@@ -322,7 +322,7 @@ impl<'a> Operator<'a> {
 struct Begun {
     operation: Operation,
     subject: String,
-    /// Its subject, if that is a node which was there before.
+    /// The affected node, if it existed before the operation.
     down: Option<Node>,
     from: Duration,
     /// Shards that its subject led.
@@ -356,6 +356,6 @@ fn successor(sight: &Sight, shard: u32) -> Result<(String, String)> {
 }
 
 pub(super) fn tell(line: &str) {
-    // Progress is a courtesy: a closed stderr stops nothing.
+    // Progress output is optional, so a closed stderr is ignored.
     drop(writeln!(std::io::stderr(), "{line}"));
 }

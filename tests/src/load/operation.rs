@@ -1,4 +1,4 @@
-//! The planned operations that a run can carry out, and lists of them as they are typed.
+//! The planned operations of a run, and parsing of their list on the command line.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,25 +6,25 @@ use std::str::FromStr;
 /// One kind of planned operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Operation {
-    /// A new node comes and takes its share.
+    /// A new node joins and receives its share of the replicas.
     Join,
-    /// A node gives away what it leads and its sessions.
+    /// A node hands over its leaderships and its sessions.
     Drain,
-    /// A drained node gives away its replicas and leaves for ever.
+    /// A drained node hands over its replicas and leaves permanently.
     Remove,
     /// A node whose disk is wiped is replaced by a new one.
     Replace,
     /// Every shard's leadership goes to another replica, one after the other.
     Transfer,
-    /// Every node is stopped in order and started again, one after the other.
+    /// Every node is restarted gracefully, one at a time.
     Restart,
-    /// The same from an older binary to the present one, then the feature level is raised. Not
-    /// among `all`: it needs the older binary.
+    /// A rolling restart from an older binary to the current one, after which the feature level is
+    /// raised. It is not part of `all`, because it needs the older binary.
     Upgrade,
 }
 
 impl Operation {
-    /// All, in the order in which they make one story.
+    /// All operations, in an order in which each can follow the previous one.
     pub const ALL: [Self; 6] = [
         Self::Join,
         Self::Drain,
@@ -34,7 +34,7 @@ impl Operation {
         Self::Restart,
     ];
 
-    /// Its name.
+    /// Returns the name of the operation.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Join => "join",

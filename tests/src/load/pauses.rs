@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 
 use super::finals::shard_of;
 
-/// When an operation was under way: from its command until all was calm again.
+/// The interval of an operation, from its command until the cluster was stable again.
 #[derive(Clone, Debug)]
 pub struct Window {
-    /// The operation or fault; [`Window::CALM`]: nothing was done, for comparison.
+    /// The operation or fault, or [`Window::CALM`] for a baseline without one.
     pub name: &'static str,
-    /// The node or shard that it was about.
+    /// The affected node or shard.
     pub subject: String,
     pub from: Duration,
     pub to: Duration,
@@ -24,11 +24,11 @@ pub struct Window {
 }
 
 impl Window {
-    /// Name of a time in which nothing was done.
+    /// The name of a baseline interval without an operation.
     pub const CALM: &'static str = "(none)";
 }
 
-/// A wait under way: since the later of the last ack and the first unanswered draft.
+/// The current wait, which starts at the later of the last ack and the first unacked draft.
 #[derive(Debug, Default)]
 pub(super) struct Wait {
     waiting: u64,
@@ -36,13 +36,13 @@ pub(super) struct Wait {
 }
 
 impl Wait {
-    /// A draft is sent for the first time.
+    /// Records the first send of a draft.
     pub(super) fn sent(&mut self, t: u64) {
         self.waiting += 1;
         self.since.get_or_insert(t);
     }
 
-    /// An ack comes: when the wait began that it ends.
+    /// Records an ack and returns the start of the wait that it ends.
     pub(super) fn acked(&mut self, t: u64) -> Option<u64> {
         self.waiting = self.waiting.saturating_sub(1);
         let began = self.since;
@@ -67,7 +67,7 @@ impl Pauses {
     }
 }
 
-/// Reads the pauses of each window from the lines of a run, which are in the order of time.
+/// Computes the pauses of each window from lines that are sorted by time.
 pub(crate) fn pauses(lines: &[Line], windows: &[Window], shards: u32) -> Vec<Pauses> {
     let mut waits: BTreeMap<u32, Wait> = BTreeMap::new();
     let mut sent = BTreeSet::new();
@@ -120,7 +120,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// One row a kind, in the order in which kinds first came.
+    /// Builds one row per kind, in order of first appearance.
     pub fn new(all: &[Pauses]) -> Self {
         let mut rows: Vec<Row> = Vec::new();
         for pauses in all {
@@ -152,12 +152,12 @@ impl Table {
         }
     }
 
-    /// The same under another title.
+    /// Replaces the title.
     pub fn titled(self, title: &'static str) -> Self {
         Self { title, ..self }
     }
 
-    /// The same for programs.
+    /// Returns the table as JSON.
     pub fn json(&self) -> Value {
         let row = |row: &Row| {
             let ms = |share| row.quantile(share).as_secs_f64() * 1_000.0;
@@ -175,7 +175,7 @@ impl Table {
 }
 
 impl Row {
-    /// The pause that this share of the touched shards stays under.
+    /// Returns a quantile of the pauses of the affected shards.
     fn quantile(&self, share: f64) -> Duration {
         let at = (self.touched.len() as f64 * share).ceil() as usize;
         let pause = self.touched.get(at.saturating_sub(1));

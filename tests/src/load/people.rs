@@ -1,5 +1,5 @@
-//! People in a few topics, and those who watch them: followers of `$members.T`, and somebody who asks. They write down
-//! what they do and see, for the judge of presence.
+//! Simulated users in a few topics, and their observers: followers of `$members.T` and a client
+//! that queries the members. All record their actions and observations for the presence checker.
 
 mod connection;
 mod person;
@@ -21,21 +21,21 @@ use person::Person;
 pub(super) use connection::{Connection, Refused, Visit};
 pub(super) use roll::{Way, ask, observation};
 
-/// What the names of the topics of members begin with.
+/// The prefix of member topics.
 pub(crate) const MEMBERS: &str = "$members.";
 const TOPICS: usize = 4;
-/// Followers of each topic: one for the whole run, and others who give way to a new one after [`TURN`] on average.
+/// Followers per topic. One lasts the whole run; the others are replaced after [`TURN`] on average.
 const FOLLOWERS: usize = 3;
 const TURN: Duration = Duration::from_secs(40);
 /// How long a follower stays with a node, on average.
 const STAY: Duration = Duration::from_secs(20);
-/// Silence after which everybody goes to another node.
+/// The idle timeout after which a client switches nodes.
 const SILENCE: Duration = Duration::from_secs(8);
-/// Between two questions at one node, and how long its answer may take.
+/// The interval between member queries to one node, and their timeout.
 const QUESTIONS: Duration = Duration::from_secs(1);
 const ANSWER: Duration = Duration::from_secs(3);
 
-/// All of them.
+/// All simulated users and observers.
 pub(crate) struct People {
     resting: watch::Sender<bool>,
     persons: JoinSet<()>,
@@ -43,7 +43,7 @@ pub(crate) struct People {
 }
 
 impl People {
-    /// So many begin to come and go. Without any, nobody watches either.
+    /// Starts `count` users who join and leave. With no users there are no observers either.
     pub(crate) fn start(count: usize, endpoints: &Endpoints, book: &Arc<Book>) -> Self {
         let (resting, rests) = watch::channel(false);
         let (mut persons, mut watchers) = (JoinSet::new(), JoinSet::new());
@@ -68,20 +68,21 @@ impl People {
         }
     }
 
-    /// Nobody comes or goes any more, so that the counts come to be known exactly. Who loses a connection still opens
-    /// another.
+    /// Stops joins and leaves, so that the counts can be checked exactly. Users still reconnect
+    /// after losing a connection.
     pub(crate) fn rest(&self) {
         self.resting.send_replace(true);
     }
 
-    /// The watchers go first: the others vanish without a word in the book.
+    /// Stops all tasks, observers first, because the users disconnect without recording it.
     pub(crate) async fn finish(&mut self) {
         self.watchers.shutdown().await;
         self.persons.shutdown().await;
     }
 }
 
-/// The same run with nodes that are given seconds for an election, since they fall silent for as long while they live.
+/// Adjusts the checker's settings for nodes with an election timeout of seconds, which can stall
+/// for that long while they are alive.
 pub(crate) fn with_slow_nodes(run: Run) -> Run {
     Run {
         lag_ms: 3_000,
@@ -117,7 +118,7 @@ async fn follow(n: usize, endpoints: Endpoints, book: Arc<Book>) {
                 end.send_replace(true);
             }
         };
-        // An error: the run is over.
+        // An error means that the run is over.
         if tokio::join!(follower.run(), relieve).0.is_err() {
             return;
         }
@@ -135,7 +136,7 @@ async fn keep_asking(home: usize, endpoints: Endpoints, book: Arc<Book>) {
         };
         let (topic, way) = (topic(n), [Way::Http, Way::Grpc][n / TOPICS % 2]);
         let asked = book.nanos();
-        // That some are not answered is the point of the run.
+        // Some queries are expected to fail during faults.
         if let Ok(Ok(answer)) = tokio::time::timeout(ANSWER, ask(way, &node, &topic)).await {
             let event = Event::Answer {
                 topic,

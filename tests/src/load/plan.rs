@@ -1,4 +1,4 @@
-//! What a load run does: sizes, times, faults. Also the flags of the command.
+//! The sizes, times and faults of a load run, which are also the command's flags.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use clap::Parser as _;
 use super::operation::Operations;
 use crate::wire::session::Transport;
 
-/// Seconds of a load that is ended when all is done: a day.
+/// The duration, one day, of a load that is stopped explicitly.
 pub(super) const ENDLESS: u64 = 86_400;
 
 const EXAMPLES: &str = "Examples:
@@ -25,7 +25,7 @@ const EXAMPLES: &str = "Examples:
   What a node's disk and memory do in 20 minutes, and how it starts again:
     fanfare-load --watch-data --minutes 20 --rate 1000 --payload 1024 --retain-bytes 1000000";
 
-/// Load on a cluster of processes on this machine, judged by the contract's checker.
+/// Put load on a cluster of local processes and verify the contract.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "fanfare-load", after_help = EXAMPLES)]
 pub struct Plan {
@@ -38,7 +38,7 @@ pub struct Plan {
     /// Seconds of load.
     #[arg(long, default_value_t = 60)]
     pub seconds: u64,
-    /// Publishes a second, over all topics.
+    /// Publishes per second, across all topics.
     #[arg(long, default_value_t = 2_000)]
     pub rate: u64,
     /// Topics.
@@ -47,16 +47,16 @@ pub struct Plan {
     /// Subscribers, spread over topics, transports and nodes.
     #[arg(long, default_value_t = 500)]
     pub subscribers: usize,
-    /// Their transports, divided by commas. Default: all.
+    /// Comma-separated transports of the subscribers. Default: all.
     #[arg(long, value_name = "TRANSPORTS", value_delimiter = ',')]
     pub transport: Vec<Transport>,
-    /// People who come and go in a few topics, with followers of these topics' members.
+    /// Simulated users who join and leave a few topics, with followers of those topics' members.
     #[arg(long, default_value_t = 0)]
     pub people: usize,
     /// Publish streams, spread over the nodes.
     #[arg(long, default_value_t = 6)]
     pub streams: usize,
-    /// Drafts without an answer at which a stream stops sending.
+    /// Maximum number of unacknowledged drafts per stream.
     #[arg(long, default_value_t = 1_000)]
     pub in_flight: usize,
     /// Bytes of a payload.
@@ -68,29 +68,29 @@ pub struct Plan {
     /// Second at which it is started again.
     #[arg(long, requires = "kill_at")]
     pub start_at: Option<u64>,
-    /// Second at which all nodes are killed with -9 at once, to be started again at once.
+    /// Second at which all nodes are killed with -9 and immediately restarted.
     #[arg(long)]
     pub kill_all_at: Option<u64>,
-    /// Planned operations, carried out in turn under load by the commands of an operator: `all`, or
-    /// some of join, drain, remove, replace, transfer, restart, divided by commas. The load ends
-    /// when they are done; `--seconds` is of no account.
+    /// Planned operations to run in sequence under load, with operator commands: `all`, or a
+    /// comma-separated list of join, drain, remove, replace, transfer, restart. The load ends when
+    /// they are done; `--seconds` is ignored.
     #[arg(long, conflicts_with_all = ["kill_at", "kill_all_at"])]
     pub operations: Option<Operations>,
-    /// The binary that the nodes run at first, for the operation `upgrade`: of an older release.
+    /// The binary of an older release that the nodes start with, for the operation `upgrade`.
     #[arg(long, requires = "operations")]
     pub old_binary: Option<PathBuf>,
-    /// Programs of that release must work on: every flag, setting, metric and member of JSON that it had
-    /// is looked for, and its own command line talks to the new nodes.
+    /// Verify compatibility with that release: all of its flags, settings, metrics and JSON members
+    /// must still exist, and its CLI must work with the new nodes.
     #[arg(long, requires = "old_binary")]
     pub keeps_programs: bool,
-    /// Nodes speak TLS with each other and with clients. For transfer and restart: a node that comes later
-    /// would have no certificate.
+    /// Use TLS between nodes and for clients. Only for transfer and restart, because a node that is
+    /// added later would have no certificate.
     #[arg(long, requires = "operations", conflicts_with = "old_binary")]
     pub tls: bool,
-    /// Most seconds that one operation may take until everything is calm again.
+    /// Seconds allowed for one operation, until the cluster is stable again.
     #[arg(long, default_value_t = 180)]
     pub patience: u64,
-    /// Sample bytes on disk and memory of each node, then start one again under load.
+    /// Sample each node's disk usage and memory, then restart one node under load.
     #[arg(long, conflicts_with_all = ["operations", "kill_at", "kill_all_at"])]
     pub watch_data: bool,
     /// Minutes of load with `--watch-data`.
@@ -99,13 +99,13 @@ pub struct Plan {
     /// Seconds between two samples with `--watch-data`.
     #[arg(long, default_value_t = 15, requires = "watch_data")]
     pub every: u64,
-    /// Most bytes a data directory may take with `--watch-data`; more is not clean.
+    /// With `--watch-data`: fail if a data directory exceeds this many bytes.
     #[arg(long, requires = "watch_data")]
     pub most_data: Option<u64>,
-    /// Messages kept of a topic.
+    /// Messages retained per topic.
     #[arg(long, default_value_t = 1_000_000)]
     pub retain_count: u64,
-    /// Bytes kept of a topic.
+    /// Bytes retained per topic.
     #[arg(long, default_value_t = 16 << 20)]
     pub retain_bytes: u64,
     /// Seconds that subscribers have to reach the head after the load.
@@ -114,10 +114,10 @@ pub struct Plan {
     /// Where data, logs and observations go; a temporary directory if absent.
     #[arg(long)]
     pub dir: Option<PathBuf>,
-    /// Put before the names of publishers, so that two runs on one cluster share no keys.
+    /// A prefix for publisher names, so that two runs on one cluster share no keys.
     #[arg(skip)]
     pub run: String,
-    /// How long a node may be silent before its clients go to another; `None`: for ever.
+    /// The idle timeout after which clients switch nodes, or `None` for no timeout.
     #[arg(skip)]
     pub silence: Option<Duration>,
     /// Print the outcome as JSON.
@@ -126,13 +126,13 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// A load that a story ends, with as much time as a slow machine may need.
+    /// Returns a plan for a load that the test stops, with timeouts long enough for a slow machine.
     pub fn story() -> Self {
         let mut plan = Self::parse_from(["load"]);
         (plan.shards, plan.seconds) = (4, ENDLESS);
         (plan.settle, plan.patience) = (300, 300);
-        // So few that all are answered in their time even by a machine that is slow: what is sent
-        // again for want of an answer makes it slower still.
+        // Keep this low so that even a slow machine responds in time; retries would slow it
+        // further.
         plan.in_flight = 50;
         plan
     }

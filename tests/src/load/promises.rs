@@ -1,5 +1,5 @@
-//! What programs rely on that were written for an older release: flags, settings, metrics and members
-//! of JSON are all there still, and its own command line works with the present nodes.
+//! Checks compatibility with an older release: its flags, settings, metrics and JSON members all
+//! still exist, and its CLI works with the current nodes.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,9 +13,9 @@ use crate::operator::{Said, say};
 use crate::process::Processes;
 use crate::wire::http;
 
-/// A topic of its own, beside those of the load.
+/// A topic that is separate from those of the load.
 const TOPIC: &str = "promises.kept";
-/// Commands that look and end, with what they need.
+/// Read-only commands that terminate, with their arguments.
 const LOOKS: [&[&str]; 9] = [
     &["version"],
     &["errors"],
@@ -41,14 +41,14 @@ pub(super) struct Release<'a> {
 pub(super) struct Offers(BTreeSet<String>);
 
 impl Offers {
-    /// What there was and is no more.
+    /// Returns the names that `newer` no longer has.
     pub(super) fn broken_by<'a>(&'a self, newer: &'a Self) -> Vec<&'a str> {
         self.0.difference(&newer.0).map(String::as_str).collect()
     }
 }
 
 impl Release<'_> {
-    /// All that this release offers while the cluster runs.
+    /// Collects the names that this release exposes on a running cluster.
     pub(super) async fn offers(&self) -> Result<Offers> {
         self.done(&["pub", TOPIC, "looked at"]).await?;
         let mut all = BTreeSet::new();
@@ -88,8 +88,8 @@ impl Release<'_> {
         Ok(Offers(all))
     }
 
-    /// This release's programs publish to the cluster, read from it by every transport, and make and
-    /// delete a topic.
+    /// Uses this release's CLI to publish, read over every transport, and create and delete a
+    /// topic.
     pub(super) async fn works(&self) -> Result<()> {
         self.done(&["topic", "create", "promises.made", "--retain-count", "5"])
             .await?;
@@ -106,7 +106,7 @@ impl Release<'_> {
         Ok(())
     }
 
-    /// The judge of the load knows nothing of what was published here.
+    /// Deletes the topic, because the load's checker does not know its messages.
     pub(super) async fn leaves_nothing(&self) -> Result<()> {
         self.done(&["topic", "delete", TOPIC]).await?;
         Ok(())
@@ -128,7 +128,7 @@ impl Release<'_> {
     }
 }
 
-/// The lines of a part of a help text that say something new, not those that go on.
+/// Returns the lines of a help section that start an entry, without continuation lines.
 fn rows(help: &str) -> impl Iterator<Item = &str> {
     let indented = |line: &&str| {
         let indent = line.len() - line.trim_start().len();
@@ -155,7 +155,7 @@ fn subcommands(help: &str) -> impl Iterator<Item = &str> {
         .filter(|name| *name != "help")
 }
 
-/// The names of all members, whatever array they are in.
+/// Collects the paths of all members, ignoring array indices.
 fn members(value: &Value, at: &str, all: &mut BTreeSet<String>) {
     match value {
         Value::Object(object) => {

@@ -1,6 +1,5 @@
-//! A publisher as the protocol wants it well-behaved: one `PublishStream` at a time, many drafts in
-//! flight, a key for each; what is left without an answer is sent again, in its first order, with
-//! the same keys, to the next node.
+//! A publisher that follows the protocol: one `PublishStream` at a time, with many keyed drafts in
+//! flight. Unacknowledged drafts are resent to the next node, in order and with the same keys.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,11 +22,11 @@ use crate::wire::grpc::pb::publisher_client::PublisherClient;
 use crate::wire::grpc::{self, pb};
 use crate::wire::session::Node;
 
-/// A draft that waits for its answer.
+/// A draft that is waiting for its response.
 #[derive(Clone)]
 struct Waiting {
     id: u64,
-    /// Of the sending under way; 0 once that has ended.
+    /// The id of the current attempt, or 0 once it has ended.
     op: u64,
     draft: String,
     topic: String,
@@ -54,7 +53,7 @@ struct Call {
 }
 
 impl Publisher {
-    /// Publishes until the time is over and everything is answered, or nobody answers any more.
+    /// Publishes until the time is up and all drafts have responses, or until no node responds.
     pub(crate) async fn run(self) -> Result<()> {
         let mut waiting: VecDeque<Waiting> = VecDeque::new();
         let mut pace = tokio::time::interval(self.plan.pace());
@@ -113,7 +112,7 @@ impl Publisher {
             }
             node += 1;
             if oldest.is_some() && waiting.front().map(|draft| draft.id) == oldest {
-                // A node that places nothing: the next may be as badly off.
+                // This node accepted nothing, and the next one may be in the same state.
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         }
@@ -188,8 +187,8 @@ impl Publisher {
         call.requests.send(request).await.is_ok()
     }
 
-    /// Notes an answer; false if the stream should be left for another node: what is unanswered is
-    /// sent again there, in order.
+    /// Records a response. Returns false if the publisher should switch to another node and resend
+    /// its pending drafts there, in order.
     fn answered(&self, waiting: &mut VecDeque<Waiting>, answer: pb::PublishStreamResponse) -> bool {
         let Some(draft) = waiting.iter_mut().find(|w| w.id == answer.id) else {
             return true;
@@ -244,7 +243,7 @@ impl Publisher {
     }
 }
 
-/// Ends when a node was silent for so long; never, if that is no reason to leave it.
+/// Completes `limit` after `since`, or never if there is no limit.
 pub(super) async fn silent(since: Instant, limit: Option<Duration>) {
     match limit {
         Some(limit) => tokio::time::sleep_until(since + limit).await,
@@ -252,7 +251,7 @@ pub(super) async fn silent(since: Instant, limit: Option<Duration>) {
     }
 }
 
-/// The code of a definite failure; everything else is unknown.
+/// Returns the code of a definite failure, or `None` if the outcome is unknown.
 fn not_placed(status: &tonic_types::Status) -> Option<String> {
     let details = status
         .details

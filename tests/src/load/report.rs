@@ -12,30 +12,30 @@ use super::data::DataReport;
 use super::pauses::{Pauses, Table, Wait};
 use super::people::MEMBERS;
 
-/// What a run showed.
+/// The results of a run.
 #[derive(Debug)]
 pub struct Outcome {
     pub report: Report,
-    /// Longest time without an ack while a draft waited, one figure a topic.
+    /// For each topic, the longest time without an ack while a draft was waiting.
     pub outages: Vec<Duration>,
-    /// From the first sending of a draft to its ack.
+    /// The latency from a draft's first send to its ack.
     pub ack: Histogram<u64>,
-    /// From the ack's sending to a subscriber's message.
+    /// The latency from the send that was acked to delivery at a subscriber.
     pub delivery: Histogram<u64>,
     /// Subscribers that never reached the head, with what they lack.
     pub behind: Vec<String>,
     /// Write pauses by operation; empty without operations.
     pub pauses: Vec<Pauses>,
-    /// What became of disk and memory, if that was watched.
+    /// Disk and memory usage, if they were sampled.
     pub data: Option<DataReport>,
-    /// What was never judged of presence, although there were people.
+    /// The part of presence that was never checked, although users were simulated.
     pub unjudged: Option<&'static str>,
     /// Gaps in the topics of the load. Those of `$members.T` come with every new leader.
     gaps: u64,
 }
 
 impl Outcome {
-    /// Reads figures from the lines of a run, by time.
+    /// Computes the results from lines that are sorted by time.
     pub(super) fn new(lines: &[Line], report: Report, behind: Vec<String>) -> Self {
         let micros = || Histogram::new_with_bounds(1, 600_000_000, 3);
         let (ack, delivery) = (micros(), micros());
@@ -95,7 +95,7 @@ impl Outcome {
         }
     }
 
-    /// The outage that this share of the topics stays under.
+    /// Returns a quantile of the topics' outages.
     pub fn outage(&self, share: f64) -> Duration {
         let at = (self.outages.len() as f64 * share).ceil() as usize;
         self.outages
@@ -104,15 +104,15 @@ impl Outcome {
             .unwrap_or_default()
     }
 
-    /// True if nothing was lost, repeated, out of order or left behind; after operations, only if
-    /// no gap was told either; and if data stayed within what it may take.
+    /// Returns true if nothing was lost, duplicated, reordered or left undelivered, and the data
+    /// stayed within its limit. A run with operations must also have no gaps.
     pub fn is_clean(&self) -> bool {
         let gaps = !self.pauses.is_empty() && self.gaps > 0;
         let data = self.data.as_ref().is_none_or(DataReport::is_within);
         self.report.is_clean() && self.behind.is_empty() && !gaps && data
     }
 
-    /// The same as JSON.
+    /// Returns the outcome as JSON.
     pub fn json(&self) -> Value {
         let latency = |h: &Histogram<u64>| json!({"p50_us": h.value_at_quantile(0.5), "p99_us": h.value_at_quantile(0.99), "max_us": h.max(), "count": h.len()});
         json!({

@@ -1,4 +1,4 @@
-//! A run on processes: start the cluster, load it, kill on the way, let it heal, judge.
+//! A run on processes: starts the cluster, applies load and kills, waits for recovery, and checks.
 
 use std::path::Path;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use crate::wire::grpc::{self, pb};
 use crate::wire::session::Node;
 
-/// Runs the plan and judges it. Progress goes to stderr.
+/// Runs the plan and checks the result. Progress goes to stderr.
 pub async fn run(plan: &Plan) -> Result<Outcome> {
     let own = tempfile::tempdir()?;
     let dir = plan.dir.clone().unwrap_or_else(|| own.path().to_owned());
@@ -51,7 +51,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     Ok(outcome)
 }
 
-/// The cluster, and the ways to it that have to stay open.
+/// Starts the cluster and returns it with the tunnels that must stay open.
 async fn start(plan: &Plan, dir: &Path) -> Result<(Processes, Vec<Tunnel>)> {
     if !plan.tls {
         let old = plan.old_binary.clone();
@@ -66,7 +66,7 @@ async fn start(plan: &Plan, dir: &Path) -> Result<(Processes, Vec<Tunnel>)> {
     secured::start(plan.nodes, dir, plan.shards).await
 }
 
-/// The plan whose load lasts as long as what is done under it, if that says when it is over.
+/// Removes the time limit from a plan whose operations or sampling determine when it ends.
 fn endless(plan: &Plan) -> Plan {
     let mut plan = plan.clone();
     if plan.watch_data || plan.operations.is_some() {
@@ -75,7 +75,7 @@ fn endless(plan: &Plan) -> Plan {
     plan
 }
 
-/// Seconds of load, with kills at theirs.
+/// Runs the load for its duration, and kills and restarts nodes at the planned times.
 async fn faults(plan: &Plan, cluster: &mut Processes, traffic: &Traffic) -> Result<()> {
     let mut victim = None;
     let down = |process: &Process, over| {
@@ -115,11 +115,11 @@ fn progress(book: &Book, second: u64, of: u64) {
     use std::io::Write as _;
     let (acks, messages) = book.counts();
     let line = format!("{second:>4}/{of} s   {acks} acks   {messages} messages\n");
-    // Progress is a courtesy: a closed stderr stops nothing.
+    // Progress output is optional, so a closed stderr is ignored.
     drop(std::io::stderr().write_all(line.as_bytes()));
 }
 
-/// The node that leads most shards, by what the first one says.
+/// Returns the node that leads the most shards, according to the first node.
 async fn leads_most(cluster: &Processes) -> Result<usize> {
     let view = view(&cluster.nodes[0].node).await?;
     let mut led = vec![0_usize; cluster.nodes.len()];

@@ -1,4 +1,4 @@
-//! The cluster as all its running nodes see it, joined, and whether it is calm.
+//! The combined view of all running nodes, and whether the cluster is stable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,12 +8,12 @@ use crate::process::Processes;
 use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use crate::wire::grpc::{self, pb};
 
-/// Entries that a replica of a calm shard may be behind: what a loaded shard writes in a moment.
+/// The maximum lag of a replica in a stable shard, in entries: a moment's writes under load.
 const NEAR: u64 = 500;
-/// Replicas of a shard, if there are nodes enough.
+/// Replicas per shard, if there are enough nodes.
 const REPLICAS: usize = 3;
 
-/// Of each shard the leader of the highest term that any node knows.
+/// A combined view that has, for each shard, the leader of the highest term that any node knows.
 #[derive(Clone, Debug)]
 pub(crate) struct Sight {
     nodes: BTreeMap<u64, pb::Node>,
@@ -26,7 +26,7 @@ pub(crate) fn endpoints(cluster: &Processes) -> Vec<String> {
     running.map(|process| process.node.grpc.clone()).collect()
 }
 
-/// Asks every endpoint; all must tell the same version of the view.
+/// Queries every endpoint. All must report the same version of the view.
 pub(crate) async fn look(endpoints: &[String]) -> Result<Sight> {
     let mut views = Vec::new();
     for endpoint in endpoints {
@@ -58,7 +58,7 @@ impl Sight {
         Ok(Self { nodes, shards })
     }
 
-    /// The name of a node; its id if nobody knows it.
+    /// Returns the name of a node, or its id if the name is unknown.
     pub(crate) fn name(&self, id: u64) -> String {
         let node = self.nodes.get(&id);
         node.map_or_else(|| id.to_string(), |node| node.name.clone())
@@ -71,20 +71,20 @@ impl Sight {
         newest.map_or(pb::NodeState::Unspecified, pb::Node::state)
     }
 
-    /// True if every node hears the one of this name.
+    /// Returns true if every node considers the named node alive.
     pub(crate) fn is_heard(&self, name: &str) -> bool {
         let mut named = self.nodes.values().filter(|node| node.name == name);
         named.any(|node| node.alive)
     }
 
-    /// True if a node says that its disk is full.
+    /// Returns true if a node reports that its disk is full.
     pub(crate) fn is_full(&self, name: &str) -> bool {
         self.nodes
             .values()
             .any(|node| node.name == name && node.full)
     }
 
-    /// An error if a node that was not removed is not heard by every other.
+    /// Fails unless every node that was not removed is considered alive by all others.
     pub(crate) fn heard(&self) -> Result<()> {
         let mut here = self.nodes.values();
         let silent = here.find(|node| node.state() != pb::NodeState::Gone && !node.alive);
@@ -113,7 +113,7 @@ impl Sight {
         held.map(|(id, _)| id).collect()
     }
 
-    /// Replicas that every node has at least, once all are spread evenly.
+    /// Returns the minimum number of replicas per node once they are spread evenly.
     pub(crate) fn share(&self) -> usize {
         let replicas: usize = self.shards.iter().map(|shard| shard.replicas.len()).sum();
         let active = self.nodes.values();
@@ -121,8 +121,8 @@ impl Sight {
         replicas / active.count().max(1)
     }
 
-    /// An error that names the first thing that is not as it will be when all is done: a shard
-    /// without a leader, without all its replicas, or with one that is far behind or nowhere.
+    /// Fails with the first reason why the cluster is not stable: a shard without a leader, with
+    /// missing replicas, or with a replica that lags or has no node.
     pub(crate) fn calm(&self) -> Result<()> {
         let is = |id: u64, states: &[pb::NodeState]| {
             let node = self.nodes.get(&id);

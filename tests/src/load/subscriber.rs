@@ -27,31 +27,31 @@ pub(crate) struct Subscriber {
     pub(crate) home: usize,
     /// From where it reads first: `earliest` or `latest`.
     pub(crate) from: &'static str,
-    /// How long a node may be silent before it goes to another; `None`: for ever.
+    /// The idle timeout after which it switches nodes, or `None` for no timeout.
     pub(crate) silence: Option<Duration>,
-    /// How long it stays with a node on average; `None`: as long as that lasts.
+    /// Its mean time on one node, or `None` to stay until the session ends.
     pub(crate) stay: Option<Duration>,
     pub(crate) book: Arc<Book>,
     /// True once the load is over: read up to the last ack, then stop.
     pub(crate) over: watch::Receiver<bool>,
 }
 
-/// Where a subscriber stands.
+/// A subscriber's progress.
 struct State {
     cursor: Option<String>,
     processed: Option<Position>,
 }
 
 impl Subscriber {
-    /// Reads until the load is over and all that was acked has come. The error says what is still
-    /// missing when the book gives up.
+    /// Reads until the load is over and every acked message has arrived. If the book's deadline
+    /// passes first, the error lists what is missing.
     pub(crate) async fn run(mut self) -> Result<()> {
         let mut state = State {
             cursor: None,
             processed: None,
         };
         let mut session = 0_usize;
-        // As if it had been there: it begins with another, and all are spread.
+        // Treat the home node as the previous one, which spreads the subscribers over the others.
         let mut last = self.endpoints.at(self.home).context("no node is known")?;
         while !self.finished(&state) {
             anyhow::ensure!(
@@ -128,8 +128,8 @@ impl Subscriber {
         loop {
             let heard = Instant::now();
             let seen = tokio::select! { biased;
-                // First, so that nobody leaves between two items of one frame: its cursor is after
-                // both.
+                // This branch comes first so that a subscriber never leaves between two items of
+                // one frame, whose cursor is after both.
                 seen = session.next() => seen?,
                 () = silent(begun, stay) => return Ok(()),
                 () = silent(heard, self.silence) => anyhow::bail!("the node is silent"),
@@ -182,7 +182,8 @@ impl Subscriber {
             }
             Seen::Message(message) => {
                 state.processed = state.processed.max(Some(message.position));
-                // What cannot be read as a list or a change is a message that nobody has published.
+                // Anything that is not a valid list or change is recorded as a message that was
+                // never published.
                 if message.topic.starts_with(people::MEMBERS)
                     && let Ok(event) = people::observation(id, &message)
                 {
@@ -222,7 +223,7 @@ impl Subscriber {
     }
 }
 
-/// A time with this mean, of a stay that may end at any moment.
+/// Returns an exponentially distributed duration with this mean.
 pub(super) fn some_time(mean: Duration) -> Duration {
     let chance: f64 = rand::rng().random_range(f64::MIN_POSITIVE..1.0);
     mean.mul_f64(-chance.ln())

@@ -1,5 +1,4 @@
-//! The traffic of a run: publishers and subscribers against nodes, and at the end the judgement of
-//! everything that they were told.
+//! The publishers and subscribers of a run, and the final check of everything that they observed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +35,7 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// Sets retention above everything that will be published, and starts.
+    /// Sets retention high enough for the whole run and starts the clients.
     pub async fn start(plan: &Plan, nodes: &[Node]) -> Result<Self> {
         retain(plan, &nodes[0]).await?;
         let length = Duration::from_secs(plan.seconds);
@@ -56,7 +55,7 @@ impl Traffic {
         })
     }
 
-    /// Where clients go; a story that adds or removes nodes says so here.
+    /// Returns the clients' endpoints. A test that adds or removes nodes must update them.
     pub fn endpoints(&self) -> &Endpoints {
         &self.endpoints
     }
@@ -66,7 +65,7 @@ impl Traffic {
         &self.book
     }
 
-    /// Notes a fault that the story brings about.
+    /// Records a fault that the test injects.
     pub fn fault(&self, fault: &str, target: &str) {
         let (fault, target) = (fault.to_owned(), target.to_owned());
         self.book.note(
@@ -79,7 +78,7 @@ impl Traffic {
         );
     }
 
-    /// Waits for so many acks from now on.
+    /// Waits for `more` additional acks.
     pub async fn acks(&self, more: u64, limit: Duration) -> Result<()> {
         let wanted = self.book.counts().0 + more;
         wait::until("acks", limit, || async {
@@ -90,9 +89,9 @@ impl Traffic {
         .await
     }
 
-    /// An error names the first thing that is not calm in the cluster, as all nodes that clients
-    /// know see it together: a node that another does not hear, a shard without a leader or a
-    /// replica, one that lags or is still to go.
+    /// Fails with the first reason why the cluster is not stable in the combined view of the known
+    /// nodes: an unreachable node, a missing leader or replica, or a replica that lags or is being
+    /// removed.
     pub async fn calm(&self) -> Result<()> {
         let endpoints: Vec<String> = self
             .endpoints
@@ -105,8 +104,8 @@ impl Traffic {
         sight.calm()
     }
 
-    /// Ends the publishing, waits until everything published is answered and read, reads what the nodes hold, and
-    /// judges. All nodes must run.
+    /// Stops publishing, waits for all responses and deliveries, reads the stored data and runs the
+    /// checker. All nodes must be running.
     pub async fn finish(mut self) -> Result<(Outcome, Vec<Line>)> {
         self.people.finish().await;
         self.book.close();
@@ -171,7 +170,7 @@ impl Traffic {
     }
 }
 
-/// How the cluster is set up, for the judge.
+/// Describes the cluster's configuration for the checker.
 pub(super) fn setup(replicas: usize) -> Run {
     let run = Run::with_replicas(replicas);
     match process::election() {
@@ -180,7 +179,7 @@ pub(super) fn setup(replicas: usize) -> Run {
     }
 }
 
-/// The plan's retention; by default above everything the run publishes, so that nothing is trimmed.
+/// Applies the plan's retention, which by default is high enough that nothing is trimmed.
 async fn retain(plan: &Plan, node: &Node) -> Result<()> {
     let mut admin = TopicAdminClient::new(grpc::channel(&node.grpc).await?);
     let rules = pb::Rules {

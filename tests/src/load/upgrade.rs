@@ -1,5 +1,5 @@
-//! The rolling upgrade: nodes of an older binary are replaced one by one under load, the feature
-//! level is raised, and the older binary does not start any more. What its users relied on is there.
+//! The rolling upgrade under load: nodes switch to the new binary one at a time, the feature level
+//! is raised, and the old binary then refuses to start. Also checks backward compatibility.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,7 +20,7 @@ use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use crate::wire::grpc::{self, pb};
 
 impl Operator<'_> {
-    /// All steps. No stream of a topic may have another epoch afterwards.
+    /// Runs all steps of the upgrade. No topic may change its epoch.
     pub(super) async fn upgrade(&mut self) -> Result<()> {
         let old = self.plan.old_binary.clone();
         let old = old.context("`upgrade` needs --old-binary")?;
@@ -38,7 +38,7 @@ impl Operator<'_> {
             }
         }
         let raised = self.raise().await?;
-        // The shards follow by entries of their own, under load.
+        // Each shard adopts the level through its own log entry, under load.
         self.calm().await?;
         self.has_presence().await?;
         let after = self.epochs().await?;
@@ -57,7 +57,7 @@ impl Operator<'_> {
             self.down(&self.cluster.nodes[last].node, true);
             self.calm().await?;
         } else {
-            // Both know the same levels, so the way back is open.
+            // Both binaries know the same levels, so a rollback is possible.
             self.again(Operation::Upgrade, last).await?;
             self.cluster.nodes[last].runs(None);
             self.again(Operation::Upgrade, last).await?;
@@ -67,10 +67,11 @@ impl Operator<'_> {
         Ok(())
     }
 
-    /// Nothing that the older release offered is missing, and its programs work with these nodes.
+    /// Verifies that nothing of the older release is missing, and that its CLI works with these
+    /// nodes.
     async fn keeps(&self, offered: &Offers, old: &Path) -> Result<()> {
         self.release(old).works().await?;
-        // Some metrics are there only once something happened.
+        // Some metrics appear only after their first event.
         let binary = binary()?;
         let every = Duration::from_secs(5);
         wait::until_every("all that was offered", self.limit(), every, || async {
@@ -91,7 +92,7 @@ impl Operator<'_> {
         }
     }
 
-    /// Raises the level until the binary knows no higher one; by how much.
+    /// Raises the level as far as the binary supports, and returns the number of steps.
     async fn raise(&self) -> Result<u32> {
         let endpoints = sight::endpoints(self.cluster);
         let args = ["cluster", "upgrade", "--json"];
@@ -111,7 +112,7 @@ impl Operator<'_> {
         Ok(raised)
     }
 
-    /// Stops a node in order; what is started in its place must end by itself with an error.
+    /// Stops a node gracefully and verifies that it exits with an error when it is started again.
     async fn refuses_to_start(&mut self, at: usize) -> Result<()> {
         let limit = self.limit();
         let node = &mut self.cluster.nodes[at];

@@ -1,5 +1,5 @@
-//! Everything at once that people do to a node on the internet: whether it stays within its memory, serves others
-//! meanwhile, and is ready when they have gone.
+//! Applies every kind of client abuse at once. The node must stay within its memory limit, keep
+//! serving other clients, and be ready afterwards.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,10 +24,10 @@ use crate::wire::ws::Ws;
 
 const SECOND: Duration = Duration::from_secs(1);
 const SOON: Duration = Duration::from_secs(30);
-/// How long one of them is busy before it begins anew.
+/// How long one abusive client runs before it starts over.
 const TURN: Duration = Duration::from_secs(20);
 
-/// What a node of half a gibibyte is told of its memory.
+/// The memory settings for a node with 512 MiB.
 const SMALL: [(&str, &str); 5] = [
     ("FANFARE_HISTORY__BUDGET", "64MiB"),
     ("FANFARE_LOG__BUDGET", "256MiB"),
@@ -36,24 +36,24 @@ const SMALL: [(&str, &str); 5] = [
     ("FANFARE_EDGE__PUBLISH_BYTES", "16MiB"),
 ];
 
-/// Memory and deliveries of a small node while clients do all that they should not, mixed.
+/// Memory and deliveries of a small node under a mix of abusive clients.
 #[derive(Clone, Debug, clap::Args)]
 pub struct AbusePlan {
-    /// How long.
+    /// Duration in minutes.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     pub minutes: u64,
     /// Clients of each of the kinds.
     #[arg(long, default_value_t = 40)]
     pub clients: usize,
-    /// Memory that the node may take, in MiB: more is an error.
+    /// The node's memory limit in MiB; exceeding it is an error.
     #[arg(long, default_value_t = 512)]
     pub memory: u64,
 }
 
 type Abuse = fn(Arc<str>, u64) -> BoxFuture<'static, Result<()>>;
 
-/// What is done to the node, again and again, each time with another number. That it ends with an error is what
-/// is wanted of the node.
+/// The kinds of abuse. Each is repeated with a different number, and is expected to end in an
+/// error.
 const KINDS: [(&str, Abuse); 12] = [
     ("heads that never end", |edge, _| {
         Box::pin(async move { drip(&edge, "GET /v1/ready HTTP/1.1\r\nX-Slow: ").await })
@@ -124,7 +124,7 @@ const KINDS: [(&str, Abuse); 12] = [
             stream
                 .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")
                 .await?;
-            // Nobody reads the answers.
+            // The responses are never read.
             let pings = b"\0\0\x08\x06\0\0\0\0\0pingpong".repeat(1_000);
             loop {
                 stream.write_all(&pings).await?;
@@ -162,7 +162,7 @@ async fn json_post(edge: &str, body: &str) -> Result<()> {
     Ok(())
 }
 
-/// Measures; prints a few lines. An error if the node takes more than it may, or is not ready in the end.
+/// Runs the measurement. Fails if the node exceeds its memory limit or is not ready at the end.
 pub async fn abuse(plan: &AbusePlan) -> Result<String> {
     proc::room_for(plan.clients * KINDS.len() * 2)?;
     let dir = tempfile::tempdir()?;
@@ -190,7 +190,7 @@ pub async fn abuse(plan: &AbusePlan) -> Result<String> {
                 loop {
                     let n = next.fetch_add(1, Ordering::Relaxed);
                     let refused = timeout(TURN, kind(Arc::clone(&edge), n)).await;
-                    // Who is refused comes back soon, not at once: the machine is to have some time for the node.
+                    // A rejected client waits briefly, to leave the node some CPU time.
                     drop(refused);
                     sleep(SECOND / 10).await;
                 }

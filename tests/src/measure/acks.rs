@@ -1,5 +1,5 @@
-//! Latency of a durable ack on three processes at a steady rate, beside the disk's own fdatasync
-//! by three writers in the same run.
+//! Durable ack latency on three processes at a steady rate, compared with the disk's fdatasync
+//! latency for three writers in the same run.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use crate::load::{Outcome, Plan, Traffic};
 use crate::process::Processes;
 use crate::wire::session::Node;
 
-/// Latency of durable acks on three processes beside fdatasync on the same disk.
+/// Latency of durable acks on three processes, compared with fdatasync on the same disk.
 #[derive(Clone, Debug, clap::Args)]
 pub struct AckPlan {
-    /// Publishes a second.
+    /// Publishes per second.
     #[arg(long, default_value_t = 1_000)]
     pub rate: u64,
     /// Seconds of publishing.
@@ -22,7 +22,7 @@ pub struct AckPlan {
     pub seconds: u64,
 }
 
-/// Measures; prints a few lines.
+/// Runs the measurement and returns its report.
 pub async fn acks(plan: &AckPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let path = dir.path().to_owned();
@@ -34,7 +34,7 @@ pub async fn acks(plan: &AckPlan) -> Result<String> {
     load.rate = plan.rate;
     load.seconds = plan.seconds;
     load.subscribers = 0;
-    // The first drafts of a new cluster wait for leaders and for the rule: not what is measured.
+    // Warm up, because the first drafts of a new cluster wait for leaders and for the rule.
     let warm = Plan {
         seconds: 3,
         run: "warm-".to_owned(),
@@ -47,7 +47,7 @@ pub async fn acks(plan: &AckPlan) -> Result<String> {
     Ok(report(plan, &outcome, &before, &after))
 }
 
-/// Publishes as much as the plan says.
+/// Publishes according to the plan.
 async fn told(plan: &Plan, nodes: &[Node]) -> Result<Outcome> {
     let traffic = Traffic::start(plan, nodes).await?;
     let limit = Duration::from_secs(plan.seconds * 3 + 30);

@@ -1,5 +1,5 @@
-//! The price of a delivery: CPU time of the server for one message to one WebSocket subscriber,
-//! beside one bare `send` of the same bytes in the same run.
+//! The server's CPU time for delivering one message to one WebSocket subscriber, compared with a
+//! bare `send` of the same bytes in the same run.
 
 use anyhow::{Context as _, Result, ensure};
 use futures_util::StreamExt as _;
@@ -32,7 +32,7 @@ pub struct FanoutPlan {
     pub payload: usize,
 }
 
-/// Measures; prints a few lines. Bind this command itself to the other CPU (`taskset -c 1`).
+/// Runs the measurement and returns its report. Pin this process to the other CPU (`taskset -c 1`).
 pub async fn fanout(plan: &FanoutPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let cluster = Processes::single(dir.path()).await?;
@@ -53,7 +53,7 @@ pub async fn fanout(plan: &FanoutPlan) -> Result<String> {
         let wanted = plan.messages + usize::from(n == 0);
         tokio::task::spawn(async move {
             let got = count_messages(socket, early, wanted).await;
-            // The end of the run may have come before.
+            // The run may have ended already.
             drop(counts.send(got).await);
         });
     }
@@ -120,7 +120,7 @@ async fn one_frame(edge: &str, payload: &str) -> Result<usize> {
     }
 }
 
-/// Reads until so many messages came, by their positions, without decoding frames.
+/// Reads until `wanted` messages have arrived, counting positions instead of decoding frames.
 async fn count_messages(mut socket: TcpStream, early: Vec<u8>, wanted: usize) -> Result<()> {
     const MARK: &[u8] = b"\"position\"";
     let mut buffer = vec![0; 64 << 10];

@@ -1,4 +1,4 @@
-//! Clients that send the head of their request a byte a second: how long others wait for an answer beside them.
+//! Measures response latency while other clients send their request headers at one byte per second.
 
 use std::time::{Duration, Instant};
 
@@ -17,13 +17,13 @@ use crate::wire::http;
 const SECOND: Duration = Duration::from_secs(1);
 const SOON: Duration = Duration::from_secs(60);
 
-/// Connect-and-answer of a client beside many that send their request heads a byte a second.
+/// Connect and response latency while many clients send their headers at one byte per second.
 #[derive(Clone, Debug, clap::Args)]
 pub struct HeadersPlan {
-    /// Clients that are slow. The node closes each after `edge.header_timeout`, and it comes again at once.
+    /// Slow clients. The node closes each after `edge.header_timeout`, and it reconnects at once.
     #[arg(long, default_value_t = 5_000)]
     pub clients: usize,
-    /// Requests a second of the one that is measured, each over a connection of its own.
+    /// Measured requests per second, each on a new connection.
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub rate: u32,
     /// Seconds of each measurement.
@@ -31,15 +31,15 @@ pub struct HeadersPlan {
     pub seconds: u64,
 }
 
-/// One that is never done.
+/// Runs a slow client that never completes its request.
 async fn dawdle(edge: String, begin: Duration) -> Result<()> {
     let head = format!("GET /v1/ready HTTP/1.1\r\nHost: {edge}\r\nX-Slow: ");
-    // Not all in the same moment of each second.
+    // Stagger the clients across each second.
     sleep(begin).await;
     loop {
         let mut stream = TcpStream::connect(&edge).await?;
         for byte in head.bytes().chain(std::iter::repeat(b'x')) {
-            // The node has had enough.
+            // The node has closed the connection.
             if stream.write_all(&[byte]).await.is_err() {
                 break;
             }
@@ -48,7 +48,7 @@ async fn dawdle(edge: String, begin: Duration) -> Result<()> {
     }
 }
 
-/// How long each connect and answer took, in µs.
+/// Returns the time from connect to response for each request, in µs.
 async fn ask(edge: &str, plan: &HeadersPlan) -> Result<Histogram<u64>> {
     let mut took = Histogram::new(3)?;
     let mut tick = interval(SECOND / plan.rate);
@@ -64,13 +64,13 @@ async fn ask(edge: &str, plan: &HeadersPlan) -> Result<Histogram<u64>> {
     Ok(took)
 }
 
-/// Measures; prints a few lines.
+/// Runs the measurement and returns its report.
 pub async fn headers(plan: &HeadersPlan) -> Result<String> {
     proc::room_for(plan.clients)?;
     let dir = tempfile::tempdir()?;
     let cluster = Processes::single(dir.path()).await?;
     let edge = &cluster.nodes[0].node.edge;
-    // What only the first requests wait for is no part of it.
+    // Warm up, so that the cost of the first requests is not measured.
     let warm = HeadersPlan {
         seconds: 1,
         ..plan.clone()
@@ -82,7 +82,7 @@ pub async fn headers(plan: &HeadersPlan) -> Result<String> {
         let begin = SECOND.mul_f64(n as f64 / plan.clients as f64);
         slow.spawn(dawdle(edge.clone(), begin));
     }
-    // All are there.
+    // Give all slow clients time to connect.
     sleep(2 * SECOND).await;
     let beside = ask(edge, plan).await?;
     if let Some(ended) = slow.try_join_next() {

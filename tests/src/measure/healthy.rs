@@ -1,4 +1,4 @@
-//! Subscribers that read all the time, and how long messages take to them, whatever others do beside them.
+//! Well-behaved subscribers, used to measure delivery latency while other clients misbehave.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use crate::wire::ws::{Ws, WsEvent};
 
 const SOON: Duration = Duration::from_secs(60);
 
-/// Those who read, and how long messages took to each of them.
+/// The subscribers and their delivery latencies.
 pub(super) struct Healthy {
     edge: String,
     began: Instant,
@@ -40,12 +40,12 @@ impl Healthy {
         })
     }
 
-    /// Publishes for so long, and gives how long each message took to each reader, in µs.
+    /// Publishes for `seconds` and returns the latency of each delivery, in µs.
     pub(super) async fn measure(&mut self, rate: u32, seconds: u64) -> Result<Histogram<u64>> {
         let took = Arc::clone(&self.took);
         let all = || took.lock();
         all().reset();
-        // One that were kept would answer no ping between two measurements.
+        // Use a new connection, because an idle one would miss its pings between measurements.
         let mut publisher = Ws::open(&self.edge, "").await?;
         publisher.send(&json!({ "type": "hello" })).await?;
         ensure!(publisher.frame().await?["type"] == "welcome");

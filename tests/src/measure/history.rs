@@ -1,5 +1,5 @@
-//! What a node does with more history than its budget: a message to each of very many topics, and
-//! how fast publishing is while what is too much is let go.
+//! Measures a node whose history exceeds its budget: publishes one message to each of many topics,
+//! and reports the publish rate during eviction.
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -11,12 +11,12 @@ use super::scale::{mib, publish};
 use crate::process::{Process, Processes};
 use crate::wire::http;
 
-/// Stretches of the run that are compared with each other.
+/// The number of intervals that the run is divided into for comparison.
 const STRETCHES: usize = 6;
-/// How long the node is left alone in the end.
+/// How long the node idles at the end.
 const REST: Duration = Duration::from_secs(5);
 
-/// Memory and pace of one node with a small budget of history and a message in each of many topics.
+/// Memory and publish rate of one node with a small history budget and many one-message topics.
 #[derive(Clone, Debug, clap::Args)]
 pub struct HistoryPlan {
     #[arg(long, default_value_t = 600_000)]
@@ -24,12 +24,12 @@ pub struct HistoryPlan {
     /// Bytes of a message.
     #[arg(long, default_value_t = 1_024)]
     pub payload: usize,
-    /// Bytes of the node's budget of history.
+    /// The node's history budget in bytes.
     #[arg(long, default_value_t = 32 << 20)]
     pub budget: u64,
 }
 
-/// Measures; prints a line for each stretch of the run.
+/// Runs the measurement and returns one line per interval.
 pub async fn history(plan: &HistoryPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let budget = plan.budget.to_string();

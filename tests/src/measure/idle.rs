@@ -1,5 +1,5 @@
-//! Memory of an idle WebSocket subscriber: the server's resident memory with so many of them, less
-//! that without, a connection.
+//! The memory of an idle WebSocket subscriber: the increase in the server's resident memory,
+//! divided by the number of connections.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use crate::wait;
 use crate::wire::http;
 use crate::wire::ws::Ws;
 
-/// Memory a connection of idle WebSocket subscribers on one node.
+/// Memory per connection of idle WebSocket subscribers on one node.
 #[derive(Clone, Debug, clap::Args)]
 pub struct IdlePlan {
     /// Subscribers, each of one of 100 topics.
     #[arg(long, default_value_t = 10_000)]
     pub subscribers: usize,
-    /// Seconds they stay before memory is read.
+    /// Seconds to wait before memory is read.
     #[arg(long, default_value_t = 20)]
     pub seconds: u64,
     /// Connect them over TLS.
@@ -30,7 +30,7 @@ pub struct IdlePlan {
     pub tls: bool,
 }
 
-/// Measures; prints a line.
+/// Runs the measurement and returns its report.
 pub async fn idle(plan: &IdlePlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let mut node = Process::alone(dir.path())?;
@@ -41,7 +41,7 @@ pub async fn idle(plan: &IdlePlan) -> Result<String> {
         for (name, path) in certificates.port("EDGE", "n1") {
             node.env(&name, &path);
         }
-        // For those who publish.
+        // The publishers use cleartext.
         node.env("FANFARE_EDGE__CLEARTEXT", Path::new("true"));
         let ca = std::fs::read_to_string(certificates.ca())?;
         connector = Arc::new(TlsConnector::trusting(connector, &ca)?);
@@ -78,7 +78,7 @@ pub async fn idle(plan: &IdlePlan) -> Result<String> {
     .await?;
     tokio::time::sleep(Duration::from_secs(plan.seconds)).await;
     let after = proc::resident(pid)?;
-    // One message to each: what it leaves behind is part of a session's memory.
+    // Deliver one message to each, because what that allocates is part of a session's memory.
     for n in 0..100 {
         http::publish(&node.node.edge, &format!("idle.{n}"), "y").await?;
     }

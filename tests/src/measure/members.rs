@@ -1,4 +1,5 @@
-//! A crowd in one topic: how fast it joins, what it takes of memory, and how soon a new leader has all of it again.
+//! Many members in one topic: the join rate, the memory, and how quickly a new leader recovers
+//! them.
 
 use std::time::{Duration, Instant};
 
@@ -27,7 +28,7 @@ pub struct MembersPlan {
     pub members: usize,
 }
 
-/// Measures; prints a few lines.
+/// Runs the measurement and returns its report.
 pub async fn members(plan: &MembersPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let mut cluster = Processes::start(3, dir.path(), SHARDS).await?;
@@ -80,7 +81,7 @@ pub async fn members(plan: &MembersPlan) -> Result<String> {
     ))
 }
 
-/// One connection's share of the members joins.
+/// Joins one connection's share of the members.
 async fn join(edge: &str, first: usize, members: usize) -> Result<()> {
     let mut polls = Plain::open(edge).await?;
     for n in (first..members).step_by(2 * CONNECTIONS) {

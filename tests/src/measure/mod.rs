@@ -1,5 +1,5 @@
-//! Figures of one node and of three, each beside what the machine itself does in the same run:
-//! memory of idle sessions, cost of a delivery, latency of a durable ack.
+//! Measurements on one node and on three, each compared with a baseline from the same run: idle
+//! session memory, delivery cost and durable ack latency.
 
 mod abuse;
 mod acks;

@@ -1,5 +1,5 @@
-//! A million waiting readers as `core` has them, without sockets: what a position costs at an edge
-//! and at the leader, and what a message costs when all who wait for it are at head.
+//! A million waiting readers as `core` values, without sockets: the cost of a position at an edge
+//! and at the leader, and the cost of a message when all readers are at the head.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,7 +18,7 @@ use super::proc;
 /// Messages that each topic gets.
 const ROUNDS: u64 = 3;
 
-/// Memory and CPU of many waiting readers' positions: values of `core` alone.
+/// Memory and CPU for the positions of many waiting readers, using only `core`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct PositionsPlan {
     #[arg(long, default_value_t = 1_000_000)]
@@ -30,7 +30,7 @@ pub struct PositionsPlan {
 
 type Run = Arc<[u8]>;
 
-/// A subscriber's wire that takes all, and counts.
+/// A subscriber's wire that accepts and counts everything.
 #[derive(Default)]
 struct Taken(u64);
 
@@ -51,7 +51,7 @@ struct Topic {
     readers: Vec<Subscription<Run>>,
 }
 
-/// Measures; prints a few lines.
+/// Runs the measurement and returns its report.
 pub fn positions(plan: &PositionsPlan) -> Result<String> {
     ensure!(
         plan.topics > 0 && plan.readers >= plan.topics,

@@ -1,4 +1,4 @@
-//! What the system says of a process: memory, CPU time; and on which CPU it may run.
+//! Reads a process's memory and CPU time, and sets its CPU affinity.
 
 use std::process::Command;
 use std::time::Duration;
@@ -17,8 +17,8 @@ pub fn cpu(pid: u32) -> Result<Duration> {
     Ok(bench::cpu(pid)?)
 }
 
-/// An error, before anything is begun, if the system lets neither this process nor a node of it have so many
-/// connections: what nodes leave free beside them is in it.
+/// Fails early if the descriptor limit is too low for this many connections, including the reserve
+/// that a node keeps.
 pub fn room_for(connections: usize) -> Result<()> {
     let wanted = (connections + 4_096).min(connections * 4 / 3) + 256;
     let most = descriptor_limit().and_then(|most| usize::try_from(most).ok());

@@ -1,5 +1,5 @@
-//! A node dies, and all of its subscribers come back at once, to the other two: how long that takes, what it costs
-//! those nodes, and whether each subscriber has received everything once.
+//! Kills a node so that all of its subscribers reconnect to the other two at once. Measures the
+//! time and the cost to those nodes, and verifies that every message is delivered exactly once.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,19 +25,19 @@ const TOPICS: usize = 100;
 const SHARDS: u32 = 16;
 /// Subscribers that open their first session at the same time.
 const AT_ONCE: usize = 64;
-/// Longest pause before another attempt. Each draws its own, as clients do.
+/// The maximum delay before a retry. Each subscriber picks its own at random, as clients do.
 const PAUSE: Duration = Duration::from_secs(1);
 const SOON: Duration = Duration::from_secs(300);
-/// For so long messages come before the cut, and after the last subscriber is back.
+/// How long messages are published before the kill, and after the last subscriber has reconnected.
 const SOME: Duration = Duration::from_secs(3);
 
-/// Subscribers that lose their node all at once, and come back to the others with their cursors.
+/// Subscribers that all lose their node at once and resume on the others with their cursors.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ReturnsPlan {
     /// Subscribers, each of one of 100 topics.
     #[arg(long, default_value_t = 10_000)]
     pub subscribers: usize,
-    /// Messages a second over all topics, before, meanwhile and after.
+    /// Messages per second across all topics, throughout the run.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub rate: u32,
     /// Connect them over TLS.
@@ -48,28 +48,28 @@ pub struct ReturnsPlan {
 /// What all subscribers share.
 struct World {
     connector: Arc<dyn Connector>,
-    /// As `Host` has them; the first one dies.
+    /// The nodes' addresses as they appear in `Host`. The first node is killed.
     edges: Vec<String>,
     tls: bool,
-    /// Subscribers that had their first session, and those that are back.
+    /// The number of subscribers that have connected, and that have reconnected.
     opened: AtomicUsize,
     back: AtomicUsize,
     /// Offsets of the last messages, once nothing more is published.
     heads: watch::Receiver<Option<Arc<[u64]>>>,
 }
 
-/// What became of a subscriber.
+/// The result for one subscriber.
 struct Returned {
-    /// From the attempt that succeeded to the answer.
+    /// The time from the start of the successful attempt to its response.
     resumed: Duration,
-    /// When that was there.
+    /// When that response arrived.
     back: Instant,
     messages: u64,
-    /// Messages that it was told it cannot have.
+    /// Messages that were reported as a gap.
     missed: u64,
 }
 
-/// Where a subscriber stands.
+/// A subscriber's position.
 struct Place {
     cursor: String,
     offset: u64,
@@ -84,7 +84,7 @@ fn offset(position: &Value) -> Result<u64> {
 }
 
 impl Place {
-    /// What comes is the next message, or a gap that says what does not.
+    /// Verifies that each item is the next message, or a gap that accounts for the missing ones.
     fn hear(&mut self, frame: &Value) -> Result<()> {
         match frame["type"].as_str() {
             Some("items") => {
@@ -177,7 +177,7 @@ impl World {
         })
     }
 
-    /// Tries the other nodes in turn until one answers.
+    /// Tries the other nodes in turn until one responds.
     async fn come_back(&self, n: usize, topic: usize, cursor: &str) -> (Ws, Duration) {
         let query = format!("topic=returns.{topic}&cursor={cursor}");
         let others = &self.edges[1..];
@@ -192,7 +192,7 @@ impl World {
     }
 }
 
-/// Waits until all subscribers have come so far.
+/// Waits until `have` counts all subscribers.
 async fn all(subscribers: &mut JoinSet<Result<Returned>>, have: &AtomicUsize) -> Result<()> {
     let wanted = subscribers.len();
     let arrive = wait::until("all subscribers", SOON, || async {
@@ -216,7 +216,7 @@ async fn next(ws: &mut Ws) -> Result<WsEvent> {
     }
 }
 
-/// Publishes to a topic until told to stop; the offset of its last message.
+/// Publishes to a topic until stopped, and returns the offset of its last message.
 async fn publish(
     edge: String,
     topic: usize,
@@ -233,7 +233,7 @@ async fn publish(
     }
 }
 
-/// The most memory that one of these processes takes, looked at ten times a second for as long as it is asked.
+/// Samples these processes ten times per second and records the highest memory use of any of them.
 async fn peak(pids: Vec<u32>, most: Arc<AtomicUsize>) {
     loop {
         for pid in &pids {
@@ -254,7 +254,7 @@ async fn start(dir: &Path, tls: bool) -> Result<(Processes, Arc<dyn Connector>)>
         for (name, path) in certificates.port("EDGE", &node.name) {
             node.env(&name, &path);
         }
-        // For those who publish.
+        // The publishers use cleartext.
         node.env("FANFARE_EDGE__CLEARTEXT", Path::new("true"));
     })?;
     cluster.init(SHARDS).await?;
@@ -263,7 +263,7 @@ async fn start(dir: &Path, tls: bool) -> Result<(Processes, Arc<dyn Connector>)>
     Ok((cluster, Arc::new(TlsConnector::trusting(plain, &ca)?)))
 }
 
-/// Measures; prints a few lines.
+/// Runs the measurement and returns its report.
 pub async fn returns(plan: &ReturnsPlan) -> Result<String> {
     proc::room_for(plan.subscribers)?;
     let dir = tempfile::tempdir()?;
@@ -290,7 +290,7 @@ pub async fn returns(plan: &ReturnsPlan) -> Result<String> {
         subscribers.spawn(Arc::clone(&world).subscribe(n, Arc::clone(&begin)));
     }
     all(&mut subscribers, &world.opened).await?;
-    // Each has something to lose.
+    // Let every subscriber receive some messages first.
     sleep(SOME).await;
 
     let others = cluster.nodes[1..].iter().map(|node| node.pid());

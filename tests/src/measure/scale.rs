@@ -1,5 +1,5 @@
-//! What a cluster of three processes costs when there is much of it and little happens: idle with 64
-//! shards, 100,000 topics, a failover under 10,000 attachments.
+//! The cost of a large but mostly idle three-process cluster: 64 idle shards, 100,000 topics, and a
+//! failover with 10,000 attachments.
 
 use std::time::{Duration, Instant};
 
@@ -20,10 +20,10 @@ use crate::wire::session::{Begin, Session, Transport};
 const SOON: Duration = Duration::from_secs(120);
 /// Drafts in flight on the one publish stream.
 const IN_FLIGHT: usize = 256;
-/// Topics of a session: as many as one may have.
+/// Topics per session, which is the maximum allowed.
 const PER_SESSION: usize = 100;
 
-/// CPU and memory of three processes that nobody uses.
+/// CPU and memory of three idle processes.
 #[derive(Clone, Debug, clap::Args)]
 pub struct IdleClusterPlan {
     #[arg(long, default_value_t = 64)]
@@ -52,7 +52,7 @@ pub struct FailoverPlan {
     pub shards: u32,
 }
 
-/// Measures; prints a line a node.
+/// Runs the measurement and returns one line per node.
 pub async fn idle_cluster(plan: &IdleClusterPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let cluster = Processes::start(3, dir.path(), plan.shards).await?;
@@ -88,7 +88,7 @@ async fn shares(cluster: &Processes, time: Duration) -> Result<String> {
     Ok(lines.join("\n"))
 }
 
-/// Measures; prints a few lines.
+/// Runs the measurement and returns its report.
 pub async fn topics(plan: &TopicsPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let mut cluster = Processes::start(3, dir.path(), plan.shards).await?;
@@ -101,7 +101,7 @@ pub async fn topics(plan: &TopicsPlan) -> Result<String> {
     let with = residents(&cluster)?;
     let idle = shares(&cluster, Duration::from_secs(10)).await?;
 
-    // One node, stopped as an operator stops it, and started again.
+    // Restart one node gracefully.
     let restarted = cluster.nodes.last_mut().context("no node")?;
     let began = Instant::now();
     restarted.signal("TERM")?;
@@ -141,7 +141,7 @@ pub async fn topics(plan: &TopicsPlan) -> Result<String> {
     ))
 }
 
-/// Measures; prints a line.
+/// Runs the measurement and returns its report.
 pub async fn failover(plan: &FailoverPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let mut cluster = Processes::start(3, dir.path(), plan.shards).await?;
@@ -166,7 +166,7 @@ pub async fn failover(plan: &FailoverPlan) -> Result<String> {
     let attached = began.elapsed();
     let idle = shares(&cluster, Duration::from_secs(10)).await?;
 
-    // Not the node whose edge they use, but one that leads a third of the shards.
+    // Kill a node that leads a third of the shards, but that the subscribers are not connected to.
     cluster.nodes[1].kill()?;
     let began = Instant::now();
     let receiving = sessions.into_iter().map(|(mut session, topics)| {
@@ -198,8 +198,8 @@ pub async fn failover(plan: &FailoverPlan) -> Result<String> {
     ))
 }
 
-/// Publishes one message to each topic, in order, and waits for all acks; what is refused or of
-/// unknown fate is sent again with its key.
+/// Publishes one message to each topic, in order, and waits for all acks. Drafts that are rejected
+/// or have an unknown outcome are resent with their keys.
 pub(super) async fn publish(address: &str, topics: &[String], payload: &str) -> Result<()> {
     let mut client = PublisherClient::new(grpc::channel(address).await?);
     let (requests, receiver) = mpsc::channel(IN_FLIGHT);

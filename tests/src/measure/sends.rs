@@ -1,5 +1,5 @@
-//! The machine's own price of a delivery: a server that does nothing but one `send` of the same
-//! bytes to each of so many sockets, on one CPU, to clients on the other.
+//! The baseline cost of a delivery: a server on one CPU that only calls `send` with the same bytes
+//! on each socket, with its clients on the other CPU.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};

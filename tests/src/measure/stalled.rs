@@ -1,4 +1,4 @@
-//! Subscribers that read nothing: what they cost the node, and those beside them that do read.
+//! The cost of subscribers that stop reading, for the node and for the other subscribers.
 
 use std::time::Duration;
 
@@ -14,15 +14,15 @@ use crate::wire::http;
 use crate::wire::ws;
 
 const TOPICS: usize = 100;
-/// What each topic is sent: far more than a socket takes for somebody who does not read.
+/// The data sent to each topic, which is far more than a stalled socket can buffer.
 const PIECES: usize = 16;
 const PIECE: usize = 32 << 10;
-/// Bytes that the system keeps for a subscriber that does not read.
+/// The receive buffer size of a stalled subscriber.
 const UNREAD: u32 = 4 << 10;
 const SOON: Duration = Duration::from_secs(60);
 const SETTLED: Duration = Duration::from_secs(20);
 
-/// Memory of WebSocket subscribers that idle and then stall, and latency of others beside them.
+/// Memory of WebSocket subscribers that idle and then stall, and the latency of other subscribers.
 #[derive(Clone, Debug, clap::Args)]
 pub struct StalledPlan {
     /// Subscribers that stop reading, each of one of 100 topics.
@@ -31,7 +31,7 @@ pub struct StalledPlan {
     /// Subscribers of another topic that read all the time.
     #[arg(long, default_value_t = 200)]
     pub healthy: usize,
-    /// Messages a second for them.
+    /// Messages per second for the healthy subscribers.
     #[arg(long, default_value_t = 50)]
     pub rate: u32,
     /// Seconds of each measurement of their latency. Sessions that stall end after 60.
@@ -39,7 +39,7 @@ pub struct StalledPlan {
     pub seconds: u64,
 }
 
-/// A subscriber that the system keeps little for.
+/// Opens a subscriber with a small receive buffer.
 pub(super) async fn narrow(edge: &str, topic: usize) -> Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
     socket.set_recv_buffer_size(UNREAD)?;
@@ -57,7 +57,7 @@ async fn number(node: &Process, name: &str) -> Result<f64> {
     number.with_context(|| format!("no {name}"))
 }
 
-/// Measures; prints a few lines.
+/// Runs the measurement and returns its report.
 pub async fn stalled(plan: &StalledPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let cluster = Processes::single(dir.path()).await?;
@@ -68,7 +68,7 @@ pub async fn stalled(plan: &StalledPlan) -> Result<String> {
         http::publish(edge, &format!("stalled.{topic}"), "x").await?;
     }
     let mut healthy = Healthy::open(edge, plan.healthy).await?;
-    // The first drafts of a new cluster wait for more than others.
+    // Warm up, because the first drafts of a new cluster are slower.
     healthy.measure(plan.rate, 2).await?;
     let alone = healthy.measure(plan.rate, plan.seconds).await?;
 
@@ -77,7 +77,7 @@ pub async fn stalled(plan: &StalledPlan) -> Result<String> {
     for n in 0..plan.subscribers {
         open.push(narrow(edge, n % TOPICS).await?);
     }
-    // What connecting took is given back a little later.
+    // The memory used for connecting is released after a short delay.
     tokio::time::sleep(SETTLED).await;
     let idle = proc::resident(pid)?;
     let piece = "x".repeat(PIECE);

@@ -1,5 +1,5 @@
-//! How long publishing pauses when a shard changes hands on purpose: transfers under load, and a
-//! rolling stop and start of all nodes, on three nodes in this process.
+//! Measures how long publishing pauses during planned leader changes: transfers under load and
+//! rolling restarts, on three in-process nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,30 +11,30 @@ use fanfare_checker::{Event, Line};
 use crate::cluster::Cluster;
 use crate::load::{Plan, Traffic};
 
-/// What is looked at after an operation began.
+/// The interval that is examined after an operation starts.
 const WINDOW: Duration = Duration::from_secs(3);
 
-/// Pauses of publishing over planned operations, on three nodes in this process.
+/// Publishing pauses during planned operations, on three in-process nodes.
 #[derive(Clone, Debug, clap::Args)]
 pub struct TransferPlan {
-    /// Transfers, around all shards.
+    /// Number of transfers, round-robin over the shards.
     #[arg(long, default_value_t = 40)]
     pub transfers: usize,
-    /// Times that every node is stopped and started again.
+    /// Number of rolling restarts.
     #[arg(long, default_value_t = 1)]
     pub rolls: usize,
-    /// Publishes a second, over twelve topics.
+    /// Publishes per second, across twelve topics.
     #[arg(long, default_value_t = 300)]
     pub rate: u64,
 }
 
-/// When something was done, on the clock of the book, and to which shard; to all if to none.
+/// The time of an operation on the book's clock, and its shard (`None` for all shards).
 struct Mark {
     at: Duration,
     shard: Option<u32>,
 }
 
-/// Measures; prints a few lines.
+/// Runs the measurement and returns its report.
 pub fn transfers(plan: &TransferPlan) -> Result<String> {
     let mut text = String::new();
     Cluster::run(3, async |cluster| {
@@ -49,7 +49,7 @@ pub fn transfers(plan: &TransferPlan) -> Result<String> {
             let shard = cluster.shard_of(&topic).await?;
             shards.insert(topic, shard);
         }
-        // Beside what the machine does to drafts by itself.
+        // Take a baseline without any operation for comparison.
         let (mut calm, mut moved) = (Vec::new(), Vec::new());
         for _ in 0..3 {
             calm.push(Mark {
@@ -97,7 +97,7 @@ pub fn transfers(plan: &TransferPlan) -> Result<String> {
     Ok(text)
 }
 
-/// First sending and ack of every draft, by topic.
+/// Returns the times of the first send and the ack of every draft, by topic.
 fn waits(lines: &[Line]) -> BTreeMap<String, Vec<(Duration, Duration)>> {
     let mut sent: BTreeMap<&str, u64> = BTreeMap::new();
     let mut drafts: BTreeMap<u64, &str> = BTreeMap::new();
@@ -120,7 +120,7 @@ fn waits(lines: &[Line]) -> BTreeMap<String, Vec<(Duration, Duration)>> {
     waits
 }
 
-/// The longest wait of a draft that was sent in the window of each mark, a shard at a time.
+/// Reports, per shard, the longest wait of a draft sent in the window of each mark.
 fn report(
     name: &str,
     marks: &[Mark],

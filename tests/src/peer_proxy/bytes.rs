@@ -1,4 +1,4 @@
-//! Bytes of one connection, carried late or one way only.
+//! Forwards the bytes of one connection with a delay, or in one direction only.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,13 +11,13 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// Longest piece that is carried at once, and how many may be on their way.
+/// The maximum size of a chunk, and the maximum number of chunks in flight.
 const PIECE: usize = 16 << 10;
 const PIECES: usize = 256;
-/// How long a connection is whole before it is half closed, ms.
+/// Milliseconds for which a connection works normally before it is half closed.
 const WHOLE: std::ops::RangeInclusive<u64> = 200..=2_000;
 
-/// Carries both ways, each piece late by `least` and up to `jitter` more, in order.
+/// Forwards both directions in order, delaying each chunk by `least` plus up to `jitter`.
 pub(super) async fn late(
     caller: TcpStream,
     callee: TcpStream,
@@ -47,7 +47,7 @@ async fn late_one_way(
             let ended = from.read_buf(&mut piece).await? == 0;
             let more = rand::rng().random_range(Duration::ZERO..=jitter);
             let due = Instant::now() + least + more;
-            // An error: the other side takes nothing any more.
+            // Sending fails once the other side has stopped accepting data.
             if pieces.send((due, piece.freeze())).await.is_err() || ended {
                 return Ok(());
             }
@@ -68,8 +68,9 @@ async fn late_one_way(
     Ok(())
 }
 
-/// Carries both ways; after a while one end, by chance, is told that the other has closed its half. What
-/// it sends still arrives, and what the other sends is lost, until one of them gives the connection up.
+/// Forwards both directions, then signals end of stream to a randomly chosen end. What that end
+/// sends still arrives, and what the other end sends is lost, until one of them closes the
+/// connection.
 pub(super) async fn half_closed(
     mut caller: TcpStream,
     mut callee: TcpStream,
@@ -95,7 +96,7 @@ pub(super) async fn half_closed(
     let (mut from_other, mut to_other) = other.split();
     let heard = async {
         tokio::io::copy(&mut from_told, &mut to_other).await?;
-        // That it has ended is not passed on either.
+        // The end of the stream is not forwarded either.
         std::future::pending::<io::Result<()>>().await
     };
     let lost = async {

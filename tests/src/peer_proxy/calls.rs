@@ -1,5 +1,5 @@
-//! Calls of one HTTP/2 connection between nodes, carried one by one: the connection is well, and what is
-//! said over it is not.
+//! Proxies the individual calls of an HTTP/2 connection between nodes, so that calls can fail while
+//! the connection stays healthy.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -21,28 +21,28 @@ use tokio_util::sync::CancellationToken;
 
 use super::pb;
 
-/// Bytes that may be on their way in one call, and in all of a connection.
+/// The flow control windows of one call and of the whole connection.
 const CALL_WINDOW: u32 = 4 << 20;
 const WINDOW: u32 = 16 << 20;
-/// Calls at once.
+/// The maximum number of concurrent calls.
 const CALLS: u32 = 4_096;
 const RAFT: &str = "/fanfare.peer.v1.Raft/";
 
-/// What becomes of calls.
+/// How calls are treated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// All are carried, and answered.
+    /// All requests and responses are forwarded.
     Whole,
-    /// They arrive and are carried out, and no answer comes back.
+    /// Requests are delivered and executed, but responses are dropped.
     Unanswered,
-    /// Those between replicas of the metadata group are lost.
+    /// Calls between replicas of the metadata group are dropped.
     WithoutMetadata,
 }
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 type AnyBody = UnsyncBoxBody<Bytes, Error>;
 
-/// Carries what `caller` asks of `callee` until either leaves; counts in `met` what the rule has lost.
+/// Forwards calls from `caller` to `callee` until either disconnects. Counts drops in `met`.
 pub async fn carry(
     caller: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     callee: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -81,7 +81,7 @@ async fn pass(
             let met = Arc::clone(&met);
             let beats = call == "Heartbeats";
             let (mut head, body) = request.into_parts();
-            // Less may arrive than was said.
+            // Filtering can make the body shorter than its declared length.
             head.headers.remove(http::header::CONTENT_LENGTH);
             let request = Request::from_parts(head, body);
             request.map(|body| Sieve::new(body, beats, met).boxed_unsync())
@@ -93,8 +93,8 @@ async fn pass(
     if rule != Rule::Unanswered {
         return Ok(response.map(|body| body.map_err(Error::from).boxed_unsync()));
     }
-    // The head of a refusal is its answer. Others only say that one will follow, and streams wait for them
-    // before they begin.
+    // An error response consists of its headers, so they are withheld. Other headers are forwarded,
+    // because streams wait for them before they start.
     if response.headers().contains_key("grpc-status") {
         met.fetch_add(1, Ordering::Relaxed);
         std::future::pending::<()>().await;
@@ -102,7 +102,7 @@ async fn pass(
     Ok(response.map(|from| Mute { from, met }.boxed_unsync()))
 }
 
-/// Takes all answers of a call and gives none, nor an end.
+/// A body that discards all responses of a call and never ends.
 struct Mute {
     from: Incoming,
     met: Arc<AtomicU64>,
@@ -122,7 +122,7 @@ impl Body for Mute {
         while let Some(Ok(_)) = ready!(Pin::new(&mut self.from).poll_frame(cx)) {
             self.met.fetch_add(1, Ordering::Relaxed);
         }
-        // Nothing wakes it any more: it ends with its connection.
+        // No waker is registered, so the body ends only with its connection.
         Poll::Pending
     }
 }
@@ -130,7 +130,7 @@ impl Body for Mute {
 /// Messages of a call between replicas, without those of the metadata group.
 struct Sieve {
     from: Incoming,
-    /// Of many groups in each message, instead of one that the first message names.
+    /// Whether each message covers many groups, instead of the one named by the first message.
     beats: bool,
     read: BytesMut,
     ready: VecDeque<Bytes>,
@@ -149,9 +149,9 @@ impl Sieve {
         }
     }
 
-    /// Takes whole messages out of what was read. An error ends the call: it is of the metadata group.
+    /// Extracts complete messages from the buffer. Fails the call if it is for the metadata group.
     fn sift(&mut self) -> Result<(), Error> {
-        // A flag and the length go before each.
+        // Each gRPC message is prefixed with a flag byte and its length.
         while let Some(mut head) = self.read.get(..5) {
             head.advance(1);
             let length = usize::try_from(head.get_u32())?;
@@ -170,7 +170,7 @@ impl Sieve {
 
     fn not_metadata(&self, message: Bytes) -> Result<Bytes, Error> {
         let route = pb::RaftCall::decode(message.slice(5..))?.route;
-        // Only the first message of a pipeline has one.
+        // Only the first message of a pipeline has a route.
         if route.is_some_and(|route| route.shard.is_none()) {
             self.met.fetch_add(1, Ordering::Relaxed);
             return Err("a call of the metadata group is lost".into());
@@ -228,7 +228,7 @@ impl Body for Sieve {
     }
 }
 
-/// Runs tasks of a connection, which end with it.
+/// An executor whose tasks are cancelled when their connection ends.
 #[derive(Clone)]
 struct Tied(CancellationToken);
 

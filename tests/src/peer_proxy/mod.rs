@@ -1,6 +1,5 @@
-//! A way from one node to another that leads through this process: what they say to each other can be
-//! late, half closed, left without an answer, or lost for one raft group alone. No fault of the kernel does
-//! that.
+//! A proxy between two nodes that can delay traffic, half close connections, drop responses, or
+//! drop the calls of a single Raft group. Kernel-level faults cannot do this.
 
 mod bytes;
 pub mod calls;
@@ -15,24 +14,24 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
-/// What nodes say to each other in calls between replicas.
+/// The generated messages of the peer protocol.
 pub mod pb {
     tonic::include_proto!("fanfare.peer.v1");
 }
 
-/// What a proxy does to what passes it.
+/// The fault that a proxy injects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Manner {
-    /// Every byte arrives so much later, and up to `jitter` more, both ways.
+    /// Delays every byte by `least` plus up to `jitter`, in both directions.
     Delay { least: Duration, jitter: Duration },
-    /// Some time after a connection was made, one of its ends hears that the other has closed its half,
-    /// and the other hears nothing of it.
+    /// Some time after a connection opens, one end sees the end of the stream and the other end
+    /// notices nothing.
     HalfClose,
     /// See [`calls::Rule`].
     Calls(calls::Rule),
 }
 
-/// Carries connections from its address to another for as long as it is held.
+/// Forwards connections to another address until it is dropped.
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
@@ -41,7 +40,7 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Listens at `at`, and connects to `to` for everyone who comes.
+    /// Listens on `at` and forwards each accepted connection to `to`.
     pub async fn open(at: SocketAddr, to: SocketAddr, manner: Manner) -> io::Result<Self> {
         let listener = TcpListener::bind(at).await?;
         let (address, met) = (listener.local_addr()?, Arc::new(AtomicU64::new(0)));
@@ -49,13 +48,13 @@ impl Proxy {
         Ok(Self { address, met, task })
     }
 
-    /// Where it listens.
+    /// Returns the listening address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// How often its manner showed: pieces that came late, connections half closed, answers and calls
-    /// that were lost.
+    /// Returns how often the fault was applied: delayed chunks, half-closed connections, and
+    /// dropped responses and calls.
     pub fn met(&self) -> u64 {
         self.met.load(Ordering::Relaxed)
     }
@@ -63,7 +62,7 @@ impl Proxy {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        // The connections end with it.
+        // Aborting the task also closes the connections.
         self.task.abort();
     }
 }
@@ -74,7 +73,7 @@ async fn accept(listener: TcpListener, to: SocketAddr, manner: Manner, met: Arc<
         while connections.try_join_next().is_some() {}
         let caller = match listener.accept().await {
             Ok((caller, _)) => caller,
-            // It has left already.
+            // The caller has already disconnected.
             Err(why) if why.kind() == io::ErrorKind::ConnectionAborted => continue,
             Err(_) => return,
         };

@@ -55,7 +55,7 @@ impl Network {
         Ok(())
     }
 
-    /// Bytes pass again, beginning with those that were held back.
+    /// Ends the partition. The bytes that were held back are delivered first.
     pub fn heal(&self) {
         self.isolated.send_replace(None);
     }

@@ -19,7 +19,7 @@ use super::*;
 const HERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 const SOON: Duration = Duration::from_secs(20);
 
-/// Says back what it hears.
+/// Starts an echo server.
 async fn echo() -> Result<SocketAddr> {
     let listener = TcpListener::bind(HERE).await?;
     let address = listener.local_addr()?;
@@ -59,7 +59,7 @@ async fn what_is_late_arrives_whole_and_in_order() -> Result<()> {
 #[tokio::test]
 async fn of_two_ends_of_a_half_closed_connection_one_is_told() -> Result<()> {
     let proxy = Proxy::open(HERE, echo().await?, Manner::HalfClose).await?;
-    // The one that is told is chance: of many connections some end here.
+    // The proxy picks the end at random, so open enough connections that some close on this side.
     let mut streams = Vec::new();
     for _ in 0..16 {
         streams.push(TcpStream::connect(proxy.address()).await?);
@@ -78,7 +78,7 @@ async fn of_two_ends_of_a_half_closed_connection_one_is_told() -> Result<()> {
     Ok(())
 }
 
-/// Answers each call with its own body.
+/// Starts a server that responds to each call with its request body.
 async fn callee() -> Result<SocketAddr> {
     let answer = |request: Request<Incoming>| async move {
         let body = request.into_body().collect().await;
@@ -97,7 +97,7 @@ async fn callee() -> Result<SocketAddr> {
     Ok(address)
 }
 
-/// Calls through a proxy, and reads the answer.
+/// Makes a call through a proxy and reads the response.
 async fn call(at: SocketAddr, name: &str, message: &impl Message) -> Result<Bytes> {
     let stream = TcpStream::connect(at).await?;
     let (mut to, connection) =

@@ -61,7 +61,7 @@ impl Subscription {
         Ok(Self { stream })
     }
 
-    /// Reads the next event; false at the stream's end.
+    /// Reads the next event. Returns false at the end of the stream.
     pub async fn read(
         &mut self,
         waiting: &mut VecDeque<Seen>,
@@ -102,13 +102,13 @@ impl Subscription {
     }
 }
 
-/// A position, which must be there.
+/// Converts a required position.
 pub fn position(given: Option<pb::Position>) -> Result<Position> {
     let given = given.context("no position")?;
     Ok(Position::new(given.epoch, given.offset))
 }
 
-/// A `from` text as `Start.at`.
+/// Converts a `from` string to `Start.at`.
 fn start_at(from: &str) -> Result<pb::start::At> {
     Ok(match from {
         "latest" => pb::start::At::Latest(true),

@@ -1,4 +1,4 @@
-//! HTTP/1.1 by hyper, one connection a request.
+//! An HTTP/1.1 client based on hyper that opens one connection per request.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 
-/// An answer, whole.
+/// A complete response.
 #[derive(Clone, Debug)]
 pub struct Answer {
     pub status: StatusCode,
@@ -46,7 +46,7 @@ impl Answer {
     }
 }
 
-/// Sends a request and gives the answer's head and body as it comes.
+/// Sends a request and returns the response with a streaming body.
 pub async fn open(
     address: &str,
     method: Method,
@@ -58,7 +58,7 @@ pub async fn open(
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     spawn(async move {
-        // The connection's end shows in the body.
+        // Connection errors are reported through the body.
         drop(connection.with_upgrades().await);
     });
     let mut request = Request::builder()
@@ -72,7 +72,7 @@ pub async fn open(
     Ok(answer)
 }
 
-/// Sends a request and reads the answer to its end.
+/// Sends a request and reads the whole response.
 pub async fn send(
     address: &str,
     method: Method,
@@ -90,12 +90,12 @@ pub async fn send(
     })
 }
 
-/// GET.
+/// Sends a GET request.
 pub async fn get(address: &str, path: &str) -> Result<Answer> {
     send(address, Method::GET, path, &[], Bytes::new()).await
 }
 
-/// POST of a body of a content type.
+/// Sends a POST request with a body of this content type.
 pub async fn post(
     address: &str,
     path: &str,
@@ -112,8 +112,8 @@ pub async fn post(
     .await
 }
 
-/// Publishes text and gives the position's text. It has a key of its own, so that the node may send
-/// it again if the leader changes on the way; a story that wants no key posts.
+/// Publishes text and returns the position. The message has a unique key, so that the node can
+/// retry it after a leader change. Use `post` to publish without a key.
 pub async fn publish(address: &str, topic: &str, text: &str) -> Result<String> {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     let key = format!("publish-{}", NEXT.fetch_add(1, Ordering::Relaxed));

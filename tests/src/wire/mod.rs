@@ -1,5 +1,5 @@
-//! Clients written against the wire, with no encoder of the product: what other people's clients
-//! would do.
+//! Clients that implement the wire protocol without the product's encoders, as third-party clients
+//! would.
 
 pub mod grpc;
 pub mod http;

@@ -1,5 +1,5 @@
-//! HTTP/1.1 by hand, as simple clients speak it: the whole request is sent before a byte of the answer
-//! is read, and the connection is used again.
+//! A hand-written HTTP/1.1 client that behaves like simple clients do: it sends the whole request
+//! before it reads the response, and it reuses the connection.
 
 use anyhow::{Context as _, Result, ensure};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -13,14 +13,14 @@ pub struct Plain {
     host: String,
 }
 
-/// What came back.
+/// A response.
 #[derive(Clone, Debug)]
 pub struct Reply {
     /// Status.
     pub status: u16,
-    /// Status line and headers as they came.
+    /// The status line and headers, as received.
     pub head: String,
-    /// Without its framing.
+    /// The body, without transfer framing.
     pub body: String,
 }
 
@@ -46,7 +46,7 @@ impl Plain {
         self.answer().await
     }
 
-    /// Sends a head that announces so many bytes. A `Host` among the headers is the only one.
+    /// Sends a request head with this content length. A `Host` in `headers` replaces the default.
     pub async fn begin(&mut self, what: &str, headers: &str, length: usize) -> Result<()> {
         let own = match headers.to_lowercase().contains("host:") {
             true => String::new(),
@@ -64,7 +64,7 @@ impl Plain {
         self.stream.write_all(bytes).await.context("sending")
     }
 
-    /// Reads one answer; `100 Continue` is one.
+    /// Reads one response. `100 Continue` counts as a response.
     pub async fn answer(&mut self) -> Result<Reply> {
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {

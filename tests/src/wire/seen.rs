@@ -5,14 +5,14 @@ use base64::Engine as _;
 use fanfare_core::position::Position;
 use serde_json::Value;
 
-/// One thing that came.
+/// An event received by a subscriber.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Seen {
     Attached(Attached),
     Message(Message),
     Gap(Gap),
     Heartbeat,
-    /// The session's end, told.
+    /// The server announced the end of the session.
     Disconnect {
         code: String,
         advice: String,
@@ -60,7 +60,7 @@ pub struct Gap {
     pub missed: Option<u64>,
 }
 
-/// Reads a member that must be text.
+/// Reads a required string member.
 pub fn text(value: &Value, member: &str) -> Result<String> {
     let found = value[member].as_str();
     Ok(found

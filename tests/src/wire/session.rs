@@ -76,7 +76,7 @@ pub struct Node {
     pub grpc: String,
 }
 
-/// From where to begin.
+/// Where a subscription starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Begin {
     /// `latest`, `earliest`, `last:N`, or a position.
@@ -120,7 +120,7 @@ enum Kind {
 }
 
 impl Session {
-    /// Opens a session on topics. For polls nothing is asked yet.
+    /// Opens a session on topics. A polling session does not send a request yet.
     pub async fn open(
         transport: Transport,
         node: &Node,
@@ -175,12 +175,12 @@ impl Session {
         })
     }
 
-    /// The cursor after everything that `next` has given, as the transport says it.
+    /// Returns the transport's cursor after everything that `next` has returned.
     pub fn cursor(&self) -> Option<&str> {
         self.cursor.as_deref().filter(|_| self.waiting.is_empty())
     }
 
-    /// The next thing; `None` if the stream ended without a word.
+    /// Returns the next event, or `None` if the stream ended without a disconnect event.
     pub async fn next(&mut self) -> Result<Option<Seen>> {
         loop {
             if let Some(seen) = self.waiting.pop_front() {
@@ -192,7 +192,7 @@ impl Session {
         }
     }
 
-    /// The next message, everything else but a gap or an end skipped.
+    /// Returns the next message. Fails on a gap or the end of the session, and skips other events.
     pub async fn message(&mut self) -> Result<super::seen::Message> {
         loop {
             match self.next().await? {
@@ -203,7 +203,7 @@ impl Session {
         }
     }
 
-    /// Reads until something waits; false at the stream's end.
+    /// Reads until an event is queued. Returns false at the end of the stream.
     async fn read(&mut self) -> Result<bool> {
         match &mut self.kind {
             Kind::Ws(ws) => match ws.hear().await? {
@@ -302,7 +302,7 @@ async fn stream(node: &Node, path: &str, pairs: &[(&str, &str)], kind: &str) -> 
     Ok(answer.into_body())
 }
 
-/// The next bytes of a body; `None` at its end or when it was cut.
+/// Returns the next chunk of a body, or `None` if it ended or was interrupted.
 async fn chunk(body: &mut Incoming) -> Result<Option<Bytes>> {
     loop {
         match body.frame().await {
@@ -345,7 +345,7 @@ fn take_frame(
     Ok(())
 }
 
-/// A poll's topics count as attached the first time they are answered in a session.
+/// Queues the events of a poll response. A topic counts as attached when it first appears.
 fn take_poll(
     value: &Value,
     told: &mut BTreeMap<String, ()>,

@@ -1,5 +1,5 @@
-//! A strict reader of `text/event-stream`, after the WHATWG's rules for EventSource, which also
-//! refuses what our own streams never say.
+//! A strict `text/event-stream` parser. It follows the WHATWG rules for EventSource, and also
+//! rejects anything that fanfare should never send.
 
 use anyhow::{Result, bail, ensure};
 
@@ -13,7 +13,7 @@ pub struct Event {
     pub id: String,
 }
 
-/// What a chunk of the stream gave.
+/// An element parsed from the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
     Event(Event),
@@ -21,7 +21,7 @@ pub enum Part {
     Retry(u64),
 }
 
-/// Reads a stream piece by piece.
+/// An incremental parser.
 #[derive(Debug, Default)]
 pub struct Parser {
     buffer: Vec<u8>,
@@ -31,7 +31,7 @@ pub struct Parser {
 }
 
 impl Parser {
-    /// Takes bytes, gives what is complete.
+    /// Appends bytes and returns the elements that are now complete.
     pub fn push(&mut self, bytes: &[u8]) -> Result<Vec<Part>> {
         self.buffer.extend_from_slice(bytes);
         let mut parts = Vec::new();

@@ -1,4 +1,4 @@
-//! A WebSocket client that speaks JSON frames by hand.
+//! A WebSocket client that sends and receives raw JSON frames.
 
 use anyhow::{Context as _, Result, bail};
 use fanfare_host::{Connector as _, Stream, TcpConnector};
@@ -15,7 +15,7 @@ pub struct Ws {
     socket: WebSocketStream<Stream>,
 }
 
-/// What the socket gave.
+/// An event read from the socket.
 #[derive(Clone, Debug, PartialEq)]
 pub enum WsEvent {
     Frame(Value),
@@ -24,7 +24,7 @@ pub enum WsEvent {
         code: u16,
         reason: String,
     },
-    /// The connection is gone without a close.
+    /// The connection ended without a close frame.
     Cut,
 }
 
@@ -36,7 +36,7 @@ impl Ws {
         Self::over(stream, address, query).await
     }
 
-    /// The same over a connection that is there, such as one with TLS.
+    /// Like `open`, over an existing connection, such as one with TLS.
     pub async fn over(stream: Stream, address: &str, query: &str) -> Result<Self> {
         let mark = if query.is_empty() { "" } else { "?" };
         let mut request = format!("ws://{address}/v1/ws{mark}{query}").into_client_request()?;
@@ -64,7 +64,7 @@ impl Ws {
         Ok(self.socket.send(Message::text(text)).await?)
     }
 
-    /// What comes next.
+    /// Returns the next event.
     pub async fn hear(&mut self) -> Result<WsEvent> {
         loop {
             match self.socket.next().await {
@@ -74,7 +74,7 @@ impl Ws {
                 }
                 Some(Ok(Message::Ping(_))) => return Ok(WsEvent::Ping),
                 Some(Ok(Message::Close(Some(frame)))) => {
-                    // The answer to the close leaves with the next poll, if the peer still reads.
+                    // The close reply is sent on the next poll, if the peer is still reading.
                     let ended =
                         tokio::time::timeout(std::time::Duration::from_secs(2), self.socket.next());
                     drop(ended.await);
@@ -116,13 +116,13 @@ impl Ws {
     }
 }
 
-/// A socket after the handshake, and the bytes that came with it: for those who count and do not
-/// read frames.
+/// Returns the raw socket after the handshake and the bytes read so far, for callers that count
+/// bytes without decoding frames.
 pub async fn raw(address: &str, query: &str) -> Result<(TcpStream, Vec<u8>)> {
     raw_over(super::http::connect(address).await?, address, query).await
 }
 
-/// The same over a connection that is there.
+/// Like `raw`, over an existing connection.
 pub async fn raw_over(
     mut stream: TcpStream,
     address: &str,
@@ -139,7 +139,7 @@ pub async fn raw_over(
         let n = stream.read(&mut buffer).await?;
         anyhow::ensure!(n > 0, "the handshake was cut");
         read.extend_from_slice(&buffer[..n]);
-        // The subscription has begun once its answer is here.
+        // The subscription is active once its response has arrived.
         let head = read.windows(4).position(|w| w == b"\r\n\r\n");
         if let Some(end) = head
             && let Some(answer) = find(&read, b"\"subscribed\"")

@@ -29,7 +29,7 @@ const ATTEMPT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(300);
 /// A killed node stays down for this long.
 const DOWN: Duration = Duration::from_secs(2);
-/// The cluster is whole for at least this long between two kills.
+/// All nodes run for at least this long between two kills.
 const WHOLE: Duration = Duration::from_secs(20);
 
 /// The running cluster.
@@ -37,7 +37,7 @@ pub(super) struct Backend {
     pub(super) nodes: Vec<Node>,
     /// The processes, and the time from which one may be killed.
     processes: Mutex<(Processes, Instant)>,
-    /// Tells all runs of kills and restarts.
+    /// Notifies all runs of kills and restarts.
     pub(super) news: broadcast::Sender<String>,
     authorization: String,
     turn: AtomicUsize,

@@ -39,7 +39,7 @@ pub(super) enum Mishap {
     Garbles(Duration),
 }
 
-/// What becomes of a call.
+/// The outcome of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Response {
     /// The function returns `token` after `delay`. Both `token` and `user` are `None` after a sign-out.
@@ -104,7 +104,7 @@ impl Issuer {
         }
     }
 
-    /// How the topics begin that the user may use now.
+    /// Returns the topic prefixes that the user may currently use.
     pub(super) fn rights(&self) -> Vec<String> {
         let rooms = self.rooms.iter().copied();
         self.names.rights(rooms.filter(|_| self.user().is_some()))

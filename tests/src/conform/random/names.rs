@@ -23,12 +23,12 @@ impl Names {
         format!("{name}-{}", self.0)
     }
 
-    /// How the topics of a room begin.
+    /// Returns the topic prefix of a room.
     pub(super) fn prefix(&self, room: usize) -> String {
         format!("room.{}.{room}.", self.0)
     }
 
-    /// How the topics begin that a user with these rooms may use.
+    /// Returns the topic prefixes that a user with these rooms may use.
     pub(super) fn rights(&self, rooms: impl IntoIterator<Item = usize>) -> Vec<String> {
         let open = [PUBLIC, TRIMMED].map(|pattern| pattern.trim_end_matches('>').to_owned());
         let rooms = rooms.into_iter().map(|room| self.prefix(room));

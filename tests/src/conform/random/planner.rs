@@ -15,7 +15,8 @@ use crate::conform::relay::{Fault, Limits, Weather};
 
 /// The milliseconds in which episodes begin.
 const SPAN: u64 = 12_000;
-/// After two revocations in quick succession, a client may rightly take three refused tokens for permanent.
+/// Revocation times are spaced out. After two in quick succession, a client may correctly treat
+/// three rejected tokens as a permanent failure.
 const REVOCATIONS: [u64; 3] = [2_000, 7_000, 12_000];
 
 impl Scenario {
@@ -110,7 +111,7 @@ impl Planner<'_> {
         format!("{prefix}{}", self.count)
     }
 
-    /// Mostly a topic that the user may use.
+    /// Picks a topic, usually one that the user may use.
     fn topic(&mut self) -> Topic {
         match self.within(0..12) {
             0..3 => self.names.public(),
@@ -174,7 +175,8 @@ impl Planner<'_> {
 
     fn subscriptions(&mut self) {
         use Handler::{Hangs, Quick, Slow, Throws};
-        // Nothing but the end of the client may end this one. Until it begins, the client may only publish.
+        // This subscription must last until the client ends. Before it starts, the client may only
+        // publish.
         let at = self.pick(&[0, 0, 0, 6_000]);
         self.subscribe(at, self.names.public(), Start::Earliest, Quick);
         for _ in 0..self.within(4..10) {
@@ -290,7 +292,8 @@ impl Planner<'_> {
             let topic = self.names.topic(HOME, &format!("stream{number}"));
             let (at, writer) = (self.within(0..SPAN / 2), self.one_in(2));
             let impatient = patience < Duration::from_secs(5);
-            // An outage makes an impatient client run out of time, and a patient one out of room.
+            // An outage makes a client with a short timeout time out, and fills the queue of any
+            // other.
             let (count, every) = if !impatient && self.one_in(10) {
                 (1_400, 4)
             } else {
@@ -299,7 +302,7 @@ impl Planner<'_> {
             let mut words: Vec<Message> = (0..count)
                 .map(|_| self.message(topic.clone(), 10))
                 .collect();
-            // Without a writer, a message that is wrong in itself fails alone.
+            // Without a writer, an invalid message does not fail the others.
             if writer && self.one_in(4) {
                 words[10].size = MAX_PAYLOAD + 1;
             }

@@ -40,7 +40,7 @@ pub(super) struct Stage<'a> {
     pub(super) over: &'a str,
     pub(super) slack: Duration,
     pub(super) backend: &'a Arc<Backend>,
-    /// It leads to the nodes' HTTP ports, and then to their gRPC ports.
+    /// The relay to the nodes' HTTP ports, followed by their gRPC ports.
     pub(super) relay: &'a Relay,
 }
 

@@ -1,4 +1,4 @@
-//! Pauses read from small runs written by hand.
+//! Tests of the pause computation on small hand-written runs.
 
 use fanfare_checker::{AckLevel, Reached};
 

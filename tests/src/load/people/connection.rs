@@ -1,5 +1,5 @@
-//! A connection that joins topics and subscribes to nothing, over any transport. When it is opened and why it ends
-//! is the matter of `person`.
+//! A connection on any transport that joins topics without subscribing. `person` decides when it
+//! opens and closes.
 
 use std::time::Duration;
 
@@ -17,21 +17,22 @@ use crate::wire::http;
 use crate::wire::session::{Node, Transport};
 use crate::wire::ws::{Ws, WsEvent};
 
-/// The shortest that a node allows, so that its silence is noticed well within the grace. Polls come as often.
+/// The shortest heartbeat that a node allows, so that a silent node is noticed well within the
+/// grace period. Polls use the same interval.
 pub(super) const HEARTBEAT: Duration = Duration::from_secs(5);
-/// For how long a poll holds after its answer.
+/// How long a poll keeps its membership after the response.
 pub(super) const STAY: Duration = Duration::from_secs(20);
 
-/// What a connection joins, and as whom.
+/// The topics that a connection joins, and its identity.
 #[derive(Clone, Debug)]
 pub(crate) struct Visit {
     pub(crate) topics: Vec<String>,
-    /// `None`: as a guest.
+    /// `None` for a guest.
     pub(crate) member: Option<String>,
     pub(crate) data: Option<Value>,
 }
 
-/// A node has said no, with this code.
+/// An error returned by a node.
 #[derive(Debug, thiserror::Error)]
 #[error("refused: {code}: {detail}")]
 pub(crate) struct Refused {
@@ -40,7 +41,7 @@ pub(crate) struct Refused {
 }
 
 impl Refused {
-    /// Of a frame, or the body of an answer.
+    /// Parses an error frame or response body.
     pub(crate) fn of_json(json: &Value) -> Self {
         let text = |member: &str| json[member].as_str().unwrap_or_default().to_owned();
         Self {
@@ -49,7 +50,7 @@ impl Refused {
         }
     }
 
-    /// A status that no node has made stays what it is.
+    /// Converts a node's gRPC error. A status from any other source is passed on unchanged.
     pub(crate) fn of_status(status: tonic::Status) -> anyhow::Error {
         match status.get_details_error_info() {
             Some(info) => anyhow::Error::new(Self {
@@ -61,17 +62,17 @@ impl Refused {
     }
 }
 
-/// It has joined.
+/// A connection that has joined its topics.
 pub(crate) enum Connection {
     Ws(Box<Ws>),
     Stream(Incoming),
     Grpc(Box<tonic::Streaming<pb::SubscribeResponse>>),
-    /// A poll that has been answered.
+    /// A poll that has completed.
     Polled,
 }
 
 impl Connection {
-    /// Returns once the node has said that all topics are joined.
+    /// Connects and waits until the node confirms that all topics are joined.
     pub(crate) async fn open(transport: Transport, node: &Node, visit: &Visit) -> Result<Self> {
         let beat = HEARTBEAT.as_secs();
         let (path, rest) = match transport {
@@ -88,7 +89,7 @@ impl Connection {
         if status == StatusCode::OK && path != "poll" {
             let mut stream = Self::Stream(answer.into_body());
             if transport == Transport::Sse {
-                // A refusal that may pass has the status 200 here, and is all that the stream says.
+                // A retryable error has status 200 here, and is the only event of the stream.
                 stream.hear().await?;
             }
             return Ok(stream);
@@ -130,7 +131,7 @@ impl Connection {
         Ok(Self::Grpc(Box::new(stream)))
     }
 
-    /// Joins over a WebSocket, or says new data there.
+    /// Joins over a WebSocket, or updates the member's data.
     pub(super) async fn join(&mut self, visit: &Visit) -> Result<()> {
         let ws = self.ws()?;
         for topic in &visit.topics {
@@ -168,7 +169,7 @@ impl Connection {
         }
     }
 
-    /// Waits for a sign of life; an error says how the connection has ended.
+    /// Waits for any traffic. An error describes how the connection ended.
     pub(super) async fn hear(&mut self) -> Result<()> {
         match self {
             Self::Ws(ws) => match ws.hear().await? {

@@ -1,5 +1,6 @@
-//! One person, who comes with one to three tabs and goes again. A tab reloads, changes the data, and goes to another
-//! node when its own fails or falls silent; in the end it is closed, leaves, or falls asleep.
+//! One simulated user, who opens one to three tabs and later leaves. A tab reloads, changes its
+//! data, and switches nodes when its node fails or goes silent. Finally it closes, leaves or is
+//! suspended.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,21 +20,22 @@ use crate::load::endpoints::Endpoints;
 use crate::load::subscriber::some_time;
 use crate::wire::session::{Node, Transport};
 
-/// How long a tab is open, and how long until it reloads or has new data: all on average.
+/// The mean lifetime of a tab, and the mean time until it reloads or changes its data.
 const OPEN: Duration = Duration::from_secs(45);
 const RELOAD: Duration = Duration::from_secs(30);
 const NEWS: Duration = Duration::from_secs(30);
-/// How long a node may take to answer. After [`SILENCE`] and this, a tab can still be back within the grace.
+/// The response timeout. After [`SILENCE`] plus this, a tab can still rejoin within the grace
+/// period.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Between two tries.
+/// The delay between attempts.
 const AGAIN: Duration = Duration::from_millis(300);
-/// C31 for one who falls silent: over HTTP/2, and over all else with a heartbeat that is not the default.
+/// The C31 bound for a silent client: over HTTP/2, and elsewhere with a non-default heartbeat.
 const SILENT_GRPC_MS: u64 = 60_000;
 const SILENT_MS: u64 = 105_000;
-/// Longer than that, so that it is the node that has to notice.
+/// Longer than those bounds, so that the node has to detect the silence.
 const SLEEP: Duration = Duration::from_secs(150);
 
-/// See the module.
+/// A simulated user with one to three tabs.
 pub(super) struct Person {
     name: String,
     topics: Vec<String>,
@@ -41,7 +43,7 @@ pub(super) struct Person {
     endpoints: Endpoints,
     book: Arc<Book>,
     resting: watch::Receiver<bool>,
-    /// Counts its data, which are all different.
+    /// A counter that makes each version of the user's data unique.
     version: AtomicU64,
     sessions: AtomicU64,
 }
@@ -52,13 +54,13 @@ struct Session<'a> {
     id: String,
     transport: Transport,
     node: &'a Node,
-    /// When its node was last known to hear it, in the time of the run.
+    /// The run time at which the node was last known to have received from this session.
     heard: Duration,
 }
 
-/// Why a tab has no connection any more.
+/// Why a tab lost its connection.
 enum End {
-    /// It opens another after this pause.
+    /// The tab reconnects after this delay.
     Again(Duration),
     Closed,
 }
@@ -84,23 +86,23 @@ impl Person {
         }
     }
 
-    /// Comes and goes for ever.
+    /// Joins and leaves forever.
     pub(super) async fn run(self) {
         let mut away = between(0, 5_000);
         loop {
             self.due(Instant::now() + away).await;
             join_all((0..rand::random_range(1..=3)).map(|_| self.tab())).await;
             away = match rand::random_range(0..10) {
-                // Within the grace.
+                // Return within the grace period.
                 0..3 => between(0, 13_000),
                 3..9 => between(20_000, 60_000),
-                // For longer than any ghost may stay.
+                // Stay away for longer than a stale member may be listed.
                 _ => between(130_000, 160_000),
             };
         }
     }
 
-    /// Waits until then; for ever if people rest by then.
+    /// Sleeps until `at`, or forever if joins and leaves have been stopped by then.
     async fn due(&self, at: Instant) {
         tokio::time::sleep_until(at).await;
         if *self.resting.borrow() {
@@ -126,7 +128,7 @@ impl Person {
         }
     }
 
-    /// WebSockets most often, since only they can leave. A guest cannot poll.
+    /// Picks a transport, favouring WebSockets because only they can leave. A guest cannot poll.
     fn transport(&self) -> Transport {
         loop {
             let any = Transport::ALL.get(rand::random_range(0..Transport::ALL.len() + 3));
@@ -151,13 +153,13 @@ impl Person {
             tokio::select! { biased;
                 () = self.due(closes) => return End::Closed,
                 () = self.due(reloads) => return self.reload(),
-                // After a long poll that is at once, but the others have had their turn.
+                // After a long poll the next one is already due, but other tasks must get a turn.
                 () = tokio::time::sleep_until(next.max(Instant::now() + AGAIN)) => {}
             }
         }
     }
 
-    /// Mostly at once, and sometimes after a tunnel; half of the time with new data.
+    /// Reloads, usually at once and sometimes after an outage. Half of the reloads change the data.
     fn reload(&self) -> End {
         self.version
             .fetch_add(rand::random_range(0..=1), Ordering::Relaxed);
@@ -205,7 +207,7 @@ impl Session<'_> {
 
     /// Opens a connection, and keeps it until something ends it.
     async fn hold(mut self, closes: Instant) -> End {
-        // The end is written before the node can see it.
+        // The connection is kept here so that its end is recorded before the node can see it.
         let mut connection = None;
         let (how, end) = match self.live(&mut connection, closes).await {
             Ok(ended) => ended,
@@ -252,7 +254,7 @@ impl Session<'_> {
                 }
             }
             5 if speaks => {
-                // Nobody reads the socket, so no ping is answered.
+                // The socket is not read, so pings get no pong.
                 let asleep = held.take();
                 tokio::spawn(async move {
                     tokio::time::sleep(SLEEP).await;
@@ -265,7 +267,7 @@ impl Session<'_> {
         Ok((how, End::Closed))
     }
 
-    /// How it ends if it is dropped now.
+    /// Returns how the node would see the session end if it were dropped now.
     fn ended(&self) -> Parting {
         if self.person.book.was_deaf(self.node, self.heard) {
             self.silent()

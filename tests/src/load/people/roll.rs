@@ -1,4 +1,4 @@
-//! Lists, changes and answers as they come over the wire, read into what the judge takes.
+//! Converts member lists, changes and query responses from the wire format for the checker.
 
 use std::collections::BTreeSet;
 
@@ -14,17 +14,17 @@ use crate::wire::http;
 use crate::wire::seen::{Message, text};
 use crate::wire::session::Node;
 
-/// The most members that an answer can have.
+/// The maximum number of members in a response.
 const LIMIT: u32 = 1_000;
 
-/// How a question is asked.
+/// The transport of a member query.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Way {
     Http,
     Grpc,
 }
 
-/// Who is in a topic.
+/// The members of a topic.
 pub(crate) struct Answer {
     pub(super) roll: Roll,
     pub(super) more: bool,
@@ -36,7 +36,7 @@ impl Answer {
     }
 }
 
-/// Asks a node who is in a topic.
+/// Queries a node for the members of a topic.
 pub(crate) async fn ask(way: Way, node: &Node, topic: &str) -> Result<Answer> {
     if matches!(way, Way::Grpc) {
         return ask_grpc(node, topic).await;
@@ -77,7 +77,7 @@ async fn ask_grpc(node: &Node, topic: &str) -> Result<Answer> {
     })
 }
 
-/// What a message of `$members.T` is for the judge.
+/// Converts a message of `$members.T` into an event for the checker.
 pub(crate) fn observation(session: &str, message: &Message) -> Result<Event> {
     let roll = read(&serde_json::from_slice(&message.payload)?)?;
     let (session, topic) = (session.to_owned(), message.topic.clone());

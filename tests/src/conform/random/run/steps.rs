@@ -1,4 +1,4 @@
-//! Carries out the steps of a scenario, and tells the checker of each before it takes effect.
+//! Executes the steps of a scenario, and reports each to the checker before it takes effect.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -156,7 +156,7 @@ impl Run<'_> {
         name
     }
 
-    /// Tells the checker of a call, and returns its messages as the driver takes them.
+    /// Reports a call to the checker, and returns its messages in the driver's format.
     fn call(&mut self, name: &str, kind: CallKind, messages: &[Message]) -> Vec<Value> {
         for Message { topic, .. } in messages
             .iter()
