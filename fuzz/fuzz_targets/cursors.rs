@@ -1,4 +1,4 @@
-//! Where a client says that it stands; also what is a cursor but for its sum.
+//! Fuzzes the parsing of positions and cursors, including cursors that are given a valid checksum.
 #![no_main]
 
 use base64::Engine as _;

@@ -1,4 +1,4 @@
-//! A segment of the log and a snapshot that a disk gives back. The first byte says which.
+//! Fuzzes the reading of log segments and snapshots. The first byte selects which.
 #![no_main]
 
 use std::collections::BTreeSet;

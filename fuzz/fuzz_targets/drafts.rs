@@ -1,4 +1,4 @@
-//! A line of a batch: what was read is written again, and reads the same.
+//! Checks that a parsed batch line survives a round trip through the encoder.
 #![no_main]
 
 use fanfare_protocol::json::draft;

@@ -1,4 +1,4 @@
-//! A payload as an event and back, and a stream of anybody.
+//! Round-trips a payload through a server-sent event, and parses an arbitrary event stream.
 #![no_main]
 
 use std::sync::Arc;

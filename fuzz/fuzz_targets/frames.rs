@@ -1,4 +1,4 @@
-//! What a WebSocket client says: what was read is said again, and reads the same.
+//! Checks that a parsed WebSocket client frame survives a round trip through the encoder.
 #![no_main]
 
 use fanfare_protocol::json::client_frame::ClientFrame;

@@ -1,4 +1,4 @@
-//! What nodes say to each other.
+//! Fuzzes the decoding of messages between nodes.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| fanfare_rpc::fuzzing::read(data));

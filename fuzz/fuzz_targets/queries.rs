@@ -1,4 +1,4 @@
-//! What stands behind `?`, on every route.
+//! Fuzzes the query string parser of every route.
 #![no_main]
 
 use fanfare_protocol::limit::Limits;

@@ -1,4 +1,4 @@
-//! What replicas keep: entries, blocks of snapshots, views and their commands.
+//! Fuzzes the decoding of stored data: entries, snapshot blocks, views and view commands.
 #![no_main]
 
 use bytes::Bytes;

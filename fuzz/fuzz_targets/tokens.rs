@@ -1,4 +1,4 @@
-//! A token of anybody, claims that somebody has signed who may, and an issuer's keys.
+//! Fuzzes arbitrary tokens, arbitrary claims with a valid signature, and an issuer's key set.
 #![no_main]
 
 use std::sync::LazyLock;

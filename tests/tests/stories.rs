@@ -1,5 +1,5 @@
-//! The stories of whole nodes and clusters, in one program: they mostly wait, so many of them share the time that
-//! the longest takes.
+//! All node and cluster tests in one binary. They mostly wait, so running them concurrently takes
+//! little longer than the slowest one.
 
 mod cluster;
 mod commands;

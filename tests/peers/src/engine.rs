@@ -1,7 +1,7 @@
 //! The event loop: one thread, one edge-triggered epoll, one shared read buffer.
 //!
-//! Bare epoll instead of an async runtime keeps the client's own cost near one `recv` for each
-//! arrival, so that it does not become the bottleneck on the CPU beside the server's.
+//! Using epoll without an async runtime keeps the client's cost near one `recv` per arrival, so
+//! that the client's CPU does not become the bottleneck.
 
 use std::io;
 use std::net::SocketAddrV4;
@@ -18,7 +18,7 @@ use crate::session::{Session, Sink};
 
 /// Connections being opened at the same time.
 const PARALLEL: usize = 128;
-/// How long a run goes on without any progress.
+/// How long a run may make no progress before it fails.
 pub const STALL: Duration = Duration::from_secs(3);
 
 /// A connection of a subscriber or a publisher.
@@ -40,7 +40,7 @@ pub struct Engine {
     events: Vec<epoll::Event>,
     buf: Vec<u8>,
     pub conns: Vec<Conn>,
-    /// One for each connection, by index; publishers leave theirs alone.
+    /// One per connection, by index. Those of publishers are unused.
     pub tallies: Vec<Tally>,
     pub meter: Meter,
     ready: usize,
@@ -61,7 +61,7 @@ impl Engine {
         })
     }
 
-    /// Connects as the connection `index`: a new one, or a closed one whose tally goes on.
+    /// Opens the connection `index`, which is either new or a closed one whose tally continues.
     fn connect(
         &mut self,
         index: usize,
@@ -132,8 +132,8 @@ impl Engine {
         }
     }
 
-    /// Waits up to `timeout` for events and works them off. Fails if the server refused anything, or
-    /// ended a connection.
+    /// Waits up to `timeout` for events and handles them. Fails if the server rejected anything or
+    /// closed a connection.
     pub fn turn(&mut self, timeout: Duration) -> io::Result<()> {
         let timeout = Timespec::try_from(timeout).map_err(io::Error::other)?;
         let mut events = std::mem::take(&mut self.events);
@@ -166,7 +166,7 @@ impl Engine {
         }
     }
 
-    /// Calls the session with a sink and takes note of what came of it.
+    /// Calls the session with a sink and records the results.
     #[inline]
     fn with_session<R>(
         &mut self,
@@ -213,7 +213,7 @@ impl Engine {
             let carry = &mut self.conns[index].carry;
             carry.clear();
             carry.extend_from_slice(&buf[used..all]);
-            // A short read drained the socket; epoll tells of what comes after it.
+            // A short read drained the socket, and epoll reports any later data.
             if all < buf.len() && !to_end {
                 break;
             }
@@ -222,7 +222,7 @@ impl Engine {
         self.flush(index);
     }
 
-    /// Writes what is due on the connection, as far as the socket takes it.
+    /// Writes as much of the connection's pending output as the socket accepts.
     pub fn flush(&mut self, index: usize) {
         let conn = &mut self.conns[index];
         while let Some(socket) = conn.socket.as_ref().filter(|_| !conn.out.is_empty()) {
@@ -248,7 +248,7 @@ impl Engine {
         }
     }
 
-    /// Turns for that long.
+    /// Runs the event loop for this long.
     pub fn settle(&mut self, time: Duration) -> io::Result<()> {
         let start = Instant::now();
         while start.elapsed() < time {
@@ -262,7 +262,7 @@ impl Drop for Engine {
     /// Ends all connections by resets, which leave no TIME_WAIT behind for the next run.
     fn drop(&mut self) {
         for socket in self.conns.iter().filter_map(|conn| conn.socket.as_ref()) {
-            // Without it the port is taken a minute longer, and there are enough.
+            // If this fails, the port stays in use for a minute, but there are enough ports.
             let _ = sockopt::set_socket_linger(socket, Some(Duration::ZERO));
         }
     }

@@ -1,5 +1,5 @@
-//! A streaming gRPC call on a cleartext HTTP/2 connection of its own, as far as one needs it. By hand,
-//! since client libraries come with a runtime.
+//! A minimal streaming gRPC call on its own cleartext HTTP/2 connection. It is hand-written because
+//! client libraries require a runtime.
 
 use crate::session::{Carry, Session, Sink};
 
@@ -13,18 +13,18 @@ const WINDOW_UPDATE: u8 = 8;
 /// Flag of DATA and HEADERS; on SETTINGS and PING the same bit is ACK.
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
-/// Windows and frames before anybody says otherwise (RFC 9113, 6.5.2).
+/// The default window and frame sizes (RFC 9113, 6.5.2).
 const WINDOW: i64 = 65_535;
 const FRAME: i64 = 16_384;
 
-/// A call carrying the protocol of `inner`, which publishes a message at a time, is fed one at a time and
-/// answers none.
+/// A call that carries the protocol of `inner`, which publishes and is fed one message at a time,
+/// and never replies.
 pub struct Grpc<S> {
     path: &'static str,
     inner: S,
-    /// Bytes that the server takes now: on the connection, and on the stream of the call.
+    /// The send windows of the connection and of the call's stream.
     windows: [i64; 2],
-    /// What a stream's window began with.
+    /// The initial window size of a stream.
     initial: i64,
     /// Messages that wait for a window.
     held: Vec<u8>,
@@ -45,7 +45,7 @@ impl<S: Session> Grpc<S> {
         }
     }
 
-    /// Writes what is held, as far as the windows reach.
+    /// Writes as much held data as the windows allow.
     fn flush(&mut self, out: &mut Vec<u8>) {
         loop {
             let len = FRAME
@@ -76,7 +76,7 @@ fn number(bytes: &[u8]) -> u32 {
         .fold(0, |value, &byte| value << 8 | u32::from(byte))
 }
 
-/// Hands whole messages to `inner`; each has a byte that says "not compressed" and its length before it.
+/// Passes complete messages to `inner`. Each is prefixed with a compression flag and its length.
 fn messages<S: Session>(inner: &mut S, buf: &[u8], sink: &mut Sink<'_>) -> usize {
     let mut used = 0;
     while let Some(head) = buf.get(used..used + 5) {
@@ -93,7 +93,7 @@ fn messages<S: Session>(inner: &mut S, buf: &[u8], sink: &mut Sink<'_>) -> usize
 impl<S: Session> Session for Grpc<S> {
     fn open(&mut self, out: &mut Vec<u8>, sink: &mut Sink<'_>) {
         out.extend_from_slice(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
-        // Windows of 2 GiB, so that no run's answers fill them: a stream's (setting 4), the connection's.
+        // Set the stream window (setting 4) and the connection window to 2 GiB, which no run fills.
         frame(out, SETTINGS, 0, 0, &[0, 4, 0x7f, 0xff, 0xff, 0xff]);
         frame(
             out,

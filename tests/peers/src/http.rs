@@ -1,8 +1,8 @@
-//! HTTP/1.1 as a client reads it: answers parsed in place, and a connection that publishes by requests.
+//! An HTTP/1.1 client: in-place response parsing, and a connection that publishes with requests.
 
 use crate::session::{Session, Sink};
 
-/// How the body of an answer ends.
+/// How the end of a response body is marked.
 #[derive(PartialEq)]
 pub enum Body {
     Length(usize),
@@ -10,7 +10,7 @@ pub enum Body {
     ToClose,
 }
 
-/// The head of an answer.
+/// The head of a response.
 pub struct Head<'a> {
     pub status: u16,
     /// Length of the head with its empty line.
@@ -61,8 +61,8 @@ impl<'a> Head<'a> {
     }
 }
 
-/// One whole answer at the start of `buf`: its head, its body as sent, its length. `None` until it
-/// is all there. A chunked body is returned with its chunk lines: enough to find stamps in.
+/// Parses the response at the start of `buf` into its head, raw body and length, or returns `None`
+/// if it is incomplete. A chunked body keeps its chunk lines, which is enough to find stamps.
 pub fn answer(buf: &[u8]) -> Option<(Head<'_>, &[u8], usize)> {
     let head = Head::parse(buf)?;
     let rest = &buf[head.len..];
@@ -77,7 +77,7 @@ pub fn answer(buf: &[u8]) -> Option<(Head<'_>, &[u8], usize)> {
     Some((head, body, len))
 }
 
-/// A connection that publishes by POST to this path with the topic behind it, one request at a time.
+/// A connection that publishes by POST to this path followed by the topic, one request at a time.
 pub struct Publisher(pub &'static str);
 
 impl Session for Publisher {
@@ -107,7 +107,7 @@ impl Session for Publisher {
     }
 
     fn pipeline(&self) -> usize {
-        1 // as clients do: few servers take more
+        1 // like real clients, since few servers support pipelining
     }
 }
 

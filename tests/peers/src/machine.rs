@@ -12,7 +12,7 @@ use rustix::time::ClockId;
 
 use crate::meter::clock_ns;
 
-/// Ties this thread to one CPU.
+/// Pins this thread to one CPU.
 pub fn pin(cpu: usize) -> io::Result<()> {
     let mut set = CpuSet::new();
     set.set(cpu);
@@ -74,7 +74,7 @@ pub fn own_cpu_s() -> f64 {
     clock_ns(ClockId::ProcessCPUTime) as f64 / 1e9
 }
 
-/// Seconds that all CPUs were busy, and in all. What the host gave to other machines counts as busy.
+/// Returns the busy and total seconds of all CPUs. Steal time counts as busy.
 pub fn machine_s() -> (f64, f64) {
     let text = fs::read_to_string("/proc/stat").unwrap_or_default();
     let line = text.lines().next().unwrap_or_default().split_whitespace();
@@ -91,12 +91,12 @@ pub fn machine_s() -> (f64, f64) {
 const SOCKETS: usize = 100;
 const BYTES: usize = 140;
 const ROUNDS: usize = 11;
-/// Times that a round sends to each socket.
+/// The number of sends to each socket per round.
 const TIMES: usize = 20;
 
-/// CPU time in µs of one bare `send` of 140 bytes on the CPU `server` to one of 100 sockets that the CPU
-/// `client` reads meanwhile: how fast the two are just now. On a virtual machine that changes by tens of
-/// per cent with its neighbours and with where its CPUs lie. Takes some 100 ms.
+/// Measures the current machine speed: the CPU time in µs of one 140-byte `send` on the CPU
+/// `server` to one of 100 sockets, which the CPU `client` reads. On a virtual machine this varies
+/// by tens of percent with neighbours and CPU placement. Takes about 100 ms.
 pub fn yardstick(server: usize, client: usize) -> io::Result<f64> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let (mut senders, mut readers) = (Vec::new(), Vec::new());
@@ -132,7 +132,7 @@ pub fn yardstick(server: usize, client: usize) -> io::Result<f64> {
     })
 }
 
-/// Reads what comes, and says each time that all sockets have had their bytes.
+/// Reads from the sockets, and signals each time that all of them have received their bytes.
 fn read(sockets: &[TcpStream], cpu: usize, done: &mpsc::Sender<()>) -> io::Result<()> {
     pin(cpu)?;
     let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
@@ -154,7 +154,7 @@ fn read(sockets: &[TcpStream], cpu: usize, done: &mpsc::Sender<()>) -> io::Resul
                 }
             }
         }
-        // Nobody hears the last one if the sender failed.
+        // The receiver is gone if the sending thread failed.
         let _ = done.send(());
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! `fanfare-peers`: measures a push server from one thread beside it. `.ci/peers` starts the servers and
-//! sums up.
+//! `fanfare-peers`: a single-threaded benchmark client for push servers. `.ci/peers` starts the
+//! servers and summarizes the results.
 
 mod drivers;
 mod engine;
@@ -39,7 +39,7 @@ options (default):
   --rate         messages a second, in place of --window
   --cpus (0,1)   the CPUs of the server and of this process";
 
-/// Options as they were given, less those that were asked for.
+/// The command-line options that have not been consumed yet.
 struct Options(HashMap<String, String>);
 
 impl Options {
@@ -69,7 +69,7 @@ impl Options {
         self.maybe(name)?.ok_or(format!("--{name} is missing"))
     }
 
-    /// One of `all` by its name, and where it connects to.
+    /// Looks up a driver in `all` by name, and returns it with its address.
     fn driver<T: Copy>(
         &mut self,
         name: &str,
@@ -98,7 +98,7 @@ impl Options {
     }
 }
 
-/// What the command line asks for: a scenario and what it needs.
+/// Parses the command line into a scenario and its parameters.
 fn read(scenario: &str, mut options: Options) -> Result<(Scenario, Run), String> {
     let measure: Scenario = match scenario {
         "fanout" => scenarios::fanout,

@@ -1,4 +1,4 @@
-//! What is counted of messages: stamps in their payloads, latency, and what each subscriber has seen.
+//! Message accounting: payload stamps, latency, and what each subscriber has received.
 
 use rustix::time::{ClockId, clock_gettime};
 
@@ -102,7 +102,7 @@ pub struct Tally {
 pub struct Meter {
     pub latency: Histogram,
     pub delivered: u64,
-    /// Polls answered with "nothing new".
+    /// Polls that returned no new messages.
     pub empty: u64,
 }
 

@@ -15,7 +15,7 @@ const PAYLOAD: usize = 128;
 pub enum Pace {
     /// As long as fewer than this many messages are on their way to some subscriber.
     Window(u64),
-    /// At this many a second.
+    /// At this many messages per second.
     Rate(f64),
     /// As fast as the server acknowledges them. Nobody subscribes.
     Acks,

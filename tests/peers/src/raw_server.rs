@@ -1,5 +1,5 @@
-//! The floor to compare servers with: one thread that hands each published message to each subscriber's
-//! socket as a WebSocket frame encoded once, by one `send`, and does nothing else.
+//! The baseline server: one thread that encodes each published message once as a WebSocket frame,
+//! writes it to each subscriber with one `send`, and does nothing else.
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, Read, Write};
@@ -76,8 +76,8 @@ pub fn run(port: u16) -> io::Result<()> {
 }
 
 impl Client {
-    /// Sends what is pending and then these bytes, and keeps what the socket does not take. Whoever is
-    /// gone takes nothing: a run is short.
+    /// Sends the pending bytes and then these, and buffers what the socket does not accept. The
+    /// buffer of a disconnected client only grows, which is acceptable in a short run.
     fn send(&mut self, bytes: &[u8]) {
         if !self.pending.is_empty() {
             self.pending.extend_from_slice(bytes);
@@ -156,8 +156,8 @@ impl Server {
         }
     }
 
-    /// Delivers the whole frames of `data`, each of them "topic, line end, payload"; the length of those.
-    /// Their masking keys are zero.
+    /// Delivers the complete frames of `data` (each a topic, a line end and a payload) and returns
+    /// their length. Their masking keys are zero.
     fn publish(&mut self, data: &[u8]) -> usize {
         let (mut used, mut out) = (0, Vec::with_capacity(4096));
         while let Some((_, start, end)) = parse_frame(&data[used..]) {

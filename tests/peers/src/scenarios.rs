@@ -1,4 +1,4 @@
-//! What is done to a server. Each scenario returns what was measured, by name.
+//! The benchmark scenarios. Each returns its measurements by name.
 
 use std::io;
 use std::net::SocketAddrV4;
@@ -10,7 +10,7 @@ use crate::machine::{machine_s, own_cpu_s, usage, yardstick};
 use crate::meter::Histogram;
 use crate::publishing::{Pace, Publishing};
 
-/// What the command line asks for.
+/// The parameters of a run.
 pub struct Run {
     pub subscribe: (Subscriber, SocketAddrV4),
     pub publish: (Publisher, SocketAddrV4),
@@ -51,7 +51,7 @@ impl Mark {
         })
     }
 
-    /// What `count` deliveries or answers since this mark cost.
+    /// Reports the cost of `count` deliveries or responses since this mark.
     fn report(&self, run: &Run, count: u64) -> Measured {
         let (server, own) = (usage(run.pid).cpu_s - self.server, own_cpu_s() - self.own);
         let machine = machine_s();
@@ -68,7 +68,7 @@ impl Mark {
     }
 }
 
-/// Connects the subscribers, spread over the topics, behind the publishers.
+/// Connects the subscribers after the publishers, spread over the topics.
 fn subscribe(engine: &mut Engine, run: &Run, topics: &[String]) -> io::Result<()> {
     let (subscriber, to) = run.subscribe;
     engine.open_all(run.pubs, run.subs, to, |at| {
@@ -94,7 +94,7 @@ pub fn fanout(run: &Run) -> Measured {
     Ok(measured)
 }
 
-/// Many subscribers and nothing to say: resident memory of the server for each connection.
+/// Measures the server's resident memory per idle subscriber.
 pub fn idle(run: &Run) -> Measured {
     let mut engine = Engine::new()?;
     let publishing = Publishing::open(&mut engine, run)?;
@@ -107,7 +107,7 @@ pub fn idle(run: &Run) -> Measured {
     )])
 }
 
-/// Polls answered with "nothing new", each client asking again at once.
+/// Measures empty polls, with each client polling again immediately.
 pub fn poll(run: &Run) -> Measured {
     let mut engine = Engine::new()?;
     let mut publishing = Publishing::open(&mut engine, run)?;
@@ -123,7 +123,7 @@ pub fn poll(run: &Run) -> Measured {
     }
 }
 
-/// All subscribers drop, miss messages and come back at once: seconds until each has had all of them.
+/// Disconnects all subscribers, publishes, and measures how long they take to resume and catch up.
 pub fn resume(run: &Run) -> Measured {
     let mut engine = Engine::new()?;
     let mut publishing = Publishing::open(&mut engine, run)?;

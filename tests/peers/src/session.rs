@@ -1,14 +1,14 @@
-//! What one connection speaks: bytes in, events and bytes out. A session does no input or output itself.
+//! The protocol of one connection: bytes in, events and bytes out. A session does no I/O itself.
 
 use crate::meter::{MARK, Meter, Tally};
 
 /// One connection's protocol, for a subscriber or a publisher.
 pub trait Session {
-    /// Called once the connection stands: write the first bytes.
+    /// Writes the first bytes once the connection is established.
     fn open(&mut self, out: &mut Vec<u8>, sink: &mut Sink<'_>);
 
-    /// Uses as many whole units of `buf` as there are and returns their length; the rest is offered
-    /// again with more behind it. What must be answered is appended to `out`.
+    /// Consumes all complete units of `buf` and returns their length. The rest is passed again with
+    /// more data. Replies are appended to `out`.
     fn feed(&mut self, buf: &[u8], out: &mut Vec<u8>, sink: &mut Sink<'_>) -> usize;
 
     /// Writes one publish; only called on publishers.
@@ -22,7 +22,7 @@ pub trait Session {
         usize::MAX
     }
 
-    /// Where this subscriber stands, in the server's own terms, for a later resume.
+    /// Returns this subscriber's position in the server's own format, for a later resume.
     fn position(&self) -> Option<String> {
         None
     }
@@ -39,35 +39,35 @@ pub struct Sink<'a> {
 }
 
 impl Sink<'_> {
-    /// The subscription stands, or the publisher may publish.
+    /// Reports that the subscription is active, or that the publisher may publish.
     pub fn ready(&mut self) {
         *self.ready = true;
     }
 
-    /// A message came; `bytes` holds its payload somewhere.
+    /// Reports a message whose payload is somewhere in `bytes`.
     #[inline]
     pub fn message(&mut self, bytes: &[u8]) {
         self.meter.message(self.tally, bytes, self.now);
     }
 
-    /// All messages in `bytes`, whatever stands between them.
+    /// Reports all messages in `bytes`, ignoring any framing between them.
     pub fn messages(&mut self, bytes: &[u8]) {
         for at in memchr::memmem::find_iter(bytes, MARK) {
             self.message(&bytes[at..]);
         }
     }
 
-    /// A poll was answered with nothing new.
+    /// Reports a poll that returned no new messages.
     pub fn empty(&mut self) {
         self.meter.empty += 1;
     }
 
-    /// The server took a publish.
+    /// Reports an acknowledged publish.
     pub fn ack(&mut self) {
         *self.acks += 1;
     }
 
-    /// The server refused; the run fails with the first such text.
+    /// Reports a server error. The run fails with the first one.
     pub fn fail(&mut self, text: &[u8]) {
         let text = || String::from_utf8_lossy(&text[..text.len().min(300)]).into_owned();
         self.failure.get_or_insert_with(text);
@@ -79,7 +79,7 @@ impl Sink<'_> {
 pub struct Carry(Vec<u8>);
 
 impl Carry {
-    /// Hands `bytes` to `feed`, after what it left before; keeps what it leaves now.
+    /// Passes the previous leftover and `bytes` to `feed`, and keeps what it does not consume.
     pub fn pour(&mut self, bytes: &[u8], mut feed: impl FnMut(&[u8]) -> usize) {
         if self.0.is_empty() {
             let used = feed(bytes);
@@ -105,7 +105,8 @@ pub struct Collect {
 
 #[cfg(test)]
 impl Collect {
-    /// Feeds `bytes` in steps of `step`, keeping leftovers as the engine does; what was answered.
+    /// Feeds `bytes` in chunks of `step`, keeping leftovers as the engine does, and returns the
+    /// replies.
     pub fn drip(&mut self, session: &mut dyn Session, bytes: &[u8], step: usize) -> Vec<u8> {
         let (mut held, mut out) = (Vec::new(), Vec::new());
         for part in bytes.chunks(step) {

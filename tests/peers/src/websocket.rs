@@ -14,7 +14,7 @@ const PONG: u8 = 10;
 pub struct WebSocket<S> {
     request: String,
     up: bool,
-    /// Of the frames sent.
+    /// The opcode of the frames sent.
     kind: u8,
     inner: S,
     carry: Carry,

@@ -46,7 +46,7 @@ pub(super) struct Played {
     pub(super) took: Duration,
 }
 
-/// Plays a transcript. The error says what was expected and what came.
+/// Plays a transcript. An error describes the expected and the actual behaviour.
 pub(super) async fn play(script: &Script, staging: &Staging) -> Result<Played> {
     let began = Instant::now();
     let knife = Arc::new(Knife::new(staging.pieces));

@@ -105,7 +105,7 @@ async fn scrape(ops: &str) -> Result<(f64, f64)> {
     ))
 }
 
-/// Publishes one message and gives the bytes of the frame that carries it.
+/// Publishes one message and returns the size of the frame that carries it.
 async fn one_frame(edge: &str, payload: &str) -> Result<usize> {
     let (mut socket, mut early) = ws::raw(edge, "topic=fan").await?;
     http::publish(edge, "fan", payload).await?;

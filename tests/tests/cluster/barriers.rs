@@ -1,10 +1,11 @@
-//! A node is killed at each named point of a move, under load: whence the replica goes, whither, who
-//! leads the metadata, and, where the shard's leader is the one that acts, that one too. Each time
-//! the move goes on, nothing acked is lost, and no replica is left over. What only a removal passes
-//! is in `removals`.
+//! Kills a node at each barrier of a replica move under load: the source, the target, the metadata
+//! leader and, where it is the one that acts, the shard's leader. The move must complete with no
+//! acked message lost and no replica left over. `removals` covers the barriers specific to
+//! removals.
 //!
-//! One of them dies at each point, another at the next; `FANFARE_DEATHS=all` (`just barriers`) kills
-//! each at each. `FANFARE_SEED` draws other victims, shards, nodes and leaders than usual.
+//! By default one victim is killed per barrier, in rotation. `FANFARE_DEATHS=all` (`just barriers`)
+//! kills every victim at every barrier. `FANFARE_SEED` selects other victims, shards, nodes and
+//! leaders.
 
 use std::io::Write as _;
 use std::time::Instant;
@@ -18,7 +19,7 @@ use rand::seq::IndexedRandom as _;
 use super::moving::{Move, NODES, Ring, SOON, planner, story};
 use super::stage::{Armed, Stop};
 
-/// Whom a story kills.
+/// The node that a test kills.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Victim {
     /// The node with the old replica.
@@ -33,7 +34,7 @@ enum Victim {
 
 use Victim::{Leader, Planner, Source, Target};
 
-/// One death: where, whose, and what draws the rest.
+/// One kill: its barrier, its victim, and the seed for the remaining choices.
 #[derive(Clone, Copy, Debug)]
 struct Death {
     barrier: Barrier,
@@ -55,7 +56,7 @@ impl Death {
         })
     }
 
-    /// Where the victim is.
+    /// Returns the victim's node index.
     fn place(self, of: Move) -> usize {
         match self.victim {
             Source => of.source,
@@ -65,7 +66,7 @@ impl Death {
         }
     }
 
-    /// Who is to lead the shard when the move begins. Only a leader that has to go hands over.
+    /// Chooses the shard's leader for the start of the move. Only a departing leader hands over.
     fn leader(self, of: Move, rng: &mut StdRng) -> usize {
         let any = [of.source, of.planner, of.other];
         match (self.barrier, self.victim) {
@@ -75,15 +76,15 @@ impl Death {
         }
     }
 
-    /// True if the move comes to its end while the victim is dead. A replica that has not caught up
-    /// is waited for.
+    /// Returns true if the move completes while the victim is down. A move waits for a replica that
+    /// has not caught up.
     fn ends_without_it(self) -> bool {
         self.victim != Target || self.barrier >= Barrier::VotersChanged
     }
 }
 
-/// Has one replica move, kills the victim where it is to die, sees the move go on without it, or
-/// start anew with it, starts it again, and waits until all is as if nothing had happened.
+/// Moves one replica and kills the victim at its barrier. Verifies that the move continues without
+/// the victim or restarts with it, restarts the victim, and waits for full recovery.
 async fn kill(ring: &mut Ring<'_>, death: Death) -> Result<()> {
     let begun = Instant::now();
     let mut rng = StdRng::seed_from_u64(death.seed);
@@ -93,18 +94,18 @@ async fn kill(ring: &mut Ring<'_>, death: Death) -> Result<()> {
         let told = format!("{death:?}, n{} leads it, {of:?}", leader + 1);
         let lived = live(ring, death, of, leader).await;
         let Some(stop) = lived.with_context(|| told.clone())? else {
-            // Elected away from where it was to be led, and so moved past the barrier.
+            // An election changed the leader, so the move skipped the barrier.
             continue;
         };
         let (by, victim, took) = (stop.node + 1, death.place(of) + 1, begun.elapsed());
         let line = format!("{took:>8.1?}  n{by} stopped, n{victim} killed: {told}");
-        // The table is a courtesy: a closed stderr stops nothing.
+        // The table is optional, so a closed stderr is ignored.
         drop(writeln!(std::io::stderr(), "{line}"));
         return Ok(());
     }
 }
 
-/// The same with this move; `None` if nobody passed the barrier.
+/// Runs one attempt with this move. Returns `None` if no node reached the barrier.
 async fn live(ring: &mut Ring<'_>, death: Death, of: Move, leader: usize) -> Result<Option<Stop>> {
     ring.cluster.transfer(of.shard.0, leader).await?;
     ring.stage.release_until(Some(Armed {
@@ -133,7 +134,7 @@ async fn live(ring: &mut Ring<'_>, death: Death, of: Move, leader: usize) -> Res
     Ok(Some(stop))
 }
 
-/// Kills all these at the barrier, one move each; by default only the one whose turn it is.
+/// Kills each victim at the barrier, one per move. By default only one of them is killed.
 fn row(barrier: Barrier, victims: &[Victim]) -> Result<()> {
     let turn = Death::of(barrier, Source)?.seed / 10;
     let turn = usize::try_from(turn)? % victims.len();
@@ -149,9 +150,9 @@ fn row(barrier: Barrier, victims: &[Victim]) -> Result<()> {
     })
 }
 
-/// Who the move is about, where no other node acts.
+/// The victims for barriers at which no other node acts.
 const THREE: [Victim; 3] = [Source, Target, Planner];
-/// The same, where the shard's leader acts.
+/// The victims for barriers at which the shard's leader acts.
 const FOUR: [Victim; 4] = [Source, Target, Planner, Leader];
 
 #[test]
@@ -179,7 +180,7 @@ fn a_move_survives_a_death_when_the_voters_have_changed() -> Result<()> {
     row(Barrier::VotersChanged, &FOUR)
 }
 
-/// The leader that hands over is the source: there is no fourth.
+/// The leader that hands over is the source, so there is no fourth victim.
 #[test]
 fn a_move_survives_a_death_when_its_leader_hands_over() -> Result<()> {
     row(Barrier::HandingOver, &THREE)

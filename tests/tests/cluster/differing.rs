@@ -1,5 +1,4 @@
-//! Replicas of one shard whose state differs, though their logs are the same: nodes find it by what they tell
-//! each other.
+//! Nodes detect replicas of a shard whose states differ although their logs are identical.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -15,7 +14,7 @@ use fanfare_tests::wire::http;
 fn a_replica_with_another_state_is_found_by_what_nodes_tell_each_other() -> Result<()> {
     let left = AtomicU32::new(5);
     let spoils = move |_, _, state: &mut Shard| {
-        // Once, after some entries: more than the log says.
+        // Once, after a few entries, apply an entry that is not in the log.
         let count = |n: u32| n.checked_sub(1);
         if state.begun() && left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count) == Ok(1)
         {

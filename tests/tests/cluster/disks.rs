@@ -1,5 +1,5 @@
-//! Disks that are full, that rot, that are lost: nothing acked goes with them, and what can heal by
-//! itself does.
+//! Full, corrupt and lost disks: no acked message is lost, and recovery is automatic where
+//! possible.
 
 use std::fs;
 use std::os::unix::fs::FileExt as _;
@@ -33,7 +33,7 @@ fn plan() -> Plan {
     plan
 }
 
-/// A story of three nodes and the faults of their disks.
+/// Runs a test with three nodes and control over their disk faults.
 fn story(tell: impl AsyncFnOnce(&Cluster, &[Faults]) -> Result<()>) -> Result<()> {
     let faults = vec![Faults::default(), Faults::default(), Faults::default()];
     let setup = Setup {
@@ -43,13 +43,13 @@ fn story(tell: impl AsyncFnOnce(&Cluster, &[Faults]) -> Result<()>) -> Result<()
     Cluster::run_with(setup, async |cluster| tell(cluster, &faults).await)
 }
 
-/// Which nodes the first node that answers takes for full.
+/// Returns the number of full nodes, according to the first node that responds.
 async fn full_nodes(cluster: &Cluster) -> Result<usize> {
     let view = cluster.view().await?;
     Ok(view.nodes.iter().filter(|node| node.full).count())
 }
 
-/// With a key: what a slow machine leaves unanswered may be said again.
+/// Publishes with a key, so that it is safe to retry after a timeout on a slow machine.
 async fn publish(cluster: &Cluster, at: usize, topic: &str) -> Result<http::Answer> {
     let (edge, path) = (&cluster.node(at).edge, format!("/v1/publish?topic={topic}"));
     let headers = [("content-type", "text/plain"), ("idempotency-key", "more")];
@@ -119,7 +119,7 @@ fn on_three_full_disks_every_publish_is_refused_for_certain_until_there_is_room(
         for at in 0..3 {
             refused_for_certain(cluster, at).await?;
         }
-        // What is there is read, and nothing was added to it. Who is elected now leads, too.
+        // Existing messages are readable and none was added. A newly elected leader also serves.
         cluster.head(1, "news", 5).await?;
         let leader = cluster.leader_of("news").await?;
         cluster.kill(leader).await?;
@@ -152,15 +152,15 @@ fn segments(data: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Changes two letters in the middle of the first place where a segment holds `text`: a single flipped bit
-/// would be put right.
+/// Corrupts two bytes in the first occurrence of `text` in a segment. A single flipped bit would be
+/// corrected automatically.
 fn spoil(data: &Path, text: &str) -> Result<()> {
     for path in segments(data)? {
         let bytes = fs::read(&path)?;
         let found = bytes.windows(text.len()).position(|w| w == text.as_bytes());
         if let Some(at) = found {
             let at = at + text.len() / 2;
-            // These bytes alone: the node may be writing behind it.
+            // Write only these bytes, because the node may be appending to the file.
             let file = fs::File::options().write(true).open(&path)?;
             file.write_all_at(&[bytes[at] ^ 4, bytes[at + 1] ^ 4], at as u64)?;
             return Ok(());
@@ -199,7 +199,8 @@ fn bad_bytes_cost_one_replica_which_is_made_anew_under_a_fresh_id() -> Result<()
         let before = cluster.view().await?;
         let node = node_named(&before, victim)?;
         let old = replica_of(&before, shard, node)?;
-        // Killed: a clean stop might write a snapshot in the place of these entries.
+        // The victim is killed, because a graceful stop might replace these entries with a
+        // snapshot.
         until("the victim to have the messages", SOON, || async {
             are_there(&cluster.data(victim), body)
         })
@@ -236,7 +237,7 @@ fn bytes_that_rot_under_a_running_leader_cost_nothing() -> Result<()> {
         let body = "a rather long message that rots while its leader runs";
         cluster.publish(0, "rot", 1..=1).await?;
         let shard = cluster.shard_of("rot").await?;
-        // One is away, and lacks what comes now.
+        // One node is down and misses the following messages.
         cluster.kill(2).await?;
         for _ in 0..3 {
             until("a majority of two", SOON, || async {
@@ -247,11 +248,12 @@ fn bytes_that_rot_under_a_running_leader_cost_nothing() -> Result<()> {
             })
             .await?;
         }
-        // Started again, the two others have it on their disks alone.
+        // After a restart, the other two have the messages only on disk.
         cluster.kill(0).await?;
         cluster.kill(1).await?;
         tokio::try_join!(cluster.start_node(0), cluster.start_node(1))?;
-        // Whoever leads reads what it sends to the one that comes back: the first, once its log is bad.
+        // The leader reads from its log what it sends to the returning node. The first node is to
+        // lead once its log is corrupt.
         cluster.transfer(shard, 1).await?;
         let before = cluster.view().await?;
         let node = node_named(&before, 0)?;
@@ -284,7 +286,7 @@ fn bytes_that_rot_under_a_running_leader_cost_nothing() -> Result<()> {
 fn are_there(data: &Path, text: &str) -> Result<()> {
     for path in segments(data)? {
         let bytes = fs::read(&path)?;
-        // All three, and a mark of a later buffer behind them.
+        // Expect all three, followed by the marker of a later buffer.
         let count = bytes
             .windows(text.len())
             .filter(|w| *w == text.as_bytes())

@@ -1,5 +1,5 @@
-//! A real process on a disk that says that it could not sync: the whole node ends, whatever it led
-//! goes on elsewhere, and its next start finds what it had promised.
+//! A real process whose disk fails a sync: the node exits, its shards get new leaders, and after a
+//! restart it has everything that it acknowledged.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use fanfare_tests::wire::session::Node;
 
 const SOON: Duration = Duration::from_secs(120);
 
-/// What is preloaded into a node, built in `dir`; `None` where it cannot be.
+/// Builds the preload library in `dir`. Returns `None` if it cannot be built here.
 fn shim(dir: &Path) -> Result<Option<PathBuf>> {
     let (source, built) = (dir.join("failing_sync.c"), dir.join("failing_sync.so"));
     std::fs::write(&source, include_str!("failing_sync.c"))?;
@@ -61,7 +61,7 @@ fn a_node_whose_disk_fails_to_sync_ends_and_the_others_go_on() -> Result<()> {
         ensure!(told.contains("the node stops"), "{told}");
         ensure!(told.contains("fanfare cluster replace"), "{told}");
         traffic.acks(100, SOON).await?;
-        // While it cannot sync it does not come back, and says so again.
+        // While syncs fail, the node exits again with the same error.
         node.start()?;
         let again = node.exited(SOON).await?;
         ensure!(again.is_some_and(|code| code != 0), "exit code {again:?}");

@@ -1,6 +1,5 @@
-//! Tasks and actors of a node that fail on purpose, one after the other, each that there is: it is begun
-//! anew, or its node ends and says why. No shard is left that takes nothing, no subscriber that hears
-//! nothing.
+//! Makes every task and actor of a node fail in turn. Either it is restarted, or its node exits
+//! with a reason. No shard may stop accepting messages, and no subscriber may stop receiving them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,16 +20,16 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 const SOON: Duration = Duration::from_secs(120);
-/// How long a message may take. A node that must end, and has not yet, may never answer.
+/// The timeout for a message. A node that is about to exit may never respond.
 const HEARD: Duration = Duration::from_secs(10);
-/// How long a part is waited for that has run before: some run only once.
+/// How long to wait for a part to run again. Some run only once.
 const SEEN_AGAIN: Duration = Duration::from_secs(1);
 const SHARDS: u32 = 2;
 
-/// Where a part is begun, or where it says that it may fail.
+/// The source location where a part is spawned, or that of its fail point.
 type Part = (&'static str, u32);
 
-/// Has the first part fail that is aimed at.
+/// Fails the targeted part the next time that it runs.
 #[derive(Default)]
 struct Sniper {
     seen: Mutex<BTreeSet<Part>>,
@@ -57,7 +56,7 @@ impl Sniper {
         self.seen.lock()
     }
 
-    /// Waits until it has failed; false if it did not run any more.
+    /// Waits until the part has failed. Returns false if it did not run again.
     async fn hits(&self, part: Part) -> Result<bool> {
         let mut aimed = self.aimed.subscribe();
         self.aimed.send_replace(Some(part));
@@ -82,9 +81,9 @@ fn topics() -> Vec<String> {
     (0..SHARDS).filter_map(of).collect()
 }
 
-/// Every shard takes a message, through each node, and a subscriber there hears it, soon. Until then
-/// nodes that have ended are started, as an init system does: one may end a moment after what was its
-/// cause. Gives the reasons that they had.
+/// Verifies that every shard accepts a message through each node and that a subscriber there
+/// receives it. Meanwhile it restarts exited nodes as an init system would, since a node may exit
+/// shortly after the cause. Returns their exit reasons.
 async fn all_is_well(cluster: &Cluster) -> Result<Vec<String>> {
     let (topics, reasons) = (topics(), Mutex::new(Vec::new()));
     let is_well = || async {
@@ -118,7 +117,7 @@ async fn is_well(cluster: &Cluster, at: usize, topic: &str) -> Result<()> {
     heard.flatten().with_context(way)
 }
 
-/// Gives the reasons that nodes had.
+/// Restarts the nodes that have exited and returns their exit reasons.
 async fn start_what_has_ended(cluster: &Cluster) -> Result<Vec<String>> {
     let mut reasons = Vec::new();
     while let Some(why) = cluster.inner().ended() {
@@ -146,7 +145,7 @@ fn whatever_part_of_a_node_fails_every_shard_goes_on() -> Result<()> {
             let next = sniper.seen().difference(&tried).next().copied();
             let Some(part) = next else { break };
             tried.insert(part);
-            // There is something to do for it meanwhile.
+            // Generate traffic, so that the part has a reason to run.
             let (hit, busy) = tokio::join!(sniper.hits(part), all_is_well(cluster));
             let named = || format!("when {part:?} was to fail");
             let mut reasons = busy.with_context(named)?;

@@ -1,5 +1,5 @@
-//! Followers whose disks are full: one is done without and catches up when it has room, two end
-//! every publish with a refusal that is for certain. What was acked is on a majority of the disks.
+//! Followers with full disks. With one, the shard continues and the follower catches up later. With
+//! two, every publish gets a definite rejection. Acked messages are always on a majority of disks.
 
 use std::path::Path;
 use std::time::Duration;
@@ -31,8 +31,8 @@ fn story(tell: impl AsyncFnOnce(&Cluster, &[Faults]) -> Result<()>) -> Result<()
     })
 }
 
-/// Fills disks, or gives them room, and waits until the first node knows. A full one has so little
-/// left that a few messages use up what it may take of them.
+/// Fills or frees disks and waits until the first node knows. A full disk has so little space that
+/// a few messages use up its allowance.
 async fn fill(cluster: &Cluster, disks: &[&Faults], full: bool, count: usize) -> Result<()> {
     for disk in disks {
         disk.set_space(full.then_some(Space {
@@ -54,7 +54,7 @@ async fn publish(cluster: &Cluster, at: usize, body: &str) -> Result<http::Answe
     http::post(&cluster.node(at).edge, &path, "text/plain", body.to_owned()).await
 }
 
-/// The same with the body as its key.
+/// Publishes with the body as the key.
 async fn publish_keyed(cluster: &Cluster, at: usize, body: &str) -> Result<http::Answer> {
     let path = format!("/v1/publish?topic={TOPIC}");
     let headers = [("content-type", "text/plain"), ("idempotency-key", body)];
@@ -62,7 +62,7 @@ async fn publish_keyed(cluster: &Cluster, at: usize, body: &str) -> Result<http:
     http::send(edge, Method::POST, &path, &headers, body.to_owned()).await
 }
 
-/// True if the node's log has the text, as its disk has it after a power cut.
+/// Returns true if the node's log on disk contains the text, as it would after a power loss.
 fn has(data: &Path, text: &str) -> Result<bool> {
     for entry in std::fs::read_dir(data.join("log"))? {
         let path = entry?.path();
@@ -92,7 +92,7 @@ async fn acked(cluster: &Cluster, at: usize, body: &str) -> Result<()> {
     Ok(())
 }
 
-/// The topic as a node tells it: exactly these, in order.
+/// Verifies that a node returns exactly these messages, in order.
 async fn reads(cluster: &Cluster, at: usize, wanted: &[String]) -> Result<()> {
     until("all that was acked to be read", SOON, || async {
         let path = format!("/v1/poll?topic={TOPIC}&from=earliest&limit=100");
@@ -121,7 +121,7 @@ fn a_follower_with_a_full_disk_is_done_without_and_catches_up_when_it_has_room()
             acked(cluster, 0, &say(n)).await?;
         }
         fill(cluster, &[&faults[2]], true, 1).await?;
-        // It takes the tail of what is under way, and from then on nothing.
+        // The full follower stores the entries in flight, and nothing after them.
         let mut n = 3;
         let missing = loop {
             let body = say(n);
@@ -180,7 +180,7 @@ fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_for_certain() -
         })
         .await?;
         for n in 0..24 {
-            // With a key, too: the same one again, and one that nobody has seen.
+            // Also try keyed publishes, with a repeated key and with a new one.
             let answer = match n / 3 % 4 {
                 0 => publish_keyed(cluster, n % 3, "unsure-keyed").await?,
                 1 => publish_keyed(cluster, n % 3, &format!("keyed-{n}")).await?,
@@ -190,7 +190,7 @@ fn with_two_full_followers_nothing_is_acked_and_every_refusal_is_for_certain() -
             ensure!(answer.status.as_u16() == 507, "{} {text}", answer.status);
             ensure!(text.contains("not_placed"), "{text}");
         }
-        // What is there is read.
+        // Existing messages are still readable.
         reads(cluster, 0, &all).await?;
         fill(cluster, &followers, false, 0).await?;
         until("publishing to heal", SOON, || async {

@@ -1,4 +1,4 @@
-//! The stories with nodes in this process, whose disks forget what was not synced.
+//! Failure tests with in-process nodes, whose disks lose unsynced writes.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn plan() -> Plan {
     plan
 }
 
-/// Runs load while the story hurts the cluster; all nodes must run at the story's end.
+/// Runs load while the test injects faults. All nodes must be running at the end.
 fn story(hurt: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>) -> Result<()> {
     Cluster::run(3, async |cluster| {
         let nodes: Vec<_> = (0..3).map(|at| cluster.node(at).clone()).collect();

@@ -1,5 +1,5 @@
-//! A cluster whose nodes come and go under load: one joins and gets its share, the first is drained
-//! and removed. Nothing is lost, told twice or left out, and no epoch changes.
+//! Membership changes under load: a node joins and gets its share, and the first node is drained
+//! and removed. Nothing is lost, duplicated or skipped, and no epoch changes.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -49,7 +49,8 @@ pub fn holds(shard: &pb::Shard, node: u64) -> bool {
     replicas.any(|replica| replica.node == node)
 }
 
-/// Asks for a removal until it is taken up: not while a shard elects, for then it might need the node.
+/// Retries a removal until it is accepted. It is rejected during an election, which might need the
+/// node.
 async fn removed(cluster: &Cluster, at: usize, change: &pb::RemoveNodeRequest) -> Result<()> {
     wait::until("the removal to be taken up", SOON, || async {
         let mut admin = admin(cluster, at).await?;
@@ -68,7 +69,7 @@ pub async fn admin(
     ))
 }
 
-/// Waits until the cluster looks like that from a node.
+/// Waits until a node's view satisfies a condition.
 pub async fn until(
     cluster: &Cluster,
     at: usize,
@@ -84,7 +85,7 @@ pub async fn until(
     .await
 }
 
-/// Waits until every shard has three replicas and none on its way, and the new node its share.
+/// Waits until every shard has three replicas, none is moving, and the new node has its share.
 pub async fn settled(cluster: &Cluster, at: usize, name: &str) -> Result<pb::ClusterView> {
     until(cluster, at, "all moves", |view| {
         let new = id(view, name)?;
@@ -251,7 +252,7 @@ fn what_would_hurt_is_refused_and_says_why() -> Result<()> {
         let drained = admin(cluster, 0).await?.drain_node(drain).await;
         ensure!(drained.is_err(), "a drain that would end in a closed shard");
 
-        // The dead one itself can go: the others are a majority.
+        // The dead node can be removed, because the others are a majority.
         let dead = pb::RemoveNodeRequest {
             fewer_replicas: true,
             ..remove("n3")

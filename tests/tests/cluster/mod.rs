@@ -1,5 +1,5 @@
-//! Three nodes under load that lose a leader, a follower, everything; and a leader that sleeps.
-//! Nothing acked is lost, nobody is told a thing twice, nobody misses what no gap tells.
+//! Three nodes under load that lose a leader, a follower or all nodes, or whose leader is paused.
+//! No acked message is lost or duplicated, and every missed message is reported as a gap.
 
 mod barriers;
 mod differing;

@@ -1,5 +1,4 @@
-//! One replica of a cluster of four moved at a time, as a story wants it, and what must be true when
-//! it is over.
+//! Moves one replica at a time in a four-node cluster, and verifies the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,33 +18,33 @@ use super::stage::{Stage, Stop};
 
 pub const SOON: Duration = Duration::from_secs(120);
 pub const NODES: usize = 4;
-/// 18 replicas on four nodes: two have five, two have four. A move from one of the former to one of
-/// the latter leaves it so, and the metadata leader has nothing to even out.
+/// Six shards put 18 replicas on four nodes: two have five and two have four. A move from a fuller
+/// node to an emptier one keeps that balance, so the metadata leader does not rebalance.
 const SHARDS: u32 = 6;
 
-/// One replica on its way: the source has it, the target has none of the shard.
+/// A replica move. The source has a replica of the shard, and the target has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Move {
     pub shard: ShardId,
     pub source: usize,
     pub target: usize,
-    /// The node that leads the metadata group, none of these two.
+    /// The metadata leader, which is neither the source nor the target.
     pub planner: usize,
     /// The fourth node. It has a replica, as the planner has.
     pub other: usize,
 }
 
-/// A cluster under load whose replicas move, and every replica id it has ever given.
+/// A cluster under load whose replicas move, and every replica id that it has assigned.
 pub struct Ring<'a> {
     pub cluster: &'a Cluster,
     pub stage: &'a Stage,
     pub traffic: &'a Traffic,
     given: BTreeMap<ReplicaId, (ShardId, NodeId)>,
-    /// Of the ids given before the present move the last.
+    /// The last id assigned before the current move.
     newest: ReplicaId,
 }
 
-/// Four nodes under load, and a stage. Everything acked is judged at the end, by the contract.
+/// Runs a test with four nodes under load and a `Stage`, then verifies the contract.
 pub fn story(tell: impl AsyncFnOnce(&mut Ring<'_>) -> Result<()>) -> Result<()> {
     let setup = Setup {
         shards: SHARDS,
@@ -54,7 +53,7 @@ pub fn story(tell: impl AsyncFnOnce(&mut Ring<'_>) -> Result<()>) -> Result<()> 
     story_of(setup, tell)
 }
 
-/// The same, with nodes that are set up so.
+/// Like `story`, with a custom configuration.
 pub fn story_of(setup: Setup, tell: impl AsyncFnOnce(&mut Ring<'_>) -> Result<()>) -> Result<()> {
     let stage = Arc::new(Stage::default());
     let setup = Setup {
@@ -84,13 +83,13 @@ pub fn story_of(setup: Setup, tell: impl AsyncFnOnce(&mut Ring<'_>) -> Result<()
     })
 }
 
-/// The place of a node, which is named after it.
+/// Returns the index of a node, derived from its name.
 pub fn place_of(view: &View, node: NodeId) -> Result<usize> {
     let row = view.nodes.get(&node).context("no such node")?;
     Ok(row.name.trim_start_matches('n').parse::<usize>()? - 1)
 }
 
-/// The node at a place.
+/// Returns the id of the node at an index.
 pub fn node_at(view: &View, at: usize) -> Result<NodeId> {
     let name = format!("n{}", at + 1);
     let row = view.nodes.values().find(|node| node.name == name);
@@ -102,7 +101,7 @@ pub fn view(cluster: &Cluster, at: usize) -> Result<Arc<View>> {
     cluster.inner().view(at)
 }
 
-/// Which of these nodes leads the metadata group, as all of them say.
+/// Returns the metadata leader once all of these nodes agree on it.
 pub async fn planner(cluster: &Cluster, of: &[usize]) -> Result<usize> {
     wait::until("a leader of the metadata that all know", SOON, || async {
         let view = view(cluster, of[0])?;
@@ -119,7 +118,7 @@ pub async fn planner(cluster: &Cluster, of: &[usize]) -> Result<usize> {
 }
 
 impl Ring<'_> {
-    /// Draws a move that leaves the load even, between two nodes that do not lead the metadata.
+    /// Picks a random move that keeps the balance, between two nodes that do not lead the metadata.
     pub async fn draw(&self, rng: &mut StdRng) -> Result<Move> {
         let planner = planner(self.cluster, &[0, 1, 2, 3]).await?;
         let view = view(self.cluster, planner)?;
@@ -149,7 +148,7 @@ impl Ring<'_> {
         })
     }
 
-    /// Has the metadata place the move; whoever leads the shard carries it out.
+    /// Records the move in the metadata. The shard's leader executes it.
     pub async fn begin(&mut self, of: Move) -> Result<()> {
         let before = view(self.cluster, of.planner)?;
         self.note(&before)?;
@@ -177,7 +176,8 @@ impl Ring<'_> {
         .await
     }
 
-    /// Notes the replica ids of a view: none may ever be of another shard or node.
+    /// Records the replica ids of a view, and verifies that none is reused for another shard or
+    /// node.
     fn note(&mut self, view: &View) -> Result<()> {
         for row in &view.shards {
             for replica in row.present() {
@@ -193,8 +193,8 @@ impl Ring<'_> {
         Ok(())
     }
 
-    /// Waits until a node's view says that the move is done: the target has a replica under an id
-    /// that was never seen, the source is let go.
+    /// Waits until a node's view shows the move as complete: the target has a replica with a new
+    /// id, and the source has none.
     pub async fn done(&mut self, of: Move, seen_by: usize) -> Result<()> {
         let newest = self.newest;
         let found = wait::until("the move to be done", SOON, || async {
@@ -211,8 +211,8 @@ impl Ring<'_> {
         self.note(&found)
     }
 
-    /// Waits until somebody stands still at the armed barrier; `None` if the move was done without,
-    /// as it may be where another node than was wished for came to lead the shard.
+    /// Waits until a node pauses at the armed barrier. Returns `None` if the move completed without
+    /// that, which can happen after an unexpected leader change.
     pub async fn stopped(&self, of: Move) -> Result<Option<Stop>> {
         wait::until("somebody to be stopped", SOON, || async {
             if let Some(stop) = self.stage.now() {
@@ -224,7 +224,7 @@ impl Ring<'_> {
                 .present()
                 .all(|r| Some(r.node) != node_at(&view, of.source).ok());
             ensure!(gone, "nobody stopped, and {row:?}");
-            // What is behind the view's part of the move is still to come.
+            // The barriers after the view change may still be ahead.
             let stored = stored(&self.cluster.data(of.source))?;
             ensure!(
                 stored.iter().all(|(shard, _)| *shard != of.shard.0),
@@ -235,8 +235,9 @@ impl Ring<'_> {
         .await
     }
 
-    /// Waits until all nodes see the same calm cluster: every shard is led and has three replicas on
-    /// three nodes, none leaves, none lags; and each disk has the replicas of the view and no other.
+    /// Waits until all nodes see the same stable cluster: every shard has a leader and three
+    /// replicas on three nodes, none is leaving or lagging, and each disk has exactly the replicas
+    /// in the view.
     pub async fn calm(&mut self) -> Result<()> {
         let found = wait::until("calm", SOON, || async {
             let found = view(self.cluster, 0)?;

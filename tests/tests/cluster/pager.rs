@@ -1,4 +1,4 @@
-//! What an operator is told by the commands when a node hangs, is copied, or has only just joined.
+//! What the commands report to an operator when a node hangs, is cloned, or has just joined.
 
 use std::time::Duration;
 
@@ -17,13 +17,13 @@ fn block_on(story: impl Future<Output = Result<()>>) -> Result<()> {
     runtime.block_on(async { tokio::time::timeout(STORY, story).await })?
 }
 
-/// Runs a command that asks these nodes.
+/// Runs a command against these nodes.
 async fn ask(args: &[&str], nodes: &[Process]) -> Result<Said> {
     let endpoints: Vec<String> = nodes.iter().map(|node| node.node.grpc.clone()).collect();
     fanfare(args, &endpoints, SOON).await
 }
 
-/// Waits until the status says something.
+/// Waits until `cluster status` prints this text.
 async fn shown(what: &str, nodes: &[Process]) -> Result<()> {
     until(what, SOON, || async {
         let said = ask(&["cluster", "status"], nodes).await?.done()?;
@@ -58,7 +58,7 @@ fn a_node_that_hangs_hides_the_others_from_no_command() -> Result<()> {
             "topic delete news",
         ] {
             let args: Vec<&str> = command.split(' ').collect();
-            // A change that is not learned of in time is asked for again, as its answer advises.
+            // Retry a change whose outcome is unknown, as its error message advises.
             until(command, SOON, || async {
                 let said = ask(&args, nodes).await?;
                 let again = said.stderr.contains("outcome_unknown");
@@ -68,7 +68,7 @@ fn a_node_that_hangs_hides_the_others_from_no_command() -> Result<()> {
             .await?
             .done()?;
         }
-        // What it has cannot be listed, and the others are.
+        // The sessions of the hung node cannot be listed, but those of the others are.
         let said = ask(&["sessions"], nodes).await?;
         ensure!(
             said.code == Some(1) && said.stderr.contains("no answer from n1"),
@@ -85,7 +85,7 @@ fn once_it_is_calm_any_node_may_die_and_every_shard_goes_on() -> Result<()> {
         let mut cluster = Processes::single(dir.path()).await?;
         cluster.add("n2")?;
         cluster.add("n3")?;
-        // Alone, a node is as calm as it can be.
+        // Wait for the other nodes to appear, because a single node already counts as stable.
         shown(" n2 ", &cluster.nodes[..1]).await?;
         shown(" n3 ", &cluster.nodes[..1]).await?;
         let said = ask(&["cluster", "status", "--wait", "5m"], &cluster.nodes).await?;
@@ -121,7 +121,7 @@ fn a_node_that_was_stopped_and_does_not_come_back_is_silent() -> Result<()> {
             node.signal("TERM")?;
             node.exited(SOON).await?;
         }
-        // The second one closed what the first had left.
+        // The second node to stop recorded that the first had not come back.
         let log = std::fs::read_to_string(cluster.nodes[1].log())?;
         ensure!(log.contains("start n3 first"), "{log}");
         shown("n3 was stopped and has not come back", &cluster.nodes).await

@@ -1,7 +1,6 @@
-//! Planned operations under load, on nodes in this process: shards that change hands, nodes that
-//! are stopped and started one after the other. Nobody may notice but by waiting: nothing is lost,
-//! no stream ends, and what the edges were told to publish they publish. How long it takes is
-//! measured elsewhere (`fanfare-measure transfers`).
+//! Planned operations under load on in-process nodes: leader transfers and rolling restarts.
+//! Clients may only notice a delay: nothing is lost, no stream ends, and edges publish every draft
+//! that they accepted. `fanfare-measure transfers` measures the delay.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,13 +24,13 @@ fn plan() -> Plan {
     plan
 }
 
-/// Runs load while the story operates on the cluster; all nodes must run at its end. The lines of
-/// the load are judged by the contract, and have one epoch a topic; no edge gave a draft up.
+/// Runs load while the test operates on the cluster; all nodes must be running at the end. Verifies
+/// the contract, that each topic keeps its epoch, and that no edge gave up on a draft.
 fn story(operate: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>) -> Result<()> {
     no_edge_gave_up(&judged(operate)?)
 }
 
-/// The same, where a fault comes between, so that an edge may be left without an answer.
+/// Like `story`, for tests with a fault that may leave an edge without a response.
 fn judged(operate: impl AsyncFnOnce(&Cluster, &Traffic) -> Result<()>) -> Result<Vec<Line>> {
     let mut seen = Vec::new();
     Cluster::run(3, async |cluster| {
@@ -65,7 +64,7 @@ fn one_epoch(lines: &[Line]) -> Result<()> {
     Ok(())
 }
 
-/// What was unknown was so to a client whose own stream ended.
+/// Verifies that an outcome was unknown only when the client's own stream ended.
 fn no_edge_gave_up(lines: &[Line]) -> Result<()> {
     for line in lines {
         if let Event::Unknown { why, .. } = &line.event {
@@ -128,7 +127,7 @@ fn nodes_are_stopped_and_started_one_after_the_other() -> Result<()> {
 
 #[test]
 fn nodes_that_stop_together_wait_for_no_successor_and_come_back() -> Result<()> {
-    // Who has no successor may leave an edge without an answer; the publisher asks again.
+    // A leader without a successor may leave an edge without a response; the publisher retries.
     judged(async |cluster, traffic| {
         traffic.fault("stop", "all");
         let stops = (0..3).map(|at| cluster.act(at, Act::Stop));
@@ -175,7 +174,7 @@ fn leaderships_go_home_one_after_the_other_once_all_is_calm() -> Result<()> {
         for shard in 0..4 {
             cluster.transfer(shard, 0).await?;
         }
-        // Of four shards no node is preferred by more than two.
+        // With four shards, no node is the preferred leader of more than two.
         wait::until("leaderships on all nodes", SOON, || async {
             let mut led = [0; 3];
             for shard in 0..4 {

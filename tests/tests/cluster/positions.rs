@@ -51,7 +51,7 @@ async fn while_leaders_change(
     check(&all).await
 }
 
-/// A long poll from `latest` would wait for the next message before it tells the head.
+/// Excludes long polls, which from `latest` would wait for a message before returning the head.
 fn immediate_transports() -> impl Iterator<Item = Transport> {
     let all = Transport::ALL.into_iter();
     all.filter(|transport| *transport != Transport::LongPoll)

@@ -1,5 +1,5 @@
-//! The same story once with real processes: `kill -9` of the leader, and a leader stopped by
-//! SIGSTOP that wakes up and must not ack for a leadership that is over.
+//! Failure tests with real processes: `kill -9` of the leader, and a leader that resumes after
+//! SIGSTOP and must not ack in its expired term.
 
 use std::time::Duration;
 
@@ -76,14 +76,15 @@ fn sigterm_ends_a_process_cleanly() -> Result<()> {
         node.signal("TERM")?;
         let code = node.exited(SOON).await?;
         ensure!(code == Some(0), "exit code {code:?}\n{}", node.tail());
-        // Every task had heard of the end.
+        // Every task must have reacted to the shutdown signal.
         let hung = node.tail().contains("ending tasks");
         ensure!(!hung, "{}", node.tail());
         Ok(())
     })
 }
 
-/// Of three nodes one is switched on: as soon as it can be asked, and once it looks for the others.
+/// Starts one node of three and stops it: once as soon as it responds, and once while it looks for
+/// the others.
 #[test]
 fn a_process_that_waits_for_the_others_ends_when_it_is_told() -> Result<()> {
     block_on(async {

@@ -1,5 +1,5 @@
-//! Whether clients should be sent to a node, told by processes as they lose their majority, their data, and
-//! each other: in the same words wherever somebody asks, and never by a process that is to be restarted for it.
+//! Readiness of processes that lose their quorum, their data or their peers. Every endpoint gives
+//! the same reason, and a node that is not ready still passes its liveness check.
 
 use std::fs;
 use std::time::Duration;
@@ -20,17 +20,17 @@ fn story(told: impl Future<Output = Result<()>>) -> Result<()> {
     runtime.block_on(async { tokio::time::timeout(STORY, told).await })?
 }
 
-/// Waits until the node says at its operator's endpoint why it is not ready, and that everybody is told the
-/// same.
+/// Waits until the ops endpoint gives this reason for not being ready, and verifies that the other
+/// endpoints agree.
 async fn not_ready(node: &Process, why: &str) -> Result<()> {
     let told = format!("not ready: {why}");
     wait::until(why, SOON, || async {
         let answer = http::get(&node.ops, "/readyz").await?;
         let text = answer.text();
         ensure!(answer.status == 503 && text.starts_with(&told), "{text}");
-        // Balancers, alarms, and whoever looks at the cluster.
+        // Check what load balancers, alerts and the cluster status see.
         let answer = http::get(&node.node.edge, "/v1/ready").await?;
-        // Whom the node cannot reach is told to its operators alone.
+        // The names of unreachable peers are shown only to operators.
         let public = answer.text();
         ensure!(
             answer.status == 503
@@ -58,7 +58,7 @@ async fn not_ready(node: &Process, why: &str) -> Result<()> {
     Ok(())
 }
 
-/// Ends with the first of these edges that is not ready.
+/// Polls these edges and fails as soon as one is not ready.
 async fn stay_ready(edges: &[String]) -> Result<()> {
     loop {
         for edge in edges {
@@ -121,7 +121,7 @@ fn a_node_whose_data_directory_is_taken_away_says_so_and_takes_nothing_until_it_
         let publish = "/v1/publish?topic=news";
         let refused = http::post(&node.node.edge, publish, "text/plain", "lost").await?;
         ensure!(refused.status == 507, "{}", refused.text());
-        // What it has it still gives.
+        // The node still serves the messages that it has.
         let kept = http::get(&node.node.edge, "/v1/poll?topic=news&from=earliest").await?;
         ensure!(kept.text().contains("first"), "{}", kept.text());
         fs::rename(&aside, node.data())?;

@@ -1,5 +1,5 @@
-//! A node is killed at each named point that only a removal passes, or that its planner alone does:
-//! the node that is to go, one that is to take something over, or who leads the metadata.
+//! Kills a node at each barrier that is specific to a removal or to its planner: the departing
+//! node, a successor, or the metadata leader.
 
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ use super::stage::{Armed, Stop};
 /// The node that is removed.
 const LEAVER: usize = 0;
 
-/// Whom a story kills.
+/// The node that a test kills.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Victim {
-    /// The node that is to go.
+    /// The node that is being removed.
     Leaver,
     /// The node that gets a replica, or a vote.
     Successor,
@@ -33,7 +33,7 @@ enum Victim {
 
 use Victim::{Leaver, Planner, Successor};
 
-/// Four nodes, with so many shards.
+/// Configures four nodes with `shards` shards.
 fn setup(shards: u32) -> Setup {
     Setup {
         shards,
@@ -45,7 +45,7 @@ fn setup(shards: u32) -> Setup {
     }
 }
 
-/// Asks for the removal, or takes it back.
+/// Requests the removal, or cancels it.
 async fn remove(ring: &Ring<'_>, stay: bool) -> Result<()> {
     let change = pb::RemoveNodeRequest {
         node: "n1".to_owned(),
@@ -65,7 +65,7 @@ fn successor_of(view: &View, shard: ShardId) -> Result<usize> {
     let row = view.shard(shard).context("no such shard")?;
     for at in 1..NODES {
         let node = node_at(view, at)?;
-        // Once it is placed, the new replica is the youngest.
+        // Once it is placed, the new replica has the highest id.
         let newest = row.replicas.iter().max_by_key(|replica| replica.id);
         let is_placed = !row.leaving.is_empty() && newest.is_some_and(|r| r.node == node);
         if is_placed || row.on(node).is_none() {
@@ -82,7 +82,7 @@ async fn kill(ring: &Ring<'_>, stop: Stop, victim: Victim, next: Option<Barrier>
         // Four nodes have three votes: the fourth gets the leaver's.
         (Successor, None) => NODES - 1,
         (Successor, Some(shard)) => successor_of(&*view(ring.cluster, stop.node)?, shard)?,
-        // All these are passed by the metadata leader.
+        // The metadata leader is the node that reaches these barriers.
         (Planner, _) => stop.node,
     };
     let told = format!("{victim:?} n{} at {:?}", at + 1, stop.barrier);
@@ -123,8 +123,8 @@ async fn gone(ring: &Ring<'_>) -> Result<()> {
 
 #[test]
 fn a_removal_survives_a_death_when_a_placement_is_planned_and_placed() -> Result<()> {
-    // Eighteen replicas are moved away: one for each death, and many to spare, since the others go on while
-    // who was killed comes back.
+    // Eighteen replicas are moved away: one for each kill and many spares, because the moves
+    // continue while a victim restarts.
     story_of(setup(24), async |ring| {
         ring.traffic.endpoints().close(ring.cluster.node(LEAVER));
         ring.stage.release_until(Some(Barrier::Planned.into()));
@@ -167,7 +167,7 @@ fn a_change_of_the_metadatas_voters_survives_a_death_and_is_taken_back() -> Resu
             ring.stage.release_until(Some(Barrier::MetaVoters.into()));
             remove(ring, false).await?;
             let stop = ring.stage.stopped().await?;
-            // It would be gone for good once it is empty.
+            // Cancel the removal, because it becomes permanent once the node is empty.
             remove(ring, true).await?;
             let killed = kill(ring, stop, victim, None).await;
             killed.with_context(|| format!("{victim:?} at {stop:?}"))?;
@@ -185,7 +185,8 @@ fn an_emptied_node_is_removed_whoever_dies_before() -> Result<()> {
         ring.stage.release_until(Some(Barrier::Emptied.into()));
         remove(ring, false).await?;
         let stop = ring.stage.stopped().await?;
-        // The next planner stops there, too: else the leaver could be gone before this one is back.
+        // The next planner pauses there too. Otherwise the removal could finish before this one is
+        // back.
         kill(ring, stop, Planner, Some(Barrier::Emptied)).await?;
         ring.stage.stopped().await?;
         ring.cluster.kill(LEAVER).await?;

@@ -1,5 +1,5 @@
-//! Two of three disks destroyed: everything stays closed until an operator accepts the loss; then the
-//! copy that is left begins anew, readers are told of the loss, and new nodes make it whole.
+//! Two of three disks are destroyed. The cluster is unavailable until an operator accepts the loss.
+//! The remaining replica then starts over, readers get a gap, and new nodes restore replication.
 
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ use tonic::transport::Channel;
 const SOON: Duration = Duration::from_secs(120);
 const SHARDS: u32 = 4;
 const DURABLE: &str = "orders";
-/// What is published while no majority is there may be in the log that is left, and so come later.
+/// A separate topic for probes, because a message published without a quorum may survive in the
+/// remaining log and appear later.
 const PROBE: &str = "probe";
 const EPHEMERAL: &str = "cursors.a";
 
@@ -81,7 +82,7 @@ async fn read(cluster: &Cluster, topic: &str, count: u64) -> Result<String> {
     Ok(session.cursor().context("no cursor")?.to_owned())
 }
 
-/// What a reader that begins so is told first: the reason of its gap.
+/// Subscribes and returns the session with the reason of its first gap.
 async fn gap(cluster: &Cluster, topic: &str, begin: Begin) -> Result<(Session, String)> {
     let mut session = Session::open(Transport::Sse, cluster.node(0), &[topic], &begin).await?;
     loop {
@@ -96,7 +97,7 @@ async fn gap(cluster: &Cluster, topic: &str, begin: Begin) -> Result<(Session, S
 async fn published(cluster: &Cluster, topic: &str, text: &str) -> Result<()> {
     let edge = &cluster.node(0).edge;
     let path = format!("/v1/publish?topic={topic}");
-    // With a key, so that a sending of unknown fate may be repeated.
+    // The key makes it safe to retry after an unknown outcome.
     let headers = [("content-type", "text/plain"), ("idempotency-key", text)];
     until("an ack", SOON, || async {
         let answer =
@@ -127,7 +128,7 @@ fn two_lost_disks_of_three_close_all_until_an_operator_accepts_the_loss() -> Res
         cluster.publish(0, EPHEMERAL, 1..=2).await?;
         let durable = cluster.position(DURABLE, 3).await?;
         let ephemeral = read(cluster, EPHEMERAL, 2).await?;
-        // A shard that changes its leader just then has none.
+        // Retry, because a shard has no leader during a leader change.
         until("a shard that serves", SOON, || async {
             let working = look(cluster, 0).await?;
             let serves = working.verdict() == pb::RepairVerdict::Serves;
@@ -140,7 +141,7 @@ fn two_lost_disks_of_three_close_all_until_an_operator_accepts_the_loss() -> Res
             cluster.kill(at).await?;
             std::fs::remove_dir_all(cluster.data(at))?;
         }
-        // Whoever led a shard here leads nobody now: an operator sees no leader.
+        // Without a quorum the former leaders step down, so an operator sees no leader.
         until("no shard to have a leader", SOON, || async {
             let view = cluster.view().await?;
             let led = view.shards.iter().filter(|shard| shard.leader.is_some());
@@ -149,7 +150,7 @@ fn two_lost_disks_of_three_close_all_until_an_operator_accepts_the_loss() -> Res
             Ok(())
         })
         .await?;
-        // Closed, and it says so: a publish is refused for good, and nothing repairs itself.
+        // Publishes get a definite rejection, and nothing is repaired automatically.
         until("a definite refusal", SOON, || async {
             let answer = http::post(
                 &cluster.node(0).edge,
@@ -172,7 +173,7 @@ fn two_lost_disks_of_three_close_all_until_an_operator_accepts_the_loss() -> Res
         );
         ensure!((closed.voters, closed.copies.len()) == (3, 1), "{closed:?}");
         ensure!(closed.silent.len() == 2, "{closed:?}");
-        // Without the metadata a shard cannot begin anew, and without the word nothing does.
+        // A shard cannot be repaired before the metadata, and nothing is repaired without consent.
         let early = pb::RepairShardRequest {
             shard,
             accept_data_loss: true,
@@ -183,7 +184,8 @@ fn two_lost_disks_of_three_close_all_until_an_operator_accepts_the_loss() -> Res
 
         repair_all(cluster).await?;
 
-        // The copy serves alone: who had read is told of the loss, and then gets what survived.
+        // The remaining replica serves alone. An earlier reader gets a gap, then the surviving
+        // messages.
         let (mut session, reason) = gap(cluster, DURABLE, Begin::From(durable)).await?;
         ensure!(reason == "data_loss", "{reason}");
         for text in ["4", "5"] {
@@ -202,7 +204,7 @@ fn two_lost_disks_of_three_close_all_until_an_operator_accepts_the_loss() -> Res
         ensure!(reason == "data_loss", "{reason}");
         read(cluster, DURABLE, 6).await?;
 
-        // New nodes make every shard whole again.
+        // New nodes restore the replication of every shard.
         cluster.start_node(3).await?;
         cluster.start_node(4).await?;
         until("three replicas of each shard", SOON, || async {

@@ -13,7 +13,7 @@ use fanfare_tests::wire::http;
 const SOON: Duration = Duration::from_secs(120);
 const STORY: Duration = Duration::from_secs(600);
 
-/// The gRPC endpoints of the nodes at these places.
+/// Returns the gRPC endpoints of the nodes at these indices.
 fn endpoints(cluster: &Processes, at: &[usize]) -> Vec<String> {
     let endpoint = |at: &usize| cluster.nodes[*at].node.grpc.clone();
     at.iter().map(endpoint).collect()
@@ -39,7 +39,7 @@ fn a_lost_node_is_replaced_and_its_name_used_again() -> Result<()> {
 
         cluster.nodes[1].kill()?;
         let others = endpoints(&cluster, &[0, 2]);
-        // The names the wrong way round, before anybody has missed the dead one.
+        // Try the names in the wrong order, before the dead node has been detected.
         let reversed = fanfare(&["cluster", "replace", "n1", "n2"], &others, SOON).await?;
         ensure!(reversed.code == Some(4), "{reversed}");
         ensure!(

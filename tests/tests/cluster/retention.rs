@@ -1,5 +1,5 @@
-//! A cluster whose nodes have little room for history: all replicas forget the same, and whoever
-//! comes from before is told how much it missed and why.
+//! A cluster with a small history budget: all replicas trim the same messages, and a reader from an
+//! older position learns how much it missed and why.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use fanfare_tests::wire::seen::Seen;
 use fanfare_tests::wire::session::{Begin, Session, Transport};
 
 const SOON: Duration = Duration::from_secs(120);
-/// Of each node; with four shards on each node a shard has a quarter of it.
+/// The budget of each node. With four shards per node, each shard gets a quarter.
 const BUDGET: u64 = 256 << 10;
 const SHARE: u64 = BUDGET / 4;
 const MESSAGES: u64 = 300;
-/// Bytes of a payload; with what stands around it a message counts for more.
+/// The payload size. With its overhead, a message counts for more.
 const PAYLOAD: usize = 512;
 
 /// The topic as the i-th node's replica has it.
@@ -38,7 +38,7 @@ async fn dump(cluster: &Cluster, at: usize, topic: &str) -> Result<pb::TopicDump
 /// The replicas' rows once they are equal and within the shard's share.
 async fn settled(cluster: &Cluster, topic: &str) -> Result<pb::TopicDump> {
     until("equal replicas within the share", SOON, || async {
-        // As the leader counts, so that it trims nothing more.
+        // Use the leader's accounting, so that it has nothing left to trim.
         let mut admin = TopicAdminClient::new(grpc::channel(&cluster.node(0).grpc).await?);
         let name = topic.to_owned();
         let told = admin.get(pb::GetTopicRequest { name }).await?.into_inner();

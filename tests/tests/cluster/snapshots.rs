@@ -1,5 +1,5 @@
-//! A node that was away for so long that the others have purged the log it needs: it comes back by
-//! snapshots and is what the others are. And a log that stays within its bound.
+//! A node that was down until the others purged the log that it needs catches up from snapshots.
+//! Also checks that the log stays within its size limit.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ fn plan() -> Plan {
     plan
 }
 
-/// A number that a node counts.
+/// Returns the value of a node's metric.
 async fn metric(cluster: &Cluster, node: usize, name: &str) -> Result<f64> {
     let text = http::get(cluster.ops(node), "/metrics").await?.text();
     let all = http::metrics(&text);
@@ -38,7 +38,7 @@ async fn metric(cluster: &Cluster, node: usize, name: &str) -> Result<f64> {
     Ok(all.get(name).copied().unwrap_or_default())
 }
 
-/// Waits until a node has counted something under this name.
+/// Waits until a node's counter is above zero.
 async fn counts(cluster: &Cluster, node: usize, name: &str) -> Result<()> {
     wait::until(name, SOON, || async {
         let count = metric(cluster, node, name).await?;
@@ -48,8 +48,8 @@ async fn counts(cluster: &Cluster, node: usize, name: &str) -> Result<()> {
     .await
 }
 
-/// Waits until none of these nodes can hold all that was published from now on: one shard has taken
-/// its part of it, a log that is smaller than this part has let go of the beginning.
+/// Waits until these nodes must have purged entries written from now on, because one shard's share
+/// of the traffic exceeds the size of the log.
 async fn purged(cluster: &Cluster, nodes: &[usize], traffic: &Traffic) -> Result<()> {
     let (before, _) = traffic.book().counts();
     wait::until("logs that begin later", SOON, || async {
@@ -82,8 +82,8 @@ fn a_node_behind_purged_logs_comes_back_by_snapshots() -> Result<()> {
         purged(cluster, &others, &traffic).await?;
         cluster.start_node(away).await?;
         counts(cluster, away, "fanfare_snapshots_installed_total").await?;
-        // A log is written on for as long as there is traffic, and only a log that grows needs a
-        // snapshot: the node that has just come back too.
+        // Only a growing log needs a snapshot, so keep the traffic running until every node has
+        // written one, including the node that just came back.
         for node in 0..3 {
             counts(cluster, node, "fanfare_snapshots_written_total").await?;
         }
@@ -98,7 +98,7 @@ fn a_node_behind_purged_logs_comes_back_by_snapshots() -> Result<()> {
             })
             .await?;
         }
-        // All at once, from snapshots and what is behind them.
+        // Restart all nodes at once, from their snapshots and the log after them.
         for node in 0..3 {
             cluster.kill(node).await?;
         }

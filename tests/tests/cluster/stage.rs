@@ -1,5 +1,5 @@
-//! Where a story stops a change of members: it arms a barrier, the first node that passes it stands
-//! still there, and goes on when the story says so.
+//! Lets a test pause a membership change. The test arms a barrier, and the first node that reaches
+//! it waits there until the test releases it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,14 +16,14 @@ const SOON: Duration = Duration::from_secs(120);
 /// Where a node was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stop {
-    /// Its place among the nodes, from 0.
+    /// The node's index.
     pub node: usize,
     pub barrier: Barrier,
     /// `None`: the metadata group.
     pub shard: Option<ShardId>,
 }
 
-/// Whom to stop: who passes this barrier, for this shard or for any.
+/// The barrier at which to pause a node, for one shard or for any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Armed {
     pub barrier: Barrier,
@@ -47,7 +47,7 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// The barriers of so many nodes.
+    /// Returns the barriers for `nodes` nodes.
     pub fn barriers(self: &Arc<Self>, nodes: usize) -> Vec<Barriers> {
         let of = |node| {
             let stage = Arc::clone(self);
@@ -80,22 +80,22 @@ impl Stage {
             self.stop.send_replace(Some(stop));
         }
         let mut stops = self.stop.subscribe();
-        // An error: the story is over.
+        // An error means that the test is over.
         drop(stops.wait_for(|now| *now != Some(stop)).await);
     }
 
-    /// Lets who is stopped go on. The next who passes `next` is stopped.
+    /// Releases the paused node, and pauses the next node that reaches `next`.
     pub fn release_until(&self, next: Option<Armed>) {
         *self.armed.lock() = next;
         self.stop.send_replace(None);
     }
 
-    /// Who stands still, if somebody does.
+    /// Returns the paused node, if any.
     pub fn now(&self) -> Option<Stop> {
         *self.stop.borrow()
     }
 
-    /// Waits until somebody stands still.
+    /// Waits until a node is paused.
     pub async fn stopped(&self) -> Result<Stop> {
         let mut stops = self.stop.subscribe();
         let stopped = stops.wait_for(Option::is_some);

@@ -1,5 +1,5 @@
-//! What older releases stored: the present binary opens their directories, has all that their clients read there, and
-//! honours the cursors that they were given. `.ci/stored` writes down what a release stores.
+//! The current binary opens the data directories of older releases, returns everything that their
+//! clients read, and accepts their cursors. `.ci/stored` records the data of a release.
 
 use std::fs;
 use std::path::Path;
@@ -43,7 +43,7 @@ async fn opens(packed: &Path, told: &[u8]) -> Result<()> {
         ensure!(now.len() == then.len(), "{topic} has {now:?}, not {then:?}");
         for (now, then) in now.iter().zip(then) {
             let then = then.as_object().context("a message")?;
-            // A later release may say more.
+            // A later release may add members.
             let same = then.iter().all(|(name, value)| now[name] == *value);
             ensure!(same, "{topic} has {now}, not {then:?}");
         }

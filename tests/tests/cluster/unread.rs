@@ -1,5 +1,5 @@
-//! A node whose log nobody reads: the reader has ended or stands still, or its disk is full. Lines are
-//! lost, the service is not. And whoever reads it as JSON finds nothing else in it.
+//! A node whose log output is blocked, because the reader exited or stalled or its disk is full,
+//! drops lines but keeps serving. Also checks that a JSON log contains only JSON.
 
 use std::fs;
 use std::io::{self, Read as _};
@@ -22,7 +22,7 @@ fn block_on<T>(story: impl Future<Output = Result<T>>) -> Result<T> {
     runtime.block_on(async { tokio::time::timeout(SOON * 4, story).await })?
 }
 
-/// The number of a metric.
+/// Returns the value of a metric.
 async fn number(node: &Process, metric: &str) -> Result<u64> {
     let page = http::get(&node.ops, "/metrics").await?.text();
     let mut lines = page.lines();
@@ -30,8 +30,8 @@ async fn number(node: &Process, metric: &str) -> Result<u64> {
     Ok(line.context("no such metric")?.parse()?)
 }
 
-/// From its first line to its last: it is elected, takes messages, says how many lines were lost, and
-/// stops in order.
+/// Verifies that the node starts, is elected, accepts messages, reports its dropped log lines, and
+/// stops gracefully.
 async fn is_none_the_worse(mut node: Process) -> Result<()> {
     node.start()?;
     node.ready().await?;
@@ -71,7 +71,7 @@ fn a_node_goes_on_when_the_reader_of_its_log_stands_still() -> Result<()> {
     let mut node = Process::alone(dir.path())?;
     let (_reader, log) = io::pipe()?;
     node.logs_to(log);
-    // More than a pipe holds and than may wait.
+    // Trace output overflows both the pipe and the log queue.
     node.env("FANFARE_LOGS__FILTER", Path::new("trace"));
     block_on(is_none_the_worse(node))
 }
@@ -99,7 +99,7 @@ fn a_log_of_json_has_nothing_else_in_it() -> Result<()> {
     let told = first["message"].as_str().context("no message")?;
     ensure!(told.starts_with("listening: edge http://"), "{said}");
 
-    // A start that fails, by its configuration or later.
+    // Also check a start that fails, on its configuration or later.
     let data = format!("--data={}", dir.path().join("other").display());
     let taken = TcpListener::bind("127.0.0.1:0")?;
     let edge = format!("--edge={}", taken.local_addr()?);

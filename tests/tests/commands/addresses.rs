@@ -1,4 +1,4 @@
-//! Which port of a node a command uses, and what it says of a wrong one.
+//! Which port of a node each command uses, and the error for a wrong one.
 
 use anyhow::{Result, ensure};
 use fanfare_tests::cluster::Cluster;

@@ -1,5 +1,5 @@
-//! Commands that show something: redrawn and in colour on a terminal, plain words or JSON through a
-//! pipe, with the exit code that a script goes by.
+//! Commands that display state: redrawn and coloured on a terminal, plain text or JSON through a
+//! pipe, with exit codes for scripts.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use crate::commands::pty::Terminal;
 use crate::commands::running::{Running, fanfare, piped, text};
 
 const SOON: Duration = Duration::from_secs(60);
-/// What clears a screen before it is drawn again, and what begins a colour.
+/// The escape sequences that clear the screen and that start a colour.
 const REDRAWN: &str = "\x1b[H\x1b[J";
 const ESCAPE: char = '\x1b';
 
-/// Waits in another thread: the story's own must go on.
+/// Waits for terminal output on another thread, so that the test's runtime is not blocked.
 pub async fn shown(mut terminal: Terminal, words: &'static str, times: usize) -> Result<Terminal> {
     tokio::task::spawn_blocking(move || {
         terminal.wait_for(words, times, SOON)?;
@@ -27,7 +27,7 @@ pub async fn shown(mut terminal: Terminal, words: &'static str, times: usize) ->
     .await?
 }
 
-/// What went through a pipe: no colour, no progress, nothing besides.
+/// Returns piped output, after verifying that it has no colour, progress or stderr output.
 fn plain(output: &std::process::Output) -> Result<String> {
     ensure!(output.status.code() == Some(0), "{output:?}");
     ensure!(output.stderr.is_empty(), "{output:?}");
@@ -69,7 +69,7 @@ fn sessions_are_watched_on_a_terminal_and_listed_through_a_pipe() -> Result<()> 
         let node = cluster.node(0);
         let begin = Begin::From("latest".to_owned());
         let mut reader = Session::open(Transport::Sse, node, &["seen"], &begin).await?;
-        // Its answer has come: now it is a session.
+        // Once the reader has received a message, its session exists.
         http::publish(&node.edge, "seen", "hello").await?;
         reader.message().await?;
 
@@ -118,7 +118,7 @@ fn who_is_loud_is_named_and_can_be_sent_away() -> Result<()> {
             "{rows:?}"
         );
 
-        // A variable that a script forgot to set means nobody, not everybody.
+        // An unset script variable must match nobody, not everybody.
         let empty = ["disconnect", "--topic=loud", "--subject="];
         let nobody = piped(node, &empty).await?;
         ensure!(nobody.status.code() == Some(2), "{nobody:?}");
@@ -140,7 +140,7 @@ fn a_watched_cluster_is_told_again_when_it_changes() -> Result<()> {
         http::publish(&node.edge, "watched.one", "hello").await?;
         let set = piped(node, &["topic", "set", "watched.>", "--retain-count=7"]).await?;
         ensure!(text(&set.stderr) == "applies to 1 topic\n", "{set:?}");
-        // A new node has more to tell of itself, too: that it is ready.
+        // A new node also reports other changes, such as becoming ready.
         for looks in 2.. {
             terminal = shown(terminal, "\n", looks).await?;
             let told: Vec<&str> = terminal.so_far().lines().take(looks).collect();
@@ -164,7 +164,7 @@ fn a_doctor_writes_in_colour_to_people_only() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let node = cluster.node(0);
         let url = format!("http://{}", node.edge);
-        // As slow as the machine may be.
+        // Allow for a slow machine.
         let args = ["doctor", &url, "--within=30s"];
         let (doctor, terminal) = Running::in_terminal(fanfare(node, &args)?)?;
         let code = doctor.output().await?.status.code();

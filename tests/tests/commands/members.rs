@@ -16,7 +16,7 @@ use crate::commands::running::{Running, fanfare, piped, text};
 const SOON: Duration = Duration::from_secs(60);
 const SECRET: &str = "a secret of these stories, 32 bytes at least";
 
-/// Waits until so many are in `chat`, and returns the answer that says so.
+/// Waits until `chat` has `count` members, and returns that response.
 async fn counted(node: &Node, count: u64) -> Result<Value> {
     until("the count", SOON, || async {
         let list = http::get(&node.edge, "/v1/members?topic=chat").await?;
@@ -27,7 +27,7 @@ async fn counted(node: &Node, count: u64) -> Result<Value> {
     .await
 }
 
-/// What a command prints that succeeds.
+/// Runs a command that must succeed, and returns its output.
 async fn printed(node: &Node, args: &[&str]) -> Result<String> {
     let output = piped(node, args).await?;
     ensure!(output.status.success(), "{args:?}: {output:?}");
@@ -129,7 +129,7 @@ fn a_large_topic_is_paged_through_and_its_list_arrives_over_every_transport() ->
             }
             Ok(())
         };
-        // Nearly the most bytes that a whole list has.
+        // This is close to the size limit of a complete list.
         come(0..240, &"x".repeat(1_000)).await?;
         counted(node, 240).await?;
         for transport in ["ws", "sse", "longpoll", "poll", "tail", "grpc"] {

@@ -1,5 +1,5 @@
-//! The commands as people and scripts use them: on a terminal, through a pipe, interrupted, killed;
-//! and `fanfare bench` as a library, what it measures and that it finds nothing where nothing is.
+//! The commands as people and scripts use them: on a terminal, through a pipe, interrupted and
+//! killed. Also tests the measurements of `fanfare bench`, and that it reports no false violations.
 
 mod addresses;
 mod bench;

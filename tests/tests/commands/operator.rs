@@ -1,5 +1,5 @@
-//! What an operator does in a hurry: changes one rule, deletes a topic, restores a backup twice, pipes a
-//! log through an outage. Nothing goes that was not named before.
+//! What an operator does in a hurry: changes one rule, deletes a topic, restores a backup twice,
+//! pipes a log through an outage. No data is removed without prior notice.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::commands::running::{Running, fanfare, piped, text};
 
 const SOON: Duration = Duration::from_secs(60);
 
-/// What a command prints, once it is done.
+/// Runs a command that must succeed, and returns its output.
 async fn done(node: &Node, args: &[&str]) -> Result<String> {
     let output = piped(node, args).await?;
     ensure!(output.status.code() == Some(0), "{args:?}: {output:?}");
@@ -207,7 +207,7 @@ fn what_was_read_out_goes_back_once() -> Result<()> {
             "{misspelt:?}"
         );
 
-        // An interrupted one: only the beginning is there.
+        // Simulate an interrupted restore, which has written only the first messages.
         done(node, &["topic", "delete", "bill.1"]).await?;
         let all = std::fs::read_to_string(&file)?;
         let half: Vec<&str> = all.lines().take(700).collect();
@@ -217,7 +217,7 @@ fn what_was_read_out_goes_back_once() -> Result<()> {
         done(node, &["restore", path]).await?;
         ensure!((read("bill.1").await?, read("bill.2").await?) == before);
 
-        // Who has other messages by now keeps them.
+        // A topic that has other messages by now keeps them.
         done(node, &["topic", "delete", "bill.2"]).await?;
         done(node, &["pub", "bill.2", "of today"]).await?;
         let output = piped(node, &["restore", path]).await?;
@@ -228,7 +228,7 @@ fn what_was_read_out_goes_back_once() -> Result<()> {
         );
         ensure!(read("bill.2").await?.len() == 1);
 
-        // Unless somebody wants both; then the other topics stay lost.
+        // `--append` keeps both. Topics that are not named are not restored.
         done(node, &["topic", "delete", "bill.1"]).await?;
         let behind = ["restore", path, "--append", "--topic", "bill.2"];
         let told = done(node, &behind).await?;
@@ -292,7 +292,7 @@ fn what_is_put_back_takes_nothing_from_what_is_there() -> Result<()> {
         );
         ensure!(kept(node, "bill.1").await? == 9);
 
-        // What an operator has dropped by mistake is not said to be there.
+        // Messages that an operator dropped by mistake must not be reported as present.
         done(node, &["topic", "set", "bill.>", "--retain-count", "2"]).await?;
         keeps(node, "bill.1", 2).await?;
         let told = done(node, &["restore", &path]).await?;
@@ -319,7 +319,7 @@ fn a_backup_that_breaks_off_tells_what_was_put_back() -> Result<()> {
             told.contains("bill.1: 2 messages, now ") && told.contains("line 3: "),
             "{told}"
         );
-        // A file where a topic is meant would else look like a backup that was made.
+        // A file name given in place of a topic would otherwise look like a successful backup.
         let output = piped(node, &["backup", "all.jsonl"]).await?;
         let told = text(&output.stderr);
         ensure!(
@@ -362,7 +362,7 @@ fn a_log_is_piped_through_an_outage() -> Result<()> {
         cluster.head(0, "log", 1).await?;
         cluster.kill(1).await?;
         cluster.kill(2).await?;
-        // Lines that keep coming do not keep it from saying what it waits for.
+        // A steady flow of input must not suppress the message about waiting.
         let mut fed = 1;
         let mut lines = tokio::time::interval(Duration::from_millis(300));
         let said = shown(terminal, "still waiting after", 1);

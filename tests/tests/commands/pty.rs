@@ -1,4 +1,4 @@
-//! A pseudo-terminal for what a command writes, and what it shows.
+//! A pseudo-terminal that captures a command's output.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
-/// What a terminal was shown.
+/// A terminal and the output that it has received.
 pub struct Terminal {
     keys: File,
     shown: String,
@@ -29,7 +29,7 @@ pub fn open() -> Result<(Terminal, File)> {
     let keys = ours.try_clone()?;
     std::thread::spawn(move || {
         let mut buffer = [0; 4_096];
-        // An error says that the other side is closed.
+        // An error means that the other side is closed.
         while let Ok(n @ 1..) = ours.read(&mut buffer) {
             let text = String::from_utf8_lossy(&buffer[..n]).into_owned();
             if sender.send(text).is_err() {
@@ -51,7 +51,7 @@ impl Terminal {
         Ok(self.keys.write_all(format!("{line}\n").as_bytes())?)
     }
 
-    /// Waits until it was shown this text so many times.
+    /// Waits until the output contains `text` at least `times` times.
     pub fn wait_for(&mut self, text: &str, times: usize, limit: Duration) -> Result<()> {
         let end = Instant::now() + limit;
         while self.shown.matches(text).count() < times {
@@ -64,12 +64,12 @@ impl Terminal {
         Ok(())
     }
 
-    /// What was waited for, and what was before it.
+    /// Returns the output read so far.
     pub fn so_far(&self) -> &str {
         &self.shown
     }
 
-    /// All that was shown until the other side was closed.
+    /// Returns all output, once the other side is closed.
     pub fn all(mut self) -> String {
         self.shown.extend(self.more.iter());
         self.shown

@@ -1,4 +1,4 @@
-//! A command that runs while a story goes on, and ends with it.
+//! A command that runs alongside a test and is killed when the test ends.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -12,10 +12,10 @@ use fanfare_tests::wire::session::Node;
 
 use crate::commands::pty::{self, Terminal};
 
-/// Far above what a line takes.
+/// A generous timeout for one line of output.
 const LINE: Duration = Duration::from_secs(60);
 
-/// `fanfare ARGS` against a node, its output to be caught.
+/// Builds `fanfare ARGS` for a node, with its output captured.
 pub fn fanfare(node: &Node, args: &[&str]) -> Result<Command> {
     let mut command = Command::new(binary()?);
     command.args(args).env_remove("NO_COLOR");
@@ -35,16 +35,16 @@ impl Running {
         Ok(Self(Some(command.spawn()?)))
     }
 
-    /// Starts it in a terminal of its own, which shows what it prints and what it says besides.
+    /// Starts the command with stdout and stderr on a new terminal.
     pub fn in_terminal(mut command: Command) -> Result<(Self, Terminal)> {
         let (terminal, theirs) = pty::open()?;
         let also: File = theirs.try_clone()?;
         command.stdout(also).stderr(theirs);
-        // With the command the last of our handles of the terminal's other side is closed.
+        // Dropping the command closes our last handle to its side of the terminal.
         Ok((Self::start(&mut command)?, terminal))
     }
 
-    /// The same, with somebody at the keys.
+    /// Like `in_terminal`, with stdin on the terminal too.
     pub fn at_terminal(mut command: Command) -> Result<(Self, Terminal)> {
         let (terminal, theirs) = pty::open()?;
         let (keys, also): (File, File) = (theirs.try_clone()?, theirs.try_clone()?);
@@ -52,20 +52,20 @@ impl Running {
         Ok((Self::start(&mut command)?, terminal))
     }
 
-    /// Hands it a line of its standard input.
+    /// Writes a line to the command's standard input.
     pub fn feed(&mut self, line: &str) -> Result<()> {
         let child = self.0.as_mut().context("ended")?;
         let input = child.stdin.as_mut().context("no pipe")?;
         Ok(input.write_all(format!("{line}\n").as_bytes())?)
     }
 
-    /// Waits for its end.
+    /// Waits for the command to exit.
     pub async fn output(mut self) -> Result<Output> {
         let child = self.0.take().context("ended")?;
         Ok(tokio::task::spawn_blocking(|| child.wait_with_output()).await??)
     }
 
-    /// The next line that it prints into its pipe; nothing behind it is read.
+    /// Reads the next line from the command's pipe, without reading ahead.
     pub async fn line(&mut self) -> Result<String> {
         let child = self.0.as_mut().context("ended")?;
         let mut out = child.stdout.take().context("no pipe")?;
@@ -81,7 +81,7 @@ impl Running {
         Ok(text(&line))
     }
 
-    /// What Ctrl-C does.
+    /// Sends SIGINT, like Ctrl-C.
     pub fn interrupt(&self) -> Result<()> {
         let child = self.0.as_ref().context("ended")?;
         let pid = child.id().to_string();
@@ -90,7 +90,7 @@ impl Running {
         Ok(())
     }
 
-    /// What `kill -9` does.
+    /// Sends SIGKILL.
     pub fn kill(self) {
         drop(self);
     }
@@ -99,19 +99,19 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         if let Some(child) = &mut self.0 {
-            // An error: it has ended by itself.
+            // This fails if the command has already exited.
             drop(child.kill());
             drop(child.wait());
         }
     }
 }
 
-/// Runs it to its end through pipes.
+/// Runs a command to completion with piped output.
 pub async fn piped(node: &Node, args: &[&str]) -> Result<Output> {
     Running::start(&mut fanfare(node, args)?)?.output().await
 }
 
-/// What it printed, as text.
+/// Converts output to text.
 pub fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

@@ -11,7 +11,7 @@ use fanfare_tests::port::free_port;
 use fanfare_tests::wait;
 use tokio::sync::watch;
 
-/// Nobody waits so long.
+/// A timeout that is never expected to expire.
 const SETTLE: Duration = Duration::from_secs(60);
 
 fn endpoints(cluster: &Cluster, nodes: usize) -> Endpoints {
@@ -174,7 +174,7 @@ fn a_closed_loop_has_so_many_under_way_and_topics_are_tidied_up() -> Result<()> 
     })
 }
 
-/// Topics of runs that are there.
+/// Returns the number of benchmark topics that exist.
 async fn topics(cluster: &Cluster) -> Result<usize> {
     let admin = fanfare_client::Admin::new(Machine::real(), &endpoints(cluster, 1));
     let pattern = "tidy.>".parse()?;
@@ -184,7 +184,7 @@ async fn topics(cluster: &Cluster) -> Result<usize> {
 #[test]
 fn what_is_due_and_cannot_be_sent_is_told() -> Result<()> {
     Cluster::run(1, async |cluster| {
-        // One request after the other takes no million a second.
+        // Sequential requests cannot reach a million per second.
         let outcome = run(Plan {
             via: vec![Via::Http],
             publishers: 1,

@@ -1,4 +1,4 @@
-//! Text as people save it, handed to the commands.
+//! The commands accept text in the encodings that editors and shells save.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -11,7 +11,7 @@ use fanfare_tests::wire::session::Node;
 
 use crate::commands::running::{Running, fanfare, piped, text};
 
-/// As PowerShell writes it.
+/// Encodes text as UTF-16 with a byte order mark, as PowerShell does.
 fn wide(text: &str) -> Vec<u8> {
     let marked = format!("\u{feff}{text}");
     marked.encode_utf16().flat_map(u16::to_le_bytes).collect()

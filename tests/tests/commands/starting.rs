@@ -1,4 +1,4 @@
-//! Commands for a node that is still starting: they wait for it, and say so.
+//! Commands wait for a node that is still starting, and report that they are waiting.
 
 use std::time::Duration;
 

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::commands::running::{Running, fanfare, piped, text};
 
 const SOON: Duration = Duration::from_secs(120);
-/// What docs/commands.md says may come again after a kill.
+/// The number of messages that may be repeated after a kill, according to docs/commands.md.
 const AGAIN: u64 = 256;
 /// Printed by each run before it is killed: more than one write of the cursor.
 const EACH: u64 = 1_000;
@@ -68,7 +68,7 @@ fn printed(file: &Path) -> Result<Vec<u64>> {
     whole.lines().map(offset).collect()
 }
 
-/// Runs `fanfare sub --cursor-file` until it has printed `wanted`, or so many; then kills it.
+/// Runs `fanfare sub --cursor-file` until it has printed `wanted`, or `EACH` lines, then kills it.
 async fn run(node: &Node, dir: &Path, name: &str, wanted: Option<u64>) -> Result<Vec<u64>> {
     let (out, cursor) = (dir.join(name), dir.join("seen"));
     let cursor = format!("--cursor-file={}", cursor.display());
@@ -173,7 +173,7 @@ fn what_was_read_in_part_is_gone_on_from_over_every_transport() -> Result<()> {
                 let flags = [&cursor, "--transport", transport, "--count"];
                 let begun = [&flags[..], &["3", "--from=earliest"]].concat();
                 let mut had = read(node, topics, &begun).await?;
-                // It is typed without `--from` now.
+                // This run has no `--from`.
                 let rest = (topics.len() * 8 - 3).to_string();
                 had.extend(read(node, topics, &[&flags[..], &[&rest]].concat()).await?);
                 had.sort();

@@ -1,4 +1,4 @@
-//! Presence as programs have it from the Rust client: over every transport, and while a node dies.
+//! Presence through the Rust client: over every transport, and while a node dies.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ fn client(cluster: &Cluster, nodes: &[usize], transport: Transport) -> Result<Cl
     Ok(Client::with(Machine::real(), endpoints).transports([transport]))
 }
 
-/// Follows until that is so, and returns what was announced, as `+joined ~updated -left`.
+/// Follows the members until a condition holds. Returns the changes as `+joined ~updated -left`.
 async fn news(members: &mut Members, is_so: impl Fn(&Members) -> bool) -> Result<String> {
     let mut words = Vec::new();
     while members.is_settling() || !is_so(members) {
@@ -96,7 +96,7 @@ fn a_client_joins_changes_follows_and_asks_over_every_transport() -> Result<()> 
     })
 }
 
-/// Members on all transports are at a node that dies, and so is one who knows no other node.
+/// Kills a node that has members on all transports, and one member with no other node to try.
 async fn a_node_dies(cluster: &Cluster, leads: bool) -> Result<()> {
     let watcher = client(cluster, &[1], Transport::Ws)?;
     let shard = cluster.shard_of("$members.chat").await?;
@@ -119,7 +119,8 @@ async fn a_node_dies(cluster: &Cluster, leads: bool) -> Result<()> {
     }
 
     cluster.kill(0).await?;
-    // Once the grace has run out for one, it would have for all. Whoever comes after that shows that nothing follows.
+    // Once the grace period has expired for one member, it would have for all. A later join shows
+    // that no further changes follow.
     for members in &mut followers {
         assert_eq!(
             news(members, |all| all.get("stranded").is_none()).await?,

@@ -1,11 +1,12 @@
-//! Requests that are refused before they were read: who sends first and reads then must hear why, and go
-//! on, on the same connection. A proxy is such a client, and takes a node that cuts it for dead.
+//! Requests that are rejected before their body is read. A client that sends everything before it
+//! reads must get the error and be able to reuse the connection. Proxies work this way, and mark a
+//! node as down if it closes the connection.
 
 use anyhow::{Context as _, Result};
 use fanfare_tests::cluster::Cluster;
 use fanfare_tests::wire::plain::Plain;
 
-/// A photo.
+/// The size of a photo.
 const LARGE: usize = 1_000_000;
 
 #[test]

@@ -1,4 +1,4 @@
-//! The client that programs use, with three nodes of which one dies.
+//! The Rust client against three nodes, one of which dies.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ fn who_subscribes_and_publishes_by_one_client_misses_nothing_when_its_node_dies(
     Cluster::run(3, async |cluster| {
         let urls = [0, 1, 2].map(|at| format!("http://{}", cluster.node(at).edge));
         let client = Client::new(&urls.join(","))?;
-        // Asked for at the same time, and yet it receives what is published.
+        // The subscription must receive a message that is published concurrently with it.
         let subscribing = client.subscribe("news").into_future();
         let publishing = client.publish("news", "m1").into_future();
         let (news, acked) = tokio::join!(subscribing, publishing);
@@ -31,7 +31,7 @@ fn who_subscribes_and_publishes_by_one_client_misses_nothing_when_its_node_dies(
         assert_eq!(next(&mut news).await?, ("m1".to_owned(), 1));
         assert_eq!(first, Some(news.position()));
 
-        // Both go by the first address.
+        // Both use the first address.
         cluster.kill(0).await?;
         for n in 2..=50 {
             client.publish("news", format!("m{n}")).submit().await?;

@@ -1,4 +1,4 @@
-//! Ephemeral topics: live and short-lived, outside the log, honest about it.
+//! Ephemeral topics, which are short-lived, bypass the log, and report what they lose.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Topics that nobody uses are forgotten, and no reader of any transport misses a thing by it.
+//! Unused topics are forgotten without any reader on any transport missing a message.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ async fn answer(session: &mut Session) -> Result<(String, Option<u64>)> {
     Ok((answer.answer, answer.from.map(|from| from.offset.0)))
 }
 
-/// The text and offset of the next message; anything told before it but an answer is wrong.
+/// Returns the text and offset of the next message. Only an attach response may precede it.
 async fn next(session: &mut Session) -> Result<(String, u64)> {
     loop {
         match soon("the next message", SOON, session.next()).await?? {

@@ -14,7 +14,7 @@ use fanfare_tests::wire::session::{Begin, Session, Transport};
 
 const SOON: Duration = Duration::from_secs(60);
 
-/// Opens a session and waits for its answer, so that what is published next is live.
+/// Opens a session and waits until it is attached, so that the next message is delivered live.
 async fn attached(
     cluster: &Cluster,
     at: usize,
@@ -152,7 +152,7 @@ fn several_topics_come_over_one_connection() -> Result<()> {
 
 #[test]
 fn one_grpc_channel_carries_a_session_a_user_and_what_they_publish() -> Result<()> {
-    /// More than most servers let a connection have at once: one more call would wait without a word.
+    /// More than most servers allow on one connection, where one more call would silently wait.
     const USERS: usize = 300;
     Cluster::run(1, async |cluster| {
         let channel = grpc::channel(&cluster.node(0).grpc).await?;

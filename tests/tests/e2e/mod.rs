@@ -1,5 +1,5 @@
-//! End to end over real sockets, one node and three in a process: every transport, every resume,
-//! judged by clients written against the wire.
+//! End-to-end tests over real sockets, with one or three in-process nodes. They cover every
+//! transport and every kind of resume, using independent protocol clients.
 
 mod bodies;
 mod client;

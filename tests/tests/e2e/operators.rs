@@ -1,4 +1,4 @@
-//! What operators see: health, readiness, metrics, and the endpoint for backends describing itself.
+//! What operators see: health, readiness, metrics, and the gRPC endpoint's self-description.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn a_node_says_that_it_lives_and_that_it_is_ready() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let answer = http::get(cluster.ops(0), "/healthz").await?;
         assert_eq!(answer.status, 200, "{}", answer.text());
-        // Once it has led its shards for a while.
+        // A node becomes ready once it has led its shards for a while.
         until("a node that is ready", SOON, || async {
             let answer = http::get(cluster.ops(0), "/readyz").await?;
             ensure!(answer.status == 200, "{}", answer.text());
@@ -43,7 +43,7 @@ fn metrics_count_what_was_published_and_delivered() -> Result<()> {
     })
 }
 
-/// A backend that asks for them over gRPC finds them by docs/metrics.md, too.
+/// A backend that reads the counts over gRPC must be able to look them up in docs/metrics.md.
 #[test]
 fn counts_have_the_names_of_the_metrics() -> Result<()> {
     Cluster::run(1, async |cluster| {
@@ -58,7 +58,7 @@ fn counts_have_the_names_of_the_metrics() -> Result<()> {
             .filter_map(|line| line.strip_prefix("# TYPE fanfare_"));
         let names: Vec<&str> = names.filter_map(|line| line.split(' ').next()).collect();
         for value in values.keys() {
-            // Refusals have their code behind the name, times a number of µs.
+            // Errors have their code appended to the name, and durations a number of µs.
             let time = value.rsplit_once("_us_");
             let time = time.map(|(name, _)| format!("{name}_seconds"));
             let of = |name: &&str| match &time {

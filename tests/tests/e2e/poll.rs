@@ -1,4 +1,4 @@
-//! Polls as HTTP users know them: bodies, `next`, tags, HEAD, caching (protocol section 6).
+//! The HTTP behaviour of polls: bodies, `next`, ETags, HEAD and caching (protocol section 6).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -84,7 +84,7 @@ impl Client {
         })
     }
 
-    /// `tag`: of the answer that it has.
+    /// `tag` is the ETag of the response that the client already has.
     async fn get(&mut self, url: &str, tag: Option<&str>) -> Result<Reply> {
         let tag = tag.map_or(String::new(), |tag| format!("If-None-Match: {tag}\r\n"));
         let request = format!("GET {url} HTTP/1.1\r\nHost: {}\r\n{tag}\r\n", self.host);
@@ -119,7 +119,7 @@ fn long_polls_go_on_over_their_connection_with_tags_and_without() -> Result<()> 
         cluster.publish(0, "news", 1..=1).await?;
         let edge = &cluster.node(0).edge;
         for (first, tagged) in [(2, false), (12, true)] {
-            // The head, so that no message can come before the first long poll.
+            // Fetch the head first, so that no message can arrive before the first long poll.
             let head = get(edge, "/v1/poll?topic=news&from=latest&limit=3").await?;
             let mut url = head.next().context("no next")? + "&wait=20";
             let mut client = Client::of(edge).await?;
@@ -162,7 +162,7 @@ fn long_polls_go_on_over_their_connection_with_tags_and_without() -> Result<()> 
     })
 }
 
-/// Clients that poll keep their connection and ask the same until there is something.
+/// Polling clients keep their connection and repeat the same request until there is a message.
 #[test]
 fn a_poll_that_is_repeated_on_its_connection_hears_of_news_at_once() -> Result<()> {
     Cluster::run(1, async |cluster| {

@@ -1,4 +1,4 @@
-//! Publishing over HTTP, WebSocket and gRPC, to any node, with the outcomes never confused.
+//! Publishing over HTTP, WebSocket and gRPC to any node, with each outcome reported distinctly.
 
 use anyhow::{Context as _, Result};
 use fanfare_tests::cluster::Cluster;

@@ -1,5 +1,5 @@
-//! Any cursor of any transport on any other transport and node: exactly what was missed, or a gap
-//! that says what and why.
+//! A cursor from any transport resumes on any other transport and node, with exactly the missed
+//! messages or a gap that gives their range and the reason.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use fanfare_tests::wire::session::{Begin, Session, Transport};
 
 const SOON: Duration = Duration::from_secs(60);
 
-/// Reads messages `first..=last` of a fresh session and gives its cursor.
+/// Reads messages `first..=last` of a new session and returns its cursor.
 async fn read(session: &mut Session, first: u64, last: u64) -> Result<String> {
     for n in first..=last {
         let message = soon("a message", SOON, session.message()).await??;
@@ -163,7 +163,7 @@ fn a_topic_created_again_is_a_new_epoch_and_its_readers_are_told() -> Result<()>
 #[test]
 fn a_reader_of_an_absent_topic_gets_its_first_message_and_writes_nothing() -> Result<()> {
     Cluster::run(3, async |cluster| {
-        // A long poll answers with its first message only: a story of its own.
+        // A long poll responds only with its first message, so it has a separate test.
         let transports = Transport::ALL.into_iter();
         let transports = transports.filter(|t| *t != Transport::LongPoll);
         // There is no earliest message either.

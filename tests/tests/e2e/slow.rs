@@ -10,13 +10,13 @@ use tokio::net::{TcpSocket, TcpStream};
 /// Messages of a batch, and bytes of each.
 const BATCH: u64 = 50;
 const PAYLOAD: usize = 1_000;
-/// Of what is published the reader takes this part.
+/// The reader consumes one part in `PART` of what is published.
 const PART: u64 = 4;
-/// Bytes between the node and a reader: in its socket, unsent, and in the session's own queue with a run on
-/// top, as large as a page.
+/// The bytes buffered between the node and a reader: in the sockets, and in the session's queue
+/// plus one run of up to a page.
 const ON_THE_WAY: u64 = 384 << 10;
 
-/// A stream of lines that is read as far as it is asked to be.
+/// A stream of lines that is read only on demand.
 struct Reader {
     stream: TcpStream,
     seen: String,
@@ -39,7 +39,7 @@ impl Reader {
         Ok(reader)
     }
 
-    /// Reads so many bytes.
+    /// Reads exactly `bytes` bytes.
     async fn take(&mut self, bytes: u64) -> Result<()> {
         let mut read = vec![0; usize::try_from(bytes)?];
         self.stream.read_exact(&mut read).await?;
@@ -47,7 +47,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Offset of the last whole position that was read, if there is one since the last look.
+    /// Returns the offset of the last complete position read since the previous call, if any.
     fn last(&mut self) -> Option<u64> {
         let (_, rest) = self.seen.rsplit_once("\"position\":\"")?;
         let (position, _) = rest.split_once('"')?;
@@ -76,7 +76,7 @@ fn a_slow_reader_of_a_conflating_topic_gets_the_newest() -> Result<()> {
         let batch = line.repeat(usize::try_from(BATCH)?);
         let mut head = 1;
         let mut oldest = 0;
-        // Far more than a kernel would take of it.
+        // Publish far more than the kernel would buffer.
         for _ in 0..500 {
             let answer = http::post(
                 edge,
@@ -92,7 +92,7 @@ fn a_slow_reader_of_a_conflating_topic_gets_the_newest() -> Result<()> {
                 oldest = oldest.max(head - at);
             }
         }
-        // While those bytes were read so many more came.
+        // This many messages were published while the buffered bytes were read.
         let most = ON_THE_WAY * PART / PAYLOAD as u64;
         ensure!(oldest < most, "{oldest} messages old, of at most {most}");
         ensure!(oldest > 0, "nothing was read");

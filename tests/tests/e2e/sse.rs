@@ -33,7 +33,7 @@ impl Source {
         assert_eq!(header("content-type"), "text/event-stream");
         assert_eq!(header("cache-control"), "no-store, no-transform");
         assert_eq!(header("x-accel-buffering"), "no");
-        // Some clients believe a length, and others refuse an answer that has both.
+        // Some clients trust a content length, and others reject a response that has both headers.
         assert_eq!(header("content-length"), "");
         assert_eq!(header("transfer-encoding"), "chunked");
         let body = answer.into_body();
@@ -74,7 +74,8 @@ fn a_stream_begins_with_retry_and_its_answer_with_an_id() -> Result<()> {
                 anyhow::bail!("no retry first")
             };
             assert!((1000..=3000).contains(&retry), "{retry}");
-            // On a slow disk a new topic's shard may have no leader for some seconds: its client comes again.
+            // On a slow disk a new topic's shard may have no leader for seconds, so retry as a
+            // client would.
             let first = source.event().await?;
             if !first.data.contains("\"not_ready\"") {
                 break first;

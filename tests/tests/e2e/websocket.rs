@@ -133,8 +133,8 @@ fn a_refusal_of_the_url_is_told_after_the_upgrade() -> Result<()> {
     })
 }
 
-/// Hears so many items, from the offset on. A sign of life before the last one means that it had to
-/// wait for somebody to say something.
+/// Receives `count` items from offset `first`. A heartbeat before the last one means that delivery
+/// stalled until other traffic flushed it.
 async fn hears_at_once(ws: &mut Ws, first: u64, count: u64) -> Result<()> {
     let mut next = first;
     while next < first + count {

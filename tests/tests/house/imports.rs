@@ -1,5 +1,5 @@
-//! Files of a crate import each other one way, so that each can be read after those below it. A parent may use its
-//! own children, which know it.
+//! Checks that a crate's modules have no import cycles, so that each can be read after its
+//! dependencies. A parent and its own children may use each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::{LAYERS, root, walk};
 
-/// A file by the names of its module.
+/// A module path, which identifies a file.
 type Module = Vec<String>;
 
 fn module(src: &Path, file: &Path) -> Module {
@@ -20,14 +20,14 @@ fn module(src: &Path, file: &Path) -> Module {
     names
 }
 
-/// What is compiled into the product, without its comments.
+/// Returns the non-test code of a file, without comments.
 fn product(text: &str) -> String {
     let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
     let lines = product.lines().map(|line| line.split("//").next().unwrap());
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// The paths of `a::{b, c::{d, e}}`.
+/// Expands a use tree such as `a::{b, c::{d, e}}` into paths.
 fn leaves(tree: &str, before: &[String], out: &mut Vec<Module>) {
     let names = |path: &str| -> Module {
         let names = path
@@ -60,7 +60,7 @@ fn leaves(tree: &str, before: &[String], out: &mut Vec<Module>) {
     }
 }
 
-/// Paths that begin in this crate, of imports and in the code.
+/// Returns the crate-local paths in imports and in code.
 fn paths(text: &str) -> Vec<Module> {
     let mut out = Vec::new();
     for begin in ["crate::", "super::"] {
@@ -81,7 +81,7 @@ fn paths(text: &str) -> Vec<Module> {
     out
 }
 
-/// The file in which a path leads, as seen from a file.
+/// Resolves a path used in `from` to the file that it refers to.
 fn target(from: &Module, path: &[String], files: &BTreeMap<Module, PathBuf>) -> Module {
     let mut at = from.clone();
     let mut rest = path;
@@ -98,7 +98,7 @@ fn target(from: &Module, path: &[String], files: &BTreeMap<Module, PathBuf>) -> 
     at
 }
 
-/// The files of a crate that stand in a circle, or between two, with what they import.
+/// Returns the files of a crate that are in a cycle or between two cycles, with their imports.
 fn circles(krate: &str) -> BTreeMap<Module, BTreeSet<Module>> {
     let src = root().join("crates").join(krate).join("src");
     let mut all = Vec::new();
@@ -118,7 +118,7 @@ fn circles(krate: &str) -> BTreeMap<Module, BTreeSet<Module>> {
             targets.filter(|other| !other.starts_with(module) && !module.starts_with(other));
         imports.insert(module.clone(), others.collect());
     }
-    // Whoever imports nobody, or is imported by nobody, is in no circle.
+    // A file that imports nothing, or that nothing imports, is not in a cycle.
     loop {
         let wanted: BTreeSet<Module> = imports.values().flatten().cloned().collect();
         let before = imports.len();

@@ -1,5 +1,5 @@
-//! The house rules that a machine can see: who imports whom, how long files are, that each says
-//! what is in it, and that the project speaks of itself alone.
+//! The project rules that can be checked automatically: layering, file length, file headers, and
+//! references in comments and docs.
 
 mod imports;
 
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Layer of each crate, and whom it may import beside crates of the layers it names.
+/// Each crate, and the workspace crates that it may depend on.
 const LAYERS: &[(&str, &[&str])] = &[
     ("core", &[]),
     ("host", &[]),
@@ -86,7 +86,7 @@ fn walk(dir: &Path, out: &mut Vec<PathBuf>) {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
         if path.is_dir() {
-            // What builds and installs leave is not the house's.
+            // Skip the output of builds and installs.
             let left = ["target", ".git", "node_modules", "venv"].contains(&name.as_str());
             if !left && !name.starts_with(".fanfare") {
                 walk(&path, out);
@@ -149,8 +149,8 @@ fn every_file_says_what_is_in_it_and_stays_short() {
     }
 }
 
-/// Comments cite `protocol section 4`: that section of docs/protocol.md.
-/// Tests stand in the file they are of, or in `tests.rs` below it; what they have in common, in `testing.rs`.
+/// Tests belong in the file that they test or in a `tests.rs` below it, and shared helpers in
+/// `testing.rs`.
 #[test]
 fn a_file_that_is_for_tests_says_so_by_its_name() {
     for path in sources() {
@@ -171,12 +171,13 @@ fn a_file_that_is_for_tests_says_so_by_its_name() {
     }
 }
 
+/// A comment that cites `protocol section 4` refers to that section of docs/protocol.md.
 #[test]
 fn every_section_that_is_cited_is_there() {
     let mut cited = 0;
     for path in sources() {
         let shown = path.strip_prefix(root()).unwrap().display().to_string();
-        // As it is read, without the marks and the ends of comment lines.
+        // Remove comment markers and line breaks, so that wrapped citations are found.
         let text = fs::read_to_string(&path).unwrap();
         let marks = ["//!", "///", "//"];
         let words: Vec<&str> = text.split_whitespace().collect();

@@ -14,7 +14,7 @@ use world::World;
 
 /// How long one block may take.
 const BLOCK: Duration = Duration::from_secs(600);
-/// Blocks below which the page was not read as it is written.
+/// The minimum number of blocks. Fewer mean that the pages were not parsed correctly.
 const BLOCKS: usize = 30;
 /// The pages in the order in which they run. Each continues with the cluster of the previous one.
 const PAGES: [&str; 6] = [

@@ -1,11 +1,11 @@
-//! Planned operations under load, judged: what `fanfare-load --operations` does, at a small size.
+//! A small version of `fanfare-load --operations`: planned operations under load, with the checker.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use fanfare_tests::load::{Operation, Operations, Plan, run};
 
-/// How long the story may take.
+/// The timeout of the test.
 const STORY: Duration = Duration::from_secs(900);
 
 #[test]
@@ -24,7 +24,7 @@ fn a_node_comes_and_another_leaves_under_load_and_nothing_is_lost_or_repeated() 
         .build()?;
     let outcome = runtime.block_on(async { tokio::time::timeout(STORY, run(&plan)).await })??;
     ensure!(outcome.is_clean(), "{outcome}");
-    // Transfers are one window a shard, the rest one each, after one in which nothing was done.
+    // There is a baseline window, one per shard for transfers, and one for each other operation.
     ensure!(outcome.pauses.len() == 8, "{outcome}");
     Ok(())
 }

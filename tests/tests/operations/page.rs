@@ -1,17 +1,19 @@
-//! The page as steps: its shell blocks in their order, each with what the page says will be seen.
+//! Parses the pages into steps: their shell blocks in order, each with its documented output.
 
 use anyhow::{Context as _, Result, ensure};
 
-/// One shell block of the page, or what the test does out of sight to bring a symptom about.
+/// One shell block of the page, or a hidden step that causes a symptom.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Step {
     /// Line of the page, from 1.
     pub line: usize,
     pub heading: String,
     pub script: String,
-    /// Instead of a script: lines that come into the file of every node that runs, as `n1` has them.
+    /// Instead of a script: lines to add to the configuration of every running node, as written for
+    /// `n1`.
     pub config: Option<String>,
-    /// Lines that must be printed in this order, `…` standing for anything; none: anything will do.
+    /// Lines that must be printed in this order, where `…` matches anything. If empty, any output
+    /// passes.
     pub seen: Vec<String>,
     /// The exit code.
     pub code: i32,
@@ -21,7 +23,7 @@ pub struct Step {
 #[derive(Debug, Default)]
 pub struct Page {
     pub steps: Vec<Step>,
-    /// The configuration of a node, as the page has it first.
+    /// The first node configuration that the page shows.
     pub config: String,
 }
 
@@ -84,7 +86,7 @@ impl Page {
 }
 
 impl Step {
-    /// The first line of the page that was not seen.
+    /// Returns the first expected line that is not in the output.
     pub fn missing(&self, output: &str) -> Option<&str> {
         let mut printed = output.lines();
         let mut seen = self.seen.iter().filter(|line| line.trim() != "…");
@@ -93,7 +95,7 @@ impl Step {
     }
 }
 
-/// True if a printed line is as the page has it: `…` is any text, and any blanks are like any.
+/// Returns true if a line matches the page. `…` matches any text, and whitespace is normalized.
 fn matches(want: &str, line: &str) -> bool {
     let squeeze = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let (want, line) = (squeeze(want), squeeze(line));

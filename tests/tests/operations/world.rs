@@ -1,4 +1,4 @@
-//! The machines that the page speaks of, as directories, ports and processes of this one.
+//! Simulates the machines in the docs with local directories, ports and processes.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -24,18 +24,18 @@ const PORTS: [(&str, u16); 4] = [
     ("peer", 7070),
     ("ops", 9100),
 ];
-/// What stands in for commands of the machine.
+/// The system commands that are replaced by stubs.
 const STAND_INS: [&str; 5] = ["ssh", "scp", "chown", "systemctl", "journalctl"];
 
-/// The test's directory: one a host, the commands, what a block leaves to the next.
+/// The test's directory: one subdirectory per host, the stubs, and state passed between blocks.
 pub struct World {
     dir: tempfile::TempDir,
-    /// `HOST:PORT` of the page, and where that is here.
+    /// Maps each `HOST:PORT` of the page to its local address.
     addresses: BTreeMap<String, String>,
 }
 
 impl World {
-    /// All hosts with their configuration; nothing runs.
+    /// Creates all hosts with their configuration, without starting them.
     pub fn new(page: &Page) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let mut addresses = BTreeMap::new();
@@ -60,7 +60,7 @@ impl World {
         Ok(world)
     }
 
-    /// Puts lines into the file of each host that runs a node, below the heads of their tables, as people do.
+    /// Adds lines to the configuration of each running host, under the matching table headers.
     pub fn configure(&self, lines: &str) -> Result<()> {
         for host in HOSTS {
             let home = self.dir.path().join(host);
@@ -73,7 +73,7 @@ impl World {
         Ok(())
     }
 
-    /// What the page has for the file of `n1`, as another host has it here.
+    /// Adapts the page's configuration for `n1` to another host on this machine.
     fn config(&self, lines: &str, host: &str, home: &Path) -> String {
         let line = |line: &str| {
             let mut line = match line.starts_with("seeds") {
@@ -125,7 +125,7 @@ impl World {
         text
     }
 
-    /// Runs a block; what it exports, and its functions, are there in the next one.
+    /// Runs a block. Its exported variables and functions are available to the next one.
     pub async fn run(&self, script: &str, limit: Duration) -> Result<Said> {
         let world = self.dir.path();
         let env = self.env().display().to_string();
@@ -138,7 +138,7 @@ impl World {
         command
             .args(["-c", &text])
             .env("WORLD", world)
-            // What a test need not wait for: nobody has a session here.
+            // Shorten the grace period, because there are no sessions here.
             .env("FANFARE_SHUTDOWN__GRACE", "1s")
             .env("FANFARE_RAFT__ELECTION", "2s")
             .env("PATH", format!("{}:{path}", world.join("bin").display()))
@@ -163,7 +163,7 @@ impl World {
     }
 }
 
-/// A configuration with more lines in its tables, and more tables.
+/// Merges more lines and tables into a configuration.
 fn with(file: &str, more: &str) -> String {
     let mut all: Vec<&str> = file.lines().collect();
     let mut at = 0;
@@ -197,7 +197,7 @@ impl Drop for World {
         for host in HOSTS {
             let pid = fs::read_to_string(self.dir.path().join(host).join("pid"));
             if let Ok(pid) = pid {
-                // An error: it has ended.
+                // This fails if the process has already exited.
                 drop(
                     Command::new("kill")
                         .args(["-s", "KILL", pid.trim()])

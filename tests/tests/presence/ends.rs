@@ -1,5 +1,6 @@
-//! Connections that end, and those that only fall silent (C30, C31). That nothing is said of somebody is seen by a witness whose
-//! connection ends later: once he is gone, so would the other be.
+//! Connections that close, and connections that go silent (C30, C31). To show that a member is not
+//! reported as leaving, the tests close a second member's connection later: once that member is
+//! gone, the first would be too.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -59,7 +60,7 @@ fn a_tab_that_closes_beside_another_and_a_reload_are_not_heard_of() -> Result<()
     })
 }
 
-/// Passes on one connection. Once the sender is dropped it takes all that comes from the node, and passes on nothing.
+/// Proxies one connection. Once the sender is dropped, it discards everything from the node.
 async fn relay(
     to: String,
 ) -> Result<(
@@ -102,7 +103,8 @@ fn who_falls_silent_is_gone_in_time_and_who_polls_once_a_minute_stays() -> Resul
             poll("member=once&stay=30").await?;
             follower.until_count(4).await?;
             drop(passes);
-            // The program of one instruction, "keep 0 bytes": this socket does not even confirm what arrives.
+            // A one-instruction filter, "keep 0 bytes", so that this socket does not even ack
+            // packets.
             SockRef::from(&deaf).attach_filter(&[SockFilter::new(0x06, 0, 0, 0)])?;
             let silent = Instant::now();
             let is_alone = |seen: &Seen| seen.count() == Some(1);

@@ -14,7 +14,7 @@ use super::{BUSY, SOON};
 
 const SHARDS: u32 = 4;
 
-/// Three processes, and so many people who are spread over them. Person `n` begins at node `n % 3`.
+/// Starts three processes with `count` members spread over them. Member `n` starts at node `n % 3`.
 fn with_people(
     count: usize,
     story: impl AsyncFnOnce(&mut Processes, Vec<Person>, Follower) -> Result<()>,
@@ -85,7 +85,7 @@ fn nobody_comes_or_goes_while_all_nodes_restart_in_turn() -> Result<()> {
             cluster.nodes[at].start()?;
             cluster.ready().await?;
         }
-        // Whoever had not come back would be gone before this one.
+        // Any member that had not reconnected would be gone before this one.
         people.pop();
         let seen = follower.until_count(59).await?;
         ensure!(seen.gaps > 0, "the leader never changed");

@@ -1,5 +1,6 @@
-//! Who is here, with real nodes and clients that are written against the wire: on each transport (`transports`), while
-//! connections end or fall silent (`ends`), while nodes die and restart (`faults`), and in a crowd.
+//! Presence with real nodes and independent protocol clients: on each transport (`transports`),
+//! when connections close or go silent (`ends`), when nodes die and restart (`faults`), and with
+//! many members.
 
 mod ends;
 mod faults;
@@ -9,5 +10,5 @@ mod transports;
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(60);
-/// What a busy machine may add to a time of the contract. The exact times are tested where the test moves the clock.
+/// The allowance on contract times for a busy machine. Exact times are tested with a mock clock.
 const BUSY: Duration = Duration::from_secs(15);

@@ -1,5 +1,5 @@
-//! The people of these stories: one who is in `chat.7` by a WebSocket, and one who follows who is. Both come back at the next
-//! node when theirs is gone.
+//! Test clients: a member of `chat.7` over a WebSocket, and a follower of its member list. Both
+//! reconnect to the next node when theirs is gone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use super::SOON;
 pub(super) const TOPIC: &str = "chat.7";
 pub(super) const MEMBERS: &str = "$members.chat.7";
 
-/// Sends a frame, and gives its answer.
+/// Sends a frame and returns the response.
 pub(super) async fn ask(ws: &mut Ws, frame: Value) -> Result<Value> {
     ws.send(&frame).await?;
     ws.frame().await
 }
 
-/// A session that has said hello.
+/// Opens a session and sends `hello`.
 pub(super) async fn session(edge: &str) -> Result<Ws> {
     let mut ws = Ws::open(edge, "").await?;
     let welcome = ask(&mut ws, json!({"type": "hello"})).await?;
@@ -37,7 +37,7 @@ pub(super) async fn session(edge: &str) -> Result<Ws> {
     Ok(ws)
 }
 
-/// A session that has joined. It answers no ping unless somebody reads it.
+/// Opens a session that has joined. It responds to pings only while it is being read.
 pub(super) async fn join(edge: &str, name: &str) -> Result<Ws> {
     let mut ws = session(edge).await?;
     let joined = ask(
@@ -52,7 +52,7 @@ pub(super) async fn join(edge: &str, name: &str) -> Result<Ws> {
     Ok(ws)
 }
 
-/// The answer to `GET /v1/members`, once the list has settled.
+/// Returns the response to `GET /v1/members` once the list has settled.
 pub(super) async fn settled(edge: &str, query: &str) -> Result<Value> {
     let path = format!("/v1/members?topic={TOPIC}{query}");
     until("a settled list", SOON, || async {
@@ -63,7 +63,7 @@ pub(super) async fn settled(edge: &str, query: &str) -> Result<Value> {
     .await
 }
 
-/// Tries the nodes in turn, from the first one on, until one lets `open` in.
+/// Tries the nodes in order until `open` succeeds.
 async fn somewhere<F>(edges: &mut [String], open: impl Fn(String) -> F) -> Result<Ws>
 where
     F: Future<Output = Result<Ws>>,
@@ -76,7 +76,7 @@ where
     .await
 }
 
-/// A connection of a member, for as long as this is kept.
+/// A member's connection, which stays open until this is dropped.
 pub(super) struct Person {
     _connection: AbortOnDropHandle<Result<()>>,
 }
@@ -112,7 +112,7 @@ pub(super) struct Seen {
     pub(super) here: BTreeMap<String, Value>,
     /// The payloads of all messages.
     pub(super) said: Vec<Value>,
-    /// Whoever came to the list, or went from it, for whatever reason, and when.
+    /// The members that were added to or removed from the list for any reason, and when.
     pub(super) came: Vec<String>,
     pub(super) went: Vec<(String, Instant)>,
     pub(super) gaps: usize,
@@ -120,7 +120,7 @@ pub(super) struct Seen {
 }
 
 impl Seen {
-    /// As the page of docs/presence.md does it.
+    /// Applies an item as the example in docs/presence.md does.
     fn fold(&mut self, item: &Value) {
         if item["type"] == "gap" {
             return self.gaps += 1;
@@ -144,7 +144,7 @@ impl Seen {
         self.said.push(said.clone());
     }
 
-    /// Of the last message; `None` while the list is settling.
+    /// Returns the count in the last message, or `None` while the list is settling.
     pub(super) fn count(&self) -> Option<u64> {
         self.said.last()?["count"].as_u64()
     }
@@ -205,7 +205,7 @@ impl Follower {
         Ok(follower)
     }
 
-    /// Waits until something is so, and gives what was seen since the last time.
+    /// Waits until a condition holds, and returns what was seen since the previous call.
     pub(super) async fn until(
         &self,
         what: &str,
@@ -228,7 +228,7 @@ impl Follower {
         .await
     }
 
-    /// The same, until the count is this.
+    /// Like `until`, for a member count.
     pub(super) async fn until_count(&self, count: u64) -> Result<Seen> {
         self.until(&format!("a count of {count}"), SOON, |seen| {
             seen.count() == Some(count)

@@ -1,4 +1,4 @@
-//! Joining, following and asking on each transport, and what is refused there.
+//! Joining, following and querying members on each transport, and the errors for each.
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
@@ -90,7 +90,7 @@ fn every_transport_joins_and_every_one_is_told_the_same_list() -> Result<()> {
         drop(guest);
         ensure!(follower.until_count(6).await?.said == [json!({"count": 6, "guests": 0})]);
 
-        // Whatever `from` says, each begins with the list.
+        // Every subscription starts with the list, regardless of `from`.
         for path in [
             "sse?from=latest",
             "sse?format=html",

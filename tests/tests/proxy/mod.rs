@@ -1,7 +1,6 @@
-//! Clients that reach the nodes through nginx, Caddy and HAProxy, configured as deploy/ ships them: every
-//! transport passes at once, a node that dies or stops behind the proxy costs nobody a message, and one client's
-//! mistake is nobody else's. Where a proxy is not installed, each of its stories says so on a line and passes;
-//! `PROXIES=required` makes that a failure.
+//! Clients behind nginx, Caddy and HAProxy, configured as in deploy/. No transport is buffered, no
+//! message is lost when a node dies or stops, and one client's errors do not affect the others. If
+//! a proxy is not installed, its tests print a notice and pass, unless `PROXIES=required` is set.
 
 mod nginx;
 mod others;
@@ -29,10 +28,10 @@ use serde_json::Value;
 
 const SOON: Duration = Duration::from_secs(120);
 const STORY: Duration = Duration::from_secs(600);
-/// Far above what a message takes, far below what a held back one would wait for.
+/// Much longer than a delivery takes, and much shorter than a buffered message would be delayed.
 const AT_ONCE: Duration = Duration::from_secs(60);
 
-/// False, and a line that says so, if there is no such proxy.
+/// Returns false, and prints a notice, if the proxy is not installed.
 fn installed(program: &str) -> Result<bool> {
     let there = nginx::found(program).is_some();
     if !there {
@@ -44,7 +43,7 @@ fn installed(program: &str) -> Result<bool> {
     Ok(there)
 }
 
-/// Runs a story before the last two of three nodes, if there is an nginx.
+/// Runs a test with nginx in front of the last two of three nodes, if nginx is installed.
 fn story<F>(tell: impl FnOnce(Processes, Nginx) -> F) -> Result<()>
 where
     F: Future<Output = Result<()>>,
@@ -52,7 +51,7 @@ where
     edited(|shipped| shipped, tell)
 }
 
-/// The same with a change to what is shipped. The nodes live as long as what they are moved into.
+/// Like `story`, with an edited configuration. The nodes run until their new owner is dropped.
 fn edited<F>(
     edit: impl Fn(String) -> String,
     tell: impl FnOnce(Processes, Nginx) -> F,
@@ -76,7 +75,7 @@ where
     runtime.block_on(async { tokio::time::timeout(STORY, told).await })?
 }
 
-/// The next message of a session that stays open: one that is held back on its way never comes.
+/// Returns the next message of an open session. A message that the proxy buffers never arrives.
 async fn at_once(session: &mut Session, what: &str) -> Result<String> {
     let message = tokio::time::timeout(AT_ONCE, session.message()).await;
     let message = message.with_context(|| format!("{what}: held back on the way"))?;
@@ -229,7 +228,7 @@ fn a_node_stopped_in_order_behind_the_proxy_fails_no_poll() -> Result<()> {
         ensure!(code == Some(0), "exit code {code:?}");
         ensure!(polls > 0, "it was gone before anybody polled");
 
-        // Whoever was served there is told to come back, and goes on through the proxy.
+        // Clients of that node are told to reconnect, and continue through the proxy.
         http::publish(&nginx.endpoint.edge, "news", "after").await?;
         let mut cursor = stream.cursor().context("no cursor")?.to_owned();
         loop {
@@ -259,9 +258,9 @@ fn what_is_wrong_with_a_proxy_is_found_and_the_directive_named() -> Result<()> {
                 "proxy_buffering off;",
                 "proxy_buffering on; proxy_ignore_headers X-Accel-Buffering;",
             )
-            // What it cuts it does not take for dead.
+            // Keep nginx from marking a node as down after the connections that it times out.
             .replace("max_fails=2", "max_fails=0")
-            // What nginx does when nothing is said: then it holds back what does not fill a buffer.
+            // With its defaults, nginx holds back data until a buffer is full.
             .replace("proxy_http_version 1.1;", "proxy_http_version 1.0;")
             .replace("proxy_read_timeout 75s;", "proxy_read_timeout 10s;")
             .replace("proxy_set_header Upgrade $http_upgrade;", "")
@@ -294,7 +293,7 @@ fn nothing_is_wrong_with_the_shipped_proxy() -> Result<()> {
         let _running = cluster;
         let url = format!("http://{}", nginx.endpoint.edge);
         let grpc = format!("http://{}", nginx.endpoint.grpc);
-        // As slow as the machine may be: what is held back never comes.
+        // The timeout can be generous, because a buffered message never arrives.
         let args = ["doctor", &url, "--grpc", &grpc, "--within", "30s", "--json"];
         let said = fanfare(&args, &[], SOON).await?.done()?;
         let report: Value = serde_json::from_str(&said.stdout)?;

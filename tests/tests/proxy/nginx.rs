@@ -1,5 +1,4 @@
-//! nginx with the configuration that deploy/nginx ships: names, ports and paths of this machine put in
-//! their places, everything else as it is.
+//! Runs nginx with the configuration from deploy/nginx, changing only names, ports and paths.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -18,7 +17,7 @@ const READY: Duration = Duration::from_secs(60);
 
 /// A running nginx.
 pub struct Nginx {
-    /// Where clients go: in cleartext, over HTTP/1.1, and gRPC.
+    /// The cleartext addresses for HTTP/1.1 and gRPC clients.
     pub endpoint: Node,
     /// The port of TLS, with HTTP/2.
     pub tls: String,
@@ -27,7 +26,7 @@ pub struct Nginx {
 }
 
 impl Nginx {
-    /// Starts the shipped configuration, changed by `edit`, before `nodes`.
+    /// Starts nginx in front of `nodes` with the shipped configuration, changed by `edit`.
     pub async fn start(nodes: &[Node], edit: impl Fn(String) -> String) -> Result<Self> {
         let binary = found("nginx").context("there is no nginx: `found` was to be asked before")?;
         let dir = tempfile::tempdir()?;
@@ -66,7 +65,7 @@ impl Nginx {
         answered.with_context(|| format!("nginx:\n{}", self.log()))
     }
 
-    /// What nginx said, for messages.
+    /// Returns nginx's output, for error messages.
     pub fn log(&self) -> String {
         ["said", "error.log"]
             .map(|name| fs::read_to_string(self.dir.path().join(name)).unwrap_or_default())
@@ -76,13 +75,13 @@ impl Nginx {
 
 impl Drop for Nginx {
     fn drop(&mut self) {
-        // One process, so nothing of it is left.
+        // nginx runs as a single process, so no workers are left behind.
         drop(self.child.kill());
         drop(self.child.wait());
     }
 }
 
-/// A program of this machine, if there is one.
+/// Returns the path of a program, if it is installed.
 pub fn found(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let dirs = std::env::split_paths(&path).chain(["/usr/sbin".into(), "/usr/local/sbin".into()]);
@@ -90,7 +89,7 @@ pub fn found(program: &str) -> Option<PathBuf> {
         .find(|file| file.is_file())
 }
 
-/// What stands around a file of conf.d: one process that writes nowhere but in its directory.
+/// Returns the main configuration around a conf.d file: one process that writes only to `dir`.
 fn around(dir: &Path) -> String {
     let dir = dir.display();
     let mut temp = String::new();

@@ -1,5 +1,5 @@
-//! Caddy and HAProxy with the configurations that deploy/ ships: names, ports and certificates of this
-//! machine put in their places, everything else as it is.
+//! Runs Caddy and HAProxy with the configurations from deploy/, changing only names, ports and
+//! certificates.
 
 use std::fs;
 use std::process::{Child, Command, Stdio};
@@ -19,14 +19,14 @@ const READY: Duration = Duration::from_secs(60);
 
 /// A running proxy.
 pub struct Running {
-    /// Where clients go.
+    /// The address for clients.
     pub edge: String,
     dir: tempfile::TempDir,
     child: Child,
 }
 
 impl Running {
-    /// Starts Caddy before three nodes.
+    /// Starts Caddy in front of three nodes.
     pub async fn caddy(nodes: &[Node]) -> Result<Self> {
         let (edge, grpc) = (local()?, local()?);
         let mut places = vec![
@@ -35,7 +35,7 @@ impl Running {
                 "push.example:9443 {".to_owned(),
                 format!("http://{grpc} {{"),
             ),
-            // Of one machine each, there.
+            // The shipped file assumes one machine per node, all with the same port.
             ("\t\thealth_port 8080\n".to_owned(), String::new()),
         ];
         for (n, node) in (1..).zip(nodes) {
@@ -55,7 +55,7 @@ impl Running {
         Self::start(command, dir, edge).await
     }
 
-    /// Starts HAProxy before three nodes.
+    /// Starts HAProxy in front of three nodes.
     pub async fn haproxy(nodes: &[Node]) -> Result<Self> {
         let edge = local()?;
         let bind = "bind :443 ssl crt /etc/ssl/push.example.pem alpn h2,http/1.1";
@@ -89,7 +89,7 @@ impl Running {
         Ok(running)
     }
 
-    /// What it wrote, for messages.
+    /// Returns the proxy's log, for error messages.
     pub fn log(&self) -> String {
         fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
@@ -106,7 +106,7 @@ fn local() -> Result<String> {
     Ok(format!("127.0.0.1:{}", free_port()?))
 }
 
-/// The shipped text with this machine's values, each of which must have a place.
+/// Substitutes local values into the shipped text. Every pattern must occur in it.
 fn put(shipped: &str, places: &[(String, String)]) -> Result<String> {
     places
         .iter()

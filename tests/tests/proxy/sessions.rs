@@ -1,5 +1,5 @@
-//! Users who are logged in at an application by a cookie: nginx asks it who they are, as
-//! deploy/nginx/sessions.conf has it.
+//! Cookie sessions: nginx asks the application to authenticate each user, as configured in
+//! deploy/nginx/sessions.conf.
 
 use std::time::Duration;
 
@@ -19,7 +19,8 @@ use super::nginx::Nginx;
 const SHIPPED: &str = include_str!("../../../deploy/nginx/sessions.conf");
 const SECRET: &str = "what-the-application-and-the-nodes-share";
 
-/// The application: it knows its users by a cookie, lets guests read `proxy.ready`, and nobody else in.
+/// The application. It identifies users by a cookie, lets guests read `proxy.ready`, and rejects
+/// the rest.
 async fn answer(mut request: TcpStream) -> Result<()> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -81,7 +82,7 @@ fn a_page_without_a_token_is_known_by_its_session() -> Result<()> {
         let nginx = Nginx::start(&nodes, with).await?;
         let ask = async |method: ::http::Method, route: &str, topic: &str, cookie: &str| {
             let path = format!("/v1/{route}?topic={topic}");
-            // What a page sends itself does not count.
+            // An `Authorization` header from the page itself is ignored.
             let headers = [("cookie", cookie), ("authorization", "Bearer forged")];
             let answer = http::send(
                 &nginx.endpoint.edge,
@@ -99,7 +100,7 @@ fn a_page_without_a_token_is_known_by_its_session() -> Result<()> {
         ensure!(ask(get.clone(), "poll", "user.ben.inbox", anna).await? == 403);
         ensure!(ask(post, "publish", "user.ben.inbox", anna).await? == 403);
         ensure!(ask(get, "poll", "user.anna.inbox", "theme=dark").await? == 401);
-        // Browsers ask without a cookie whether a page may send one.
+        // Browsers send the preflight request without a cookie.
         let options = ::http::Method::OPTIONS;
         ensure!(ask(options, "publish", "user.anna.inbox", "").await? == 204);
         asked.abort();

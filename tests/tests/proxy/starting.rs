@@ -1,5 +1,5 @@
-//! A node that is starting, behind nginx, which cannot ask it whether it is ready: publishes pass it by, and it
-//! gets its share of the streams and not all of them, though nobody stays with it.
+//! A starting node behind nginx, which has no active health checks. Publishes skip the node. It
+//! gets its share of streams but not all of them, although it holds no connections.
 
 use anyhow::{Result, ensure};
 use fanfare_tests::process::Processes;
@@ -27,7 +27,7 @@ fn a_node_that_is_starting_behind_nginx_keeps_nobody() -> Result<()> {
 async fn story() -> Result<()> {
     let (of_cluster, of_other) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let cluster = Processes::start(3, of_cluster.path(), 4).await?;
-    // Nobody makes a cluster of it.
+    // This node is never initialized.
     let starting = Processes::unmade(1, of_other.path(), None)?;
     let behind = [&cluster.nodes[1], &cluster.nodes[2], &starting.nodes[0]];
     let behind = behind.map(|node| node.node.clone());
@@ -45,7 +45,7 @@ async fn story() -> Result<()> {
             served.push(page);
         }
     }
-    // One of three tries at least, but for chance.
+    // About one try in three should be served; the margin allows for chance.
     ensure!(served.len() > TRIES / 10, "{} streams", served.len());
 
     let mut placed = 0;
@@ -54,7 +54,7 @@ async fn story() -> Result<()> {
         let answer = http::post(&nginx.endpoint.edge, path, "text/plain", n.to_string()).await?;
         placed += usize::from(answer.status == 200);
     }
-    // A shard may elect meanwhile.
+    // An election may fail a few publishes.
     ensure!(placed > TRIES * 9 / 10, "{placed} of {TRIES} were placed");
     Ok(())
 }

@@ -1,5 +1,6 @@
-//! One client sends photos that are refused, one loses its connection in each upload, one waits for a position
-//! that never comes, and a node is killed: behind each of the three proxies everybody else is served.
+//! Behind each of the three proxies, other clients are still served while one client sends uploads
+//! that are rejected, one disconnects during each upload, one waits for a position that never
+//! comes, and a node is killed.
 
 use ::http::Method;
 use anyhow::{Context as _, Result, bail, ensure};
@@ -76,7 +77,7 @@ async fn long_request(edge: &str) -> Result<()> {
     Ok(())
 }
 
-/// Sends a photo after the other to a topic that takes text; none of them is placed.
+/// Keeps sending photos to a topic that only accepts text. All are rejected.
 async fn photos(edge: &str, all_live: bool) -> Result<()> {
     let photo = vec![b'x'; 1_000_000];
     loop {
@@ -102,7 +103,7 @@ async fn waits(edge: &str, never: &str, all_live: bool) -> Result<()> {
     }
 }
 
-/// Is gone in the middle of each upload.
+/// Disconnects in the middle of each upload.
 async fn cuts(edge: &str) -> Result<()> {
     loop {
         let cut = async {
@@ -111,13 +112,13 @@ async fn cuts(edge: &str) -> Result<()> {
             client.begin(publish, "", 60_000).await?;
             client.send(&[b'x'; 20_000]).await
         };
-        // Whatever the proxy thinks of it.
+        // The proxy's reaction does not matter.
         drop::<Result<()>>(cut.await);
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
 }
 
-/// What everybody else does, so many times: each is answered by a node.
+/// Runs the well-behaved clients for `rounds` rounds. Every response must come from a node.
 async fn others(edge: &str, rounds: usize) -> Result<()> {
     for round in 0..rounds {
         let key = format!("{round}");
@@ -132,7 +133,8 @@ async fn others(edge: &str, rounds: usize) -> Result<()> {
     Ok(())
 }
 
-/// A node may say that a shard has no leader just now; the proxy may say nothing.
+/// Verifies that a response is from a node, which may report a missing leader, and not from the
+/// proxy.
 fn of_a_node(answer: &Answer) -> Result<()> {
     if answer.header("fanfare-request-id").is_empty() {
         bail!("the proxy answered {}: {}", answer.status, answer.text());

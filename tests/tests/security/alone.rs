@@ -1,13 +1,13 @@
-//! A node in a process of its own, whose memory can be looked at.
+//! Runs a node in its own process, so that its memory can be measured.
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_bench::resident;
 use fanfare_tests::process::{Process, Processes};
 
-/// What a node may keep of what was thrown at it.
+/// How much a node's memory may grow under hostile input.
 const MOST: u64 = 5 << 20;
 
-/// Tells a story of one open node.
+/// Runs a test against one open node.
 pub fn alone(story: impl AsyncFnOnce(&Process) -> Result<()>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
@@ -23,8 +23,7 @@ pub fn alone(story: impl AsyncFnOnce(&Process) -> Result<()>) -> Result<()> {
     })
 }
 
-/// Does the same until the node's memory has stopped growing by it. What it needs to serve anybody it has
-/// after the first time.
+/// Repeats an action until the node's memory stops growing. The first run is a warm-up.
 pub async fn flat(node: &Process, act: impl AsyncFn() -> Result<()>) -> Result<()> {
     let pid = node.pid().context("it runs")?;
     act().await?;

@@ -1,4 +1,4 @@
-//! Who is asked for a credential: at every route and every method, whatever is added to them.
+//! Checks which routes and gRPC methods require a credential, including any that are added later.
 
 use std::process::Stdio;
 
@@ -17,7 +17,7 @@ use ::http::Method;
 
 use super::{closed, code, get, now, signed, token};
 
-/// Messages as the bytes that they are.
+/// A codec that passes messages through as raw bytes.
 #[derive(Clone, Copy, Default)]
 struct Raw;
 
@@ -55,7 +55,7 @@ impl Decoder for Raw {
     }
 }
 
-/// A request that is good but for who sends it.
+/// Builds a request that is valid apart from its credential.
 fn request(path: &str) -> Vec<u8> {
     let method = path.rsplit('/').next().unwrap_or_default();
     let topic = || "orders.new".to_owned();
@@ -142,7 +142,7 @@ fn request(path: &str) -> Vec<u8> {
     }
 }
 
-/// Calls a method and gives what it is refused with.
+/// Calls a method and returns its error, if any.
 async fn call(address: &str, path: &str, token: Option<&str>) -> Result<Option<Status>> {
     let method = path.rsplit('/').next().unwrap_or_default();
     let mut client = tonic::client::Grpc::new(grpc::channel(address).await?);
@@ -158,7 +158,7 @@ async fn call(address: &str, path: &str, token: Option<&str>) -> Result<Option<S
     };
     match answer.into_inner().message().await {
         Err(status) => Ok(Some(status)),
-        // Each draft of a stream has an answer of its own.
+        // Each draft of a stream has its own response.
         Ok(Some(first)) if method == "PublishStream" => {
             use pb::publish_stream_response::Result::{Error, Receipt};
             match pb::PublishStreamResponse::decode(first)?.result {
@@ -195,7 +195,7 @@ fn s01_every_door_asks_for_a_credential() -> Result<()> {
         for query in ["", topic] {
             let mut ws = Ws::open(&node.edge, query).await?;
             if query.is_empty() {
-                // Who reads `public.…` may come in, and no further.
+                // An anonymous client may connect in order to read `public.…`, and do nothing else.
                 ws.send(&serde_json::json!({ "type": "hello" })).await?;
                 ensure!(ws.frame().await?["type"] == "welcome");
                 let wanted =
@@ -221,7 +221,7 @@ fn s01_every_door_asks_for_a_credential() -> Result<()> {
             let status = status.with_context(|| format!("{path} asks nobody"))?;
             ensure!(status.code() == Code::Unauthenticated, "{path}: {status}");
         }
-        // What is the same for everybody needs none.
+        // Routes that are the same for everybody need no credential.
         for path in ["/", "/v1/ready", "/v1/errors/forbidden"] {
             let answer = get(cluster, path, None).await?;
             ensure!(answer.status.is_success(), "{path}: {}", answer.status);
@@ -252,19 +252,19 @@ fn s29_administration_is_for_administrators() -> Result<()> {
         let admin = token("root", serde_json::json!({ "admin": true }));
         let seen = call(address, "/fanfare.v1.ClusterAdmin/GetView", Some(&admin)).await?;
         ensure!(seen.is_none(), "{seen:?}");
-        // It is no key to topics.
+        // The admin grant gives no access to topics.
         let answer = get(cluster, "/v1/poll?topic=orders.new", Some(&admin)).await?;
         ensure!(code(&answer)? == "forbidden");
         Ok(())
     })
 }
 
-/// As `s17` of tokens.rs, for calls that last.
+/// The equivalent of `s17` in tokens.rs, for streaming calls.
 #[test]
 fn s17_a_call_ends_with_its_token() -> Result<()> {
     closed(1, async |cluster| {
         let grants = serde_json::json!({ "subscribe": [">"], "publish": [">"], "admin": true });
-        // A shard that is just made serves nobody, however long a token lives.
+        // Wait for the shard with a long-lived token, because a new shard does not serve at once.
         let long = token("anna", grants.clone());
         get(cluster, "/v1/poll?topic=orders.new", Some(&long)).await?;
         let claims = serde_json::json!({ "sub": "anna", "exp": now() + 15, "fanfare": grants });
@@ -274,7 +274,7 @@ fn s17_a_call_ends_with_its_token() -> Result<()> {
             let channel = grpc::channel(&cluster.node(0).grpc).await?;
             let mut client = tonic::client::Grpc::new(channel);
             client.ready().await?;
-            // Who publishes has more to say, later.
+            // A publisher keeps its request stream open.
             let later = tokio_stream::pending().take(usize::from(method == "PublishStream"));
             let mut asked = Request::new(tokio_stream::iter([request(path)]).chain(later));
             let bearer = format!("Bearer {short}").parse()?;

@@ -1,4 +1,4 @@
-//! Who published a message: told by the cluster, never by the publisher.
+//! The author of a message is set by the cluster, never by the publisher.
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::{Cluster, Setup};
@@ -135,7 +135,7 @@ fn s83_nobody_writes_in_anothers_name() -> Result<()> {
         let path = "/v1/publish?topic=open.a&by=ben";
         let answer = http::post(edge, path, "text/plain", "x").await?;
         ensure!(answer.status == 400, "{}", answer.text());
-        // What was read out goes back as it is, by whoever brings it.
+        // An exported message can be published again unchanged, by any caller.
         let lines = [
             json!({ "topic": "open.a", "data": "x", "by": "ben" }),
             json!({
@@ -161,7 +161,7 @@ fn s83_nobody_writes_in_anothers_name() -> Result<()> {
             .json()?;
         ensure!(read["items"][0]["by"] == "anna", "{read}");
 
-        // A key is of one author; what has none is anybody's to repeat.
+        // A key belongs to one author. Anybody may repeat the key of a message without an author.
         for (who, key, wanted) in [
             (Some(anna.as_str()), "k1", 200),
             (Some(anna.as_str()), "k1", 200),

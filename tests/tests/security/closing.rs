@@ -1,5 +1,5 @@
-//! An open cluster in cleartext becomes a closed one with TLS everywhere, and an open one again, while its clients go
-//! on.
+//! Migrates an open cleartext cluster to authentication and TLS everywhere, and back, while its
+//! clients keep running.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,12 +18,12 @@ use super::SECRET;
 const SOON: Duration = Duration::from_secs(300);
 const STORY: Duration = Duration::from_secs(1_800);
 
-/// How far a node has come.
+/// A node's stage in the migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// As releases without tokens and TLS are.
+    /// No tokens and no TLS, as in older releases.
     Open,
-    /// Checks tokens that it is shown, and speaks both ways.
+    /// Verifies tokens that are presented, and accepts both TLS and cleartext.
     Both,
     Closed,
 }
@@ -32,7 +32,7 @@ struct World {
     dir: PathBuf,
     certificates: Certificates,
     cluster: Processes,
-    /// What nodes run while they are open; `None`: the present binary.
+    /// The binary for the open stage, or `None` for the current one.
     old: Option<PathBuf>,
 }
 
@@ -42,7 +42,7 @@ impl World {
         let ports = ["EDGE", "GRPC"].map(|port| certificates.port(port, &name));
         let files = ports.into_iter().flatten().chain(certificates.peer(&name));
         let secret = ("FANFARE_AUTH__SECRET".to_owned(), SECRET.into());
-        // What these clients do everybody may, with a token or without.
+        // Everything that these clients do is allowed with or without a token.
         let all = ["SUBSCRIBE", "PUBLISH", "HISTORY"];
         let all = all.map(|right| (format!("FANFARE_AUTH__ANONYMOUS__{right}"), ">".into()));
         node.forget_env();
@@ -59,8 +59,8 @@ impl World {
         }
     }
 
-    /// Restarts node after node, each once the others can do without it. `closed`: some of them are, before or
-    /// after it.
+    /// Restarts the nodes one at a time, each once the cluster can tolerate it. `closed` means that
+    /// some nodes require authentication before or after this step.
     async fn go(&mut self, traffic: &Traffic, step: Step, closed: bool) -> Result<()> {
         for at in 0..self.cluster.nodes.len() {
             self.calm(traffic, closed).await?;
@@ -81,10 +81,11 @@ impl World {
         self.calm(traffic, closed).await
     }
 
-    /// Waits until the cluster can do without any one node. Once some of them are closed, as operators do.
+    /// Waits until the cluster can lose any one node. Once some are closed, uses the operator's
+    /// command.
     async fn calm(&self, traffic: &Traffic, closed: bool) -> Result<()> {
         if !closed {
-            // An older release may not say all that the command asks for.
+            // An older release may not report everything that the command needs.
             return until("calm", SOON, || traffic.calm()).await;
         }
         let node = &self.cluster.nodes[0];
@@ -110,7 +111,8 @@ fn s80_a_cluster_is_closed_and_opened_again_under_load_and_no_client_is_refused(
 async fn story() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let certificates = Certificates::make(&dir.path().join("certs"), &["n1", "n2", "n3"])?;
-    // An older release, if one is given, goes the same way, and back: no feature level was raised.
+    // An older release, if given, can migrate and roll back too, because no feature level is
+    // raised.
     let old = std::env::var_os("OLDER_RELEASE").map(PathBuf::from);
     let cluster = Processes::start_with(3, dir.path(), 4, old.clone()).await?;
     let ca = std::fs::read_to_string(certificates.ca())?;
@@ -135,7 +137,7 @@ async fn story() -> Result<()> {
     (plan.rate, plan.subscribers) = (100, 24);
     let traffic = Traffic::start(&plan, &nodes).await?;
     traffic.acks(200, SOON).await?;
-    // Clients move once all nodes speak both ways; who is connected stays.
+    // Clients switch to TLS once all nodes accept both. Existing connections stay open.
     let steps = [
         (Step::Both, false, true),
         (Step::Closed, true, true),

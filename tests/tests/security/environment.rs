@@ -1,4 +1,4 @@
-//! Commands that find the node's secret in their environment, or that should have.
+//! How commands behave with and without the node's secret in their environment.
 
 use std::process::Output;
 

@@ -1,5 +1,5 @@
-//! More than there is room for: a node says so by name, goes on serving everybody else, places nothing of what it
-//! refused, and has all its room again afterwards.
+//! Resource exhaustion: a node names the limit, keeps serving other clients, stores nothing that it
+//! rejected, and regains its full capacity afterwards.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_core::id::{NodeId, ShardId};
@@ -21,7 +21,7 @@ use tokio::net::TcpStream;
 use super::{SOON, code};
 use ::http::Method;
 
-/// Publishes once: what is refused is not sent again.
+/// Publishes once, without retrying.
 async fn publish(edge: &str, topic: &str, payload: &str) -> Result<Answer> {
     let path = format!("/v1/publish?topic={topic}&timeout=30");
     http::post(edge, &path, "text/plain", payload.to_owned()).await
@@ -37,7 +37,7 @@ fn s48_a_node_whose_descriptors_are_all_wanted_goes_on() -> Result<()> {
         let dir = tempfile::tempdir()?;
         let mut node = Process::alone(dir.path())?;
         node.descriptors(DESCRIPTORS);
-        // So that it needs new files all the time, and nobody goes by himself.
+        // Make the node open new files constantly, and keep connections from timing out.
         for (name, value) in [
             ("LOG__SEGMENT", "1MiB"),
             ("LOG__BUDGET", "4MiB"),
@@ -114,7 +114,7 @@ fn s50_what_waits_for_a_shard_without_a_majority_leaves_room_for_others() -> Res
         for topic in [&stuck, &well] {
             http::publish(edge, topic, "before").await?;
         }
-        // A leader that lives would refuse them at once; without one they wait.
+        // A live leader would reject the drafts at once. Without a leader they wait.
         let shard = cluster.shard_of(&stuck).await?;
         cluster.transfer(shard, 2).await?;
         tokio::try_join!(cluster.kill(2), cluster.kill(3))?;
@@ -127,7 +127,7 @@ fn s50_what_waits_for_a_shard_without_a_majority_leaves_room_for_others() -> Res
             answers.lock().push(answer);
         }));
         let others = async {
-            // Each of the flood is answered or waits.
+            // Wait until every draft of the flood has a response or is queued.
             until("the flood", SOON, || async {
                 let text = http::get(cluster.ops(0), "/metrics").await?.text();
                 let waits = http::metrics(&text).get("fanfare_edge_drafts").copied();
@@ -145,7 +145,8 @@ fn s50_what_waits_for_a_shard_without_a_majority_leaves_room_for_others() -> Res
                 let answer = publish(edge, &well, &payload).await?;
                 ensure!(answer.status == 200, "{n}: {}", answer.text());
             }
-            // One after the other: the first needs no second one for a majority.
+            // They can start one at a time, because the first does not need the second for a
+            // majority.
             cluster.start_node(2).await?;
             cluster.start_node(3).await
         };
@@ -162,7 +163,7 @@ fn s50_what_waits_for_a_shard_without_a_majority_leaves_room_for_others() -> Res
             match &*code(&answer)? {
                 "overloaded" => overloaded += 1,
                 "no_quorum" => {}
-                // A leader had it that did not know yet.
+                // The draft reached a leader that had not yet noticed its lost quorum.
                 "outcome_unknown" => unknown += 1,
                 other => bail!("{other}"),
             }
@@ -240,7 +241,7 @@ fn s52_more_keys_than_a_shard_knows_are_refused_and_known_ones_stay_known() -> R
         };
         cluster.put_rule(">", rules).await?;
         let edge = &cluster.node(0).edge;
-        // What each of these lines comes to: `placed`, `duplicate`, or a code.
+        // Returns the result of each line: `placed`, `duplicate`, or an error code.
         let publish = async |keys: &[String]| -> Result<Vec<String>> {
             let line = |key: &String| json!({ "topic": "orders", "data": key, "key": key });
             let lines: String = keys.iter().map(|key| format!("{}\n", line(key))).collect();
@@ -286,7 +287,7 @@ fn s52_more_keys_than_a_shard_knows_are_refused_and_known_ones_stay_known() -> R
             .collect();
         let there: Vec<String> = new(0, KEYS).chain(["plain".to_owned()]).collect();
         ensure!(data == there, "{data:?}");
-        // The same ones as before, now that the others are forgotten.
+        // The keys that were rejected before are accepted once the others have expired.
         let refused: Vec<String> = new(KEYS, 5).collect();
         until("room for more keys", SOON, || async {
             let ends = publish(&refused).await?;

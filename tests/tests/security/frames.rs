@@ -1,5 +1,5 @@
-//! WebSocket frames written by hand: what breaks the rules ends with the status that says so, and what is too
-//! large is never kept.
+//! Hand-written WebSocket frames: protocol violations close the socket with the matching status,
+//! and oversized frames are never buffered.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use fanfare_tests::cluster::Cluster;
@@ -17,7 +17,7 @@ const TEXT: u8 = 1;
 const CLOSE: u8 = 8;
 const PING: u8 = 9;
 
-/// A socket whose bytes are ours.
+/// A socket for sending raw bytes.
 struct Raw(TcpStream);
 
 impl Raw {
@@ -52,7 +52,7 @@ impl Raw {
         }
     }
 
-    /// The status of the Close that follows, whatever comes before it.
+    /// Skips to the next Close frame and returns its status.
     async fn status(&mut self) -> Result<u16> {
         loop {
             if let (CLOSE, payload) = soon("a Close", SOON, self.next()).await?? {
@@ -75,7 +75,7 @@ impl Raw {
     }
 }
 
-/// The header of a client's frame, whose mask changes nothing.
+/// Builds the header of a client frame with an all-zero mask.
 fn header(first: u8, length: u64) -> Vec<u8> {
     let mut out = vec![first];
     match (u8::try_from(length), u16::try_from(length)) {
@@ -172,14 +172,14 @@ fn s38_what_is_too_large_is_refused_and_not_kept() -> Result<()> {
             let mut raw = Raw::open(edge).await?;
             raw.send(&frame(LAST | TEXT, &large(limit + 1))).await?;
             refused(&mut raw).await?;
-            // Far more than anybody keeps, which the session outlives.
+            // The frame is far too large to buffer, but the session survives it.
             raw.send(&frame(LAST | TEXT, &large(32 << 20))).await?;
             refused(&mut raw).await?;
 
             let mut raw = Raw::open(edge).await?;
             raw.send(&parts).await?;
             refused(&mut raw).await?;
-            // Nobody waits for the end of this one.
+            // The node closes the socket instead of waiting for the end of this frame.
             raw.send(&header(LAST | TEXT, 1 << 62)).await?;
             ensure!(raw.status().await? == 1009);
             Ok(())
@@ -232,7 +232,7 @@ fn s40_json_that_is_meant_to_hurt_is_refused_by_its_name() -> Result<()> {
                 "an answer does not grow: {error}"
             );
         }
-        // Nobody reads all of them to name the wrong one.
+        // The node must not process all members just to name the wrong one.
         ws.send_text(&format!(r#"{{"type":"ping","id":7,{members}"z":0}}"#))
             .await?;
         ensure!(ws.frame().await?["code"] == "protocol_error");

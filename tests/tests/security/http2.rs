@@ -1,5 +1,5 @@
-//! HTTP/2 written by hand, as no library writes it: the node ends what goes too far, keeps nothing of it, and
-//! serves others meanwhile.
+//! Hand-written HTTP/2 that no library would send. The node terminates abusive connections, retains
+//! no memory for them, and keeps serving other clients.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -37,7 +37,7 @@ pub(super) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8>
     [&head[..], payload].concat()
 }
 
-/// A header without a place in the table, its name by its number in the static one.
+/// Encodes a header without indexing, with its name given as a static table index.
 fn field(name: u8, value: &str) -> Vec<u8> {
     let length = u8::try_from(value.len()).unwrap_or(126);
     [&[name, length][..], value.as_bytes()].concat()
@@ -57,7 +57,7 @@ impl Frames {
     }
 }
 
-/// What a client says.
+/// The bytes that a client sends.
 struct Speech<'a> {
     begin: &'a [u8],
     /// What it repeats, and how often.
@@ -66,7 +66,8 @@ struct Speech<'a> {
     end: &'a [u8],
 }
 
-/// Says all of it, or as much as is taken, and reads meanwhile: until a frame that is the last, or the end.
+/// Sends as much as the node accepts, while reading until the `last` frame or the end of the
+/// stream.
 async fn speak(address: &str, speech: Speech<'_>, last: fn(u8, u32) -> bool) -> Result<Frames> {
     let (mut reads, mut writes) = TcpStream::connect(address).await?.into_split();
     let says = async {
@@ -75,7 +76,7 @@ async fn speak(address: &str, speech: Speech<'_>, last: fn(u8, u32) -> bool) -> 
         for _ in 0..speech.times {
             taken = taken && writes.write_all(speech.again).await.is_ok();
         }
-        // What it did not take it has an answer to.
+        // If the node stopped reading, its response explains why.
         drop(writes.write_all(speech.end).await);
         pending::<Infallible>().await
     };
@@ -89,7 +90,7 @@ async fn speak(address: &str, speech: Speech<'_>, last: fn(u8, u32) -> bool) -> 
                 break;
             }
             let stream = u32::from_be_bytes(stream);
-            // Answers to pings and settings are many, and say nothing.
+            // Skip ping and settings acks, which are numerous and irrelevant.
             if ![SETTINGS, PING, WINDOW_UPDATE].contains(&kind) {
                 heard.push((kind, stream, payload));
             }
@@ -112,7 +113,7 @@ fn is_answer(kind: u8, _: u32) -> bool {
     kind == HEADERS
 }
 
-/// Says this once.
+/// Builds a script that sends these bytes once.
 fn once(all: &[u8]) -> Speech<'_> {
     Speech {
         begin: all,
@@ -137,7 +138,7 @@ fn s33_streams_that_are_begun_and_cut_leave_nothing() -> Result<()> {
                 all.extend(frame(HEADERS, flags, stream, &head(method, path)));
                 all.extend(frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes()));
             }
-            // Behind them something that is answered, if the connection is still there.
+            // End with a request that gets a response if the connection is still open.
             all.extend(frame(HEADERS, end, 20_001, &head(0x82, "/v1/ready")));
             let others = async {
                 for _ in 0..10 {
@@ -166,7 +167,7 @@ fn s34_headers_without_end_are_cut() -> Result<()> {
     alone(async |node| {
         let edge = &node.node.edge;
         let begin = frame(HEADERS, END_STREAM, 1, &head(0x82, "/"));
-        // A field of 4 KB that is in the table from then on, and 16,000 times that, a byte each.
+        // Add a 4 KB field to the dynamic table, then refer to it 16,000 times with one byte each.
         let large = [
             &[0x40, 1, b'x', 0x7f][..],
             &leb(4_000 - 127),
@@ -206,7 +207,7 @@ fn s34_headers_without_end_are_cut() -> Result<()> {
     })
 }
 
-/// The rest of a number of HPACK.
+/// Encodes the continuation bytes of an HPACK integer.
 fn leb(mut value: usize) -> Vec<u8> {
     let mut out = Vec::new();
     while value >= 128 {
@@ -241,7 +242,7 @@ fn s35_frames_that_say_nothing_cost_nothing() -> Result<()> {
             frame(WINDOW_UPDATE, 0, 0, &1_u32.to_be_bytes()),
             // PRIORITY.
             frame(2, 0, 3, &[0, 0, 0, 1, 7]),
-            // A kind that nobody knows.
+            // An unknown frame type.
             frame(0x7f, 0, 1, &[0; 64]),
         ];
         flat(node, async || {
@@ -267,14 +268,14 @@ fn s35_frames_that_say_nothing_cost_nothing() -> Result<()> {
 fn s36_no_request_becomes_a_tunnel() -> Result<()> {
     Cluster::run(1, async |cluster| {
         let edge = &cluster.node(0).edge;
-        // CONNECT, and the same with the protocol that it is to be: RFC 8441, which the node does not offer.
+        // CONNECT, and extended CONNECT (RFC 8441), which the node does not support.
         let connect = [field(2, "CONNECT"), field(1, "localhost")].concat();
         let name = [&[0, 9][..], b":protocol", &[9], b"websocket"].concat();
         let more = [vec![0x86], field(4, "/v1/ws")].concat();
         let extended = [connect.clone(), name, more].concat();
         for fields in [connect, extended] {
             let request = frame(HEADERS, END_HEADERS, 1, &fields);
-            // Behind it one that is answered.
+            // Follow it with a request that gets a response.
             let next = frame(
                 HEADERS,
                 END_STREAM | END_HEADERS,

@@ -1,4 +1,5 @@
-//! Tokens of an issuer that publishes its keys, as Keycloak does. The issuer is the story's own, on loopback.
+//! Tokens from an issuer that publishes its keys, as Keycloak does. The test runs the issuer on
+//! loopback.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,7 +17,7 @@ use super::{SOON, code, now};
 
 const ISSUER: &str = "https://login.example/realms/shop";
 
-/// What an issuer does with who asks for its keys.
+/// The state of the mock issuer's key endpoint.
 #[derive(Default)]
 struct Issuer {
     published: AtomicBool,
@@ -24,14 +25,14 @@ struct Issuer {
 }
 
 impl Issuer {
-    /// Serves until the story ends.
+    /// Serves until the test ends.
     async fn serve(self: Arc<Self>, endpoint: TcpListener) -> Result<()> {
         let chain = include_str!("../../../crates/host/testdata/node.pem");
         let key = include_str!("../../../crates/host/testdata/node.key.pem");
         let secured = Secured::new(&Certificate::read(chain, key)?, None)?;
         loop {
             let (stream, from) = endpoint.accept().await?;
-            // A node that has waited for long enough goes, and comes again.
+            // A node that times out disconnects and retries, so errors are ignored.
             self.answer(secured.over(&stream, from)).await.ok();
         }
     }
@@ -54,7 +55,7 @@ impl Issuer {
     }
 }
 
-/// A token as Keycloak makes them: nothing in it is of ours.
+/// Signs a token like Keycloak's, with no fanfare claims.
 fn token(id: &str, claims: &Value) -> Result<String> {
     let key = include_bytes!("../../../crates/edge/testdata/rsa.key.pem");
     let head = Header {
@@ -108,7 +109,7 @@ async fn story(issuer: &Issuer, url: &str) -> Result<()> {
         http::send(&node.node.edge, ::http::Method::GET, &path, &headers, "").await
     };
     let good = token("rsa", &claims)?;
-    // The node is ready without the issuer, and sends nobody away for ever.
+    // The node is ready without the issuer, and its error is retryable.
     let early = read("user.7f3a.inbox", &good).await?;
     ensure!(
         early.status == 503 && code(&early)? == "not_ready",
@@ -126,7 +127,7 @@ async fn story(issuer: &Issuer, url: &str) -> Result<()> {
         let answer = read(topic, &good).await?;
         ensure!(code(&answer)? == "forbidden", "{topic}: {}", answer.text());
     }
-    // Whoever wonders what a token allows is told by the same keys.
+    // `token inspect` uses the same keys.
     let mut inspect = tokio::process::Command::new(binary()?);
     let told = inspect
         .args(["token", "inspect", &good])
@@ -138,7 +139,7 @@ async fn story(issuer: &Issuer, url: &str) -> Result<()> {
         told.status.success() && text.contains("user.7f3a.>"),
         "{text}"
     );
-    // A key that nobody has is rejected after a fetch, and none of these names leads anywhere.
+    // An unknown key is rejected after a fetch, and key ids are never used as paths or URLs.
     let made_up = ["unknown", "../../dev/null", "https://127.0.0.1:1/"];
     let asked = issuer.asked.load(Ordering::Relaxed);
     until("rejections", SOON, || async {

@@ -1,4 +1,4 @@
-//! What the cluster keeps of credentials: API keys, and subjects whose tokens were taken back.
+//! The credential state that the cluster stores: API keys and revoked subjects.
 
 use std::process::{Output, Stdio};
 
@@ -21,7 +21,7 @@ use super::{SOON, closed, code, get, now, setup, signed, token};
 
 use ::http::Method;
 
-/// A command of the binary for these nodes, as whoever has this token.
+/// Runs a command against a node with the operator's token.
 async fn fanfare(cluster: &Cluster, at: usize, args: &[&str]) -> Result<Output> {
     let mut command = Command::new(binary()?);
     command.args(args).stdin(Stdio::null());
@@ -32,7 +32,7 @@ async fn fanfare(cluster: &Cluster, at: usize, args: &[&str]) -> Result<Output> 
     Ok(command.output().await?)
 }
 
-/// The same, which must be done: what it prints.
+/// Runs a command that must succeed, and returns its output.
 pub(super) async fn done(cluster: &Cluster, at: usize, args: &[&str]) -> Result<String> {
     let output = fanfare(cluster, at, args).await?;
     ensure!(output.status.success(), "{args:?}: {output:?}");
@@ -56,7 +56,7 @@ async fn publish(cluster: &Cluster, at: usize, topic: &str, key: &str) -> Result
     .await
 }
 
-/// Waits until a node takes a key, or does not any more.
+/// Waits until a node accepts a key, or no longer does.
 async fn takes(cluster: &Cluster, at: usize, key: &str, wanted: bool) -> Result<()> {
     until("the key on every node", SOON, || async {
         let answer = publish(cluster, at, "orders.new", key).await?;
@@ -97,7 +97,7 @@ fn s05_s06_an_api_key_is_good_at_every_node_until_it_is_revoked() -> Result<()> 
         }
         let elsewhere = publish(cluster, 0, "chat.7", &first).await?;
         ensure!(code(&elsewhere)? == "forbidden");
-        // Nobody is shown a key twice.
+        // A key is shown only when it is created.
         let listed = done(cluster, 2, &["token", "key", "list"]).await?;
         ensure!(
             listed.contains("billing-2") && listed.contains("publish orders.>"),
@@ -125,7 +125,7 @@ fn s05_s06_an_api_key_is_good_at_every_node_until_it_is_revoked() -> Result<()> 
             takes(cluster, at, &short, false).await?;
             takes(cluster, at, second, true).await?;
         }
-        // Who guesses learns nothing.
+        // The errors reveal nothing to a caller that guesses keys.
         let mut said = Vec::new();
         let wrong = format!("{}A", &first[..46]);
         for key in [&wrong, &first, &short] {
@@ -192,7 +192,7 @@ fn an_open_node_without_a_key_for_tokens_takes_api_keys() -> Result<()> {
         let create = ["token", "key", "create", "billing", "--publish", "orders.>"];
         let key = done(cluster, 0, &create).await?;
         takes(cluster, 0, &key, true).await?;
-        // It says who it is, and that allows no more than it says.
+        // The key identifies the caller, who gets only the key's grants.
         let elsewhere = publish(cluster, 0, "chat.7", &key).await?;
         ensure!(code(&elsewhere)? == "forbidden");
         ensure!(
@@ -242,7 +242,7 @@ fn a_key_that_nobody_could_use_is_not_made() -> Result<()> {
 
 type Admin = ClusterAdminClient<InterceptedService<Channel, Bearer>>;
 
-/// Shows a credential with each call.
+/// Adds a credential to each call.
 #[derive(Clone)]
 struct Bearer(String);
 
@@ -274,7 +274,7 @@ async fn revoke(cluster: &Cluster, at: usize, subject: &str) -> Result<()> {
     Ok(())
 }
 
-/// The last words of a stream or poll that waits for a message.
+/// Waits on a stream or poll and returns its final output.
 async fn waits(cluster: &Cluster, at: usize, path: &str, credential: &str) -> Result<String> {
     let bearer = format!("Bearer {credential}");
     let headers = [("authorization", bearer.as_str())];
@@ -289,7 +289,7 @@ async fn waits(cluster: &Cluster, at: usize, path: &str, credential: &str) -> Re
     .await
 }
 
-/// What a credential holds open on all nodes ends, with the reason, once `revoke` takes it back.
+/// Verifies that `revoke` ends a credential's sessions on all nodes, with the reason.
 async fn all_end(
     cluster: &Cluster,
     credential: &str,
@@ -366,7 +366,7 @@ fn s19_of_polls_that_wait_at_one_place_only_the_revoked_end() -> Result<()> {
             cluster.sessions(0, 4).await?;
             revoke(cluster, 0, "ben").await?;
             hears.await?;
-            // The message comes before her poll looks at her token again.
+            // The message arrives before the poll rechecks its token.
             revoke(cluster, 0, "dora").await?;
             until("the revocation", SOON, || async {
                 let asked = get(cluster, "/v1/poll?topic=orders.new", Some(&dora)).await?;
@@ -427,12 +427,13 @@ fn s19_what_a_revoked_credential_opened_ends_on_all_nodes() -> Result<()> {
         };
         Box::pin(all_end(cluster, &key, revoke_key)).await?;
 
-        // A node that was away meanwhile knows of it before it serves; others are as good as they were.
+        // A node that was down learns of the revocation before it serves. Other subjects are
+        // unaffected.
         let path = "/v1/poll?topic=orders.quiet";
         let carl = token("carl", json!({ "subscribe": ["orders.>"] }));
         ensure!(get(cluster, path, Some(&carl)).await?.status == 200);
         cluster.kill(0).await?;
-        // It may have led the metadata.
+        // The stopped node may have been the metadata leader.
         until("another leader", SOON, || revoke(cluster, 1, "carl")).await?;
         cluster.start_node(0).await?;
         for credential in [&carl, &anna, &key] {
@@ -440,7 +441,7 @@ fn s19_what_a_revoked_credential_opened_ends_on_all_nodes() -> Result<()> {
         }
         let ben = token("ben", json!({ "subscribe": ["orders.>"] }));
         ensure!(get(cluster, path, Some(&ben)).await?.status == 200);
-        // Who logs in again gets a token of a later second.
+        // A new login gets a token that is issued in a later second.
         until("the next second", SOON, || async {
             let claims =
                 json!({ "sub": "anna", "exp": now() + 600, "iat": now(), "fanfare": grants });
@@ -452,7 +453,7 @@ fn s19_what_a_revoked_credential_opened_ends_on_all_nodes() -> Result<()> {
     })
 }
 
-/// A WebSocket says it in its frame and by the code of its close.
+/// A WebSocket reports the reason both in a frame and in its close code.
 #[test]
 fn s19_a_socket_is_told_why_it_ends() -> Result<()> {
     let setup = setup(1);

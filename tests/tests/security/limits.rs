@@ -1,5 +1,5 @@
-//! How much one client may take: what is too much is refused by name, and others are served. Limits are lower
-//! here than any that somebody would set.
+//! Per-client limits: excess requests are rejected with the name of the limit, and other clients
+//! are still served. The limits here are lower than any realistic setting.
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
@@ -22,7 +22,8 @@ use ::http::Method;
 /// More requests than any of these limits lets through in the time they take.
 const MANY: u64 = 20_000;
 
-/// One node that everybody may read `public.…` of, with these limits, behind a proxy on loopback.
+/// Configures one node behind a loopback proxy, with these limits and anonymous reads of
+/// `public.…`.
 fn behind_a_proxy(edge: Edge) -> Setup {
     Setup {
         edge: Edge {
@@ -33,7 +34,7 @@ fn behind_a_proxy(edge: Edge) -> Setup {
     }
 }
 
-/// A stream for this address, as a proxy asks for it: open, or its refusal.
+/// Opens a stream for this client address, as a proxy would. Returns the stream or the error.
 async fn stream(
     cluster: &Cluster,
     address: &str,
@@ -149,7 +150,7 @@ fn s46_a_subject_is_known_by_hello_and_by_refresh_too() -> Result<()> {
             next.close().await
         })
         .await?;
-        // It has gone on as nobody's, and may become hers.
+        // The session continued anonymously, and may now authenticate as her.
         let third = Mutex::new(third);
         until("her place again", SOON, || async {
             let mut third = third.lock().await;
@@ -162,7 +163,7 @@ fn s46_a_subject_is_known_by_hello_and_by_refresh_too() -> Result<()> {
     })
 }
 
-/// Asks until it is told `rate_limited`, as these addresses in turn; how often it was served.
+/// Sends requests from these addresses until one gets `rate_limited`. Returns how many were served.
 async fn until_refused(cluster: &Cluster, address: impl Fn(u64) -> String) -> Result<u64> {
     for asked in 0..MANY {
         let address = address(asked);
@@ -189,9 +190,9 @@ fn s47_an_address_is_the_one_that_a_trusted_proxy_has_seen() -> Result<()> {
         ..Edge::default()
     };
     Cluster::run_with(behind_a_proxy(limits()), async |cluster| {
-        // What stands to the left was written by the client.
+        // Entries to the left of the last one are supplied by the client.
         until_refused(cluster, |n| format!("198.51.100.{}, 192.0.2.1", n % 250)).await?;
-        // A network of IPv6 is one client.
+        // An IPv6 network counts as one client.
         until_refused(cluster, |n| format!("2001:db8::{:x}", n + 1)).await?;
         let other = [("x-forwarded-for", "192.0.2.2")];
         let edge = &cluster.node(0).edge;
@@ -213,7 +214,7 @@ fn s46_connections_of_an_address_have_a_bound() -> Result<()> {
     let mut setup = setup(1);
     setup.edge.trusted_proxies = vec!["10.0.0.0/8".to_owned()];
     setup.edge.per_ip.connections = 3;
-    // None of them says anything.
+    // These clients never send `hello`.
     setup.edge.hello_timeout = 10 * SOON;
     Cluster::run_with(setup, async |cluster| {
         let edge = &cluster.node(0).edge;
@@ -245,7 +246,7 @@ fn s46_connections_of_an_address_have_a_bound() -> Result<()> {
 #[test]
 fn s49_what_a_subject_publishes_too_fast_is_refused_and_never_delivered() -> Result<()> {
     let mut setup = setup(1);
-    // However slowly: each has a few.
+    // Even at the lowest rate, each subject has a small burst allowance.
     setup.edge.per_subject.publish_bytes = 1;
     Cluster::run_with(setup, async |cluster| {
         let (anna, bert) = (token("anna", Value::Null), token("bert", Value::Null));
@@ -291,7 +292,7 @@ fn s08_before_welcome_a_frame_is_small() -> Result<()> {
                 WsEvent::Cut => anyhow::bail!("cut"),
             }
         }
-        // Whoever has said who it is need not wait for the answer.
+        // A client that has sent its token need not wait for the response.
         let mut ws = Ws::open(edge, "").await?;
         let anna = token("anna", Value::Null);
         ws.send(&json!({ "type": "hello", "token": anna })).await?;
@@ -322,7 +323,7 @@ fn who_may_not_read_a_topic_of_the_url_is_not_welcomed() -> Result<()> {
 fn s39_a_flood_of_frames_that_say_nothing_ends_the_session() -> Result<()> {
     closed(1, async |cluster| {
         let edge = &cluster.node(0).edge;
-        // Pings, then the parts of a message that never comes, each masked with nothing.
+        // Pings, then fragments of a message that never completes, all with a zero mask.
         let ping = [0x89, 0x80, 0, 0, 0, 0].repeat(100_000);
         let begins = [0x01, 0x80, 0, 0, 0, 0];
         let parts = [&begins[..], &[0x00, 0x80, 0, 0, 0, 0].repeat(100_000)].concat();
@@ -338,7 +339,7 @@ fn s39_a_flood_of_frames_that_say_nothing_ends_the_session() -> Result<()> {
             };
             let heard = async {
                 let mut all = Vec::new();
-                // A reset after the last word is an end, too.
+                // A reset after the last frame also counts as a close.
                 read.read_to_end(&mut all).await.ok();
                 all
             };
@@ -362,7 +363,7 @@ fn s39_a_flood_of_frames_that_say_nothing_ends_the_session() -> Result<()> {
 
 #[test]
 fn what_is_published_after_a_login_is_counted_as_its_subjects() -> Result<()> {
-    // Without a token everything is allowed here, so there is something to publish before.
+    // The node is open, so that the client can publish before it sends a token.
     let mut setup = setup(1);
     setup.closed = false;
     Cluster::run_with(setup, async |cluster| {

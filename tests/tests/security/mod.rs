@@ -1,4 +1,4 @@
-//! What callers may do, and what they may not: a story for each threat, named by its number.
+//! Security tests: one for each threat, named after its number.
 
 mod alone;
 mod asked;
@@ -44,12 +44,12 @@ use serde_json::{Value, json};
 
 use ::http as http_;
 
-/// What the nodes and the issuer of these stories share.
+/// The secret shared by the nodes and the token issuer of these tests.
 const SECRET: &str = "a-secret-of-stories-that-has-32-bytes-and-more";
 
 const SOON: Duration = Duration::from_secs(60);
 
-/// Nodes that let nobody do anything without a token, but read `public.…`.
+/// Configures nodes that require a token for everything except reading `public.…`.
 fn setup(nodes: usize) -> Setup {
     let patterns = |patterns: &[&str]| patterns.iter().map(|one| (*one).to_owned()).collect();
     Setup {
@@ -81,7 +81,7 @@ fn now() -> u64 {
     since.map_or(0, |since| since.as_secs())
 }
 
-/// A token as an application issues it, good for an hour. `null` grants: none are in it.
+/// Signs a token that is valid for an hour. With `null` grants, the token has none.
 fn token(subject: &str, grants: Value) -> String {
     let mut claims = json!({ "sub": subject, "exp": now() + 3_600 });
     if !grants.is_null() {
@@ -90,7 +90,8 @@ fn token(subject: &str, grants: Value) -> String {
     signed(&json!({ "alg": "HS256", "typ": "JWT" }), &claims)
 }
 
-/// A token with this head and these claims, signed with the right secret, whatever the head says.
+/// Signs this header and these claims with the correct secret, regardless of the header's
+/// algorithm.
 fn signed(head: &Value, claims: &Value) -> String {
     let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
     let text = format!("{}.{}", part(head), part(claims));
@@ -99,8 +100,8 @@ fn signed(head: &Value, claims: &Value) -> String {
     format!("{text}.{mark}")
 }
 
-/// A request with a token, if there is one. A busy machine may have no leader for a moment, which says nothing
-/// of the token.
+/// Sends a request with an optional token. Retries if a busy machine has no leader for a moment,
+/// because that is unrelated to the token.
 async fn ask(
     cluster: &Cluster,
     method: Method,
@@ -130,7 +131,7 @@ async fn publish(cluster: &Cluster, topic: &str, token: Option<&str>) -> Result<
     ask(cluster, Method::POST, &path, token, "hello").await
 }
 
-/// The code of a refusal.
+/// Returns the code of an error response.
 fn code(answer: &Answer) -> Result<String> {
     let body = answer.json()?;
     let code = body["code"].as_str();

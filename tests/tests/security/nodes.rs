@@ -1,4 +1,4 @@
-//! Nodes that prove who they are, and whoever else reaches their port.
+//! Mutual TLS between nodes, and other callers on the peer port.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -45,7 +45,8 @@ async fn known(node: &Process) -> Result<Vec<String>> {
     Ok(view.nodes.into_iter().map(|node| node.name).collect())
 }
 
-/// The gRPC status of a call with this message, by HTTP/2; empty: of no gRPC.
+/// Makes a call over HTTP/2 and returns its gRPC status, which is empty if the response is not
+/// gRPC.
 async fn call(stream: Stream, path: &str, message: &[u8]) -> Result<String> {
     let (mut to, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
@@ -90,12 +91,12 @@ fn nodes_with_certificates_are_a_cluster_and_let_in_whoever_has_one() -> Result<
         let at = cluster.add_prepared("n4", |node| proves(node, &certificates, "n4"))?;
         cluster.nodes[at].ready().await?;
         ensure!(known(&cluster.nodes[0]).await?.len() == 4);
-        // Another authority's word is nothing here; that it calls the cluster by its name, neither.
+        // A certificate from another CA is rejected, even if it names this cluster.
         let strangers = Certificates::make(&dir.path().join("strangers"), &["n5", "n6"])?;
         let at = cluster.add_prepared("n5", |node| proves(node, &strangers, "n5"))?;
         let log = alone(&cluster.nodes[at]).await?;
         ensure!(log.contains("TLS: "), "{log}");
-        // In cleartext it is not even heard.
+        // A cleartext node cannot connect at all.
         let at = cluster.add_prepared("n6", |_| {})?;
         alone(&cluster.nodes[at]).await?;
         ensure!(known(&cluster.nodes[0]).await?.len() == 4);
@@ -103,7 +104,7 @@ fn nodes_with_certificates_are_a_cluster_and_let_in_whoever_has_one() -> Result<
     })
 }
 
-/// Waits until a node says that it finds no cluster; its log.
+/// Waits until a node reports that it finds no cluster, and returns its log.
 async fn alone(node: &Process) -> Result<String> {
     until("a word of it", SOON, || async {
         let answer = http::get(&node.ops, "/readyz").await?;
@@ -186,7 +187,7 @@ fn s64_what_nodes_ask_each_other_is_served_to_them_alone() -> Result<()> {
             let status = plainly(&node.peer, path, b"").await?;
             ensure!(status == ABSENT, "{path} for nodes: {status}");
         }
-        // A cluster is made once.
+        // A cluster can be initialized only once.
         let again = http::post(&node.ops, "/cluster/init?shards=4", "text/plain", "").await?;
         ensure!(again.status == 409, "{again:?}");
         ensure!(known(node).await? == ["n1"]);

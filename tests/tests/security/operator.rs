@@ -1,4 +1,4 @@
-//! The operator's listener with a token: whoever balances clients needs none, all others do.
+//! The ops listener with a token: load balancer health checks need none, and all other routes do.
 
 use std::path::Path;
 use std::process::Command;
@@ -39,12 +39,12 @@ fn s67_the_operators_listener_may_ask_for_a_token() -> Result<()> {
             ensure!(asked(method, path, &wrong).await? == 401, "{path}");
         }
         ensure!(asked(Method::GET, "/metrics", &[with]).await? == 200);
-        // What changes something is no GET, and pages of browsers do not get here at all.
+        // GET never changes state, and requests from browser pages are rejected.
         ensure!(asked(Method::GET, "/cluster/init?shards=4", &[with]).await? == 405);
         let page = ("origin", "http://localhost");
         ensure!(asked(Method::GET, "/metrics", &[with, page]).await? == 403);
 
-        // The commands bring it. The cluster is there, which only who is let in is told.
+        // The commands send the token. Only an authorized caller learns that the cluster exists.
         let binary = binary()?;
         let init = |token: Option<&str>| -> Result<String> {
             let mut command = Command::new(&binary);

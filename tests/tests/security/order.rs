@@ -1,5 +1,5 @@
-//! A publisher that sends more than it may: the node refuses some of it for a moment, and all of it comes in
-//! its order.
+//! A publisher exceeds its rate limit. Some messages are temporarily rejected, but all are stored
+//! in order.
 
 use std::process::Stdio;
 
@@ -18,7 +18,7 @@ use tokio::process::Command;
 
 use super::{SOON, get, http_, setup, token};
 
-/// Messages a second of one subject, and twice as many at once.
+/// The rate limit per subject, in messages per second. The burst is twice that.
 const LIMIT: u32 = 15;
 const MANY: u64 = 150;
 
@@ -96,7 +96,7 @@ fn a_publisher_that_is_told_to_wait_keeps_its_order_on_every_way() -> Result<()>
             for one in &mut pending {
                 one.outcome().await?;
             }
-            // One after the other they may be slow enough.
+            // Sequential HTTP requests may be slow enough to stay under the limit.
             let refused = via == Via::Http || publisher.sent_again() > 0;
             ensure!(refused, "{subject}: none was refused");
             ensure!(publisher.overtaken() == 0, "{subject}");

@@ -1,4 +1,4 @@
-//! docs/security.md begins with commands: they are run as they are typed, at ports of this machine.
+//! Runs the commands at the start of docs/security.md verbatim, on local ports.
 
 use std::process::Command;
 
@@ -17,7 +17,8 @@ fn a_topic_is_secured_as_the_page_says() -> Result<()> {
     let local = || Ok::<_, anyhow::Error>(format!("127.0.0.1:{}", free_port()?));
     let (edge, grpc, peer, ops) = (local()?, local()?, local()?, local()?);
     let typed = typed.replace("localhost:8080", &edge);
-    // What was begun is ended, and a stranger is asked who it is. Not every machine has openssl.
+    // The script stops its background jobs and checks that an anonymous request is rejected. It has
+    // a fallback because openssl may not be installed.
     let script = format!(
         "set -e\ntrap 'kill $(jobs -p); wait' EXIT\n\
          openssl() {{ command openssl \"$@\" 2>/dev/null || printf '%064d' 7; }}\n{typed}\necho\n\

@@ -1,5 +1,5 @@
-//! What pages of others can do in a browser that has been here: nothing, and what people write opens no element
-//! in anybody's page.
+//! Browser attacks: cross-origin pages can do nothing, and user content cannot inject HTML
+//! elements.
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
@@ -101,7 +101,7 @@ fn s75_a_name_that_was_rebound_opens_nothing() -> Result<()> {
                     "{host}{path}: {status} {body}"
                 );
             }
-            // Balancers ask whether it is there by whatever name they have.
+            // Load balancers may use any host name for health checks.
             ensure!(ask(&host, "GET /").await?.0 == 200);
         }
         for host in ["127.0.0.1", "[::1]:8080", "10.0.0.7", "localhost"] {
@@ -266,7 +266,7 @@ fn s73_what_people_write_opens_no_element() -> Result<()> {
                 ensure!(elements(&calm) == elements(&told), "{kind}: {told}");
             }
         }
-        // Names that are allowed, and stand in attributes.
+        // These names are valid, and appear in attributes.
         for (at, name) in ["a\"onclick=alert(1)", "a'b", "<img", "a&lt;b"]
             .into_iter()
             .enumerate()
@@ -282,7 +282,7 @@ fn s73_what_people_write_opens_no_element() -> Result<()> {
                 "{told}"
             );
         }
-        // As it is only where an operator has said so.
+        // Content is left unescaped only where an operator has configured that.
         let verbatim = pb::Rules {
             html: pb::Html::Verbatim.into(),
             ..pb::Rules::default()
@@ -340,7 +340,7 @@ fn s74_every_answer_says_what_browsers_may_do_with_it() -> Result<()> {
                 ensure!(head.contains("content-security-policy: "), "{what}: {head}");
             }
         }
-        // The page of `dev` works without a net.
+        // The `dev` page works offline.
         let page = client.ask("GET /", "", b"").await?;
         ensure!(
             page.head

@@ -1,5 +1,5 @@
-//! Bytes that could be taken for something else on their way: payloads, names, cursors, numbers, messages of
-//! gRPC. They come as they were sent, or are refused by name.
+//! Input that could be misinterpreted in transit: payloads, names, cursors, numbers and gRPC
+//! messages. It is either delivered unchanged or rejected with a specific error.
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use ::http::{Method, Request};
 use super::SOON;
 use super::alone::{alone, flat};
 
-/// What a stream of events would take for the end of a line, of an event, or for a field.
+/// Payloads that an event stream could mistake for a line end, an event end or a field.
 const TRICKY: [&[u8]; 12] = [
     b"a\rb",
     b"a\nb",
@@ -62,7 +62,7 @@ fn s41_a_payload_is_one_event_with_the_same_bytes() -> Result<()> {
                 }
             }
         }
-        // The same as HTML, whose lines are lines of the stream.
+        // Repeat this for HTML, whose lines become lines of the stream.
         let path = "/v1/sse?topic=text&from=earliest&format=html";
         let mut body = http::open(&node.edge, Method::GET, path, &[], Bytes::new()).await?;
         let (mut parser, mut events) = (Parser::default(), Vec::new());
@@ -136,7 +136,7 @@ fn s42_what_describes_a_message_adds_no_line() -> Result<()> {
             }
         }
         ensure!(!cluster.topic_exists("news").await?);
-        // What a tag says is any text, and comes as such.
+        // A tag value can be any text, and is delivered unchanged.
         for text in evil {
             let path = format!("/v1/publish?topic=tagged&timeout=30&tag=a:{}", encode(text));
             let answer = http::post(edge, &path, "text/plain", "x").await?;
@@ -197,7 +197,7 @@ fn s43_a_cursor_that_is_not_ours_is_refused_or_leads_to_an_honest_answer() -> Re
         for cursor in wrong {
             let answer = poll(&cursor).await?;
             let body = answer.json()?;
-            // Its last letter has bits that mean nothing.
+            // The cursor's last character has unused bits.
             let same = answer.status == 200 && body["items"].as_array().map(Vec::len) == Some(2);
             let refused = answer.status == 400 && body["code"] == "bad_cursor";
             ensure!(
@@ -205,7 +205,7 @@ fn s43_a_cursor_that_is_not_ours_is_refused_or_leads_to_an_honest_answer() -> Re
                 "{cursor}: {body}"
             );
         }
-        // Far beyond the head, and of another cluster: what was missed is told.
+        // Positions far beyond the head or from another cluster produce a gap.
         for from in [
             format!("1-{}", u64::MAX),
             format!("{}-1", u64::MAX),
@@ -265,7 +265,7 @@ fn s44_a_number_is_in_its_range_or_refused() -> Result<()> {
     })
 }
 
-/// Sends bytes as the messages of a call, and gives its status.
+/// Sends raw bytes as the messages of a call, and returns its status.
 async fn call(address: &str, method: &str, body: Vec<u8>) -> Result<u32> {
     let io = TokioIo::new(TcpStream::connect(address).await?);
     let (mut client, connection) =
@@ -291,7 +291,7 @@ async fn call(address: &str, method: &str, body: Vec<u8>) -> Result<u32> {
     Ok(known)
 }
 
-/// A message behind its prefix.
+/// Adds the gRPC length prefix to a message.
 fn message(bytes: &[u8]) -> Vec<u8> {
     let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
     [&[0][..], &length.to_be_bytes(), bytes].concat()
@@ -301,9 +301,9 @@ fn message(bytes: &[u8]) -> Vec<u8> {
 fn s45_a_message_of_grpc_that_is_none_has_a_status() -> Result<()> {
     alone(async |node| {
         let grpc = &node.node.grpc;
-        // A draft (1) whose topic (1) is no text.
+        // A draft (1) whose topic (1) is not UTF-8.
         let no_text = [&[0x0a, 4, 0x0a, 2][..], b"\xff\xfe"].concat();
-        // Groups within groups, which nobody knows.
+        // Deeply nested unknown groups.
         let deep = [vec![0x0a, 0], vec![0x7b; 100_000]].concat();
         // Topics (1) without a name.
         let many = [0x0a, 0].repeat(400_000);

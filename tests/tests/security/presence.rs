@@ -1,4 +1,4 @@
-//! Who may join, as whom, and who may see that.
+//! Presence permissions: who may join, under which identity, and who may see the members.
 
 use anyhow::{Result, ensure};
 use fanfare_tests::cluster::Cluster;
@@ -15,7 +15,7 @@ async fn ask(ws: &mut Ws, frame: Value) -> Result<Value> {
     ws.frame().await
 }
 
-/// Waits until somebody who may see them is told these members of `chat.7`.
+/// Waits until an authorized viewer sees these members in `chat.7`.
 async fn until_members(cluster: &Cluster, count: u64, members: Value) -> Result<()> {
     let viewer = token("viewer", json!({"presence": ["chat.7"]}));
     until("the members", SOON, || async {

@@ -1,5 +1,5 @@
-//! What a node keeps to itself: nothing that people send is in its log, its numbers or its refusals, and nobody
-//! writes lines there.
+//! Client data never appears in a node's logs, metrics or errors, and clients cannot forge log
+//! lines.
 
 use std::path::Path;
 use std::process::Command;
@@ -18,7 +18,7 @@ use ::http::Method;
 
 use super::{SECRET, SOON, token};
 
-/// A node that asks for tokens from who has one, and says all that it could.
+/// Runs a test with a node that verifies the tokens presented to it and logs at its most verbose.
 fn talkative(story: impl AsyncFnOnce(&Process) -> Result<()>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -42,7 +42,7 @@ fn s68_what_people_send_is_nowhere_but_with_readers() -> Result<()> {
         let (payload, key) = ("marked-payload", "marked-key");
         let rights = json!({ "publish": ["marked.>"], "subscribe": ["marked.>"] });
         let good = token("marked-subject", rights);
-        // Its last letters: what is left is no token, and looks like one.
+        // Replace the last characters, so that the token is invalid but still looks like one.
         let bad = format!("{}marked", &good[..good.len() - 6]);
         let mut refusals = String::new();
         let posts = [
@@ -207,7 +207,7 @@ fn s69_nobody_writes_lines_into_the_log() -> Result<()> {
         ws.frame().await?;
         http::publish(edge, "news", evil).await?;
 
-        // What a person sees of it in a terminal is no command to that.
+        // Terminal control sequences in a message must not reach the terminal.
         let mut sub = Command::new(binary()?);
         sub.args(["sub", "news", "--from=earliest", "--until-head", "--url"]);
         let shown = sub.arg(format!("http://{edge}")).output()?;

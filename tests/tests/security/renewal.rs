@@ -1,4 +1,4 @@
-//! Whose tokens are taken back goes on with the next one, once it is there.
+//! A client whose token is revoked continues with the next token once it is available.
 
 mod client;
 

@@ -1,4 +1,4 @@
-//! Requests that no honest client writes, over HTTP/1.1: refused, or cut, and nothing of them is placed.
+//! Malicious HTTP/1.1 requests are rejected or disconnected, and nothing in them is published.
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_tests::cluster::Cluster;
@@ -11,11 +11,11 @@ use tokio::net::TcpStream;
 use super::SOON;
 use super::alone::{alone, flat};
 
-/// A request that must not run, wherever it stands.
+/// A smuggled request that must never be executed.
 const HIDDEN: &str =
     "POST /v1/publish?topic=hidden HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx";
 
-/// Sends bytes as they are, and gives all that comes back until the node closes.
+/// Sends raw bytes and returns everything received until the node closes the connection.
 async fn said(address: &str, bytes: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(bytes.as_bytes()).await?;
@@ -34,7 +34,8 @@ fn s30_a_request_hides_no_other() -> Result<()> {
         };
         let ended = format!("0\r\n\r\n{HIDDEN}");
         let (whole, inside) = (ended.len(), HIDDEN.len());
-        // Proxies may see other ends than the node: then it answers once, and closes.
+        // A proxy could disagree about where these requests end, so the node responds once and
+        // closes.
         let two_ends = [
             post(
                 &format!("Content-Length: {whole}\r\nTransfer-Encoding: chunked\r\n"),
@@ -125,7 +126,7 @@ fn s31_a_head_has_a_size_and_names_no_second_host() -> Result<()> {
                 "{status}: {answer}"
             );
         }
-        // Monitors of old ask so, and are no browsers.
+        // Old monitoring tools send such requests; browsers do not.
         let answer = said(edge, "GET /v1/poll?topic=news HTTP/1.0\r\n\r\n").await?;
         ensure!(answer.starts_with("HTTP/1.0 200 "), "{answer}");
         Ok(())
@@ -139,7 +140,7 @@ fn s32_a_body_takes_no_more_than_it_may() -> Result<()> {
         let publish = "POST /v1/publish?topic=news";
         let text = "Content-Type: text/plain\r\n";
         let bodies = flat(node, async || {
-            // 1 GiB of zeros, if somebody unpacked it.
+            // This stands for a body that would decompress to 1 GiB of zeros.
             let bomb = vec![0; 1 << 20];
             let packed = format!("{text}Content-Encoding: gzip\r\n");
             let mut client = Plain::open(edge).await?;
@@ -162,7 +163,7 @@ fn s32_a_body_takes_no_more_than_it_may() -> Result<()> {
     })
 }
 
-/// Sends pieces of a body until the node has enough.
+/// Sends body chunks until the node stops accepting them.
 async fn endless(edge: &str) -> Result<()> {
     let (mut reads, mut writes) = TcpStream::connect(edge).await?.into_split();
     let head = "POST /v1/publish?topic=news HTTP/1.1\r\nHost: localhost\r\n\

@@ -14,7 +14,7 @@ use super::{ask, closed, code, get, publish, token};
 
 use ::http::Method;
 
-/// A refusal comes at once.
+/// The timeout for a rejection, which is expected at once.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 #[test]
@@ -43,7 +43,7 @@ fn s22_a_topic_without_a_grant_looks_the_same_whether_it_exists_or_not() -> Resu
             }
             ensure!(said[0] == said[1], "{said:?}");
         }
-        // Rights are asked before the size of what is sent.
+        // Permissions are checked before the payload size.
         let large = "x".repeat(100 << 10);
         let path = "/v1/publish?topic=orders.new";
         let answer = ask(cluster, Method::POST, path, Some(&anna), &large).await?;
@@ -100,7 +100,7 @@ fn s24_a_name_has_one_spelling() -> Result<()> {
             let answer = get(cluster, &format!("/v1/poll?topic={name}"), Some(&token)).await?;
             ensure!(answer.status == 400, "{name}: {}", answer.text());
         }
-        // Decoded once: what is left is another name, or this one.
+        // The topic is percent-decoded exactly once.
         let twice = get(
             cluster,
             "/v1/poll?topic=user%252Eanna%252Einbox",
@@ -138,7 +138,7 @@ fn s25_one_forbidden_topic_refuses_a_request_and_one_subscription() -> Result<()
     })
 }
 
-/// A cursor is a claim, no right: whoever comes back with one is asked again, wherever that is.
+/// A cursor grants nothing: a resume is authorized again on every node.
 #[test]
 fn s26_a_resume_is_asked_for_its_rights_again() -> Result<()> {
     closed(3, async |cluster| {
@@ -160,7 +160,7 @@ fn s26_a_resume_is_asked_for_its_rights_again() -> Result<()> {
             for route in ["poll", "sse", "tail"] {
                 let path = format!("/v1/{route}?topic=chat.7&cursor={cursor}");
                 let headers = [("authorization", bearer.as_str())];
-                // What is open by mistake may have no end.
+                // A stream that is wrongly accepted might never end.
                 let what = format!("{route} of n{}", at + 1);
                 let answer = http::send(edge, Method::GET, &path, &headers, "");
                 let answer = soon(&what, PATIENCE, answer).await??;

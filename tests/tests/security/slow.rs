@@ -1,5 +1,5 @@
-//! Clients that say or take next to nothing: each is given as long as its limit says, is told which one it was
-//! where it can hear, and leaves nothing behind. The limits are shorter here than any that somebody would set.
+//! Clients that send or read very slowly. Each is disconnected at its timeout, learns which one
+//! where possible, and leaks nothing. The timeouts here are shorter than any realistic setting.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,8 +23,8 @@ use super::http2::{PING, PREFACE, SETTINGS, frame};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// One open node with these limits, and with so many connections for the one address that all clients have here.
-/// So it shows whether those that are over have given back their places.
+/// Configures one open node with these limits and a connection limit for the clients' shared
+/// address, which reveals whether closed connections release their slots.
 fn node(edge: Edge, connections: u32) -> Setup {
     Setup {
         edge: Edge {
@@ -46,7 +46,7 @@ async fn number(cluster: &Cluster, name: &str) -> Result<f64> {
     number.with_context(|| format!("no {name}"))
 }
 
-/// Waits until a number of the node is this.
+/// Waits until a metric of the node has this value.
 async fn becomes(cluster: &Cluster, name: &str, wanted: f64) -> Result<()> {
     until(name, SOON, || async {
         let found = number(cluster, name).await?;
@@ -56,7 +56,7 @@ async fn becomes(cluster: &Cluster, name: &str, wanted: f64) -> Result<()> {
     .await
 }
 
-/// All that comes until the node closes. A reset is an end, too.
+/// Reads until the node closes or resets the connection.
 async fn rest(stream: &mut (impl AsyncRead + Unpin)) -> Result<String> {
     let mut all = Vec::new();
     soon("the end", SOON, stream.read_to_end(&mut all))
@@ -91,7 +91,7 @@ fn s54_who_says_nothing_is_closed_but_http2_may_be_silent() -> Result<()> {
         let mut patient = open(false).await?;
         let hello = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
         patient.write_all(&hello).await?;
-        // The second round finds the places of the first one free.
+        // The second round shows that the first one released its slots.
         for _ in 0..2 {
             // `\x16` begins a handshake of TLS.
             let says = [
@@ -124,7 +124,7 @@ fn s54_who_says_nothing_is_closed_but_http2_may_be_silent() -> Result<()> {
     })
 }
 
-/// Sends the head of a request and then its body, a byte at a time, until there is an answer.
+/// Sends a request head and then the body one byte at a time, until there is a response.
 async fn drips(edge: &str, head: &str, body: &str) -> Result<String> {
     let (mut reads, mut writes) = TcpStream::connect(edge).await?.into_split();
     let head = format!("POST {head} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000\r\n");
@@ -134,7 +134,7 @@ async fn drips(edge: &str, head: &str, body: &str) -> Result<String> {
             .await
             .ok();
         let mut tick = interval(SECOND / 10);
-        // Until nobody listens any more.
+        // Continue until the node stops reading.
         while writes.write_all(b"x").await.is_ok() {
             tick.tick().await;
         }
@@ -174,7 +174,7 @@ fn s56_a_body_that_does_not_come_is_not_waited_for() -> Result<()> {
     })
 }
 
-/// A subscriber of one topic for which the system keeps little.
+/// Opens a subscriber with a small receive buffer.
 async fn narrow(edge: &str, topic: &str) -> Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
     socket.set_recv_buffer_size(4 << 10)?;
@@ -221,7 +221,7 @@ fn s57_who_stops_reading_is_let_go_and_others_get_everything() -> Result<()> {
     })
 }
 
-/// A subscriber that takes lines as slowly as it likes. HTTP/1.0 has them come as they are.
+/// A subscriber that reads lines at its own pace. HTTP/1.0 avoids chunked encoding.
 struct Lines {
     stream: TcpStream,
     read: Vec<u8>,
@@ -247,7 +247,7 @@ impl Lines {
         Ok(Self { stream, read })
     }
 
-    /// The next line; `None`: it has ended, and what was cut off is no line.
+    /// Returns the next line, or `None` at the end of the stream. A partial line is discarded.
     async fn next(&mut self) -> Result<Option<Value>> {
         let end = loop {
             if let Some(end) = self.read.iter().position(|byte| *byte == b'\n') {
@@ -263,7 +263,7 @@ impl Lines {
     }
 }
 
-/// Where a subscriber stands. It may not get everything, but is told of each message that it does not.
+/// A subscriber's position. It may miss messages, but each one must be covered by a gap.
 struct Stand {
     last: String,
     missed: u64,
@@ -311,7 +311,7 @@ fn s58_who_reads_a_byte_at_a_time_is_told_what_it_missed_or_comes_back_for_it() 
             ..Edge::default()
         };
         let mut setup = node(edge, 0);
-        // A few messages of each topic.
+        // The budget holds only a few messages of each topic.
         setup.history_budget = Some(2 << 20);
         Cluster::run_with(setup, async |cluster| {
             let edge = &cluster.node(0).edge;
@@ -370,7 +370,7 @@ fn s58_who_reads_a_byte_at_a_time_is_told_what_it_missed_or_comes_back_for_it() 
 fn s59_who_answers_no_ping_is_let_go_and_who_is_only_slow_is_not() -> Result<()> {
     Cluster::run_with(node(Edge::default(), 0), async |cluster| {
         let edge = &cluster.node(0).edge;
-        // It reads all, and says nothing.
+        // This client reads everything and sends nothing.
         let (mut mute, _) = ws::raw(edge, "topic=quiet&heartbeat=5").await?;
         let mut slow = narrow(edge, "busy&heartbeat=5").await?;
         let payload = "x".repeat(32 << 10);
@@ -414,7 +414,7 @@ fn s59_who_answers_no_ping_is_let_go_and_who_is_only_slow_is_not() -> Result<()>
 fn s59_who_goes_in_the_middle_of_an_upgrade_leaves_nothing() -> Result<()> {
     const AT_ONCE: u32 = 50;
     let edge = Edge {
-        // Whoever had not gone would stay.
+        // With these timeouts, a connection that was not cleaned up would stay open.
         header_timeout: 10 * SOON,
         hello_timeout: 10 * SOON,
         ..Edge::default()
@@ -438,7 +438,7 @@ fn s59_who_goes_in_the_middle_of_an_upgrade_leaves_nothing() -> Result<()> {
             }
         }
         becomes(cluster, "fanfare_sessions", 0.0).await?;
-        // All of their places are free.
+        // All of their slots must be free again.
         let all = || async {
             let some = (0..AT_ONCE).map(|_| Ws::open(edge, ""));
             try_join_all(some).await

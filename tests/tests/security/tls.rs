@@ -1,4 +1,4 @@
-//! Clients over TLS, with the commands and programs that people have.
+//! Clients over TLS, using our commands and common third-party programs.
 
 use std::fs;
 use std::path::Path;
@@ -18,7 +18,7 @@ use tokio::process::Command;
 use ::http::Method;
 
 const SOON: Duration = Duration::from_secs(120);
-/// Files are read each minute.
+/// Long enough for a certificate reload, which happens every minute.
 const MINUTE: Duration = Duration::from_secs(150);
 
 fn told(story: impl Future<Output = Result<()>>) -> Result<()> {
@@ -45,7 +45,7 @@ async fn node(dir: &Path, certificates: &Certificates, env: &[(&str, &str)]) -> 
     Ok(node)
 }
 
-/// Runs a command to its end, over TLS unless it says otherwise.
+/// Runs a command to completion, over TLS unless its arguments override that.
 async fn fanfare(node: &Process, certificates: &Certificates, args: &[&str]) -> Result<Output> {
     let mut command = Command::new(binary()?);
     command
@@ -93,7 +93,7 @@ fn every_command_speaks_tls_and_the_doctor_finds_nothing_wrong() -> Result<()> {
             ];
             ensure!(run(&args).await?.contains("hello"), "{transport}");
         }
-        // These ask each node at the address that it tells.
+        // These commands contact each node at its advertised address.
         for args in [
             &["top", "--json"][..],
             &["sessions", "--json"],
@@ -179,7 +179,7 @@ fn a_port_may_take_both_while_clients_move_and_says_how_many_are_left() -> Resul
 fn curl_speaks_http_2_over_tls() -> Result<()> {
     let version = std::process::Command::new("curl").arg("--version").output();
     if !version.is_ok_and(|said| String::from_utf8_lossy(&said.stdout).contains("HTTP2")) {
-        // Not every machine has one that can.
+        // Skip the test if curl is missing or lacks HTTP/2.
         return Ok(());
     }
     told(async {
@@ -215,7 +215,7 @@ fn s66_certificates_are_renewed_by_their_files_and_broken_ones_change_nothing() 
         let dir = tempfile::tempdir()?;
         let old = Certificates::make(&dir.path().join("certs"), &["n1"])?;
         let new = Certificates::make(&dir.path().join("renewed"), &["n1"])?;
-        // The port for backends has files of its own.
+        // The gRPC port has its own certificate files.
         let own = Certificates::make(&dir.path().join("grpc"), &["n1"])?;
         let mut node = Process::alone(dir.path())?;
         for (name, path) in old

@@ -1,4 +1,4 @@
-//! Which tokens are good: signatures, heads and claims.
+//! Token validation: signatures, headers and claims.
 
 use std::time::Duration;
 
@@ -25,14 +25,14 @@ fn claims() -> Value {
     json!({ "sub": "anna", "exp": now() + 600 })
 }
 
-/// The same claims with one of them as it is given.
+/// Returns the default claims with one of them replaced.
 fn with(name: &str, value: Value) -> Value {
     let mut claims = claims();
     claims[name] = value;
     claims
 }
 
-/// Which of these tokens are not refused with `code`.
+/// Returns the tokens that are not rejected with `code`.
 async fn taken(
     cluster: &Cluster,
     tokens: impl IntoIterator<Item = (String, String)>,
@@ -74,7 +74,7 @@ fn s04_a_bad_token_is_refused_where_none_is_needed() -> Result<()> {
         ensure!(get(cluster, path, None).await?.status == 200);
         let answer = get(cluster, path, Some("a.b.c")).await?;
         ensure!(code(&answer)? == "unauthenticated");
-        // For a proxy that asks for a password.
+        // Basic credentials are meant for a proxy that requires a password.
         let basic = [("authorization", "Basic YW5uYTpzZWNyZXQ=")];
         let edge = &cluster.node(0).edge;
         let answer = http::send(edge, ::http::Method::GET, path, &basic, "").await?;
@@ -118,7 +118,7 @@ fn s09_no_byte_of_a_token_can_be_changed() -> Result<()> {
         for at in 0..good.len() {
             let mut bytes = good.clone().into_bytes();
             bytes[at] = if bytes[at] == b'A' { b'B' } else { b'A' };
-            // The last character of 32 bytes in base64 has two bits that say nothing.
+            // The last character of 32 bytes in base64 has two unused bits.
             if at + 1 < good.len() {
                 tokens.push((format!("byte {at}"), String::from_utf8(bytes)?));
             }
@@ -144,7 +144,7 @@ fn s10_s11_s12_a_head_names_no_key_and_no_algorithm_but_ours() -> Result<()> {
         let tokens = heads.map(|(what, head)| (what.to_owned(), signed(&head, &claims())));
         let taken = taken(cluster, tokens, "unauthenticated").await?;
         ensure!(taken.is_empty(), "{taken:#?}");
-        // Of a secret the name does not matter, and nothing that a head names is opened.
+        // The key id is ignored for a secret, and no path or URL in a header is ever opened.
         for head in [
             json!({ "alg": "HS256", "kid": "../../dev/null" }),
             json!({ "alg": "HS256", "jku": "http://127.0.0.1:9/", "x5u": "http://127.0.0.1:9/" }),
@@ -213,7 +213,7 @@ fn s14_an_issuer_and_an_audience_that_are_named_must_be_right() -> Result<()> {
         let tokens = cases.map(|(what, claims)| (what.to_owned(), signed(&head(), &claims)));
         let taken = taken(cluster, tokens, "unauthenticated").await?;
         ensure!(taken.is_empty(), "{taken:#?}");
-        // Who has the secret need not say them.
+        // Tokens signed with the secret need not have these claims.
         for claims in [claims(), with("aud", json!(["shop", "push"]))] {
             let token = signed(&head(), &claims);
             ensure!(get(cluster, READ, Some(&token)).await?.status == 200);
@@ -273,7 +273,7 @@ fn s16_weak_keys_start_no_node() -> Result<()> {
 #[test]
 fn s17_what_a_token_opened_ends_with_it() -> Result<()> {
     closed(1, async |cluster| {
-        // Long enough for a busy machine to open all of it.
+        // Long enough for a busy machine to open all the sessions.
         let short = signed(&head(), &with("exp", json!(now() + 20)));
         let edge = &cluster.node(0).edge;
         let mut ws = Ws::open(edge, "").await?;
@@ -288,7 +288,7 @@ fn s17_what_a_token_opened_ends_with_it() -> Result<()> {
         let sse = format!("/v1/sse?topic=user.anna.inbox&token={short}");
         let tail = "/v1/tail?topic=user.anna.inbox";
         let poll = "/v1/poll?topic=user.anna.inbox&from=latest&wait=40";
-        // Each answer ends by itself, and the last word says why.
+        // Each response ends by itself, and its last event gives the reason.
         let (sse, tail, poll) = tokio::try_join!(
             get(cluster, &sse, None),
             get(cluster, tail, Some(&short)),
@@ -327,7 +327,7 @@ fn s18_a_session_goes_on_with_a_new_token_of_the_same_person() -> Result<()> {
                 .await?;
             ensure!(ws.frame().await?["type"] == "subscribed");
         }
-        // A bad one changes nothing.
+        // An invalid token leaves the session unchanged.
         ws.send(&json!({ "type": "refresh", "id": 3, "token": "a.b.c" }))
             .await?;
         let bad = ws.frame().await?;
@@ -350,7 +350,7 @@ fn s18_a_session_goes_on_with_a_new_token_of_the_same_person() -> Result<()> {
         }
         let items = ws.frame().await?;
         ensure!(items["items"][0]["topic"] == "user.anna.inbox", "{items}");
-        // Somebody else ends it.
+        // A token for another subject ends the session.
         let eve = token("eve", json!({ "subscribe": ["user.>"] }));
         ws.send(&json!({ "type": "refresh", "id": 5, "token": eve }))
             .await?;
@@ -388,7 +388,8 @@ fn s82_a_token_of_any_issuer_opens_its_own_topics_alone() -> Result<()> {
     })
 }
 
-/// A node that is open checks the tokens it is shown, and counts who will be refused once it is closed.
+/// An open node verifies the tokens presented to it, and counts the requests that closing it would
+/// reject.
 #[test]
 fn s79_an_open_node_with_a_key_counts_who_shows_none() -> Result<()> {
     let open = Setup {
@@ -405,7 +406,7 @@ fn s79_an_open_node_with_a_key_counts_who_shows_none() -> Result<()> {
         ensure!(count(ASKED).await? == 0.0);
         ensure!(publish(cluster, "chat.7", None).await?.status == 200);
         ensure!(count(ASKED).await? == 1.0);
-        // What stays allowed is not counted, nor who shows a token.
+        // Requests that would still be allowed, and those with a token, are not counted.
         ensure!(
             get(cluster, "/v1/poll?topic=public.news", None)
                 .await?

@@ -1,5 +1,5 @@
-//! fanfare: WebSocket and polls, and publishing on a gRPC stream. SSE and publishing over HTTP need nothing
-//! of their own.
+//! The fanfare driver: WebSocket, polls, and publishing on a gRPC stream. SSE and HTTP publishing
+//! use the generic sessions.
 
 use crate::grpc::Grpc;
 use crate::http::answer;
@@ -11,7 +11,7 @@ pub fn websocket(topic: &str, resume: Option<&str>) -> Box<dyn Session> {
     Box::new(WebSocket::new(&path, "", TEXT, Items::default()))
 }
 
-/// What a subscriber over WebSocket reads; what it wants stands in its URL.
+/// A WebSocket subscriber. Its subscription is in the URL.
 #[derive(Default)]
 struct Items {
     cursor: Vec<u8>,
@@ -51,14 +51,14 @@ pub fn grpc() -> Box<dyn Session> {
     ))
 }
 
-/// `PublishStreamRequest`s and the answers to them.
+/// Sends `PublishStreamRequest`s and reads their responses.
 #[derive(Default)]
 struct Drafts {
     published: usize,
     draft: Vec<u8>,
 }
 
-/// Appends a number as Protobuf has it: seven bits a byte, the lowest first.
+/// Appends a Protobuf varint: seven bits per byte, least significant first.
 fn varint(out: &mut Vec<u8>, mut number: usize) {
     while number > 127 {
         out.push(number as u8 | 0x80);
@@ -79,7 +79,7 @@ impl Session for Drafts {
         sink.ready();
     }
 
-    /// `buf` is one answer: the id, then the receipt (field 2) or an error.
+    /// `buf` is one response: the id, then the receipt (field 2) or an error.
     fn feed(&mut self, buf: &[u8], _out: &mut Vec<u8>, sink: &mut Sink<'_>) -> usize {
         let id = buf.iter().skip(1).take_while(|&&byte| byte > 127).count() + 2;
         if buf.get(id) != Some(&(2 << 3 | 2)) {
@@ -94,19 +94,19 @@ impl Session for Drafts {
         self.draft.clear();
         field(&mut self.draft, 1, topic.as_bytes());
         field(&mut self.draft, 2, payload);
-        field(&mut self.draft, 3, b"text/plain; charset=utf-8"); // what HTTP makes of it
+        field(&mut self.draft, 3, b"text/plain; charset=utf-8"); // as for HTTP publishes
         out.push(1 << 3);
         varint(out, self.published);
         field(out, 2, &self.draft);
     }
 
     fn pipeline(&self) -> usize {
-        64 // beyond that the server reads no more
+        64 // the server's read-ahead limit
     }
 }
 
-/// Long polls and short polls alike: each answer names the URL that goes on after it, and an answer
-/// with nothing new is a 304. `resume` is a whole request.
+/// Creates a long or short poller. Each response names the next URL, and a 304 means that nothing
+/// is new. `resume` is a whole request.
 pub fn poll(topic: &str, wait: &str, resume: Option<&str>) -> Box<dyn Session> {
     let first = || format!("GET /v1/poll?topic={topic}{wait} HTTP/1.1\r\nHost: localhost\r\n\r\n");
     Box::new(Poll(resume.map_or_else(first, String::from).into_bytes()))
@@ -118,7 +118,7 @@ struct Poll(Vec<u8>);
 impl Session for Poll {
     fn open(&mut self, out: &mut Vec<u8>, sink: &mut Sink<'_>) {
         out.extend_from_slice(&self.0);
-        sink.ready(); // a long poll is not answered until there is a message
+        sink.ready(); // a long poll returns only with a message
     }
 
     fn feed(&mut self, buf: &[u8], out: &mut Vec<u8>, sink: &mut Sink<'_>) -> usize {

@@ -1,4 +1,4 @@
-//! How to speak to each kind of server: by name, what subscribes and what publishes.
+//! The subscriber and publisher drivers for each kind of server, by name.
 
 mod fanfare;
 mod nats;

@@ -37,11 +37,11 @@ const CONNECT: &[u8] = b"CONNECT {\"verbose\":false,\"pedantic\":false,\"lang\":
 const STREAM: &str = r#"{"name":"BENCH","subjects":["bench.>"],"storage":"file","retention":"limits","max_msgs":1000000,"num_replicas":1}"#;
 
 struct Client {
-    /// None if it publishes.
+    /// `None` for a publisher.
     topic: Option<String>,
     jetstream: bool,
     resume: Option<String>,
-    /// Where JetStream answers this session.
+    /// The subject on which JetStream replies to this session.
     inbox: String,
     /// Stream sequence of the last JetStream message.
     last: Vec<u8>,
@@ -66,7 +66,7 @@ impl Client {
         }
     }
 
-    /// Asks JetStream for what this session needs; its answer comes on the inbox (sid 9).
+    /// Asks JetStream to create what this session needs. The reply arrives on the inbox (sid 9).
     fn ask_jetstream(&self, out: &mut Vec<u8>) {
         let inbox = &self.inbox;
         out.extend_from_slice(format!("SUB {inbox}.r 9\r\nSUB {inbox}.d 1\r\n").as_bytes());
@@ -107,7 +107,7 @@ impl Client {
                 find(payload, b"\"error\"").is_some() && find(payload, STANDS_ALREADY).is_none();
             match find(payload, b"\"type\"") {
                 _ if refused => sink.fail(payload),
-                Some(_) => sink.ready(), // the stream or the consumer stands
+                Some(_) => sink.ready(), // the stream or the consumer exists
                 None => sink.ack(),
             }
             return;

@@ -8,7 +8,7 @@ pub fn websocket(topic: &str) -> Box<dyn Session> {
     Box::new(WebSocket::new(&format!("/sub/{topic}"), "", TEXT, Frames))
 }
 
-/// As clients that want to resume: each message comes with its id before it.
+/// Subscribes as a resumable client does, with each message preceded by its id.
 pub fn websocket_with_ids(topic: &str, resume: Option<&str>) -> Box<dyn Session> {
     let path = match resume {
         Some(id) => format!("/sub/{topic}?last_event_id={id}"),
@@ -42,8 +42,8 @@ impl Session for WithIds {
     }
 }
 
-/// Long polls and short polls alike: the next request follows each answer at once and says, by
-/// If-Modified-Since and If-None-Match, which message the client had last.
+/// Creates a long or short poller. Each response is followed at once by the next request, which
+/// identifies the last message with If-Modified-Since and If-None-Match.
 pub fn poll(path: &str, resume: Option<&str>) -> Box<dyn Session> {
     let first = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n");
     let last = resume.unwrap_or_default().to_owned();
@@ -52,17 +52,17 @@ pub fn poll(path: &str, resume: Option<&str>) -> Box<dyn Session> {
 }
 
 struct Poll {
-    /// The request without what the client had last.
+    /// The request without the headers in `last`.
     first: String,
     next: Vec<u8>,
-    /// Header lines that say what the client had last.
+    /// The header lines that identify the last message received.
     last: String,
 }
 
 impl Session for Poll {
     fn open(&mut self, out: &mut Vec<u8>, sink: &mut Sink<'_>) {
         out.extend_from_slice(&self.next);
-        sink.ready(); // nothing is answered until there is a message
+        sink.ready(); // there is no response until there is a message
     }
 
     fn feed(&mut self, buf: &[u8], out: &mut Vec<u8>, sink: &mut Sink<'_>) -> usize {

@@ -1,4 +1,4 @@
-//! The floor, [`crate::raw_server`]. It acknowledges nothing.
+//! The driver for the baseline, [`crate::raw_server`], which sends no acknowledgements.
 
 use crate::session::{Session, Sink};
 use crate::websocket::{Frames, TEXT, WebSocket};

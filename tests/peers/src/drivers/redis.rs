@@ -14,7 +14,7 @@ pub fn publisher() -> Box<dyn Session> {
 }
 
 struct Client {
-    /// None if it publishes.
+    /// `None` for a publisher.
     topic: Option<String>,
 }
 
