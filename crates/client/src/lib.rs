@@ -15,10 +15,10 @@
 //! needed ([`Client::token_from`]), so that a service can run for weeks. [`Client::join`],
 //! [`Client::members`] and [`Client::who`] provide presence, and [`Admin`] manages a cluster.
 //!
-//! `Client` is built on two lower-level types, which follow section 11 of `docs/protocol.md`. A
-//! [`Publisher`] keeps messages in order and never publishes one twice, and a [`Subscriber`] resumes
-//! across nodes and transports. Use them directly for more options, such as many topics on one
-//! connection:
+//! `Client` is built on two lower-level types, which follow the rules for clients (protocol section
+//! 11). A [`Publisher`] keeps messages in order and never publishes one twice, and a [`Subscriber`]
+//! resumes across nodes and transports. Use them directly for more options, such as many topics on
+//! one connection:
 //!
 //! ```no_run
 //! use fanfare_client::{
