@@ -1,5 +1,5 @@
-//! Lists the sources of the JavaScript client, which the edge serves as they are. Whatever is among them is in
-//! the list, so that a new file cannot be forgotten.
+//! Embeds the sources of the JavaScript client, which the gateway serves unchanged. The directory
+//! is scanned, so that a new file cannot be forgotten.
 
 use std::ffi::OsStr;
 use std::fmt::Write as _;

@@ -1,5 +1,4 @@
-//! What operators change: a line each in the log of the node that carried it out, with who, what, and
-//! how much it touched.
+//! The audit log: one line for each administrative change, written by the node that made it.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -15,15 +14,16 @@ use crate::auth::client::Client;
 /// Checks that a gRPC caller may use the admin services, and identifies it for the audit log.
 pub type AdminGate = Arc<dyn Fn(&Caller) -> Result<Operator, Refusal> + Send + Sync>;
 
-/// A caller who may change the cluster, as far as the node knows.
+/// A caller that is allowed to change the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Operator {
-    /// Where the call came from. An HTTP request has no port here, since it may have come through a proxy.
+    /// The caller's address. An HTTP request has no port here, since it may have come through a
+    /// proxy.
     pub address: Option<String>,
-    /// What the program says of itself.
+    /// The caller's user agent.
     pub agent: Option<String>,
     pub rights: Rights,
-    /// The call's id, which its refusals carry.
+    /// The id of the call, which also appears in its errors.
     pub request_id: String,
 }
 
@@ -48,8 +48,8 @@ impl Operator {
         }
     }
 
-    /// Notes what came of `act` on `what`: a change that was made, or may have been. `touched`: how much
-    /// it concerned.
+    /// Logs that `act` was applied to `what`, unless it definitely failed. `touched` describes how
+    /// much it affected.
     pub fn did<T>(
         &self,
         act: &str,

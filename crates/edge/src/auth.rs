@@ -43,11 +43,11 @@ struct CredentialsVersion {
 pub struct Access {
     tokens: Option<Tokens>,
     anonymous: Arc<Grants>,
-    /// What everybody may do, open or not.
+    /// The anonymous grants from the configuration, without those that `insecure_open` adds.
     public: Grants,
-    /// Messages say who published them.
+    /// True if messages record the subject that published them.
     author: bool,
-    /// Has the API keys, and who was revoked.
+    /// Contains the API keys and the revoked subjects.
     view: watch::Receiver<Arc<View>>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
@@ -76,13 +76,16 @@ impl Access {
         }
     }
 
-    /// True if the cookie counts. It comes with requests unasked, so a node without a key overlooks it.
+    /// Returns true if the cookie is used. Browsers send it automatically, so a node that cannot
+    /// verify tokens ignores it.
     pub fn reads_cookies(&self) -> bool {
         self.tokens.is_some()
     }
 
-    /// What a credential allows (as the header `Authorization` has it), or the lack of one. Bad ones are
-    /// refused even where none are needed; without a key to check tokens with, all of them are bad.
+    /// Returns the rights of a token or API key, or those of an anonymous client.
+    ///
+    /// An invalid credential is refused even where none is needed. A node without keys for tokens
+    /// refuses every token.
     fn rights(&self, credential: Option<&str>) -> Result<Rights, Refusal> {
         let Some(credential) = credential else {
             return Ok(Rights::anonymous(self.anonymous.clone()));
@@ -111,17 +114,17 @@ impl Access {
             Refusal::from(why)
         })?;
         self.check_still(&rights)?;
-        // Whoever says who it is may do what strangers may.
+        // Authenticated clients also get the anonymous grants.
         Ok(rights.and(&self.public))
     }
 
-    /// The same of a token that came in another place than the header.
+    /// Returns the rights of a token that was not sent in the `Authorization` header.
     pub(crate) fn rights_of_token(&self, token: &str) -> Result<Rights, Refusal> {
         reject_api_key(token, "token")?;
         self.rights(Some(token))
     }
 
-    /// The cluster knows its API keys, whether or not this node has a key for tokens.
+    /// Returns the rights of an API key. This works even on a node that has no key for tokens.
     fn rights_of_key(&self, digest: KeyDigest) -> Result<Rights, Refusal> {
         let view = self.view.borrow().clone();
         if !view.is_bootstrapped() {
@@ -135,7 +138,7 @@ impl Access {
                     "an API key was refused: it does not exist, was revoked, or has expired"
                 );
             }
-            // The same for all of these.
+            // The message does not reveal which of these applies.
             let why = "this API key does not exist here, or has expired";
             Refusal::new(Code::Unauthenticated, why)
         })?;
@@ -173,7 +176,8 @@ impl Access {
         self.check_still(&principal.rights)
     }
 
-    /// Refuses rights that have ended: by time, by a revocation, or because the key that signed them was withdrawn.
+    /// Refuses rights that have expired, were revoked, or were signed with a key that has been
+    /// withdrawn.
     pub fn check_still(&self, rights: &Rights) -> Result<(), Refusal> {
         let wall_ms = self.clock.wall_ms();
         self.view.borrow().credentials.check(rights, wall_ms)?;
@@ -186,7 +190,7 @@ impl Access {
         }
     }
 
-    /// Follows the changes that may end rights before their time.
+    /// Returns a watcher for the changes that can end rights before they expire.
     pub(crate) fn withdrawals(&self) -> Withdrawals {
         Withdrawals {
             credentials: Arc::clone(&self.view.borrow().credentials),
@@ -195,8 +199,8 @@ impl Access {
         }
     }
 
-    /// Whom a message is by that these rights publish: the subject of a token, once every binary of the
-    /// cluster can read it.
+    /// Returns the author to record in a message: the token's subject, once every node of the
+    /// cluster can read that field.
     pub(crate) fn author(&self, rights: &Rights) -> Option<Arc<str>> {
         let subject = rights.subject.as_ref();
         let subject = subject.filter(|_| self.author && rights.key.is_none())?;
@@ -218,7 +222,7 @@ impl Access {
         self.anonymous.may(Act::Read, topic)
     }
 
-    /// Whether somebody may use a topic so, now.
+    /// Checks that `rights` allow `act` on a topic now.
     pub(crate) fn check(
         &self,
         rights: &Rights,
@@ -233,13 +237,13 @@ impl Access {
             checked.map_err(|why| why.topic(topic.clone()))?;
         }
         if rights.grants.ends_for(act, topic) {
-            self.is_let_in(client);
+            self.count_as_open(client);
         }
         Ok(())
     }
 
-    /// Completes once these rights have ended, with the refusal. The wall clock may jump, and somebody may
-    /// take them back, so they are looked at each second.
+    /// Completes with the refusal once these rights have ended. It checks every second, because the
+    /// wall clock may jump and the rights may be revoked.
     pub async fn ended(&self, rights: &Rights) -> Refusal {
         loop {
             if let Err(over) = self.check_still(rights) {
@@ -252,18 +256,18 @@ impl Access {
         }
     }
 
-    /// Whether somebody may use the admin services, now.
+    /// Checks that a principal may use the admin services now.
     pub fn check_admin(&self, principal: &Principal) -> Result<(), Refusal> {
         let Principal { rights, client, .. } = principal;
         self.check_still(rights)?;
         rights.check_admin()?;
         if rights.grants.ends_for_admins() {
-            self.is_let_in(client);
+            self.count_as_open(client);
         }
         Ok(())
     }
 
-    fn is_let_in(&self, client: &Client) {
+    fn count_as_open(&self, client: &Client) {
         self.metrics.open_requests.inc();
         if self.callers.is_due(self.clock.now()) {
             let none = || "-".to_owned();
@@ -280,11 +284,11 @@ impl Access {
     }
 }
 
-/// Requests a fetch for a key that is not among `used`, and returns when to try its token again. `None`: the token can
-/// be rejected.
+/// Requests a fetch for a key that is not among `used`, and returns when to try its token again.
+/// Returns `None` if the token can be rejected.
 fn time_until_known(tokens: &Tokens, used: &Arc<Keys>, key: &str) -> Option<Duration> {
     let issuer = tokens.issuer.as_ref()?;
-    // The fetch does not depend on anybody waiting for it.
+    // The fetch continues even if its future is dropped.
     drop(issuer.ask(key));
     issuer.retry_after(key).or_else(|| {
         // The fetch that decided may have ended after the token was checked.
@@ -293,7 +297,7 @@ fn time_until_known(tokens: &Tokens, used: &Arc<Keys>, key: &str) -> Option<Dura
     })
 }
 
-/// See [`Access::withdrawals`].
+/// Watches for changes that can end rights before they expire.
 pub(crate) struct Withdrawals {
     credentials: Arc<Credentials>,
     views: watch::Receiver<Arc<View>>,
@@ -325,7 +329,7 @@ impl Withdrawals {
     }
 }
 
-/// Refuses an API key where browsers, proxies and logs would see it.
+/// Refuses an API key in a place where browsers, proxies and logs would see it.
 pub fn reject_api_key(credential: &str, field: &str) -> Result<(), Refusal> {
     match token::key_digest(credential) {
         None => Ok(()),

@@ -1,4 +1,4 @@
-//! What an operator may set of an edge, already validated, and what a node hands it at the start.
+//! The validated settings of an edge, and what it needs from its node.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,15 +21,14 @@ use crate::auth::token::{Issuer, Keys, TokenRules};
 use crate::limits::{Network, Pressure, Rate};
 use crate::metrics::Metrics;
 
-/// Settings of an edge. The defaults are those of the papers.
+/// The settings of an edge. The node's configuration takes its defaults from here.
 #[derive(Clone, Debug)]
 pub struct EdgeConfig {
-    /// Who may do what.
     pub auth: AuthConfig,
-    /// Requests of one address; `None`: as many as it likes.
+    /// The request rate of one address. `None` means no limit.
     pub requests: Option<Rate>,
-    /// Peers whose `X-Forwarded-For` is believed. While there are none, loopback and private
-    /// peers have no limit: each may be a proxy that stands for many.
+    /// The peers whose `X-Forwarded-For` is trusted. If there are none, loopback and private peers
+    /// have no limits, because each of them may be a proxy.
     pub trusted_proxies: Vec<Network>,
     pub publish: PublishLimits,
     pub sessions: SessionLimits,
@@ -52,16 +51,16 @@ impl Default for EdgeConfig {
     }
 }
 
-/// Who may do what, and how it is proven.
+/// The settings for authentication and authorization.
 #[derive(Clone, Debug)]
 pub struct AuthConfig {
-    /// Callers without a credential may do everything but touch the system's topics.
+    /// If true, clients without a credential may do everything except use the system's topics.
     pub open: bool,
-    /// What they may do otherwise.
+    /// The grants of clients without a credential.
     pub anonymous: Grants,
-    /// `None`: there is no key to check a token with, so each that is presented is refused.
+    /// If `None`, there is no key to verify tokens with, and every token is refused.
     pub tokens: Option<Tokens>,
-    /// Messages say who published them.
+    /// If true, messages record the subject that published them.
     pub author: bool,
     /// Carries out `POST /v1/revoke`. An edge without a cluster has none.
     pub revoker: Option<Arc<dyn Revoker>>,
@@ -86,18 +85,18 @@ impl Default for AuthConfig {
     }
 }
 
-/// How tokens are checked. Their keys may change while the node runs.
+/// The keys and rules for tokens. The keys may change while the node runs.
 #[derive(Clone, Debug)]
 pub struct Tokens {
     pub keys: watch::Receiver<Arc<Keys>>,
     pub rules: TokenRules,
-    /// Who fetches keys; `None`: there is nowhere to fetch them from.
+    /// Fetches keys, if they come from a URL.
     pub issuer: Option<Arc<dyn Issuer>>,
 }
 
 impl AuthConfig {
-    /// Has newer keys fetched if a token was signed with one that is not known; `None`: it is known, or
-    /// there is nowhere to fetch any from.
+    /// Requests a fetch if the token was signed with an unknown key. Returns `None` if the key is
+    /// known or there is no issuer to fetch from.
     pub(crate) fn fetch_missing_key(
         &self,
         credential: Option<&str>,
@@ -109,19 +108,20 @@ impl AuthConfig {
     }
 }
 
-/// Bounds of publishing.
+/// The limits on publishing.
 #[derive(Clone, Debug)]
 pub struct PublishLimits {
-    /// Bytes of drafts in flight on this node; beyond it: `overloaded`.
+    /// The bytes of messages in flight on this node, beyond which publishes are `overloaded`.
     pub bytes: u32,
-    /// How long a publish waits for room among them.
+    /// How long a publish waits for those bytes to become available.
     pub room_wait: Duration,
-    /// Longest time for a request body.
+    /// The timeout for reading a request body.
     pub body_timeout: Duration,
-    /// Most lines and bytes of a batch.
+    /// The maximum number of lines, and of bytes, in a batch.
     pub batch_lines: usize,
     pub batch_bytes: usize,
-    /// Messages and bytes of one subject a second; beyond it: `rate_limited`. `None`: no bound.
+    /// The messages, and the bytes, that one subject may publish per second before it is
+    /// `rate_limited`. `None` means no limit.
     pub per_subject: Option<Rate>,
     pub bytes_per_subject: Option<Rate>,
 }
@@ -140,39 +140,41 @@ impl Default for PublishLimits {
     }
 }
 
-/// Bounds of sessions.
+/// The limits on sessions.
 #[derive(Clone, Debug)]
 pub struct SessionLimits {
-    /// Sessions of this node; beyond it: `overloaded`.
+    /// The sessions on this node, beyond which new ones are `overloaded`.
     pub sessions: usize,
-    /// Sessions of one address; beyond it: `rate_limited`. 0: no bound.
+    /// The sessions of one address, beyond which new ones are `rate_limited`. 0 means no limit.
     pub per_address: u32,
-    /// The same of one subject.
+    /// Like `per_address`, for one subject.
     pub per_subject: u32,
-    /// Topics of one session or poll, at most [`MAX_TOPICS`](Self::MAX_TOPICS).
+    /// The topics of one session or poll, at most [`MAX_TOPICS`](Self::MAX_TOPICS).
     pub topics: usize,
-    /// Largest message from a WebSocket, in bytes.
+    /// The maximum size of a message from a WebSocket, in bytes.
     pub ws_frame: usize,
-    /// Requests of a WebSocket that may be unanswered before reading stops.
+    /// The requests in flight on one WebSocket, at which the node stops reading from it.
     pub ws_in_flight: usize,
-    /// A write without progress for so long ends the session.
+    /// A session ends if a write makes no progress for this long.
     pub write_stall: Duration,
-    /// The first frame of a WebSocket comes within this.
+    /// The timeout for the first frame of a WebSocket.
     pub hello_timeout: Duration,
-    /// Bytes of all relay tails of this node.
+    /// The total size of all relay tails on this node.
     pub tail_bytes: u64,
-    /// Bytes that may wait for slow sessions, over all of them; beyond it they take items a few at a time.
+    /// The total bytes queued for slow sessions, beyond which they get only a few messages at a
+    /// time.
     pub waiting_bytes: u64,
 }
 
 impl SessionLimits {
-    /// Default of `topics`.
+    /// The default of `topics`.
     pub const DEFAULT_TOPICS: usize = 100;
-    /// Largest `topics`.
+    /// The largest allowed value of `topics`.
     pub const MAX_TOPICS: usize = 1_000;
 
-    /// Most bytes of a request head or of a `hello` frame, where a session may have this many topics. With the default,
-    /// there is room for a token of 16 KiB, a cursor of 4 KiB and 12 KiB of names and headers.
+    /// Returns the maximum size of a request head or a `hello` frame, given the topics that a
+    /// session may have. The default leaves room for a token of 16 KiB, a cursor of 4 KiB, and 12
+    /// KiB of names and headers.
     pub fn head_bytes(topics: usize) -> usize {
         const PER_TOPIC: usize = 100;
         (32 << 10) + PER_TOPIC * topics.saturating_sub(Self::DEFAULT_TOPICS)
@@ -196,12 +198,12 @@ impl Default for SessionLimits {
     }
 }
 
-/// Of the members that are connected to a node.
+/// The settings for the members that are connected to this node.
 #[derive(Clone, Debug)]
 pub struct PresenceConfig {
-    /// Most bytes of them; beyond it: `overloaded`.
+    /// The total size of their data, beyond which joins are `overloaded`.
     pub bytes: u64,
-    /// The node has run before, so people may be on their way back of whom it knows nothing.
+    /// True if the node has run before, so that members it does not know about may be reconnecting.
     pub restarted: bool,
 }
 
@@ -214,7 +216,7 @@ impl Default for PresenceConfig {
     }
 }
 
-/// What a node lends its edge.
+/// What a node provides to its edge.
 #[derive(Clone)]
 pub struct EdgeDeps {
     pub clock: Arc<dyn Clock>,
@@ -222,13 +224,13 @@ pub struct EdgeDeps {
     pub node: NodeId,
     pub view: watch::Receiver<Arc<View>>,
     pub peers: Arc<dyn Peers>,
-    /// Every task of the edge runs on it.
+    /// Tracks every task of the edge.
     pub tracker: Tasks,
-    /// Cancelled when the node stops: what is left ends at once.
+    /// Cancelled when the node stops. Remaining work then ends immediately.
     pub stop: CancellationToken,
     pub metrics: Arc<Metrics>,
-    /// How long requests may have lain here unread.
+    /// Reports how long a request may have been unread because the process was paused.
     pub backlog: Arc<Backlog>,
-    /// Whether the node is short of memory.
+    /// Reports whether the node is low on memory.
     pub pressure: Arc<Pressure>,
 }

@@ -1,5 +1,7 @@
-//! Who leads a shard and who can read it, as far as this node knows: the view, what leaders and
-//! replicas said since, and a way to ask when that was wrong.
+//! Tracks which node leads each shard and which nodes have a replica of it.
+//!
+//! The view gives a first guess, redirects correct it, and a search asks the replicas when both are
+//! wrong.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,16 +22,17 @@ use tokio::sync::{broadcast, watch};
 
 use crate::config::EdgeDeps;
 
-/// How long a search for a leader waits for answers.
-const SEEK_TIME: Duration = Duration::from_secs(1);
-/// How long a search waits for a better answer after it has a leader.
+/// How long a search for a leader waits for responses.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a search waits for a newer term after it has found a leader.
 const SETTLE_TIME: Duration = Duration::from_millis(20);
-/// News a listener may be behind before it misses some; a missed one is learnt from a redirect.
-const NEWS: usize = 256;
+/// The number of leader changes that a subscriber may lag behind. It learns about missed ones from
+/// redirects.
+const CHANGES_CAPACITY: usize = 256;
 
 type Search = Shared<BoxFuture<'static, Option<Redirect>>>;
 
-/// Topic to shard, shard to leader and readers. Bounded by the number of shards.
+/// Maps topics to shards, and shards to nodes. Its size is bounded by the number of shards.
 pub struct Directory {
     node: NodeId,
     clock: Arc<dyn Clock>,
@@ -41,7 +44,6 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// The directory of a node, which knows what the view says.
     pub fn new(deps: &EdgeDeps) -> Self {
         Self {
             node: deps.node,
@@ -50,28 +52,28 @@ impl Directory {
             peers: deps.peers.clone(),
             learnt: Mutex::default(),
             searches: Mutex::default(),
-            news: broadcast::Sender::new(NEWS),
+            news: broadcast::Sender::new(CHANGES_CAPACITY),
         }
     }
 
-    /// The shard of a topic; `None` while the view has no shards.
+    /// Returns the shard of a topic, or `None` while the view has no shards.
     pub fn shard_of(&self, topic: &TopicName) -> Option<ShardId> {
         self.view.borrow().shard_of(topic)
     }
 
-    /// All shards of the view.
+    /// Returns all shards of the view.
     pub fn shards(&self) -> Vec<ShardId> {
         let view = self.view.borrow();
         view.shards.iter().map(|row| row.id).collect()
     }
 
-    /// The leader, as far as known: the last that was learnt, else the view's preferred replica,
-    /// else any of its replicas.
+    /// Returns the presumed leader: the last one reported, or else the view's preferred replica, or
+    /// else any replica.
     pub fn leader(&self, shard: ShardId) -> Option<NodeId> {
         self.belief(shard).leader
     }
 
-    /// As [`leader`](Self::leader), with the term in which it was said to lead (0: a guess).
+    /// Like [`leader`](Self::leader), with the term in which it was reported. Term 0 marks a guess.
     pub fn belief(&self, shard: ShardId) -> Redirect {
         let learnt = self.learnt.lock().get(&shard).copied().unwrap_or_default();
         let view = self.view.borrow();
@@ -91,8 +93,8 @@ impl Directory {
         }
     }
 
-    /// Takes note of what a node said; false if it is no news: an older term, or no more than is
-    /// known of this one.
+    /// Records a redirect. Returns false if it is from an older term or adds nothing to the current
+    /// one.
     pub fn learn(&self, shard: ShardId, redirect: Redirect) -> bool {
         let mut learnt = self.learnt.lock();
         let known = learnt.get(&shard).copied().unwrap_or_default();
@@ -101,20 +103,20 @@ impl Directory {
         if news {
             learnt.insert(shard, redirect);
             drop(learnt);
-            // An error means that nobody listens now.
+            // Sending fails only if there is no subscriber.
             self.news.send((shard, redirect)).ok();
         }
         news
     }
 
-    /// What is learnt from now on, for those who wait for a leader.
+    /// Subscribes to changes of leaders.
     pub fn news(&self) -> broadcast::Receiver<(ShardId, Redirect)> {
         self.news.subscribe()
     }
 
-    /// Asks the shard's replicas, this node's first, whom they follow; learns and returns the
-    /// newest answer that names a leader, `None` if there is none within a second. Callers at the
-    /// same time share one round.
+    /// Asks the shard's replicas, this node's first, for their leader, and records the one with the
+    /// newest term. Returns `None` if none is reported within a second. Concurrent callers share
+    /// one search.
     pub async fn seek(self: &Arc<Self>, shard: ShardId) -> Option<Redirect> {
         let search = {
             let mut searches = self.searches.lock();
@@ -141,7 +143,7 @@ impl Directory {
             .map(|peer| async move { peer.leader(shard).await })
             .collect();
         let mut best: Option<Redirect> = None;
-        let mut end = self.clock.sleep(SEEK_TIME);
+        let mut end = self.clock.sleep(SEARCH_TIMEOUT);
         loop {
             let answer = tokio::select! {
                 biased;
@@ -163,7 +165,7 @@ impl Directory {
         best
     }
 
-    /// Nodes with a replica of the shard, this node first, then the leader, then the others.
+    /// Returns the nodes with a replica of the shard: this node, then the leader, then the others.
     pub fn readers(&self, shard: ShardId) -> Vec<NodeId> {
         let leader = self.leader(shard);
         let view = self.view.borrow();
@@ -175,7 +177,7 @@ impl Directory {
         nodes
     }
 
-    /// The peer of a node, if the view has it.
+    /// Returns the client for a node, if the view contains the node.
     pub fn peer(&self, node: NodeId) -> Option<Arc<dyn Peer>> {
         self.peers.peer(node)
     }
@@ -188,12 +190,12 @@ fn is_there(view: &View, node: NodeId) -> bool {
 }
 
 fn replicas<'a>(view: &'a View, row: &'a ShardRow) -> impl Iterator<Item = NodeId> + 'a {
-    // One that is being moved away may lead until it has handed over.
+    // Replicas that are being moved away are included, because they may lead until they hand over.
     let nodes = row.present().map(|replica| replica.node);
     nodes.filter(|node| is_there(view, *node))
 }
 
-/// The node has no view yet: it is starting, or there is no cluster.
+/// Returns the refusal of a node that has no view, because it is starting or there is no cluster.
 pub(crate) fn no_shards() -> Refusal {
     let why = "this node does not know the cluster's shards yet";
     Refusal::new(Code::NotReady, why).retry_after(1_000)

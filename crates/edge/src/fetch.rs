@@ -26,7 +26,7 @@ use tokio::sync::Notify;
 
 use crate::auth::Principal;
 use crate::presence::Memberships;
-use crate::relay::reading::READY_WITHIN;
+use crate::relay::reading::READY_TIMEOUT;
 use crate::session::attach::{
     AttachRequest, Attached, TopicStart, attach_all, in_batches, resume_from,
 };
@@ -158,8 +158,9 @@ async fn fetch_long(
     Ok(found)
 }
 
-/// What the poll finds that waits at the same place. `None`: this one has to look for itself, and has time for that.
-/// A drain or a stop ends the first poll, and so this wait.
+/// Waits for the result of another fetch at the same position. Returns `None` if this fetch must
+/// read for itself, while it still has time to do so. A drain or a stop ends the other fetch, and
+/// with it this wait.
 async fn join(
     sessions: &Sessions,
     rights: &Rights,
@@ -174,7 +175,7 @@ async fn join(
         () = deps.clock.sleep_until(until.saturating_sub(MIN_READ_TIME)) => None,
     };
     if let Some(found) = &found {
-        // What was found may have come after the end of its rights.
+        // The messages may have arrived after the credentials ended.
         access.check_still(rights)?;
         deps.metrics.delivered.add(found.items.len() as u64);
         deps.metrics.resumes.add(found.topics.len() as u64);
@@ -201,15 +202,15 @@ fn wait_time(state: &EdgeState, request: &FetchRequest<'_>) -> Duration {
     Duration::from_millis(wait - state.deps.rng.below(wait / 10 + 1))
 }
 
-/// What the wheel does for sessions: who waits for the relay in vain is looked at.
-async fn beat(clock: &dyn Clock, delivery: &Delivery<PollWire>) -> Infallible {
+/// Rechecks stalled subscriptions every second, as the registry does for sessions.
+async fn recheck_stalled(clock: &dyn Clock, delivery: &Delivery<PollWire>) -> Infallible {
     loop {
         clock.sleep(MIN_READ_TIME).await;
         let _pulse = delivery.pulse();
     }
 }
 
-/// Brings what there is, at most `limit` items; with `until` waits so long for the first.
+/// Collects at most `limit` items. If there are none, it waits for the first one until `until`.
 async fn gather(
     sessions: &Sessions,
     rights: &Rights,
@@ -219,10 +220,10 @@ async fn gather(
 ) -> Result<FetchResult, Refusal> {
     let deps = &sessions.state.deps;
     let lost = Arc::new((OnceLock::new(), Notify::new()));
-    let teller = lost.clone();
+    let sender = lost.clone();
     let on_lost = move |_: u64, why: &Refusal| {
-        teller.0.get_or_init(|| why.clone());
-        teller.1.notify_one();
+        sender.0.get_or_init(|| why.clone());
+        sender.1.notify_one();
     };
     let wire = PollWire::new(limit);
     let delivery = Delivery::new(wire, Cursor::default(), &sessions.state, on_lost);
@@ -252,21 +253,21 @@ async fn gather(
     });
     let mut draining = sessions.state.draining.clone();
     let now = deps.clock.now();
-    let deadline = until.map_or(now + READY_WITHIN, |until| until.max(now + MIN_READ_TIME));
+    let deadline = until.map_or(now + READY_TIMEOUT, |until| until.max(now + MIN_READ_TIME));
     let in_time = tokio::select! {
         biased;
         () = done => true,
         () = lost.1.notified() => true,
         over = sessions.state.access.ended(rights) => return Err(over),
         () = deps.clock.sleep_until(deadline) => long,
-        never = beat(&*deps.clock, &delivery) => match never {},
+        never = recheck_stalled(&*deps.clock, &delivery) => match never {},
         () = deps.stop.cancelled() => long,
         _ = draining.wait_for(Option::is_some), if long => true,
     };
     if let Some(why) = lost.0.get() {
         return Err(why.clone());
     }
-    // What was found may have come after them.
+    // The messages may have arrived after the credentials ended.
     sessions.state.access.check_still(rights)?;
     let Taken {
         wire: (items, full),
@@ -277,7 +278,7 @@ async fn gather(
     for topic in &mut topics {
         let at = positions.iter().find(|(name, _)| *name == topic.topic);
         let at = at.map_or(topic.resumed.head, |(_, at)| *at);
-        // `latest` is told with the head after which its items follow.
+        // For `latest`, the head must remain the position after which the items begin.
         if topic.resumed.answer != Answer::Latest {
             topic.resumed.head = topic.resumed.head.max(at);
         }

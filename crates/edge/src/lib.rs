@@ -166,7 +166,9 @@ impl Edge {
 
     /// Opens a stream whose messages are published in order (C3).
     pub fn publish_stream(&self, principal: &Principal) -> PublishStream {
-        self.publisher().stream().of(PublisherId::of(principal))
+        self.publisher()
+            .stream()
+            .attributed_to(PublisherId::of(principal))
     }
 
     /// Lists the members of a topic.

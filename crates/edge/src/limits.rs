@@ -1,11 +1,12 @@
-//! How much one client may take, and who is one. An address is the peer's, or, behind proxies that are
-//! trusted, the one they name.
+//! Limits per address, per subject and per node.
+//!
+//! A client's address is that of the peer, or the one that a trusted proxy reports.
 
 pub(crate) mod admission;
 mod buckets;
 mod connections;
-mod places;
 mod pressure;
+mod slots;
 mod subjects;
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -23,14 +24,14 @@ use crate::auth::client::Client;
 pub use admission::Admission;
 use buckets::Buckets;
 pub use buckets::Rate;
-pub use connections::{Connections, Kept};
-pub(crate) use places::{Full, Place, Places};
+pub use connections::{ConnectionPermit, Connections};
 pub use pressure::Pressure;
 pub(crate) use pressure::no_memory;
+pub(crate) use slots::{Full, Slot, Slots};
 pub(crate) use subjects::{Subjects, counted};
 
-/// An address as proxies write it: some add the port.
-fn named_address(text: &str) -> Option<IpAddr> {
+/// Parses an entry of `X-Forwarded-For`. Some proxies add the port.
+fn parse_forwarded(text: &str) -> Option<IpAddr> {
     let bare = text
         .strip_prefix('[')
         .and_then(|rest| rest.strip_suffix(']'));
@@ -38,37 +39,38 @@ fn named_address(text: &str) -> Option<IpAddr> {
     bare.unwrap_or(text).parse().or_else(|_| with_port()).ok()
 }
 
-/// The limit of requests by address.
+/// Limits the request rate of each address.
 pub struct Limiter {
     rate: Option<Rate>,
     proxies: Vec<Network>,
     buckets: Mutex<Buckets<u128>>,
-    /// It was said that a proxy should be named.
-    warned: AtomicBool,
-    /// It was said whom the limit has met first.
-    met: AtomicBool,
+    /// True once the warning about an unlisted proxy has been logged.
+    logged_proxy: AtomicBool,
+    /// True once the warning about the first limited address has been logged.
+    logged_limit: AtomicBool,
 }
 
 impl Limiter {
-    /// `None` limits nobody. The proxies' `X-Forwarded-For` is believed.
+    /// Creates a limiter that trusts the `X-Forwarded-For` of `proxies`. Without a rate, it limits
+    /// nothing.
     pub(crate) fn new(rate: Option<Rate>, proxies: Vec<Network>) -> Self {
         Self {
             rate,
             proxies,
             buckets: Mutex::default(),
-            warned: AtomicBool::new(false),
-            met: AtomicBool::new(false),
+            logged_proxy: AtomicBool::new(false),
+            logged_limit: AtomicBool::new(false),
         }
     }
 
-    /// Counts a request; `rate_limited` if there were too many.
+    /// Counts a request, or refuses it with `rate_limited`.
     pub fn admit(&self, now: Duration, client: &Client) -> Result<(), Refusal> {
-        let (Some(rate), Some(address)) = (self.rate, client.alone()) else {
+        let (Some(rate), Some(address)) = (self.rate, client.exclusive_address()) else {
             return Ok(());
         };
         let mut buckets = self.buckets.lock();
         buckets.take(now, rate, &host(address), 1).map_err(|wait| {
-            if !self.met.swap(true, Ordering::Relaxed) {
+            if !self.logged_limit.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
                     %address,
                     most = rate.per_second,
@@ -81,8 +83,10 @@ impl Limiter {
         })
     }
 
-    /// Whose request it is. While no proxy is named, a private peer may be one that nobody named,
-    /// and stands for many: it has no limit.
+    /// Identifies the client of a request.
+    ///
+    /// If no proxy is configured, a private peer may be an unlisted proxy for many clients, so it
+    /// has no limits.
     pub fn client(
         &self,
         peer: Option<IpAddr>,
@@ -91,7 +95,7 @@ impl Limiter {
     ) -> Client {
         let address = peer.map(|peer| self.address(peer, forwarded_for));
         let shared = self.proxies.is_empty() && address.is_some_and(is_private);
-        if shared && !forwarded_for.is_empty() && !self.warned.swap(true, Ordering::Relaxed) {
+        if shared && !forwarded_for.is_empty() && !self.logged_proxy.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 peer = ?address,
                 "requests seem to come through a proxy: add it to `edge.trusted_proxies`. Until then they are \
@@ -101,7 +105,7 @@ impl Limiter {
         Client::new(address, shared, user_agent)
     }
 
-    /// The peer's, or, behind proxies that are trusted, the one they name.
+    /// Returns the last address in the chain that is not a trusted proxy.
     fn address(&self, peer: IpAddr, forwarded_for: &[&str]) -> IpAddr {
         let trusted = |address: IpAddr| self.proxies.iter().any(|network| network.holds(address));
         if !trusted(peer) {
@@ -110,14 +114,14 @@ impl Limiter {
         let named = forwarded_for.iter().flat_map(|value| value.split(','));
         let mut first = peer;
         for text in named.rev() {
-            match named_address(text.trim()) {
+            match parse_forwarded(text.trim()) {
                 Some(address) if trusted(address) => first = address,
                 Some(address) => return address,
-                // What stands before something unreadable is not to be believed.
+                // The entries before an invalid one cannot be trusted.
                 None => return peer,
             }
         }
-        // A client may live in the same network as the proxies.
+        // The client may be in the same network as the proxies.
         first
     }
 }
@@ -169,7 +173,7 @@ mod tests {
             let proxies = proxies.iter().map(|text| text.parse().unwrap()).collect();
             Limiter::new(Some(RATE), proxies)
                 .client(Some(ip(peer)), &[forwarded], None)
-                .alone()
+                .exclusive_address()
         };
         assert_eq!(client(&[], "192.0.2.1"), Some(ip("192.0.2.1")));
         assert_eq!(
@@ -194,17 +198,17 @@ mod tests {
         let forwarded = "10.0.0.9, 10.0.0.2";
         let limiter = Limiter::new(Some(RATE), vec!["10.0.0.0/8".parse().unwrap()]);
         let client = limiter.client(Some(ip("10.0.0.1")), &[forwarded], None);
-        assert_eq!(client.alone(), Some(ip("10.0.0.9")));
+        assert_eq!(client.exclusive_address(), Some(ip("10.0.0.9")));
     }
 
     #[test]
     fn proxies_write_addresses_in_several_ways() {
         for text in ["203.0.113.7", "203.0.113.7:4711"] {
-            assert_eq!(named_address(text), Some(ip("203.0.113.7")));
+            assert_eq!(parse_forwarded(text), Some(ip("203.0.113.7")));
         }
         for text in ["2001:db8::1", "[2001:db8::1]", "[2001:db8::1]:4711"] {
-            assert_eq!(named_address(text), Some(ip("2001:db8::1")));
+            assert_eq!(parse_forwarded(text), Some(ip("2001:db8::1")));
         }
-        assert_eq!(named_address("unknown"), None);
+        assert_eq!(parse_forwarded("unknown"), None);
     }
 }

@@ -1,73 +1,72 @@
-//! What an edge counts. Names and exposition are the server's.
+//! The counters of an edge. The server names and exports them.
 
 use fanfare_core::code::Code;
 use fanfare_host::{Counter, Gauge, Histogram};
 
-/// Counts of one edge.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    /// Requests of the edge listener, and those of them that a guard or limit refused.
+    /// The HTTP requests, and those that a guard or a limit refused.
     pub requests: Counter,
     pub requests_refused: Counter,
-    /// What clients were refused, and sessions ended, by code.
+    /// The refusals sent to clients, including the reasons why sessions ended.
     pub refusals: Refusals,
-    /// Uses of a topic, and calls of administrators, that callers without a credential may make only
-    /// because the node is open, and sessions that are let in so.
+    /// The operations and sessions that were allowed only because of `insecure_open`.
     pub open_requests: Counter,
     pub open_sessions: Gauge,
-    /// Drafts on their way, and how drafts ended: acked, definitely refused, unknown.
+    /// The messages in flight, and their outcomes: acked, definitely refused, or unknown.
     pub drafts: Gauge,
     pub acked: Counter,
     pub refused: Counter,
     pub unknown: Counter,
-    /// From a draft's arrival to its ack.
+    /// The time from a message's arrival to its ack.
     pub acks: Histogram,
-    /// Bytes of drafts in flight, and the bound to them.
+    /// The bytes of messages in flight, and their limit.
     pub publishing: Gauge,
     pub publishing_budget: Gauge,
-    /// Publishes refused for want of room on this node.
+    /// The publishes that were refused for lack of memory on this node.
     pub overloaded: Counter,
-    /// Publish links that broke, and searches for leaders.
+    /// The publish links that broke, and the searches for leaders.
     pub publish_links_lost: Counter,
     pub leader_searches: Counter,
-    /// Sessions that are open, waiting polls included, and those that ended.
+    /// The open sessions, including waiting polls, and those that have ended.
     pub sessions: Gauge,
     pub ended: Counter,
-    /// Messages handed to sessions' transports, and the writes that carried them.
+    /// The messages passed to transports, and the writes that carried them.
     pub delivered: Counter,
     pub writes: Counter,
-    /// From a run that its leader had to send until the last session of this node had it, as far as
-    /// each took it at once.
+    /// The time from when a run was ready at its leader until it had been offered to the last
+    /// session on this node.
     pub deliveries: Histogram,
-    /// Bytes that wait for slow sessions, the bound to them, and how often one was offered no more for
-    /// their sum.
+    /// The bytes queued for slow sessions, their limit, and how often that limit held back a
+    /// delivery.
     pub waiting: Gauge,
     pub waiting_budget: Gauge,
     pub held_back: Counter,
-    /// Sessions that lack messages of their topics, and how many the last of them lacks.
+    /// The number of sessions that lag behind their topics, and the largest lag in messages.
     pub behind: Gauge,
     pub furthest_behind: Gauge,
-    /// Bytes of recent messages kept for sessions, and the bound to them.
+    /// The bytes of recent messages that relays keep, and their limit.
     pub tails: Gauge,
     pub tails_budget: Gauge,
-    /// Joins of this node's connections, the bytes of its members, and the bound to them.
+    /// The joins of this node's connections, the bytes of their members, and the limit on those.
     pub joined: Gauge,
     pub joined_bytes: Gauge,
     pub joined_budget: Gauge,
-    /// Gaps told to subscribers.
+    /// The gaps reported to subscribers.
     pub gaps: Counter,
-    /// Subscriptions that presented a position.
+    /// The subscriptions that resumed from a position.
     pub resumes: Counter,
-    /// Topics attached again after a lost leader, link or digest.
+    /// The topics that were attached again after losing their leader or link, or after a bad
+    /// digest.
     pub reattached: Counter,
-    /// Shards of a leader attached again because its digests did not match twice in a row, or fell
-    /// silent.
+    /// The shards that were attached again because their digests stopped, or were wrong twice in a
+    /// row.
     pub digest_mismatches: Counter,
-    /// Pages of history read for sessions and polls.
+    /// The pages of history read for sessions and polls.
     pub pages: Counter,
 }
 
-/// A count for each code.
+/// One counter for each error code.
 #[derive(Debug)]
 pub struct Refusals(Vec<Counter>);
 
@@ -78,7 +77,7 @@ impl Default for Refusals {
 }
 
 impl Refusals {
-    /// One more.
+    /// Counts one refusal.
     pub fn note(&self, code: Code) {
         let known = Code::ALL.iter().position(|one| *one == code);
         if let Some(count) = known.and_then(|at| self.0.get(at)) {
@@ -86,7 +85,7 @@ impl Refusals {
         }
     }
 
-    /// Each code and its count.
+    /// Returns each code with its count.
     pub fn get(&self) -> Vec<(&'static str, u64)> {
         let codes = Code::ALL.iter().map(|code| code.as_str());
         codes.zip(self.0.iter().map(Counter::get)).collect()

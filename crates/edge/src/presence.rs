@@ -1,5 +1,7 @@
-//! Who is here by the connections of this node: sessions and polls hold their [`Memberships`], `core::presence::Local` adds them
-//! up, and `link` says it to the leaders. Questions about members are in `list`.
+//! Presence for the connections of this node.
+//!
+//! Sessions and polls hold their [`Memberships`], `core::presence::Local` aggregates them, and
+//! `link` reports the result to the leaders.
 
 mod link;
 mod memberships;
@@ -18,16 +20,16 @@ use crate::config::{EdgeDeps, PresenceConfig};
 
 pub(crate) use memberships::Memberships;
 
-/// See the module.
+/// The members that are connected to this node.
 pub(crate) struct Presence {
     local: Mutex<Local>,
-    /// Says that there may be something to claim.
+    /// Signals that there may be changes to report.
     changed: watch::Sender<()>,
     deps: EdgeDeps,
 }
 
 impl Presence {
-    /// Begins to keep a link to every node, from the level on that has presence.
+    /// Starts the task that keeps a link to every node once the feature level includes presence.
     pub(crate) fn start(config: &PresenceConfig, deps: &EdgeDeps) -> Arc<Self> {
         deps.metrics.joined_budget.set(config.bytes);
         let local = Local::new(config.bytes, config.restarted, now_ms(deps));
@@ -42,7 +44,7 @@ impl Presence {
         presence
     }
 
-    /// Uses what this node knows, at the time of its clock.
+    /// Calls `then` with the local state and the current time, after removing expired members.
     fn with<T>(&self, then: impl FnOnce(&mut Local, u64) -> T) -> T {
         let mut local = self.local.lock();
         let now = now_ms(&self.deps);
@@ -52,7 +54,7 @@ impl Presence {
         result
     }
 
-    /// The same, for what leaders are to hear of.
+    /// Like [`with`](Self::with), for a change that must be reported to the leaders.
     fn change<T>(&self, change: impl FnOnce(&mut Local, u64) -> T) -> T {
         let result = self.with(change);
         self.changed.send_replace(());
@@ -64,7 +66,8 @@ fn now_ms(deps: &EdgeDeps) -> u64 {
     u64::try_from(deps.clock.now().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Refuses while an older node may be in the cluster. `code`: what such a node says to the same request.
+/// Refuses presence while the cluster may contain a node that lacks it. `code` is the one that such
+/// a node returns for the same request.
 pub(crate) fn check_level(view: &View, code: Code) -> Result<(), Refusal> {
     if view.level >= PRESENCE {
         return Ok(());

@@ -1,10 +1,11 @@
-//! Publishing as every endpoint uses it: streams of drafts go in, each ends in an ack or a refusal.
-//! What is checked before a draft goes its way is here; the way itself is the dispatcher's.
+//! Publish streams, which every protocol uses. Each message ends in a receipt or a refusal.
+//!
+//! This module checks messages and reserves memory for them. The dispatcher sends them to leaders.
 
 mod budget;
 mod dispatcher;
+mod in_flight;
 pub(crate) mod publishers;
-mod under_way;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -38,13 +39,13 @@ use crate::metrics::Metrics;
 use budget::ByteBudget;
 pub use budget::BytePermit;
 use dispatcher::{Inbox, Input};
+use in_flight::InFlight;
 use publishers::{PublisherId, Publishers, Sent};
-use under_way::UnderWay;
 
-/// Bytes of the largest payload while no view says another.
-const USUAL_PAYLOAD: u64 = 64 << 10;
+/// The payload limit, in bytes, while this node has no view.
+const DEFAULT_PAYLOAD_LIMIT: u64 = 64 << 10;
 
-/// Where drafts go. Cheap to clone.
+/// Opens publish streams. Cheap to clone.
 #[derive(Clone)]
 pub struct Publisher {
     shared: Arc<Shared>,
@@ -102,16 +103,16 @@ impl Publisher {
         }
     }
 
-    /// Opens a publish stream (C3): one HTTP request, one WebSocket, one gRPC call.
+    /// Opens a publish stream (C3), such as one HTTP request, WebSocket or gRPC call.
     pub fn stream(&self) -> PublishStream {
         PublishStream {
-            opened: Arc::new(Opened {
+            opened: Arc::new(StreamState {
                 id: self.shared.streams.fetch_add(1, Ordering::Relaxed),
                 inbox: self.shared.inbox.clone(),
                 used: AtomicBool::new(false),
                 turns: AtomicU64::new(0),
                 holds: Mutex::default(),
-                under_way: Arc::default(),
+                in_flight: Arc::default(),
             }),
             shared: self.shared.clone(),
             client: Client::default(),
@@ -119,22 +120,22 @@ impl Publisher {
         }
     }
 
-    /// Largest payload the cluster takes, in bytes; the default while this node has no view.
+    /// Returns the cluster's payload limit in bytes, or the default while this node has no view.
     pub fn payload_limit(&self) -> u64 {
         self.shared.payload_limit()
     }
 
-    /// Who published here lately, and how much.
-    pub(crate) fn loud(&self) -> Vec<(PublisherId, Pace)> {
-        self.shared.publishers.loud(self.shared.clock.now())
+    /// Returns the recent publishers with their rates.
+    pub(crate) fn active(&self) -> Vec<(PublisherId, Pace)> {
+        self.shared.publishers.active(self.shared.clock.now())
     }
 
-    /// Bytes of drafts that are in flight here.
+    /// Returns the bytes of the messages in flight on this node.
     pub fn bytes_in_flight(&self) -> usize {
         self.shared.budget.taken()
     }
 
-    /// Completes once nothing is in flight. Meant for a node that takes nothing any more.
+    /// Completes once nothing is in flight. This is meant for a node that accepts no new messages.
     pub async fn idle(&self) {
         self.shared.budget.empty().await;
     }
@@ -146,35 +147,35 @@ impl Shared {
         if view.is_bootstrapped() {
             view.payload_limit
         } else {
-            USUAL_PAYLOAD
+            DEFAULT_PAYLOAD_LIMIT
         }
     }
 }
 
-/// One publish stream. Dropping it leaves what was submitted to its end.
+/// An ordered sequence of publishes. Dropping it does not cancel the messages already submitted.
 pub struct PublishStream {
-    opened: Arc<Opened>,
+    opened: Arc<StreamState>,
     shared: Arc<Shared>,
     client: Client,
-    /// Where its drafts are counted; `None`: the node's own are not.
+    /// The publisher's statistics, or `None` for the node's own messages.
     sent: Option<Sent>,
 }
 
-/// What the dispatcher knows of a stream. Gone with the last who publishes to it.
-struct Opened {
+/// The state of a stream. It is closed at the dispatcher when its last handle is dropped.
+struct StreamState {
     id: u64,
     inbox: Arc<Inbox>,
-    /// The dispatcher has heard of it.
+    /// True once the dispatcher knows the stream.
     used: AtomicBool,
-    /// Drafts that had their turn.
+    /// The number of messages that have passed [`PublishStream::reserve_next`].
     turns: AtomicU64,
-    /// Topics whose next drafts stay behind one that was refused here.
+    /// The topics whose next messages must be refused, to stay behind one that this node refused.
     holds: Mutex<Holds<TopicName>>,
-    under_way: Arc<UnderWay>,
+    in_flight: Arc<InFlight>,
 }
 
-impl Opened {
-    /// Of the draft that came last.
+impl StreamState {
+    /// Returns the turn of the most recent message.
     fn turn(&self, draft: &Draft, in_order: bool) -> Turn {
         Turn {
             number: self.turns.load(Ordering::Relaxed),
@@ -183,7 +184,7 @@ impl Opened {
         }
     }
 
-    /// A draft was refused here. Those that come have higher numbers.
+    /// Records that this node has refused a message. Later messages have higher numbers.
     fn hold(&self, topic: &TopicName, turn: Turn, refusal: &Refusal) {
         let mut holds = self.holds.lock();
         holds.note(topic, turn, refusal);
@@ -192,36 +193,37 @@ impl Opened {
 }
 
 impl PublishStream {
-    /// The same stream, whose next drafts are counted as this publisher's.
+    /// Returns a handle to the same stream whose messages are attributed to another publisher.
     #[must_use]
-    pub(crate) fn again(&self, who: PublisherId) -> Self {
+    pub(crate) fn reattributed(&self, who: PublisherId) -> Self {
         let again = Self {
             opened: self.opened.clone(),
             shared: self.shared.clone(),
             client: Client::default(),
             sent: None,
         };
-        again.of(who)
+        again.attributed_to(who)
     }
 
-    /// The same, whose drafts are counted as this publisher's.
+    /// Attributes the stream's messages to a publisher.
     #[must_use]
-    pub(crate) fn of(mut self, who: PublisherId) -> Self {
+    pub(crate) fn attributed_to(mut self, who: PublisherId) -> Self {
         let now = self.shared.clock.now();
         self.client = who.client.clone();
         self.sent = Some(self.shared.publishers.sent_by(now, who));
         self
     }
 
-    /// Waits for room for a draft that takes so many bytes ([`Draft::cost`]): at most
-    /// `room_wait`, then `overloaded`. Await one before the next, so that the order is yours.
-    pub async fn room(&self, cost: u64) -> Result<BytePermit, Refusal> {
+    /// Reserves `cost` bytes (see [`Draft::cost`]) of the node's budget, or fails with `overloaded`
+    /// after `room_wait`. To keep the order, await each reservation before making the next.
+    pub async fn reserve(&self, cost: u64) -> Result<BytePermit, Refusal> {
         let why = "this node has too many bytes of unacknowledged messages";
         let room = self.waited(self.shared.budget.take(cost), why).await?;
         room.ok_or_else(|| Refusal::of_publish(Code::Draining, "this node is stopping"))
     }
 
-    /// The same among the drafts of the topic's shard, for what is about to be submitted.
+    /// Moves a reservation into the share of the topic's shard, just before the message is
+    /// submitted.
     pub async fn enter(&self, topic: &TopicName, room: &mut BytePermit) -> Result<(), Refusal> {
         let Some(shard) = self.shared.directory.shard_of(topic) else {
             return Ok(());
@@ -232,23 +234,24 @@ impl PublishStream {
             Ok(true) => return Ok(()),
             Ok(false) => self.overloaded(why),
             Err(refusal) => {
-                budget.stands(shard);
+                budget.mark_stalled(shard);
                 refusal
             }
         };
         Err(refusal.topic(topic.clone()))
     }
 
-    /// The same for one of many drafts. `in_order`: it is refused if the one before it of its topic was,
-    /// for something that may pass. [`submit`](Self::submit) then submits it.
-    pub async fn turn(&self, draft: &Draft, in_order: bool) -> Result<BytePermit, Refusal> {
+    /// Makes both reservations for the next of many messages, which [`submit`](Self::submit) then
+    /// takes. With `in_order`, it is refused if the previous message of its topic failed
+    /// temporarily.
+    pub async fn reserve_next(&self, draft: &Draft, in_order: bool) -> Result<BytePermit, Refusal> {
         let topic = &draft.topic;
         self.opened.turns.fetch_add(1, Ordering::Relaxed);
         let turn = self.opened.turn(draft, in_order);
         let admitted = self.opened.holds.lock().admit(topic, turn);
         admitted.map_err(|refusal| refusal.topic(topic.clone()))?;
         let room = async {
-            let mut room = self.room(draft.cost()).await?;
+            let mut room = self.reserve(draft.cost()).await?;
             self.enter(topic, &mut room).await.map(|()| room)
         };
         room.await.map_err(|refusal| {
@@ -258,16 +261,16 @@ impl PublishStream {
         })
     }
 
-    /// Waits, as long, for more room for the same draft.
-    pub async fn more(&self, room: &mut BytePermit, bytes: u64) -> Result<(), Refusal> {
-        room.merge(self.room(bytes).await?);
+    /// Extends a reservation, with the same timeout.
+    pub async fn reserve_more(&self, room: &mut BytePermit, bytes: u64) -> Result<(), Refusal> {
+        room.merge(self.reserve(bytes).await?);
         Ok(())
     }
 
-    /// Waits at most `room_wait` for room.
+    /// Waits for `room`, but at most `room_wait`.
     async fn waited<T>(&self, room: impl Future<Output = T>, why: &str) -> Result<T, Refusal> {
         let mut room = std::pin::pin!(room);
-        // Mostly there is room, and no need for a timer.
+        // There is usually room at once, which saves setting a timer.
         if let Some(found) = room.as_mut().now_or_never() {
             return Ok(found);
         }
@@ -284,10 +287,11 @@ impl PublishStream {
         Refusal::of_publish(Code::Overloaded, why).retry_after(1_000)
     }
 
-    /// Takes the draft; the order of these calls is the order of placing (C3), whether or not the
-    /// answers are awaited. Checks the rights, the topic and the payload's size. A draft with ack
-    /// `none` is answered at once. `timeout` is the publisher's deadline from now on. `in_order`: see
-    /// [`turn`](Self::turn).
+    /// Checks a message's permissions, topic and size, and sends it to its leader.
+    ///
+    /// Messages are placed in the order of these calls (C3), whether or not their results are
+    /// awaited. A message with ack `none` has its result at once. `timeout` starts now, and
+    /// `in_order` is as in [`reserve_next`](Self::reserve_next).
     pub fn submit(
         &self,
         rights: &Rights,
@@ -297,12 +301,12 @@ impl PublishStream {
         in_order: bool,
     ) -> Published {
         let now = self.shared.clock.now();
-        // While this process stood still, its publisher may have gone elsewhere with the same key.
-        let lain = self.shared.backlog.age(now);
-        let late = draft.key.is_some() && !lain.is_zero();
+        // While this process was paused, the publisher may have sent the same key to another node.
+        let paused = self.shared.backlog.age(now);
+        let late = draft.key.is_some() && !paused.is_zero();
         if late {
-            let lain = u64::try_from(lain.as_millis()).unwrap_or(u64::MAX);
-            draft.key_age_ms = draft.key_age_ms.saturating_add(lain);
+            let paused = u64::try_from(paused.as_millis()).unwrap_or(u64::MAX);
+            draft.key_age_ms = draft.key_age_ms.saturating_add(paused);
         }
         if let Some(sent) = &self.sent {
             sent.lock().note(now, draft.cost());
@@ -315,7 +319,7 @@ impl PublishStream {
                 return Published::refused(refusal);
             }
         };
-        // Whatever the draft says: nobody writes in another's name.
+        // This overwrites any author in the draft, so that nobody can publish under another name.
         draft.content.sign(self.shared.access.author(rights));
         if let Some(receipt) = self.place(shard, &draft, now) {
             return Published(State::Ready(Some(Ok(receipt))));
@@ -328,10 +332,10 @@ impl PublishStream {
             Ack::None => (None, State::Ready(Some(Ok(self.taken(&draft))))),
         };
         self.opened.used.store(true, Ordering::Relaxed);
-        let under_way = &self.opened.under_way;
+        let in_flight = &self.opened.in_flight;
         self.shared.inbox.put(Input::Submit {
             stream: self.opened.id,
-            among: (under_way.clone(), under_way.sent(&draft.topic)),
+            among: (in_flight.clone(), in_flight.sent(&draft.topic)),
             shard,
             draft: Box::new(draft.detached()),
             deadline: now.saturating_add(timeout),
@@ -342,11 +346,11 @@ impl PublishStream {
         Published(published)
     }
 
-    /// Places a message without the dispatcher, if this node can do so at once and nothing is overtaken. `since`: when it
-    /// came.
+    /// Places a message without the dispatcher, if this node can do so at once without overtaking
+    /// another. `since` is when the message arrived.
     fn place(&self, shard: ShardId, draft: &Draft, since: Duration) -> Option<Receipt> {
         let shared = &self.shared;
-        if !self.opened.under_way.is_clear(&draft.topic) {
+        if !self.opened.in_flight.is_clear(&draft.topic) {
             return None;
         }
         let receipt = shared.directory.peer(shared.node)?.place(shard, draft)?;
@@ -359,14 +363,14 @@ impl PublishStream {
         })
     }
 
-    /// Waits for room, submits, and waits for the end.
+    /// Reserves memory for a message, submits it, and waits for its result.
     pub async fn publish(
         &self,
         rights: &Rights,
         draft: Draft,
         timeout: Duration,
     ) -> Result<Receipt, Refusal> {
-        let mut room = self.room(draft.cost()).await?;
+        let mut room = self.reserve(draft.cost()).await?;
         self.enter(&draft.topic, &mut room).await?;
         self.submit(rights, room, draft, timeout, false).await
     }
@@ -398,7 +402,7 @@ impl PublishStream {
         })
     }
 
-    /// The answer for ack `none`: the class is what the rules say, which no leader was asked for.
+    /// Returns the receipt for ack `none`. Its class comes from the rules, without asking a leader.
     fn taken(&self, draft: &Draft) -> Receipt {
         let view = self.shared.view.borrow();
         let rules = view.rules.resolve(&draft.topic, &RuleLayer::default());
@@ -413,7 +417,7 @@ impl PublishStream {
     }
 }
 
-impl Drop for Opened {
+impl Drop for StreamState {
     fn drop(&mut self) {
         if *self.used.get_mut() {
             self.inbox.put(Input::Close(self.id));
@@ -421,18 +425,18 @@ impl Drop for Opened {
     }
 }
 
-/// The end of one draft. Dropping it does not take the draft back.
-#[must_use = "the draft goes its way, but nobody learns its end"]
+/// The result of one message. Dropping it does not cancel the message.
+#[must_use = "the message is published anyway, but its result is lost"]
 pub struct Published(State);
 
 enum State {
     Ready(Option<Result<Receipt, Refusal>>),
-    /// True: it may have lain here unread, so its key is taken for older than its publisher says.
+    /// The flag is true if the process was paused, so that the key's age has been increased.
     Waiting(oneshot::Receiver<Result<Receipt, Refusal>>, bool),
 }
 
 impl Published {
-    /// The end, if it is known already.
+    /// Takes the result if it is already known.
     pub fn known(&mut self) -> Option<Result<Receipt, Refusal>> {
         match &mut self.0 {
             State::Ready(result) => result.take(),
@@ -440,7 +444,7 @@ impl Published {
         }
     }
 
-    /// An end that was refused before it began.
+    /// Returns a result for a message that was refused before it was submitted.
     pub fn refused(refusal: Refusal) -> Self {
         Self(State::Ready(Some(Err(refusal))))
     }
@@ -454,13 +458,15 @@ impl Future for Published {
         Poll::Ready(match &mut self.0 {
             State::Ready(result) => result.take().unwrap_or_else(|| Err(lost())),
             State::Waiting(answer, late) => match ready!(Pin::new(answer).poll(cx)) {
-                // Who is still there sends it again, and is then as young as it says.
+                // Only the pause made the key expire. A publisher that is still there can retry
+                // with the real age.
                 Ok(Err(refusal)) if *late && refusal.code == Code::IdempotencyExpired => {
                     let why = "this node was paused while the message waited: send it again";
                     Err(Refusal::of_publish(Code::NotReady, why).retry_after(1_000))
                 }
                 Ok(result) => result,
-                // The dispatcher answers all it has taken before it ends.
+                // The dispatcher completes every message before it ends, so this one never reached
+                // it.
                 Err(_) => Err(lost()),
             },
         })

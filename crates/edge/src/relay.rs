@@ -1,19 +1,21 @@
-//! The edge's end of topics: one relay a topic, a row of one of the RelayActors (one a core, by
-//! topic hash). It follows the topic at its leader, keeps its tail and writes to sessions at head.
+//! Relays: each topic that this edge reads has one, which follows the topic at its leader, keeps
+//! its recent messages (the tail), and writes new ones to the sessions that are up to date.
+//!
+//! Relays are divided by topic hash among workers. There is one worker, a `RelayActor`, per core.
 
 mod actor;
 mod attach;
+mod attachment;
 mod link;
 mod members;
-mod on;
 pub(crate) mod reading;
 #[cfg(test)]
 mod recovery_tests;
 mod rounds;
-mod row;
 mod run;
 #[cfg(test)]
 mod tests;
+mod topic;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,15 +35,15 @@ use crate::state::EdgeState;
 use reading::Reading;
 
 pub(crate) use actor::supervise;
-pub(crate) use members::{LiveReader, Place};
-pub(crate) use row::{Lease, Relay, not_found};
+pub(crate) use members::{LiveReader, MemberKey};
 pub(crate) use run::Block;
 pub use run::{EdgeRun, Encoder};
+pub(crate) use topic::{Lease, Relay, not_found};
 
 use attach::Attacher;
 use link::Link;
-use rounds::{Credit, News};
-use row::TailRoom;
+use rounds::{Credit, Update};
+use topic::TailBudget;
 
 /// All relays of this edge.
 pub(crate) struct Relays {
@@ -49,28 +51,29 @@ pub(crate) struct Relays {
     attacher: Attacher,
     reading: Arc<Reading>,
     state: Arc<EdgeState>,
-    room: TailRoom,
+    room: TailBudget,
 }
 
-/// One RelayActor's share. Rows and inbox outlive an actor that fails.
+/// The relays and inbox of one `RelayActor`. They are kept here so that they survive its failure.
 struct Worker {
     rows: Mutex<BTreeMap<TopicName, Arc<Relay>>>,
     inbox: Mutex<Vec<Work>>,
-    /// A `Kick` is in the mailbox: the inbox will be looked at.
+    /// True while a `Kick` is in the actor's mailbox.
     kicked: AtomicBool,
     actor: Mutex<Option<ActorRef<actor::Msg>>>,
 }
 
-/// What a RelayActor has to do. Runs are bounded by the links' credit, all else by attachments.
+/// An entry in a worker's inbox. The links' credit bounds the runs, and the number of attachments
+/// bounds the rest.
 enum Work {
     Attached(Arc<Link>, Arc<Relay>, Attached),
     Run(Credit, Arc<Relay>, AttachId, Run),
     Ended(Arc<Link>, Arc<Relay>, AttachId, Ended),
-    /// The link is gone, or its digests were wrong.
+    /// The link has closed, or its digests were wrong.
     Lost(Arc<Link>, Arc<Relay>, AttachId),
-    /// For those of a crowd that this worker tells; the topic is another one's.
-    News(Arc<Relay>, News),
-    /// A page to fill a hole with; the number of pages before it.
+    /// An update of another worker's topic, for the share of its sessions that this worker serves.
+    Update(Arc<Relay>, Update),
+    /// A page of history that fills a hole in the tail, and the number of pages read before it.
     Page(Arc<Relay>, u32, Result<Page, Refusal>),
 }
 
@@ -81,14 +84,14 @@ impl Work {
             | Self::Run(_, relay, ..)
             | Self::Ended(_, relay, ..)
             | Self::Lost(_, relay, _)
-            | Self::News(relay, _)
+            | Self::Update(relay, _)
             | Self::Page(relay, ..) => relay,
         }
     }
 }
 
 impl Relays {
-    /// Relays without actors yet; [`supervise`] starts them.
+    /// Creates the relays without their actors, which [`supervise`] starts.
     pub(crate) fn new(state: Arc<EdgeState>, reading: Arc<Reading>, workers: usize) -> Arc<Self> {
         let worker = || Worker {
             rows: Mutex::default(),
@@ -100,12 +103,13 @@ impl Relays {
             workers: (0..workers.max(1)).map(|_| worker()).collect(),
             attacher: Attacher::default(),
             reading,
-            room: TailRoom::new(state.config.sessions.tail_bytes),
+            room: TailBudget::new(state.config.sessions.tail_bytes),
             state,
         })
     }
 
-    /// The relay of a topic, begun if need be, for as long as the lease is held (and a while).
+    /// Returns the relay of a topic, and creates it if necessary. It is kept for [`LINGER`] after
+    /// its last lease is dropped.
     pub(crate) fn lease(self: &Arc<Self>, topic: &TopicName) -> Lease {
         let (hash, workers) = (topic.hash64(), self.workers.len());
         let worker = usize::try_from(hash % workers as u64).unwrap_or(0);
@@ -126,7 +130,7 @@ impl Relays {
         lease
     }
 
-    /// Number of relays.
+    /// Returns the number of relays.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn count(&self) -> usize {
         self.workers
@@ -135,22 +139,22 @@ impl Relays {
             .sum()
     }
 
-    /// Number of the subscriptions of a topic.
+    /// Returns the number of subscriptions that the topic's own worker serves.
     #[cfg(any(test, feature = "testing"))]
-    pub(crate) fn readers(self: &Arc<Self>, topic: &str) -> usize {
-        let relay = self.lease(&topic.parse().unwrap());
+    pub(crate) fn readers(self: &Arc<Self>, topic: &TopicName) -> usize {
+        let relay = self.lease(topic);
         let members = relay.members_of(relay.worker());
         members.iter().filter_map(|member| member.reach()).count()
     }
 
-    /// Number of attachments on all links.
+    /// Returns the number of attachments on all links.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn attachments(&self) -> usize {
         self.attacher.attachments()
     }
 
-    /// Lets go of relays that nobody has used for [`LINGER`], and of idle tails if others lack room;
-    /// looks for links that fell silent.
+    /// Removes relays that have been unused for [`LINGER`], frees idle tails if memory is scarce,
+    /// and checks for silent links.
     pub(crate) fn sweep(self: &Arc<Self>, now: Duration) {
         self.measure();
         let scarce = self.room.scarce.swap(false, Ordering::Relaxed);
@@ -174,7 +178,7 @@ impl Relays {
         for link in self.attacher.links() {
             let (silent, late) = (link.silent_shards(now), link.late(now));
             if link.is_quiet(now) && !(silent.is_empty() && late.is_empty()) {
-                // The node may serve another link: on this one it says nothing to anybody.
+                // The whole link is silent, but the node may still respond on a new one.
                 let shards = u64::try_from(silent.len()).unwrap_or(u64::MAX);
                 self.state.deps.metrics.digest_mismatches.add(shards);
                 tracing::warn!(leader = %link.node(), "a delivery link does not respond: opening another one");
@@ -197,7 +201,7 @@ impl Relays {
         }
     }
 
-    /// Notes how full the bounds to this edge's memory are.
+    /// Updates the gauges of this edge's memory budgets.
     fn measure(&self) {
         let EdgeState {
             deps,
@@ -213,7 +217,7 @@ impl Relays {
         metrics.publishing_budget.set(config.publish.bytes.into());
     }
 
-    /// Hands work to the worker of a relay.
+    /// Queues work for the worker of a relay.
     fn push(&self, relay: &Relay, work: Work) {
         if matches!(work, Work::Lost(..) | Work::Ended(..)) {
             self.state.deps.metrics.reattached.inc();
@@ -221,7 +225,7 @@ impl Relays {
         self.workers[relay.worker()].push(work);
     }
 
-    /// Hands all of it to the workers of its relays, each its share at once.
+    /// Queues work with one lock and one wake-up per worker.
     fn push_all(&self, work: Vec<Work>) {
         let mut shares: Vec<Vec<Work>> = self.workers.iter().map(|_| Vec::new()).collect();
         for piece in work {
@@ -238,7 +242,7 @@ impl Relays {
         }
     }
 
-    /// All attachments of these shards on the link are not to be trusted: they begin again.
+    /// Drops and renews all attachments of these shards on the link.
     fn distrust(&self, link: &Arc<Link>, shards: impl IntoIterator<Item = ShardId>) {
         for shard in shards {
             self.state.deps.metrics.digest_mismatches.inc();
@@ -262,7 +266,7 @@ impl Worker {
             && let Some(actor) = &*self.actor.lock()
             && actor.cast(actor::Msg::Kick).is_err()
         {
-            // The actor is gone; its successor begins with a kick of its own.
+            // The actor has failed. Its replacement kicks itself when it starts.
             self.kicked.store(false, Ordering::Release);
         }
     }

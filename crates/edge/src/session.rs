@@ -6,12 +6,12 @@
 
 mod actor;
 pub(crate) mod attach;
+mod backpressure;
 mod command;
 mod common;
 pub(crate) mod delivery;
 mod event;
 mod handle;
-mod held;
 mod locked;
 mod mailbox;
 mod messages;

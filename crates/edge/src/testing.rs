@@ -4,10 +4,8 @@
 
 mod cluster;
 mod fixture;
-mod recorder;
-mod world;
+mod subscriber;
 
-pub use cluster::{FakeCluster, neighbour};
-pub use fixture::Fixture;
-pub use recorder::Subscriber;
-pub use world::{Mood, NODES, World, view};
+pub use cluster::{FakeCluster, LeaderBehavior, NODES, neighbour};
+pub use fixture::{Fixture, view};
+pub use subscriber::Subscriber;

@@ -1,5 +1,7 @@
-//! Administration of topics over gRPC: `rpc`'s public `TopicAdmin`, each command on the leader of
-//! the topic's shard. Rules are the cluster's: a keeper that the node brings proposes them.
+//! Implements `fanfare.v1.TopicAdmin`.
+//!
+//! Commands for a topic run on the leader of its shard. Rules for patterns belong to the cluster,
+//! and are proposed through a [`RuleKeeper`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,28 +26,28 @@ use crate::audit::{AdminGate, Operator};
 use crate::directory::no_shards;
 use crate::state::EdgeState;
 
-/// How long a command looks for a leader that takes it.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Pause after a search that found no leader, or one that was none.
-const PAUSE: Duration = Duration::from_millis(50);
+/// How long a command tries to find a leader that accepts it.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay before searching for a leader again.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// How long a change waits to learn for the log how much it touches.
-const FOR_THE_LOG: Duration = Duration::from_secs(1);
+/// How long a change waits to learn its impact for the audit log.
+const IMPACT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Proposes changes of the cluster's rules.
+/// Proposes changes to the cluster's rules.
 pub trait RuleKeeper: Send + Sync + 'static {
-    /// Sets the rules of a pattern; completes once the change is committed.
+    /// Sets the rules of a pattern, and completes once the change is committed.
     fn put(
         &self,
         pattern: TopicPattern,
         rules: PatternRules,
     ) -> BoxFuture<'static, Result<(), Refusal>>;
 
-    /// Forgets the rules of a pattern; no error if there were none.
+    /// Deletes the rules of a pattern. It is not an error if there are none.
     fn delete(&self, pattern: TopicPattern) -> BoxFuture<'static, Result<(), Refusal>>;
 }
 
-/// The public service of this edge.
+/// The `TopicAdmin` service of this edge.
 #[derive(Clone)]
 pub(crate) struct Topics {
     pub(crate) state: Arc<EdgeState>,
@@ -58,20 +60,20 @@ impl Topics {
         (self.gate)(caller)
     }
 
-    /// Refuses rules that make no sense, and what no shard could hold (`name`: the topic's), by the nodes'
-    /// budgets of history.
+    /// Refuses rules that are invalid, or that retain more than a shard's share of the history
+    /// budget. `name` selects the shard if the rules are for one topic.
     fn check(&self, name: Option<&TopicName>, rules: &PatternRules) -> Result<(), Refusal> {
         let payload = self.state.publisher.payload_limit();
         rules
             .check(payload)
             .map_err(|bad| Refusal::new(Code::InvalidArgument, bad.to_string()).field(bad.rule))?;
-        // A budget that is not told yet limits nothing.
-        const UNTOLD: u64 = u64::MAX;
+        // A node that has not reported its budget yet imposes no limit.
+        const UNREPORTED: u64 = u64::MAX;
         let view = self.state.deps.view.borrow();
         let shard = name.and_then(|name| view.shard_of(name));
         let share = match shard {
-            Some(shard) => budget::share(&view, shard, UNTOLD),
-            None => budget::smallest_share(&view, UNTOLD),
+            Some(shard) => budget::share(&view, shard, UNREPORTED),
+            None => budget::smallest_share(&view, UNREPORTED),
         };
         budget::fits(&rules.rules, share).map_err(|bad| {
             let why = format!(
@@ -83,7 +85,7 @@ impl Topics {
         })
     }
 
-    /// Refuses to change a topic's own rules while a node may run a binary that could not follow.
+    /// Refuses to change a topic's own rules while a node may run a release that cannot apply that.
     fn check_level(&self) -> Result<(), Refusal> {
         let level = self.state.deps.view.borrow().level;
         if level >= SETS_OWN {
@@ -120,7 +122,7 @@ impl Topics {
         self.at_leader(shard, ask, unanswered).await
     }
 
-    /// Asks the leader of a shard, whoever that is by then.
+    /// Sends a request to the leader of a shard, following leader changes.
     async fn at_leader<T>(
         &self,
         shard: ShardId,
@@ -129,8 +131,9 @@ impl Topics {
     ) -> Result<T, Refusal> {
         let clock = &self.state.deps.clock;
         let directory = &self.state.directory;
-        let end = clock.now().saturating_add(PATIENCE);
-        // Who led last may hang: it takes what it is asked and answers nothing.
+        let end = clock.now().saturating_add(LEADER_TIMEOUT);
+        // The search comes first, because a former leader that hangs would accept the request and
+        // never respond.
         let found = directory.seek(shard).await.and_then(|found| found.leader);
         let mut leader = found.or_else(|| directory.leader(shard));
         let mut first = true;
@@ -156,13 +159,13 @@ impl Topics {
                 }
             }
             first = false;
-            clock.sleep(PAUSE).await;
+            clock.sleep(RETRY_DELAY).await;
             leader = directory.seek(shard).await.and_then(|found| found.leader);
         }
         Err(no_leader())
     }
 
-    /// What a change of rules would do to the topics that are there.
+    /// Returns the impact that a change of rules would have on existing topics.
     async fn weigh(&self, change: &RuleChange) -> Result<Toll, Refusal> {
         let directory = &self.state.directory;
         let shards = match change.topic() {
@@ -183,11 +186,11 @@ impl Topics {
         Ok(all)
     }
 
-    /// The same for the log, if it is known at once: no change waits for it.
+    /// Describes the impact of a change for the audit log, if it can be determined quickly.
     async fn touches(&self, change: &RuleChange) -> String {
         let toll = tokio::select! { biased;
             toll = self.weigh(change) => toll.ok(),
-            () = self.state.deps.clock.sleep(FOR_THE_LOG) => None,
+            () = self.state.deps.clock.sleep(IMPACT_TIMEOUT) => None,
         };
         match toll {
             Some(Toll {
@@ -212,7 +215,7 @@ fn no_leader() -> Refusal {
     Refusal::new(Code::NoQuorum, why).retry_after(1_000)
 }
 
-/// A command was sent and its time is over: a change may be in the log, now or later.
+/// Returns the refusal for a command that timed out. A change may still be committed.
 fn unanswered(command: &TopicCommand) -> Refusal {
     match command {
         TopicCommand::Create { .. } | TopicCommand::SetOwn { .. } | TopicCommand::Delete { .. } => {
@@ -308,7 +311,7 @@ impl TopicAdmin for Topics {
             let operator = topics.admit(&caller)?;
             let held = tokio::select! { biased;
                 row = topics.clone().one(name.clone(), TopicCommand::Get { name: name.clone() }) => row.ok(),
-                () = topics.state.deps.clock.sleep(FOR_THE_LOG) => None,
+                () = topics.state.deps.clock.sleep(IMPACT_TIMEOUT) => None,
             };
             let command = TopicCommand::Delete {
                 name: name.clone(),

@@ -1,4 +1,4 @@
-//! Refusals as HTTP answers: problem+json, with status and headers.
+//! Renders refusals as `application/problem+json` responses.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -14,17 +14,17 @@ use fanfare_protocol::json::problem;
 use http::{HeaderValue, StatusCode, header};
 use http_body::Frame;
 
-/// What a problem says of its request and of the way to its explanation.
+/// What an error response needs to identify its request and to link to its explanation.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestId {
-    /// As in the header `Fanfare-Request-Id`, which the router sets on every answer.
+    /// The value of the `Fanfare-Request-Id` header.
     pub(crate) text: String,
-    /// `edge.base_path`.
+    /// The value of `edge.base_path`.
     pub(crate) base: String,
 }
 
 impl RequestId {
-    /// Draws one.
+    /// Generates a random id.
     pub(crate) fn new(rng: &dyn Rng, base_path: &str) -> Self {
         Self {
             text: format!("{:016x}", rng.next_u64()),
@@ -33,7 +33,7 @@ impl RequestId {
     }
 }
 
-/// The answer for a refusal.
+/// Returns the response for a refusal.
 pub(crate) fn problem(refusal: &Refusal, id: &RequestId) -> Response {
     with_status(refusal, status_of(refusal), id)
 }
@@ -42,7 +42,7 @@ pub(crate) fn status_of(refusal: &Refusal) -> StatusCode {
     StatusCode::from_u16(problem::status(refusal)).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-/// The same under another status: 415 has no code of its own.
+/// Like [`problem`], for a status such as 415 that has no error code of its own.
 pub(crate) fn with_status(refusal: &Refusal, status: StatusCode, id: &RequestId) -> Response {
     let mut body = Vec::with_capacity(256);
     let RequestId { text, base } = id;
@@ -53,7 +53,7 @@ pub(crate) fn with_status(refusal: &Refusal, status: StatusCode, id: &RequestId)
         (header::CACHE_CONTROL, "no-store"),
     ];
     let mut response = (status, headers, body).into_response();
-    // For the router, which counts it.
+    // The context layer counts responses by this extension.
     response.extensions_mut().insert(refusal.code);
     let headers = response.headers_mut();
     if let Some(ms) = refusal.retry_after_ms {
@@ -65,8 +65,8 @@ pub(crate) fn with_status(refusal: &Refusal, status: StatusCode, id: &RequestId)
     response
 }
 
-/// The body of an answer that has none by its status: its length is not told, for it would be that of
-/// the answer which the client has (RFC 9110, 8.6).
+/// Returns the body for a 204 or 304 response. It reports no length, because `Content-Length` would
+/// have to be that of the client's cached response (RFC 9110, 8.6).
 pub(crate) fn omitted_body() -> Body {
     struct Nothing;
 
@@ -89,7 +89,7 @@ pub(crate) fn omitted_body() -> Body {
     Body::new(Nothing)
 }
 
-/// An answer without a body: the bare statuses of the HTTP layer.
+/// Returns a response with only a status, for errors of HTTP itself.
 pub(crate) fn bare(status: StatusCode) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;

@@ -1,4 +1,4 @@
-//! Pieces on their way to a transport: whoever carries them takes them, or whoever has news writes them to a socket.
+//! Queues of encoded output, for a response body or a socket.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice};
@@ -9,12 +9,12 @@ use fanfare_host::Socket;
 
 use fanfare_edge::session::Flush;
 
-/// Bytes of items that may wait; what comes on top is one run at most.
-const ROOM: usize = 64 << 10;
-/// Pieces of one write.
-const PIECES: usize = 16;
+/// The queued bytes at which no more messages are accepted. The queue may exceed this by one run.
+const MAX_QUEUED: usize = 64 << 10;
+/// The maximum number of buffers in one vectored write.
+const MAX_BUFFERS: usize = 16;
 
-/// Pieces in their order.
+/// A queue of shared buffers.
 #[derive(Default)]
 pub(crate) struct Queue {
     pieces: VecDeque<Bytes>,
@@ -29,7 +29,7 @@ impl Queue {
         }
     }
 
-    /// Puts a piece before all others.
+    /// Puts a buffer at the front.
     pub(crate) fn push_first(&mut self, piece: Bytes) {
         self.bytes += piece.len();
         self.pieces.push_front(piece);
@@ -49,9 +49,9 @@ impl Queue {
         self.pieces.is_empty()
     }
 
-    /// True if it takes more items now.
+    /// Returns true if the queue accepts more messages.
     pub(crate) fn has_room(&self) -> bool {
-        self.bytes < ROOM
+        self.bytes < MAX_QUEUED
     }
 
     fn advance(&mut self, mut written: usize) {
@@ -73,7 +73,7 @@ impl Queue {
         match (self.pieces.front(), self.pieces.len()) {
             (Some(only), 1) => socket.try_write(only),
             _ => {
-                let mut slices = [IoSlice::new(&[]); PIECES];
+                let mut slices = [IoSlice::new(&[]); MAX_BUFFERS];
                 let mut count = 0;
                 for (slice, piece) in slices.iter_mut().zip(&self.pieces) {
                     *slice = IoSlice::new(piece);
@@ -85,11 +85,11 @@ impl Queue {
     }
 }
 
-/// A queue that empties itself into a socket.
+/// A queue that is flushed to a socket without blocking.
 pub(crate) struct SocketQueue {
     socket: Arc<dyn Socket>,
     pub(crate) queue: Queue,
-    /// The socket took nothing more when it was last asked.
+    /// True if the last write would have blocked.
     blocked: bool,
     broken: bool,
 }
@@ -104,12 +104,12 @@ impl SocketQueue {
         }
     }
 
-    /// True if it takes more items now.
+    /// Returns true if the queue accepts more messages.
     pub(crate) fn has_room(&self) -> bool {
         !self.blocked && self.queue.has_room()
     }
 
-    /// Writes what the socket takes. True in the first place: some bytes went.
+    /// Writes as much as the socket accepts. The flag is true if any bytes were written.
     pub(crate) fn flush(&mut self) -> (bool, Flush) {
         let mut moved = false;
         while !self.queue.is_empty() && !self.broken {

@@ -1,8 +1,8 @@
 //! A gateway on top of an in-memory cluster, for tests.
 
 mod http;
-mod patience;
 mod pipe;
+mod wait_budget;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -14,12 +14,13 @@ use fanfare_core::readiness::Reason;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::config::EdgeConfig;
 use fanfare_host::SeededRng;
+use parking_lot::Mutex;
 
-pub(crate) use self::http::{Answer, TestEdge, edge, edge_with};
+pub(crate) use self::http::Answer;
 use crate::config::{GatewayConfig, GatewayDeps};
 use crate::{Gateway, GrpcApi};
-pub(crate) use patience::Patience;
 pub(crate) use pipe::pipe;
+pub(crate) use wait_budget::WaitBudget;
 
 /// Returns a gateway that has not started yet.
 pub(crate) fn gateway(
@@ -38,9 +39,11 @@ pub(crate) fn gateway(
 /// The edge's fixture, with the HTTP and gRPC APIs on top.
 pub(crate) struct Fixture {
     inner: fanfare_edge::testing::Fixture,
+    pub(crate) gateway: Gateway,
+    pub(crate) readiness: Arc<Mutex<Result<(), Reason>>>,
     pub(crate) router: Router,
     pub(crate) grpc: GrpcApi,
-    pub(crate) patience: Arc<Patience>,
+    pub(crate) wait_budget: Arc<WaitBudget>,
 }
 
 impl Fixture {
@@ -49,20 +52,24 @@ impl Fixture {
     }
 
     pub(crate) async fn open_with(http: GatewayConfig, config: EdgeConfig) -> Self {
-        let gateway = gateway(http, &config, || Ok(()));
+        let readiness = Arc::new(Mutex::new(Ok(())));
+        let current = readiness.clone();
+        let gateway = gateway(http, &config, move || *current.lock());
         let inner = fanfare_edge::testing::Fixture::open(config).await;
         gateway.start(inner.edge.clone());
         Self {
             router: gateway.router(),
             grpc: GrpcApi::new(inner.edge.clone()),
-            patience: Patience::new(inner.deps.clock.clone()),
+            wait_budget: WaitBudget::new(inner.deps.clock.clone()),
             inner,
+            gateway,
+            readiness,
         }
     }
 
     /// Lets the test's clients wait this much longer in total, for events that need a timer.
-    pub(crate) fn patient(&self, seconds: u64) {
-        self.patience.extend(Duration::from_secs(seconds));
+    pub(crate) fn allow_waiting(&self, seconds: u64) {
+        self.wait_budget.extend(Duration::from_secs(seconds));
     }
 
     /// Ends the test, and asserts that it has left no session, relay or task behind.

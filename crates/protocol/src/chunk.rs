@@ -1,17 +1,17 @@
-//! Chunks of HTTP/1.1 (RFC 9112, 7.1), in which an answer is sent whose length nobody knows.
+//! Chunked transfer encoding (RFC 9112, 7.1), for HTTP/1.1 responses of unknown length.
 
 use std::io::Write as _;
 
 use bytes::Bytes;
 
-/// What ends an answer in chunks.
+/// The last chunk, which ends a response.
 pub const LAST: &[u8] = b"0\r\n\r\n";
-/// What ends a chunk.
+/// The terminator of each chunk.
 pub const END: &[u8] = b"\r\n";
-/// Room for the head of a chunk: its length in hexadecimal digits, and the end of the line.
+/// The maximum size of a chunk header: the length in hexadecimal, and CRLF.
 const HEAD: usize = 18;
 
-/// Appends a chunk of these bytes, which are not empty: an empty one would end the answer.
+/// Appends `bytes` as one chunk. They must not be empty, because an empty chunk ends the response.
 pub fn put(out: &mut Vec<u8>, bytes: &[u8]) {
     // Writing to a Vec cannot fail.
     write!(out, "{:x}\r\n", bytes.len()).ok();
@@ -19,7 +19,7 @@ pub fn put(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(END);
 }
 
-/// A chunk of what `put` appends; empty if that is nothing.
+/// Returns a chunk of what `put` appends, or no bytes if it appends nothing.
 pub fn of(put: impl FnOnce(&mut Vec<u8>)) -> Bytes {
     let mut out = vec![0; HEAD];
     put(&mut out);

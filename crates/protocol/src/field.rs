@@ -1,4 +1,4 @@
-//! Fields as text, wherever they stand: in a header, a query or JSON.
+//! Parsers for the fields that can appear in a header, a query or JSON.
 
 use std::fmt::Display;
 
@@ -12,7 +12,7 @@ use fanfare_core::receipt::Refusal;
 
 use crate::spelling::Spelled as _;
 
-/// Reads a cursor; an empty one is absent.
+/// Reads a cursor. An empty one counts as absent.
 pub(crate) fn read_cursor(text: &str, field: &str) -> Result<Option<Cursor>, Refusal> {
     if text.is_empty() {
         return Ok(None);
@@ -22,14 +22,14 @@ pub(crate) fn read_cursor(text: &str, field: &str) -> Result<Option<Cursor>, Ref
         .map_err(|why: BadCursor| Refusal::new(Code::BadCursor, why.to_string()).field(field))
 }
 
-/// Reads the name of a topic that is to be read.
+/// Reads the name of a topic to subscribe to or poll.
 pub(crate) fn reader_topic(text: &str) -> Result<TopicName, Refusal> {
     let invalid = |why: BadTopicName| Refusal::new(Code::InvalidTopic, why.explain(text));
     let topic = text.parse::<TopicName>();
     topic.map_err(|why| invalid(why).field("topic"))
 }
 
-/// Reads a topic that may be published to by its name.
+/// Reads the name of a topic to publish to, which must not be a system topic.
 pub(crate) fn publish_topic(text: &str) -> Result<TopicName, Refusal> {
     let topic = reader_topic(text)?;
     if topic.is_system() {
@@ -39,7 +39,7 @@ pub(crate) fn publish_topic(text: &str) -> Result<TopicName, Refusal> {
     Ok(topic)
 }
 
-/// Reads a key that came as text: graphic ASCII.
+/// Reads an idempotency key from a text protocol, which allows only printable ASCII.
 pub(crate) fn text_key(raw: &[u8], field: &str) -> Result<Key, Refusal> {
     if !raw.iter().all(u8::is_ascii_graphic) {
         return Err(refused(
@@ -55,7 +55,7 @@ pub(crate) fn read_ack(text: &str) -> Result<Ack, Refusal> {
     Ack::spelled(text).ok_or_else(|| refused("ack", "must be `committed` or `none`"))
 }
 
-/// Reads `expect`: a position, or `0-0`, which is valid nowhere else.
+/// Reads `expect`, which is a position or `0-0`. The latter is valid nowhere else.
 pub(crate) fn read_expectation(text: &str) -> Result<Position, Refusal> {
     let position: Position = text.parse().map_err(|why| refused("expect", why))?;
     if position.epoch == Epoch(0) && position != Position::NONE {
@@ -64,12 +64,12 @@ pub(crate) fn read_expectation(text: &str) -> Result<Position, Refusal> {
     Ok(position)
 }
 
-/// A refusal that names the field.
+/// Returns an `invalid_argument` refusal for a field.
 pub(crate) fn refused(field: &str, why: impl Display) -> Refusal {
     Refusal::new(Code::InvalidArgument, why.to_string()).field(field)
 }
 
-/// The beginning of a name that a client made up: an answer does not grow with it.
+/// Truncates a name from a client, so that the size of an error response is bounded.
 pub(crate) fn clip(name: &str) -> String {
     name.chars().take(64).collect()
 }

@@ -1,5 +1,5 @@
-//! Headers of requests, read as text: keys and their age, credentials, what is accepted, which
-//! WebSocket subprotocol. Values are never repeated in refusals.
+//! Parses request headers: idempotency keys, credentials, `Accept` and the WebSocket subprotocol.
+//! Refusals never repeat a header's value.
 
 use fanfare_core::code::Code;
 use fanfare_core::cursor::Cursor;
@@ -9,21 +9,22 @@ use fanfare_core::receipt::Refusal;
 use crate::field::{read_cursor, refused, text_key};
 use crate::secret::Secret;
 
-/// Name of the header that carries a publish's key.
+/// The header with a publish's idempotency key.
 pub const KEY: &str = "Idempotency-Key";
-/// Name of the header that says how old a key is, in ms.
+/// The header with the age of that key, in milliseconds.
 pub const KEY_AGE: &str = "Idempotency-Age";
-/// Name of the header in which a browser's EventSource presents its cursor.
+/// The header in which an `EventSource` sends its cursor.
 pub const LAST_EVENT_ID: &str = "Last-Event-ID";
-/// Name of the cookie that may carry a token.
+/// The cookie that may carry a token.
 pub const TOKEN_COOKIE: &str = "fanfare_token";
-/// The same as browsers take it from the very host alone, over TLS. It wins over the other, which any
-/// subdomain can set.
+/// A variant that browsers accept only from the exact host, over TLS. It takes precedence, because
+/// any subdomain can set the other cookie.
 pub const HOST_TOKEN_COOKIE: &str = "__Host-fanfare_token";
 /// The WebSocket subprotocol.
 pub const SUBPROTOCOL: &str = "fanfare.v1";
 
-/// Reads `Idempotency-Key`: bare, or in quotes as a structured string; both are the same key.
+/// Reads `Idempotency-Key`, which may be bare or a quoted structured string. Both forms give the
+/// same key.
 pub fn idempotency_key(raw: &[u8]) -> Result<Key, Refusal> {
     let raw = raw.trim_ascii();
     let Some(quoted) = raw.strip_prefix(b"\"") else {
@@ -54,7 +55,7 @@ pub fn idempotency_key(raw: &[u8]) -> Result<Key, Refusal> {
     }
 }
 
-/// Reads `Idempotency-Age`, ms since the key was first sent.
+/// Reads `Idempotency-Age`, the milliseconds since the key was first sent.
 pub fn idempotency_age(raw: &[u8]) -> Result<u64, Refusal> {
     let digits = !raw.is_empty() && raw.iter().all(u8::is_ascii_digit);
     std::str::from_utf8(raw)
@@ -64,8 +65,10 @@ pub fn idempotency_age(raw: &[u8]) -> Result<u64, Refusal> {
         .ok_or_else(|| refused(KEY_AGE, "must be a whole number of milliseconds"))
 }
 
-/// Reads `Last-Event-ID`. An empty one is absent. Where a page has set one, a library adds its own when
-/// it comes back, and a browser joins both by a comma: the last is the newest.
+/// Reads `Last-Event-ID`. An empty one counts as absent.
+///
+/// If a page sets this header and a library adds it again on reconnect, the browser joins both
+/// values with a comma. The last one is the newest.
 pub fn last_event_id(raw: &[u8]) -> Result<Option<Cursor>, Refusal> {
     match std::str::from_utf8(raw) {
         Ok(text) => {
@@ -76,8 +79,8 @@ pub fn last_event_id(raw: &[u8]) -> Result<Option<Cursor>, Refusal> {
     }
 }
 
-/// Reads `Authorization`: what follows `Bearer`. Of another scheme it is for somebody else, such as a proxy
-/// that asks for a password.
+/// Reads the bearer credential in `Authorization`. Other schemes are ignored, because they may be
+/// meant for a proxy that requires a password.
 pub fn bearer(raw: &[u8]) -> Result<Option<Secret>, Refusal> {
     let text = std::str::from_utf8(raw).unwrap_or_default().trim();
     let parts = text.split_once(' ');
@@ -97,7 +100,7 @@ pub fn bearer(raw: &[u8]) -> Result<Option<Secret>, Refusal> {
     }
 }
 
-/// The token in the `Cookie` headers, if there is one.
+/// Returns the token in the `Cookie` headers, if there is one.
 pub fn cookie_token(headers: &[&[u8]]) -> Option<Secret> {
     let texts = headers
         .iter()
@@ -116,7 +119,8 @@ pub fn cookie_token(headers: &[&[u8]]) -> Option<Secret> {
     Some(bare).filter(|bare| !bare.is_empty()).map(Secret::new)
 }
 
-/// True if `Accept` names `text/html`, and nothing of JSON more dearly. `*/*` alone is JSON.
+/// Returns true if `Accept` lists `text/html` with at least the quality of JSON. `*/*` alone means
+/// JSON.
 pub fn prefers_html(accept: &str) -> bool {
     let quality = |wanted: &[&str]| {
         accept
@@ -136,14 +140,14 @@ pub fn prefers_html(accept: &str) -> bool {
     html > 0.0 && html >= quality(&["application/json"])
 }
 
-/// What a handshake's `Sec-WebSocket-Protocol` offers.
+/// The subprotocols that a handshake offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Offer {
-    /// Nothing: spoken to in version 1, and none is confirmed.
+    /// There are none. The server speaks version 1 without confirming a subprotocol.
     None,
-    /// Ours, maybe among others: confirmed.
+    /// Ours is among them, and is confirmed.
     Ours,
-    /// Only others: refused.
+    /// There are only others, and the handshake is refused.
     Others,
 }
 
@@ -160,7 +164,7 @@ pub fn subprotocol<'a>(values: impl IntoIterator<Item = &'a str>) -> Offer {
     offer
 }
 
-/// The refusal of a handshake that offers only other subprotocols.
+/// Returns the refusal of a handshake that offers only other subprotocols.
 pub fn wrong_subprotocol() -> Refusal {
     let why = "this server only supports the subprotocol fanfare.v1";
     Refusal::new(Code::ProtocolError, why).field("Sec-WebSocket-Protocol")

@@ -1,5 +1,5 @@
-//! HTML fragments for htmx (protocol section 7): messages, gaps, errors, and the poller that carries
-//! the cursor. All text is escaped; only the topic rule `html = verbatim` embeds as it is.
+//! HTML fragments for htmx (protocol section 7): messages, gaps, errors, and the poller element
+//! that carries the cursor. All text is escaped, unless the topic has the rule `html = verbatim`.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::json::{Reason, is_json, put_plain, put_time, utf8};
 
 /// The media type of a fragment.
 pub const CONTENT_TYPE: &str = "text/html; charset=utf-8";
-/// The policy that guards direct visits.
+/// The content security policy, which protects a user who opens a fragment's URL directly.
 pub const SECURITY_POLICY: &str = "default-src 'none'; sandbox";
 
 /// Appends text with `& < > " '` escaped.
@@ -113,14 +113,14 @@ pub fn put_item(out: &mut Vec<u8>, item: &Item, html: Html) {
     }
 }
 
-/// Appends the element that polls on and is replaced by each answer. `url` is the next one; with
-/// `wait` the poll is sent at once, and again should its answer be lost.
+/// Appends the element that polls `url` and is replaced by each response. With `wait`, the poll is
+/// sent immediately, and again if its response is lost.
 pub fn put_poller(out: &mut Vec<u8>, url: &str, follow: Duration, wait: Duration) {
     put_poller_begin(out, url, follow, wait);
     out.extend_from_slice(b"</div>");
 }
 
-/// The same around something that each answer replaces, too.
+/// Like [`put_poller`], around content that each response replaces too.
 pub fn put_poller_around(
     out: &mut Vec<u8>,
     url: &str,
@@ -141,7 +141,7 @@ fn put_poller_begin(out: &mut Vec<u8>, url: &str, follow: Duration, wait: Durati
     out.extend_from_slice(b" hx-swap=\"outerHTML\">");
 }
 
-/// Appends what a refusal looks like.
+/// Appends a refusal.
 pub fn put_error(out: &mut Vec<u8>, refusal: &Refusal) {
     let advice = refusal.code.advice(refusal.outcome);
     out.extend_from_slice(b"<aside class=\"fanfare-error\"");

@@ -1,6 +1,8 @@
-//! What clients and edges say to each other, version 1: bytes and strings, both directions. No
-//! sockets, no HTTP types, no decisions of a session. `run` and `stream` are what a subscriber is
-//! sent, `json` what is said on a socket, `query` and `header` what a request asks for.
+//! Encoders and decoders for version 1 of the client protocol, in both directions.
+//!
+//! This crate works on bytes and strings, and has no sockets, HTTP types or session logic. `run`
+//! and `stream` encode what subscribers receive, `json` has the frames, and `query` and `header`
+//! parse requests.
 
 pub mod chunk;
 mod field;

@@ -1,20 +1,20 @@
-//! The limits of protocol section 2 that bound what is read here, and the bounds of what is written.
+//! The limits of protocol section 2 on what clients send, and those on what servers send.
 
-/// Limits of what clients may send. A node takes them from its configuration.
+/// The limits on what clients may send. A node takes them from its configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Most bytes of a payload; the same on every node. Default: 64 KiB.
+    /// The maximum bytes of a payload, which is the same on every node. Default: 64 KiB.
     pub payload: usize,
-    /// Most topics of a session or poll. Default: 100.
+    /// The maximum topics of a session or poll. Default: 100.
     pub topics: usize,
-    /// Most bytes of a WebSocket message from a client, and of a line of a batch. Default: 256 KiB,
-    /// since text takes three times its bytes where all but ASCII is escaped.
+    /// The maximum bytes of a client's WebSocket message, and of a line of a batch. Default: 256
+    /// KiB, because text can triple in size if everything but ASCII is escaped.
     pub frame: usize,
-    /// Most unanswered requests of a WebSocket before reading stops. Default: 64.
+    /// The requests in flight on a WebSocket at which reading stops. Default: 64.
     pub in_flight: usize,
-    /// Most lines of a batch. Default: 1,000.
+    /// The maximum lines of a batch. Default: 1,000.
     pub batch_lines: usize,
-    /// Most bytes of a batch. Default: 8 MiB.
+    /// The maximum bytes of a batch. Default: 8 MiB.
     pub batch_bytes: usize,
 }
 
@@ -31,14 +31,14 @@ impl Default for Limits {
     }
 }
 
-/// Largest [`Limits::topics`]. A cursor holds that many, and a WebSocket may replace all of them in one burst of frames.
+/// The largest [`Limits::topics`]. A cursor can hold that many, and a WebSocket may replace all of
+/// them in one burst of frames.
 pub const MAX_TOPICS: usize = 1_000;
-/// Most bytes of an `items` frame's JSON, unless it holds one item: WebSocket libraries take so much
-/// without being told.
+/// The maximum bytes of an `items` frame, unless it has only one item. WebSocket libraries accept
+/// this size by default.
 pub const FRAME_BYTES: usize = 8 << 10;
-/// Most levels of lists and objects in a JSON payload. Readers of many languages give up somewhere above,
-/// and then on all that is sent with it.
+/// The maximum nesting of a JSON payload. The parsers of many languages fail not far above this,
+/// and would then lose the other messages in the same frame too.
 pub const JSON_DEPTH: usize = 100;
-/// The greatest `id` of a client's frame: 2^53 − 1, the last integer a JavaScript number tells
-/// from its neighbours.
+/// The largest `id` of a client's frame: 2^53 − 1, the largest safe integer in JavaScript.
 pub const MAX_ID: u64 = (1 << 53) - 1;

@@ -1,5 +1,5 @@
-//! Lines of JSON: cut out of a stream that a client reads (protocol section 8), and the
-//! answers to a batch of drafts (section 3). The drafts themselves are `json::draft`'s.
+//! NDJSON: splits a stream into lines for clients (protocol section 8), and encodes the results of
+//! a batch (section 3). The lines of a batch request are in `json::draft`.
 
 use fanfare_core::receipt::{Receipt, Refusal};
 
@@ -7,10 +7,10 @@ use crate::json::ack::Acked;
 use crate::json::problem::{put_problem, status};
 use crate::json::{Malformed, put_name, put_number};
 
-/// The media type of lines of JSON.
+/// The media type of NDJSON.
 pub const CONTENT_TYPE: &str = "application/x-ndjson";
 
-/// Cuts a stream into lines, bounded.
+/// Splits a stream into lines of bounded length.
 #[derive(Debug)]
 pub struct Lines {
     limit: usize,
@@ -18,7 +18,7 @@ pub struct Lines {
 }
 
 impl Lines {
-    /// `limit`: most bytes of a line.
+    /// Creates a splitter for lines of at most `limit` bytes.
     pub fn new(limit: usize) -> Self {
         Self {
             limit,
@@ -26,8 +26,8 @@ impl Lines {
         }
     }
 
-    /// Takes the next piece and hands each whole line to `take`, without its line feed. Empty lines
-    /// are passed over.
+    /// Calls `take` for each line that `piece` completes, without its line feed. Empty lines are
+    /// skipped.
     pub fn push(&mut self, piece: &[u8], mut take: impl FnMut(&[u8])) -> Result<(), Malformed> {
         let mut piece = piece;
         loop {
@@ -58,7 +58,7 @@ fn take_unless_blank(line: &[u8], take: &mut impl FnMut(&[u8])) {
     }
 }
 
-/// Appends the answer to a draft that was taken, with its line feed.
+/// Appends the line for an accepted message.
 pub fn put_batch_ack(out: &mut Vec<u8>, index: usize, receipt: Receipt) {
     out.push(b'{');
     put_number(out, "index", index);
@@ -67,7 +67,7 @@ pub fn put_batch_ack(out: &mut Vec<u8>, index: usize, receipt: Receipt) {
     out.extend_from_slice(b"}\n");
 }
 
-/// Appends the answer to a draft that was refused, with its line feed. `base`: see [`put_problem`].
+/// Appends the line for a refused message. `base` is as in [`put_problem`].
 pub fn put_batch_error(
     out: &mut Vec<u8>,
     index: usize,

@@ -12,7 +12,7 @@ use crate::json::{
 use crate::limit::MAX_TOPICS;
 use crate::query::{BodyFormat, ReadQuery, put_encoded};
 
-/// Appends a poll's answer. `more`: cut by limit or size.
+/// Appends the body of a poll's response. `more` is true if a limit has cut it short.
 pub fn put_body(
     out: &mut Vec<u8>,
     topics: &[Subscribed],
@@ -37,20 +37,20 @@ pub fn put_body(
     out.push(b'}');
 }
 
-/// A poll's answer as a client received it.
+/// The body of a poll's response, as a client received it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PollBody {
-    /// How the poll stands to each; without cursors.
+    /// Where reading began in each topic. These have no cursors.
     pub topics: Vec<Subscribed>,
     pub items: Vec<Received>,
-    /// Poll again at once.
+    /// True if the client should poll again immediately.
     pub more: bool,
-    /// After the last item.
+    /// The cursor after the last item.
     pub cursor: String,
 }
 
 impl PollBody {
-    /// Reads the body of an answer with status 200.
+    /// Reads the body of a response with status 200.
     pub fn read(json: &[u8]) -> Result<Self, Malformed> {
         let mut members = Members::read(json).ok_or(Malformed::NotAnObject)?;
         let mut topics = Vec::new();
@@ -80,7 +80,7 @@ fn read_topic(name: &str, raw: &str) -> Result<Subscribed, Malformed> {
     Ok(Subscribed::of_members(None, topic, &mut row)?)
 }
 
-/// The weak tag of an answer that ends at `cursor`.
+/// Returns the weak `ETag` of a response that ends at `cursor`.
 pub fn etag(format: BodyFormat, cursor: &str) -> String {
     let letter = match format {
         BodyFormat::Json => 'j',
@@ -89,8 +89,8 @@ pub fn etag(format: BodyFormat, cursor: &str) -> String {
     format!("W/\"{letter}-{:016x}\"", xxh3_64(cursor.as_bytes()))
 }
 
-/// True if `If-None-Match` names `etag`, compared weakly. `*` matches every tag (RFC 9110, 13.1.2).
-/// A proxy that compresses may have put a word such as `-gzip` to its end.
+/// Returns true if `If-None-Match` contains `etag`, by weak comparison. `*` matches every tag (RFC
+/// 9110, 13.1.2). A compressing proxy may have appended a suffix such as `-gzip`.
 pub fn etag_matches(if_none_match: &str, etag: &str) -> bool {
     fn opaque(tag: &str) -> Option<&str> {
         let quoted = tag.strip_prefix("W/").unwrap_or(tag);
@@ -109,9 +109,10 @@ pub fn etag_matches(if_none_match: &str, etag: &str) -> bool {
     })
 }
 
-/// The URL of the next poll, in canonical order and without what is the default, so that caches
-/// collapse. Without a `cursor` nothing was read yet: it begins where this one was to begin. `base` is
-/// the configured base path; no credentials are ever in it.
+/// Returns the URL of the next poll, below the path prefix `base`. It never contains credentials.
+///
+/// Parameters are in canonical order and defaults are omitted, so that caches can combine requests.
+/// Without a `cursor`, the next poll starts where this one would have.
 pub fn next_url(base: &str, query: &ReadQuery, cursor: Option<&str>) -> String {
     let mut out = Vec::new();
     put_plain(&mut out, base);
@@ -144,7 +145,7 @@ pub fn next_url(base: &str, query: &ReadQuery, cursor: Option<&str>) -> String {
         Some("") => {}
         Some(cursor) => put("cursor", cursor),
         None => {
-            // One for all of them stays one.
+            // A single `from` for all topics is not repeated.
             let from = starts.iter().filter_map(|(_, from)| *from);
             for from in from.take(query.from.len()) {
                 put("from", &from.to_string());
@@ -158,7 +159,7 @@ pub fn next_url(base: &str, query: &ReadQuery, cursor: Option<&str>) -> String {
     String::from_utf8(out).unwrap_or_default()
 }
 
-/// The value of `Link` for the next poll.
+/// Returns the value of the `Link` header for the next poll.
 pub fn link(url: &str) -> String {
     format!("<{url}>; rel=\"next\"")
 }

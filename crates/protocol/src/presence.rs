@@ -1,5 +1,5 @@
-//! Presence as text: a member's data, a list as HTML, and a list as a client reads it. What URLs say is in `query`, the
-//! frames of a WebSocket are in `json`.
+//! Validates member data, renders member lists as HTML, and decodes them for clients. The URL
+//! parameters for presence are in `query`, and its frames are in `json`.
 
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::{Counts, Member, MemberData, MemberId, MemberList};
@@ -16,8 +16,8 @@ use crate::json::{
 /// client's JSON parser must be able to read.
 pub const MAX_DATA_DEPTH: usize = 32;
 
-/// Checks what a member says of itself, and takes the white space out. It goes into the lists of everybody, so it must be JSON
-/// that every reader takes.
+/// Validates and minifies a member's data. It goes into everyone's member lists, so it must be JSON
+/// that every parser accepts.
 pub fn member_data(json: &str) -> Result<MemberData, Refusal> {
     let mut whole = json.as_bytes().to_vec();
     mend_halves(&mut whole);
@@ -43,7 +43,8 @@ pub(crate) fn member_id(text: &str, field: &str) -> Result<MemberId, Refusal> {
     text.parse().map_err(|why| refused(field, why))
 }
 
-/// Appends an answer as HTML. A member's text is `data.name` if that is a string, else its id.
+/// Appends a member list as HTML. A member's text is `data.name` if that is a string, or else its
+/// id.
 pub fn put_html(out: &mut Vec<u8>, topic: &TopicName, list: &MemberList) {
     out.extend_from_slice(b"<ul class=\"fanfare-members\"");
     put_attribute(out, "data-topic", topic.as_str());
@@ -69,7 +70,7 @@ pub fn put_html(out: &mut Vec<u8>, topic: &TopicName, list: &MemberList) {
     out.extend_from_slice(b"</ul>");
 }
 
-/// A list, a change, or an answer of `GET /v1/members`, as a client received it. What it does not have is empty.
+/// A member list, a change, or a response of `GET /v1/members`. Absent fields are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReceivedMembers {
     pub list: MemberList,
@@ -79,7 +80,7 @@ pub struct ReceivedMembers {
 }
 
 impl ReceivedMembers {
-    /// Reads the payload of `$members` or `$change`, or the body of an answer.
+    /// Reads the payload of `$members` or `$change`, or the body of a response.
     pub fn read(json: &[u8]) -> Result<Self, Malformed> {
         let mut all = Members::read(json).ok_or(Malformed::NotAnObject)?;
         let guests = all.number("guests")?.unwrap_or(0);

@@ -1,5 +1,6 @@
-//! Query strings (protocol section 2): of each route what it knows, in range, and nothing twice.
-//! Nothing is clamped; what is wrong is named by its parameter.
+//! Parses query strings (protocol section 2).
+//!
+//! Unknown, repeated and out-of-range parameters are refused by name. No value is clamped.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -28,12 +29,12 @@ mod start;
 pub use joins::UrlJoins;
 pub use members::MembersQuery;
 
-/// Parameters of every route that reads.
+/// The parameters of every route that reads topics.
 const READ: &[&str] = &["topic", "cursor", "from", "min_position"];
 const PUBLISH: &[&str] = &["topic", "ack", "event", "tag", "expect", "timeout"];
 const BATCH: &[&str] = &["timeout"];
 
-/// A route that reads.
+/// A route that reads topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadRoute {
     Ws,
@@ -82,7 +83,7 @@ impl ReadRoute {
     }
 }
 
-/// How messages are shown on SSE and in polls.
+/// The format of messages in SSE and in polls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum BodyFormat {
     #[default]
@@ -90,34 +91,35 @@ pub enum BodyFormat {
     Html,
 }
 
-/// What the URL of a reading route says.
+/// The query of a route that reads topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadQuery {
-    /// In the order given; empty only on a WebSocket, or with joins. No two have equal hashes.
+    /// The topics in the order given, with distinct hashes. This is empty only on a WebSocket or
+    /// with joins.
     pub topics: Vec<TopicName>,
     pub cursor: Option<Cursor>,
-    /// For topics without a position in the cursor: one for all of them, or one for each in their order.
-    /// Empty: the default.
+    /// The start of topics that are not in the cursor: one for all of them, one for each, or none
+    /// for the default.
     pub from: Vec<Since>,
-    /// Only with one topic.
+    /// Allowed only with one topic.
     pub min_position: Option<Position>,
     pub format: BodyFormat,
-    /// The format is that of `Accept`: the URL alone does not say it.
+    /// True if the format comes from `Accept`, and not from the URL.
     pub by_accept: bool,
-    /// Items of a poll, 1–1000. Default: 100.
+    /// The maximum items of a poll, from 1 to 1000. Default: 100.
     pub limit: usize,
-    /// How long a poll may take, 0–50 s. Default: 0.
+    /// How long a poll may wait, from 0 to 50 s. Default: 0.
     pub wait: Duration,
-    /// How often a page polls, 1–3600 s; only as HTML.
+    /// How often a page polls, from 1 to 3600 s. Allowed only with HTML.
     pub follow: Option<Duration>,
-    /// Silence before a heartbeat, 5–55 s. Default: 15 s.
+    /// The silence before a heartbeat, from 5 to 55 s. Default: 15 s.
     pub heartbeat: Duration,
-    /// On SSE: heartbeats are events, which a page can see.
+    /// Sends SSE heartbeats as events, which a page can observe.
     pub heartbeats: bool,
-    /// On a WebSocket: a cursor in `items` with several topics too.
+    /// Requests a cursor in every `items` frame of a WebSocket, even with several topics.
     pub cursors: bool,
     pub token: Option<Secret>,
-    /// Not on a WebSocket, which has frames for that.
+    /// Empty on a WebSocket, which joins with frames.
     pub joins: UrlJoins,
     /// The client's name (`_client`), which operators see. A poll is not a session, and has none.
     pub client: Option<String>,
@@ -129,8 +131,8 @@ impl ReadQuery {
     /// Default of `heartbeat`.
     pub const HEARTBEAT: Duration = Duration::from_secs(15);
 
-    /// From where a poll reads topics of which neither the cursor nor `from` says anything: the latest, but
-    /// for a short one the last 20.
+    /// Returns the default start of a poll: the last 20 messages for a short one, and the latest
+    /// for a long one.
     pub fn polled_since(&self) -> Since {
         if self.wait.is_zero() {
             Since::Last(20)
@@ -139,7 +141,7 @@ impl ReadQuery {
         }
     }
 
-    /// Reads the part of a URL after `?`. `accept` is the header; only polls go by it.
+    /// Reads the part of a URL after `?`. Only polls use the `Accept` header.
     pub fn read(
         route: ReadRoute,
         query: &str,
@@ -162,8 +164,8 @@ impl ReadQuery {
             } else if READ.contains(&&*name) || known.contains(&&*name) {
                 given.put(name, value)?;
             } else if route == ReadRoute::Sse && extra::is_last_event_id(&name) {
-                // A polyfill puts it behind the URL that it was given, which may have one: the last is
-                // the newest.
+                // A polyfill appends this to a URL that may already have it, so the last one is the
+                // newest.
                 last_event_id = read_cursor(&value, &clip(&name))?.or(last_event_id);
             } else {
                 return Err(unknown(&name, READ.iter().chain(known)));
@@ -184,7 +186,7 @@ impl ReadQuery {
         Ok(read)
     }
 
-    /// Goes on where `newer` says; `cursor` holds for topics of which it says nothing.
+    /// Updates the cursor with the positions in `newer`, and keeps those of other topics.
     pub fn go_on(&mut self, newer: &Cursor) {
         let cursor = self.cursor.get_or_insert_default();
         for (hash, position) in newer.rows() {
@@ -239,7 +241,7 @@ impl ReadQuery {
     }
 }
 
-/// What the URL of a publish says.
+/// The query of a publish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishQuery {
     pub topic: TopicName,
@@ -260,7 +262,7 @@ impl PublishQuery {
         Self::of(query).map_err(Refusal::as_publish)
     }
 
-    /// Reads the query of `POST /v1/publish/batch`, whose drafts stand in the body: the deadline.
+    /// Reads the query of `POST /v1/publish/batch`, which has only a timeout.
     pub fn read_batch(query: &str) -> Result<Duration, Refusal> {
         let read = || {
             let mut given = Given::default();
@@ -314,7 +316,7 @@ fn timeout(given: &Given) -> Result<Duration, Refusal> {
     Ok(seconds.map_or(PublishQuery::TIMEOUT, Duration::from_secs))
 }
 
-/// Parameters that may be given once.
+/// The parameters that may appear only once.
 #[derive(Default)]
 struct Given(Vec<(String, String)>);
 
@@ -332,7 +334,7 @@ impl Given {
         Some(&row.1)
     }
 
-    /// `format`, or what the header `Accept` prefers, and `follow`.
+    /// Returns the format, from `format` or else from `Accept`, and `follow`.
     fn format(&self, accept: Option<&str>) -> Result<(BodyFormat, Option<Duration>), Refusal> {
         let format = match self.get("format") {
             Some("json") => BodyFormat::Json,
@@ -375,7 +377,7 @@ impl Given {
     }
 }
 
-/// A decimal without sign or leading zeros.
+/// Parses a decimal number without a sign or leading zeros.
 fn whole_number(text: &str) -> Option<u64> {
     let digits = text.bytes().all(|b| b.is_ascii_digit());
     let padded = text.len() > 1 && text.starts_with('0');
@@ -405,7 +407,7 @@ fn add_topic(topics: &mut Vec<TopicName>, text: &str, limits: &Limits) -> Result
     Ok(())
 }
 
-/// Reads a position that a stream has.
+/// Reads a position, whose epoch must not be 0.
 pub(crate) fn read_position(text: &str, field: &str) -> Result<Position, Refusal> {
     let position: Position = text.parse().map_err(|why| refused(field, why))?;
     if position.epoch == Epoch(0) {
@@ -419,7 +421,8 @@ pub(crate) fn read_since(text: &str) -> Result<Since, Refusal> {
     text.parse().map_err(|why: BadSince| refused("from", why))
 }
 
-/// The pairs of a query in order, decoded, without those that others add. `+` is a space, as in a form.
+/// Returns the decoded pairs of a query in order, without those that third parties add. `+` is a
+/// space, as in a form.
 fn pairs(query: &str) -> impl Iterator<Item = Result<(String, String), Refusal>> {
     let pairs = query.split('&').filter(|pair| !pair.is_empty());
     pairs.filter_map(|pair| {
@@ -462,7 +465,7 @@ pub fn put_encoded(out: &mut Vec<u8>, text: &str) {
     out.extend(utf8_percent_encode(text, RESERVED).flat_map(str::bytes));
 }
 
-/// The refusal of a name that is none of `known`.
+/// Returns the refusal of a parameter that is not among `known`.
 fn unknown<'a>(name: &str, known: impl IntoIterator<Item = &'a &'a str>) -> Refusal {
     let known: Vec<String> = known.into_iter().map(|name| format!("`{name}`")).collect();
     let mut why = format!(

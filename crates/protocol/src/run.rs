@@ -1,5 +1,5 @@
-//! Runs encoded once for each format and shared by all sessions that read it: whole, cut where a
-//! session resumes inside, or ended by a session's own cursor.
+//! Encodes runs of messages once per format, for all sessions to share. A session can take a whole
+//! run or a part of it, and can add its own cursor.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::json::{put_message, put_name, put_string};
 use crate::limit::FRAME_BYTES;
 use crate::{chunk, html, sse, ws};
 
-/// What carries a run.
+/// The framing of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Carrier {
     /// Frames of `items`.
@@ -32,15 +32,15 @@ pub enum Carrier {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Format {
     pub carrier: Carrier,
-    /// For sessions of one topic, whose cursor is in the shared bytes. That of several only the session
-    /// knows.
+    /// True for sessions of one topic, whose cursor is part of the shared bytes. A session of
+    /// several topics adds its own.
     pub one_topic: bool,
-    /// All of it is a chunk of HTTP/1.1, for sessions that write to their socket themselves. Only where the bytes are
-    /// shared as they are: those of one topic.
+    /// Wraps the run in one HTTP/1.1 chunk, for sessions that write to their socket directly. This
+    /// requires `one_topic`, since only then are the bytes sent unchanged.
     pub chunked: bool,
 }
 
-/// A run in one format. Clones of its bytes share them.
+/// A run in one format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncodedRun {
     format: Format,
@@ -49,7 +49,7 @@ pub struct EncodedRun {
     spans: Box<[Span]>,
 }
 
-/// Where a message stands: its event or line; in a frame the message alone.
+/// The byte range of a message: its whole event or line, or only its JSON within a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Span {
     begin: usize,
@@ -57,11 +57,11 @@ struct Span {
     position: Position,
 }
 
-/// The cursor of a session once the run's topic stands at a position.
+/// Returns a session's cursor once the run's topic has reached a position.
 pub type CursorAt<'a> = &'a dyn Fn(Position) -> String;
 
 impl EncodedRun {
-    /// Encodes a run's messages, contiguous ones of `topic`. `html` is the topic's rule.
+    /// Encodes consecutive messages of `topic`. `html` is the topic's rule.
     pub fn new(format: Format, topic: &TopicName, html: Html, messages: &[Arc<Message>]) -> Self {
         let topic_hash = topic.hash64();
         let sizes = messages.iter().map(|message| message.content.payload.len());
@@ -114,7 +114,7 @@ impl EncodedRun {
                 (span.begin, span.end) = (span.begin + head, span.end + head);
             }
         }
-        // Runs are kept while anyone may read them: what growing has left over is given back.
+        // A run may be cached for a long time, so spare capacity is released.
         out.shrink_to_fit();
         Self {
             format,
@@ -124,13 +124,16 @@ impl EncodedRun {
         }
     }
 
-    /// All of it, ready to be written.
+    /// Returns the whole run, ready to be written.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// The bytes of some of its messages, ready to be written. All of them, and any slice of events
-    /// or lines, share the run's bytes; frames and chunks are put together anew. Outside of the run is nothing.
+    /// Returns some of the messages, ready to be written, or no bytes if `range` is outside the
+    /// run.
+    ///
+    /// The whole run, and any slice of events or lines, is shared without a copy. Parts of frames
+    /// and chunks are assembled again.
     pub fn part(&self, range: Range<usize>) -> Bytes {
         if range == (0..self.spans.len()) {
             return self.bytes.clone();
@@ -154,8 +157,8 @@ impl EncodedRun {
         }
     }
 
-    /// The bytes of some of its messages with a session's own cursor: of events and lines on the last
-    /// one, of frames on each. In a format of one topic it is there already, and `cursor` is not asked.
+    /// Like [`part`](Self::part), with a session's own cursor on the last event or line, or on each
+    /// frame. A format for one topic already has it, and does not call `cursor`.
     pub fn part_with(&self, range: Range<usize>, cursor: CursorAt<'_>) -> Bytes {
         if self.format.one_topic {
             return self.part(range);
@@ -171,7 +174,7 @@ impl EncodedRun {
         out.into()
     }
 
-    /// Appends what [`part_with`](Self::part_with) gives of events or lines of a format of several topics.
+    /// Appends what [`part_with`](Self::part_with) returns, for events or lines of several topics.
     pub fn put_part_with(&self, out: &mut Vec<u8>, range: Range<usize>, cursor: CursorAt<'_>) {
         let Some((first, last)) = self.ends(&range) else {
             return;
@@ -179,7 +182,7 @@ impl EncodedRun {
         let cursor = cursor(last.position);
         out.reserve(last.end - first.begin + cursor.len() + 16);
         if self.format.carrier == Carrier::Tail {
-            // Into the last object, before its brace and line feed.
+            // The cursor goes into the last object, before its brace and line feed.
             out.extend_from_slice(&self.bytes[first.begin..last.end - 2]);
             put_name(out, "cursor");
             put_string(out, &cursor);
@@ -209,13 +212,13 @@ fn put_event(out: &mut Vec<u8>, message: &Message, id: Option<&str>, data: &[u8]
 }
 
 const FRAME_BEGIN: &[u8] = b"{\"type\":\"items\",\"items\":[";
-/// Room for what stands around the payload of a message.
+/// The estimated bytes of a message without its payload.
 const ITEM_ROOM: usize = 192;
-/// Room in a frame for its beginning and its end, but for the cursor's text.
+/// The bytes of a frame without its items and its cursor.
 const FRAME_ROOM: usize = 64;
 
-/// Appends the `items` frames of items that stand in `source`, as many as they need, each with the
-/// cursor after its last item if there is one to tell. Returns where the items stand in `out`.
+/// Appends as many `items` frames as the items in `source` need, each with the cursor after its
+/// last item if there is one. Returns the items' ranges in `out`.
 fn put_frames(
     out: &mut Vec<u8>,
     source: &[u8],
@@ -238,7 +241,7 @@ fn put_frames(
         let items: usize = frame.iter().map(|span| span.end - span.begin).sum();
         let commas = frame.len() - 1;
         let len = FRAME_BEGIN.len() + items + commas + end.len();
-        // Mostly there is one frame, which then has no more room than it takes.
+        // There is usually one frame, which then has no spare capacity.
         out.reserve_exact(ws::header_len(len) + len);
         ws::put_text_header(out, len);
         out.extend_from_slice(FRAME_BEGIN);
@@ -259,7 +262,7 @@ fn put_frames(
     placed
 }
 
-/// How many items go into the next frame beside `room` for the rest of it: as many as fit, at least one.
+/// Returns how many items fit into the next frame in addition to `room` bytes, but at least one.
 fn frame_len(spans: &[Span], room: usize) -> usize {
     let mut bytes = room;
     let fits = |span: &&Span| {
@@ -269,7 +272,7 @@ fn frame_len(spans: &[Span], room: usize) -> usize {
     spans.iter().take_while(fits).count().max(1)
 }
 
-/// What stands after the items of a frame.
+/// Returns the bytes after the items of a frame.
 fn frame_end(cursor: Option<&str>) -> Vec<u8> {
     let mut end = vec![b']'];
     if let Some(cursor) = cursor {

@@ -1,4 +1,4 @@
-//! A credential on its way: readable by whoever checks it, hidden in every log.
+//! A wrapper that keeps credentials out of logs.
 
 use std::fmt;
 
@@ -7,12 +7,11 @@ use std::fmt;
 pub struct Secret(String);
 
 impl Secret {
-    /// Takes the credential as it was sent.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The credential itself: for the check, never for a log or an answer.
+    /// Returns the credential for verification. It must never appear in a log or a response.
     pub fn expose(&self) -> &str {
         &self.0
     }

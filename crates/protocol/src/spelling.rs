@@ -1,4 +1,4 @@
-//! How the words of the vocabulary are spelled on the wire, and words a newer server may say.
+//! The wire names of enumerated values, and a wrapper for values from a newer server.
 
 use std::fmt;
 
@@ -8,15 +8,15 @@ use fanfare_core::message::Ack;
 use fanfare_core::receipt::Reached;
 use fanfare_core::rule::Class;
 
-/// A word with one spelling.
+/// An enum whose values each have one name on the wire.
 pub trait Spelled: Copy + 'static {
-    /// All words.
+    /// All values.
     const ALL: &'static [Self];
 
-    /// As it is spelled on the wire.
+    /// Returns the name on the wire.
     fn spelling(self) -> &'static str;
 
-    /// The word of this spelling.
+    /// Returns the value with this name.
     fn spelled(text: &str) -> Option<Self> {
         Self::ALL
             .iter()
@@ -25,8 +25,7 @@ pub trait Spelled: Copy + 'static {
     }
 }
 
-/// A word that was received: one of ours, or one that a newer server has and we treat as "other"
-/// (protocol section 11, rule 5).
+/// A received value, which is either known or from a newer server (protocol section 11, rule 5).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Named<T> {
     Known(T),
@@ -34,12 +33,12 @@ pub enum Named<T> {
 }
 
 impl<T: Spelled> Named<T> {
-    /// Reads a word; any text is one.
+    /// Reads a value. Any text is accepted.
     pub fn read(text: &str) -> Self {
         T::spelled(text).map_or_else(|| Self::Other(text.to_owned()), Self::Known)
     }
 
-    /// As it is spelled on the wire.
+    /// Returns the name on the wire.
     pub fn as_str(&self) -> &str {
         match self {
             Self::Known(word) => word.spelling(),
@@ -47,7 +46,7 @@ impl<T: Spelled> Named<T> {
         }
     }
 
-    /// The word, if it is one of ours.
+    /// Returns the value, if it is known.
     pub fn known(&self) -> Option<T> {
         match self {
             Self::Known(word) => Some(*word),
@@ -68,7 +67,7 @@ impl<T: Spelled> fmt::Display for Named<T> {
     }
 }
 
-/// Which answer attaching a topic got (C13), without what it says.
+/// The kind of response to a subscription (C13), without its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AnswerKind {
     Recovered,

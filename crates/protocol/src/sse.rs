@@ -1,5 +1,5 @@
-//! The event stream of protocol section 5: events, ids, retry and comments written, and the parser
-//! of the HTML standard, bounded, for clients.
+//! Server-sent events (protocol section 5): an encoder, and a bounded parser for clients that
+//! follows the HTML standard.
 
 use fanfare_core::message::EventName;
 
@@ -9,16 +9,16 @@ use crate::json::server_frame::{Disconnect, ServerFrame, Subscribed};
 
 /// The media type of an event stream.
 pub const CONTENT_TYPE: &str = "text/event-stream";
-/// The name of the answer to attaching a topic.
+/// The event that confirms a subscription.
 pub const SUBSCRIBED: &str = "$subscribed";
-/// The name of a gap.
+/// The event for a gap.
 pub const GAP: &str = "$gap";
-/// The name of a heartbeat that is an event.
+/// The event for a heartbeat, if the client has requested it instead of a comment.
 pub const HEARTBEAT: &str = "$heartbeat";
-/// The name of a session's end.
+/// The event that ends a session.
 pub const DISCONNECT: &str = "$disconnect";
 
-/// Appends an event. `data` may have any line ends; CR and CRLF become LF.
+/// Appends an event. CR and CRLF in `data` become LF.
 pub(crate) fn put_event(out: &mut Vec<u8>, id: Option<&str>, name: Option<&str>, data: &[u8]) {
     if let Some(id) = id {
         put_id(out, id);
@@ -41,59 +41,59 @@ pub(crate) fn put_event(out: &mut Vec<u8>, id: Option<&str>, name: Option<&str>,
     out.push(b'\n');
 }
 
-/// Appends the line that names a cursor, which belongs before the rest of its event.
+/// Appends the `id` line with a cursor, which must precede the rest of its event.
 pub(crate) fn put_id(out: &mut Vec<u8>, id: &str) {
     out.extend_from_slice(b"id: ");
     out.extend_from_slice(id.as_bytes());
     out.push(b'\n');
 }
 
-/// Appends how long an EventSource waits before it comes back, in ms.
+/// Appends the delay before an `EventSource` reconnects.
 pub fn put_retry(out: &mut Vec<u8>, ms: u64) {
     put_retry_line(out, ms);
     out.push(b'\n');
 }
 
-/// Appends the same as a line of the event that follows: htmx 4 passes over a `retry` without one, and clients take
-/// a block without an event for an accepted stream.
+/// Like [`put_retry`], as a line of the following event. htmx 4 ignores a `retry` without an event,
+/// and clients take a block without an event to mean that the stream was accepted.
 pub(crate) fn put_retry_line(out: &mut Vec<u8>, ms: u64) {
     put_plain(out, format_args!("retry: {ms}\n"));
 }
 
-/// Appends the comment that says "still here".
+/// Appends a heartbeat as a comment.
 pub fn put_heartbeat(out: &mut Vec<u8>) {
     out.extend_from_slice(b": hb\n\n");
 }
 
-/// Appends the event that says the same. Pages see no comments, and so would not notice a dead path.
+/// Appends a heartbeat as an event. Pages cannot see comments, and would not notice a dead
+/// connection.
 pub fn put_heartbeat_event(out: &mut Vec<u8>) {
     let mut data = Vec::new();
     ServerFrame::Heartbeat.put(&mut data);
     put_event(out, None, Some(HEARTBEAT), &data);
 }
 
-/// What came out of a stream.
+/// An element of a parsed stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SseItem {
     Event(Event),
-    /// ms to wait before the next connection.
+    /// The milliseconds to wait before reconnecting.
     Retry(u64),
-    /// The server is still there.
+    /// A comment, which shows that the server is alive.
     Comment,
 }
 
-/// An event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// `None` for an event without a name, which an EventSource calls `message`.
     pub name: Option<String>,
     pub data: String,
-    /// The id this event itself has.
+    /// The id of this event, which is not inherited from an earlier one.
     pub id: Option<String>,
 }
 
 impl Event {
-    /// What the event says; its id is the cursor. Only for `format=json`.
+    /// Decodes the event, using its id as the cursor. This works only for `format=json`.
     pub fn into_frame(self) -> Result<ServerFrame, Malformed> {
         let Self { name, data, id } = self;
         let mut frame = match name {
@@ -115,15 +115,15 @@ fn is_ours(name: &str) -> bool {
         || matches!(name, EventName::MEMBERS | EventName::CHANGE)
 }
 
-/// Reads a stream piece by piece, as the HTML standard says. Stricter than that: bytes that are not
-/// UTF-8, and lines or data beyond the limit, end it.
+/// Parses a stream incrementally, by the HTML standard. Unlike the standard, it fails on invalid
+/// UTF-8, and on lines or data beyond the limit.
 #[derive(Debug)]
 pub struct Parser {
     limit: usize,
     line: Vec<u8>,
-    /// The last piece ended with CR: an LF that follows belongs to it.
+    /// True if the last piece ended with CR, so that a following LF belongs to it.
     after_cr: bool,
-    /// A byte order mark may stand at the very beginning.
+    /// False until the first line, which may begin with a byte order mark.
     begun: bool,
     name: Option<String>,
     data: Option<String>,
@@ -132,7 +132,7 @@ pub struct Parser {
 }
 
 impl Parser {
-    /// `limit`: most bytes of a line, and of an event's data.
+    /// Creates a parser whose lines and event data have at most `limit` bytes.
     pub fn new(limit: usize) -> Self {
         Self {
             limit,
@@ -146,12 +146,12 @@ impl Parser {
         }
     }
 
-    /// What goes into `Last-Event-ID` at the next connection.
+    /// Returns the value of `Last-Event-ID` for the next connection.
     pub fn last_id(&self) -> Option<&str> {
         self.last_id.as_deref()
     }
 
-    /// Takes the next piece. An event whose end has not come is kept for the next call.
+    /// Parses the next piece. An incomplete event is kept for the next call.
     pub fn push(&mut self, piece: &[u8], out: &mut Vec<SseItem>) -> Result<(), Malformed> {
         let mut rest = piece;
         while !rest.is_empty() {

@@ -1,5 +1,5 @@
-//! What is said on a stream besides runs, for every carrier alike: answers, gaps, heartbeats, the
-//! end. Each call appends whole frames, events or lines.
+//! Encodes everything but runs for each carrier: responses, gaps, heartbeats and the end of a
+//! session. Each call appends whole frames, events or lines.
 
 use fanfare_core::code::Code;
 use fanfare_core::gap::Gap;
@@ -11,12 +11,12 @@ use crate::run::Carrier;
 use crate::{html, sse, ws};
 
 impl Carrier {
-    /// Appends a frame. An answer to attaching a topic always carries its cursor. On SSE there is nothing
-    /// to say of the answers to requests, which a WebSocket alone takes.
+    /// Appends a frame. SSE omits the responses to commands, which only a WebSocket can send.
     pub fn put(self, out: &mut Vec<u8>, frame: &ServerFrame) {
         match self {
             Self::Ws => {
-                // A Ping asks the client the same, but browsers do not show it.
+                // The Ping makes the client respond, and the text frame is needed because pages
+                // cannot see Pings.
                 if *frame == ServerFrame::Heartbeat {
                     ws::put_ping(out);
                 }
@@ -33,8 +33,9 @@ impl Carrier {
         }
     }
 
-    /// Appends a gap; `cursor` is the session's after it, where it says one: with one topic always,
-    /// with several at the end of a write (a WebSocket: if `hello.cursors`).
+    /// Appends a gap. `cursor` is the session's cursor after it, if the client expects one: always
+    /// with one topic, and with several at the end of a write (on a WebSocket, only with
+    /// `hello.cursors`).
     pub fn put_gap(self, out: &mut Vec<u8>, topic: &TopicName, gap: &Gap, cursor: Option<&str>) {
         let told = ReceivedGap::new(topic.clone(), gap);
         let mut data = Vec::new();
@@ -55,7 +56,7 @@ impl Carrier {
     }
 }
 
-/// The cursor is the event's id, and the delay advised before the next connection is its `retry`.
+/// Appends a frame as an event, with its cursor as the `id` and its reconnect delay as `retry`.
 fn put_event(out: &mut Vec<u8>, frame: &ServerFrame) {
     let mut data = Vec::new();
     if let ServerFrame::Subscribed(subscribed) = frame {

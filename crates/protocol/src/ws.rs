@@ -1,15 +1,14 @@
-//! Frames of a WebSocket as a server sends them (RFC 6455): unmasked, whole, ready to be shared by
-//! all sessions that get the same bytes. Handshake and reading are not in here.
+//! Encodes a server's WebSocket frames (RFC 6455). They are unmasked and unfragmented, so that
+//! sessions can share them.
 
 use fanfare_core::code::Code;
 
 const TEXT: u8 = 0x1;
 const CLOSE: u8 = 0x8;
 const PING: u8 = 0x9;
-const PONG: u8 = 0xA;
 /// The last frame of its message.
 const FIN: u8 = 0x80;
-/// Most bytes of a control frame's payload.
+/// The maximum payload of a control frame.
 const CONTROL: usize = 125;
 
 /// Appends the header of an unmasked text frame whose payload has `len` bytes.
@@ -18,7 +17,7 @@ pub(crate) fn put_text_header(out: &mut Vec<u8>, len: usize) {
     put_length(out, 0, len as u64);
 }
 
-/// Bytes of the header of an unmasked frame whose payload has `len` bytes.
+/// Returns the header size of an unmasked frame whose payload has `len` bytes.
 pub(crate) fn header_len(len: usize) -> usize {
     match len {
         0..=125 => 2,
@@ -27,7 +26,7 @@ pub(crate) fn header_len(len: usize) -> usize {
     }
 }
 
-/// Appends how many bytes a frame's payload has; `masked` is the bit that says whether it is.
+/// Appends the payload length of a frame. `masked` is the mask bit.
 pub fn put_length(out: &mut Vec<u8>, masked: u8, len: u64) {
     match (u8::try_from(len), u16::try_from(len)) {
         (Ok(small @ 0..=125), _) => out.push(masked | small),
@@ -51,7 +50,8 @@ pub fn put_text(out: &mut Vec<u8>, payload: &[u8]) {
 /// Appends a text frame whose payload `write` appends.
 pub fn put_text_with(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     let begin = out.len();
-    // Room for the longest header; the frame moves back over what the real one leaves.
+    // Space for the longest header is reserved, and the payload is moved back if the header is
+    // shorter.
     out.resize(begin + 10, 0);
     write(out);
     let payload = out.len() - begin - 10;
@@ -68,28 +68,23 @@ pub fn put_ping(out: &mut Vec<u8>) {
     out.extend_from_slice(&[FIN | PING, 0]);
 }
 
-/// Appends the Pong that answers a Ping with this payload; what a control frame cannot hold is cut.
-pub fn put_pong(out: &mut Vec<u8>, payload: &[u8]) {
-    put_control(out, PONG, &payload[..payload.len().min(CONTROL)]);
-}
-
-/// Appends a Close frame with `status` and as much of `reason` as a control frame holds.
+/// Appends a Close frame with `status`, and as much of `reason` as fits.
 pub fn put_close(out: &mut Vec<u8>, status: u16, reason: &str) {
     put_control(out, CLOSE, &close_payload(status, reason));
 }
 
-/// Appends the Close frame of a code, whose reason is its name. A code that ends no session is
-/// closed as `internal`.
+/// Appends the Close frame for a code, with its name as the reason. A code that never ends a
+/// session gets the status of `internal`.
 pub fn put_close_of(out: &mut Vec<u8>, code: Code) {
     put_close(out, close_status(code), code.as_str());
 }
 
-/// The close code of a session that ends by `code`.
+/// Returns the close code of a session that ends with `code`.
 pub fn close_status(code: Code) -> u16 {
     code.ws().unwrap_or(1011)
 }
 
-/// The payload of a Close frame, at most 125 bytes.
+/// Returns the payload of a Close frame, which has at most 125 bytes.
 pub fn close_payload(status: u16, reason: &str) -> Vec<u8> {
     let mut end = reason.len().min(CONTROL - 2);
     while !reason.is_char_boundary(end) {
@@ -106,20 +101,20 @@ fn put_control(out: &mut Vec<u8>, opcode: u8, payload: &[u8]) {
     out.extend_from_slice(payload);
 }
 
-/// What a close code tells a client to do (protocol section 9).
+/// What a client should do after a close code (protocol section 9).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AfterClose {
-    /// Connect again, with back-off.
+    /// Reconnect with backoff.
     Reconnect,
-    /// Connect again, elsewhere if possible.
+    /// Reconnect, to another node if possible.
     Elsewhere,
-    /// Connect again with new credentials only.
+    /// Reconnect only with new credentials.
     Reauthenticate,
-    /// Do not connect again.
+    /// Do not reconnect.
     GiveUp,
 }
 
-/// What a client does after this close code. Codes that nobody has given a meaning are a cut.
+/// Classifies a close code. Unassigned codes are treated like a broken connection.
 pub fn after_close(status: u16) -> AfterClose {
     match status {
         4_100..=4_199 => AfterClose::Elsewhere,
@@ -165,9 +160,6 @@ mod tests {
         let long = close_payload(4600, &"é".repeat(100));
         assert_eq!(long.len(), 124);
         assert!(std::str::from_utf8(&long[2..]).is_ok());
-        let mut pong = Vec::new();
-        put_pong(&mut pong, &[7; 200]);
-        assert_eq!((pong[1], pong.len()), (125, 127));
     }
 
     #[test]

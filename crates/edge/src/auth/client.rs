@@ -1,16 +1,17 @@
-//! Who is at the other end, as an operator is told: an address, and what the client calls itself.
+//! Identifies a client for limits and for operators, by its address and the name that it reports.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Bytes that are kept of a `User-Agent`: the program and its version stand first.
-const AGENT: usize = 128;
+/// The number of bytes that are kept of a `User-Agent`, which begins with the program and its
+/// version.
+const MAX_AGENT_BYTES: usize = 128;
 
-/// Whose request or session it is.
+/// The sender of a request or the owner of a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Client {
     pub(crate) address: Option<IpAddr>,
-    /// The address may stand for many: no limit by address holds for it.
+    /// True if many clients may share the address, so that limits per address do not apply.
     shared: bool,
     pub(crate) agent: Option<Arc<str>>,
     /// The name that the application gave its session.
@@ -28,17 +29,17 @@ impl Client {
         }
     }
 
-    /// Its address, if it stands for one client.
-    pub(crate) fn alone(&self) -> Option<IpAddr> {
+    /// Returns the address, unless other clients may share it.
+    pub(crate) fn exclusive_address(&self) -> Option<IpAddr> {
         self.address.filter(|_| !self.shared)
     }
 }
 
-/// The part of a `User-Agent` or of a client's name that is kept.
+/// Trims and truncates a `User-Agent` or a client's name.
 pub(crate) fn agent_of(raw: &[u8]) -> Option<Arc<str>> {
     let text = String::from_utf8_lossy(raw);
     let text = text.trim();
-    let end = text.floor_char_boundary(AGENT);
+    let end = text.floor_char_boundary(MAX_AGENT_BYTES);
     (end > 0).then(|| Arc::from(&text[..end]))
 }
 
@@ -56,10 +57,10 @@ mod tests {
         assert_eq!(named(b" ").as_deref(), None);
         assert_eq!(named(b"caf\xe9/1").as_deref(), Some("caf\u{fffd}/1"));
         let long = "\u{e4}".repeat(100);
-        assert_eq!(named(long.as_bytes()).unwrap().len(), AGENT);
+        assert_eq!(named(long.as_bytes()).unwrap().len(), MAX_AGENT_BYTES);
         assert_eq!(
             named(format!("x{long}").as_bytes()).unwrap().len(),
-            AGENT - 1
+            MAX_AGENT_BYTES - 1
         );
     }
 

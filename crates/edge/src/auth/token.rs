@@ -1,4 +1,4 @@
-//! Tokens: JSON Web Tokens signed with a key that the operator names. What one says becomes rights.
+//! Verifies JSON Web Tokens against the configured keys, and turns their claims into rights.
 
 mod api_key;
 mod claims;
@@ -20,41 +20,43 @@ pub use api_key::new_key;
 pub use claims::{Claims, MAX_DATA_DEPTH, Templates, TokenRules, is_template, patterns};
 pub use keys::{BadKey, Keys};
 
-/// Largest token, in bytes.
-const LARGEST: usize = 16 << 10;
-/// When a token may be tried again whose issuer's keys are not here yet, in ms.
-const SOON: u64 = 2_000;
+/// The maximum size of a token, in bytes.
+const MAX_TOKEN_BYTES: usize = 16 << 10;
+/// The retry delay while the keys of a token's issuer have not been fetched.
+const RETRY_MS: u64 = 2_000;
 
-/// Has newer keys of an issuer fetched.
+/// Fetches the current keys of a token issuer.
 pub trait Issuer: fmt::Debug + Send + Sync + 'static {
     /// Requests a fetch because a token needs this key. If the rate limit allows it now, the future completes when the
     /// fetch has ended. Otherwise it completes at once, and the fetch is made later.
     fn ask(&self, key: &str) -> BoxFuture<'static, ()>;
 
-    /// When to try a token of this missing key again. `None`: a fetch that began after the key was first asked for has
-    /// succeeded, so the issuer does not have it.
+    /// Returns when to retry a token that needs this missing key. Returns `None` if a fetch that
+    /// began after the key was first requested has succeeded, which means that the issuer does not
+    /// have it.
     fn retry_after(&self, key: &str) -> Option<Duration>;
 }
 
-/// Why a token is refused. Who sent it hears the reason only of what a key of ours signed.
+/// The reason why a token is refused. The client learns the details only if the signature is valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadToken {
-    /// No key of ours signed it, as far as can be told.
+    /// The token was not signed with any known key.
     #[error("{0}")]
     Unsigned(String),
-    /// The same, but it may have been signed with a key that its issuer has published since the last fetch.
+    /// The token was not signed with any known key, but its issuer may have published a new one
+    /// since the last fetch.
     #[error("{why}")]
     UnknownKey { key: String, why: String },
     #[error("{0}")]
     Claims(String),
-    /// It has so many bytes. This is checked before the signature, and is no secret.
+    /// The token's size in bytes. This is checked before the signature, and is not a secret.
     #[error(
-        "it has {0} bytes, and the limit is {LARGEST} (16 KiB): put fewer groups or patterns into it"
+        "it has {0} bytes, and the limit is {MAX_TOKEN_BYTES} (16 KiB): put fewer groups or patterns into it"
     )]
     TooLarge(usize),
     #[error("it has expired")]
     Expired,
-    /// Its issuer's keys are not here yet, so nobody can tell.
+    /// The token cannot be verified, because the keys of its issuer have not been fetched yet.
     #[error("the keys of its issuer have not been fetched yet (`auth.jwks_url`)")]
     Awaited,
 }
@@ -79,16 +81,16 @@ impl From<BadToken> for Refusal {
             BadToken::Expired => Self::new(Code::TokenExpired, Code::TokenExpired.title()),
             BadToken::Awaited => {
                 let why = "this node has not fetched the keys of the token's issuer yet";
-                Self::new(Code::NotReady, why).retry_after(SOON)
+                Self::new(Code::NotReady, why).retry_after(RETRY_MS)
             }
         }
     }
 }
 
-/// What a token says, for a message: its beginning, since it may be long and anybody's.
+/// Quotes and truncates untrusted text from a token for an error message.
 fn quoted(text: &str) -> String {
-    const SHOWN: usize = 64;
-    match text.floor_char_boundary(SHOWN) {
+    const MAX_BYTES: usize = 64;
+    match text.floor_char_boundary(MAX_BYTES) {
         end if end < text.len() => format!("{:?}…", &text[..end]),
         _ => format!("{text:?}"),
     }
@@ -96,12 +98,12 @@ fn quoted(text: &str) -> String {
 
 fn check_size(token: &str) -> Result<(), BadToken> {
     match token.len() {
-        ..=LARGEST => Ok(()),
+        ..=MAX_TOKEN_BYTES => Ok(()),
         bytes => Err(BadToken::TooLarge(bytes)),
     }
 }
 
-/// The rights that a token gives at `wall_ms`.
+/// Verifies a token and returns the rights that it gives at `wall_ms`.
 pub fn read(
     token: &str,
     keys: &Keys,

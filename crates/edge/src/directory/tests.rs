@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::config::EdgeConfig;
-use crate::testing::{NODES, World, view};
+use crate::testing::{Fixture, NODES, view};
 
 const SHARD: ShardId = ShardId(0);
 
@@ -15,8 +15,7 @@ fn leads(node: NodeId, term: u64) -> Redirect {
 
 #[tokio::test(start_paused = true)]
 async fn the_newest_term_is_believed() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
+    let Fixture { edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let directory = edge.directory();
     assert_eq!(
         directory.leader(SHARD),
@@ -46,8 +45,9 @@ async fn the_newest_term_is_believed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_is_gone_is_believed_no_more() {
-    let world = World::default();
-    let (edge, _deps, sender) = world.edge(EdgeConfig::default()).await;
+    let Fixture {
+        edge, view: sender, ..
+    } = Fixture::open(EdgeConfig::default()).await;
     let directory = edge.directory();
     directory.learn(SHARD, leads(NODES[1], 3));
     let mut next = view();
@@ -59,8 +59,7 @@ async fn a_node_that_is_gone_is_believed_no_more() {
 
 #[tokio::test(start_paused = true)]
 async fn readers_are_this_node_then_the_leader_then_the_rest() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
+    let Fixture { edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let directory = edge.directory();
     directory.learn(SHARD, leads(NODES[2], 3));
     assert_eq!(directory.readers(SHARD), [NODES[0], NODES[2], NODES[1]]);
@@ -69,18 +68,22 @@ async fn readers_are_this_node_then_the_leader_then_the_rest() {
 
 #[tokio::test(start_paused = true)]
 async fn a_search_asks_all_and_needs_no_answer_from_the_silent() {
-    let world = World::default();
-    let (edge, deps, _view) = world.edge(EdgeConfig::default()).await;
+    let Fixture {
+        cluster,
+        edge,
+        deps,
+        ..
+    } = Fixture::open(EdgeConfig::default()).await;
     let directory = edge.directory();
-    world.mute(NODES[0]);
-    world.mute(NODES[1]);
-    world.elect(Some(NODES[2]));
+    cluster.mute(NODES[0]);
+    cluster.mute(NODES[1]);
+    cluster.elect(Some(NODES[2]));
     let start = deps.clock.now();
     let (one, two) = tokio::join!(directory.seek(SHARD), directory.seek(SHARD));
     assert_eq!(one.and_then(|found| found.leader), Some(NODES[2]));
     assert_eq!(one, two);
     assert!(deps.clock.now() - start <= SETTLE_TIME * 2);
     assert_eq!(directory.leader(SHARD), Some(NODES[2]));
-    world.mute(NODES[2]);
+    cluster.mute(NODES[2]);
     assert_eq!(directory.seek(SHARD).await, None, "after a second");
 }

@@ -1,5 +1,7 @@
-//! Long polls that wait at the same place wait together: the first one follows the topics, and the others take the messages
-//! that it finds. In all other cases, such as a gap, a refusal or the end of its wait, each goes on alone.
+//! Lets long polls at the same position share one wait.
+//!
+//! The first poll follows the topics, and the others take the messages that it finds. After
+//! anything else, such as a gap, a refusal or the end of its wait, each of them continues alone.
 
 use std::sync::{Arc, Weak};
 
@@ -13,10 +15,11 @@ use super::FetchResult;
 use crate::session::attach::Attached;
 use crate::session::sink::Source;
 
-/// Waits that can be joined. A new one takes the slot of an older one, which goes on with those whom it has.
+/// The number of waits that can be joined. A new wait replaces an older one in its slot, and the
+/// older one continues with the polls that it already has.
 const SLOTS: usize = 64;
 
-/// See the module.
+/// The waits that can be joined, by a hash of their topics.
 pub(crate) struct Waits([Mutex<Weak<Wait>>; SLOTS]);
 
 impl Default for Waits {
@@ -25,26 +28,26 @@ impl Default for Waits {
     }
 }
 
-/// The wait of a first poll.
+/// A wait that other polls can join.
 pub(crate) struct Wait {
     heads: Vec<(TopicName, Position)>,
     limit: usize,
     found: SetOnce<Option<Arc<FetchResult>>>,
 }
 
-/// What a poll does about the others.
+/// How a poll relates to others.
 pub(crate) enum Role {
-    /// It need not wait, or not at a place that another can have.
+    /// The poll does not need to wait, or its position cannot be shared.
     Alone,
     First(First),
     Joins(Arc<Wait>),
 }
 
-/// Held by the poll that follows the topics. However that ends, the others hear of it.
+/// Held by the poll that follows the topics. Dropping it wakes the others, however that poll ends.
 pub(crate) struct First(Arc<Wait>);
 
 impl Waits {
-    /// Of a poll for at most `limit` items.
+    /// Joins or starts a wait for a poll of at most `limit` items.
     pub(crate) fn role(&self, attached: &[Attached], limit: usize) -> Role {
         if attached.is_empty() || !attached.iter().all(is_up_to_date) {
             return Role::Alone;
@@ -73,7 +76,7 @@ impl Waits {
     }
 }
 
-/// True if a poll is at the head of a topic, and has the rules that its relay has and keeps up to date.
+/// Returns true if a poll is at the head of a topic, and has the current rules of its relay.
 fn is_up_to_date(attached: &Attached) -> bool {
     let Attached {
         source, resumed, ..
@@ -82,7 +85,7 @@ fn is_up_to_date(attached: &Attached) -> bool {
         && matches!(source, Source::Relay(relay) if relay.policy() == Some(resumed.policy))
 }
 
-/// A poll that has joined goes on alone. Its relays have told it of no change of rules.
+/// Prepares a poll that had joined to continue alone. It has missed any change of rules meanwhile.
 pub(crate) fn part(attached: &mut [Attached]) {
     for Attached {
         source, resumed, ..
@@ -95,7 +98,7 @@ pub(crate) fn part(attached: &mut [Attached]) {
 }
 
 impl Wait {
-    /// What the first poll has found. `None`: it has ended without messages.
+    /// Waits for the first poll's result. Returns `None` if that poll has ended without messages.
     pub(crate) async fn found(&self) -> Option<Arc<FetchResult>> {
         self.found.wait().await.clone()
     }

@@ -1,4 +1,4 @@
-//! The wire of a poll: items themselves, up to the answer's limits.
+//! The wire of a fetch, which collects items up to the limits of one page.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,7 +14,6 @@ use crate::session::{Event, Flush, Target, Wire};
 /// must fit into the 4 MiB that gRPC clients accept.
 const MAX_PAGE_BYTES: usize = 1 << 20;
 
-/// The items of one answer.
 pub(super) struct PollWire {
     items: Vec<FetchedItem>,
     limit: usize,
@@ -32,17 +31,17 @@ impl PollWire {
         }
     }
 
-    /// True if there is an item.
+    /// Returns true if there is at least one item.
     pub(super) fn any(&self) -> bool {
         !self.items.is_empty()
     }
 
-    /// True if something did not fit.
+    /// Returns true if an item did not fit.
     pub(super) fn is_full(&self) -> bool {
         self.full
     }
 
-    /// The items, and whether something did not fit.
+    /// Takes the items, and returns whether one did not fit.
     pub(super) fn take(&mut self) -> (Vec<FetchedItem>, bool) {
         (std::mem::take(&mut self.items), self.full)
     }
@@ -61,7 +60,7 @@ impl Wire for PollWire {
     }
 
     fn waiting(&self) -> usize {
-        // A poll is no session: nobody lists it.
+        // Only sessions report their queued bytes.
         0
     }
 
@@ -101,7 +100,7 @@ impl Wire for PollWire {
     fn send(&mut self, _event: Event) {}
 
     fn flush(&mut self) -> (bool, Flush) {
-        // What did not fit never will: nobody drains on.
+        // `Pending` stops the pump, since a full page never has room again.
         let flush = if self.full {
             Flush::Pending
         } else {
@@ -126,7 +125,7 @@ mod tests {
 
     use super::*;
 
-    /// What gRPC clients take unless told otherwise.
+    /// The default limit of gRPC clients.
     const MESSAGE: usize = 4 << 20;
 
     #[test]

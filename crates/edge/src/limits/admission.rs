@@ -1,4 +1,4 @@
-//! A place among the sessions of this node, and how many of them an address and a subject may have.
+//! Limits the sessions of the node, of each address and of each subject.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,25 +8,25 @@ use fanfare_core::network::host;
 use fanfare_core::receipt::Refusal;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Full, Place, Places, counted};
+use super::{Full, Slot, Slots, counted};
 use crate::auth::client::Client;
 use crate::metrics::Metrics;
 
-/// Of a subject that counts.
-pub(crate) type OfSubject = Option<Place<Arc<str>>>;
+/// A session's slot among those of its subject, or `None` if no limit applies.
+pub(crate) type SubjectSlot = Option<Slot<Arc<str>>>;
 
-/// A place among the sessions of this node.
+/// A reservation for one session. Dropping it releases the reservation.
 pub struct Admission {
     _permit: OwnedSemaphorePermit,
-    _address: Option<Place<u128>>,
-    subject: OfSubject,
+    _address: Option<Slot<u128>>,
+    subject: SubjectSlot,
     metrics: Arc<Metrics>,
 }
 
 impl Admission {
     pub(crate) fn new(
         permit: OwnedSemaphorePermit,
-        (address, subject): (Option<Place<u128>>, OfSubject),
+        (address, subject): (Option<Slot<u128>>, SubjectSlot),
         metrics: Arc<Metrics>,
     ) -> Self {
         metrics.sessions.inc();
@@ -38,8 +38,8 @@ impl Admission {
         }
     }
 
-    /// The place of its subject, which may turn out to be another one.
-    pub(crate) fn take_subject(&mut self) -> OfSubject {
+    /// Takes the subject's slot, which the session replaces if it authenticates later.
+    pub(crate) fn take_subject(&mut self) -> SubjectSlot {
         self.subject.take()
     }
 }
@@ -51,27 +51,28 @@ impl Drop for Admission {
     }
 }
 
-/// How many sessions each address has, and each subject.
+/// Counts the sessions of each address and each subject.
 pub(crate) struct SessionCounts {
-    addresses: Arc<Places<u128>>,
-    subjects: Arc<Places<Arc<str>>>,
-    /// Said once: the operator may not know what stands behind an address, or who shares a subject.
+    addresses: Arc<Slots<u128>>,
+    subjects: Arc<Slots<Arc<str>>>,
+    /// Each limit is logged once, because the operator may not know that an address or a subject is
+    /// shared.
     warned: [AtomicBool; 2],
 }
 
 impl SessionCounts {
-    /// Most sessions of an address and of a subject; 0: no bound.
+    /// Creates counters with the given limits. 0 means no limit.
     pub(crate) fn new(address: u32, subject: u32) -> Self {
         Self {
-            addresses: Places::new(address),
-            subjects: Places::new(subject),
+            addresses: Slots::new(address),
+            subjects: Slots::new(subject),
             warned: Default::default(),
         }
     }
 
-    /// A place for one more session of an address, unless it may stand for many.
-    pub(crate) fn of_address(&self, client: &Client) -> Result<Option<Place<u128>>, Refusal> {
-        let Some(address) = client.alone() else {
+    /// Reserves a session for the client's address, unless the address may be shared.
+    pub(crate) fn of_address(&self, client: &Client) -> Result<Option<Slot<u128>>, Refusal> {
+        let Some(address) = client.exclusive_address() else {
             return Ok(None);
         };
         self.addresses.take(&host(address)).map_err(|Full(count)| {
@@ -87,8 +88,8 @@ impl SessionCounts {
         })
     }
 
-    /// A place for one more session of a subject, unless it is a program's.
-    pub(crate) fn of_subject(&self, subject: Option<&Arc<str>>) -> Result<OfSubject, Refusal> {
+    /// Reserves a session for a subject, unless it belongs to a program.
+    pub(crate) fn of_subject(&self, subject: Option<&Arc<str>>) -> Result<SubjectSlot, Refusal> {
         let Some(subject) = counted(subject) else {
             return Ok(None);
         };
@@ -106,8 +107,8 @@ impl SessionCounts {
     }
 }
 
-fn too_many(whose: &str, count: u32) -> Refusal {
-    let why = format!("this {whose} has {count} sessions on this node, which is the limit");
+fn too_many(key: &str, count: u32) -> Refusal {
+    let why = format!("this {key} has {count} sessions on this node, which is the limit");
     Refusal::new(Code::RateLimited, why).retry_after(10_000)
 }
 

@@ -1,5 +1,6 @@
-//! How many connections an address may have. At accept nobody knows yet whom a proxy stands for, so those
-//! of proxies are not counted.
+//! Limits the connections of each address.
+//!
+//! Proxies are exempt, because their clients are not known when a connection is accepted.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,44 +8,44 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use fanfare_core::network::{Network, host};
 
-use super::{Full, Place, Places, is_private};
+use super::{Full, Slot, Slots, is_private};
 
-/// Connections of a listener, by address.
+/// Counts the connections of a listener by address.
 #[derive(Debug)]
 pub struct Connections {
-    places: Arc<Places<u128>>,
+    slots: Arc<Slots<u128>>,
     proxies: Vec<Network>,
-    /// Said once: the operator may not know what stands behind an address.
+    /// The limit is logged once, because the operator may not know that an address is shared.
     warned: AtomicBool,
 }
 
-/// A connection that is counted for as long as this lives.
+/// Counts as one connection until it is dropped.
 #[derive(Debug)]
-pub struct Kept {
-    _place: Option<Place<u128>>,
+pub struct ConnectionPermit {
+    _slot: Option<Slot<u128>>,
 }
 
 impl Connections {
-    /// `most`: 0 is no limit.
-    pub fn new(most: u32, proxies: Vec<Network>) -> Self {
+    /// Creates a counter that allows `max` connections per address. 0 means no limit.
+    pub fn new(max: u32, proxies: Vec<Network>) -> Self {
         Self {
-            places: Places::new(most),
+            slots: Slots::new(max),
             proxies,
             warned: AtomicBool::new(false),
         }
     }
 
-    /// One more; `None`: the address has as many as it may.
-    pub fn admit(&self, peer: IpAddr) -> Option<Kept> {
+    /// Admits a connection, or returns `None` if the address has reached its limit.
+    pub fn admit(&self, peer: IpAddr) -> Option<ConnectionPermit> {
         let peer = peer.to_canonical();
         let named = self.proxies.iter().any(|network| network.holds(peer));
-        // While none is named, whoever is near may be one.
+        // If no proxy is configured, any private peer may be one.
         let maybe = self.proxies.is_empty() && is_private(peer);
         if named || maybe {
-            return Some(Kept { _place: None });
+            return Some(ConnectionPermit { _slot: None });
         }
-        match self.places.take(&host(peer)) {
-            Ok(place) => Some(Kept { _place: place }),
+        match self.slots.take(&host(peer)) {
+            Ok(place) => Some(ConnectionPermit { _slot: place }),
             Err(Full(count)) => {
                 if !self.warned.swap(true, Ordering::Relaxed) {
                     tracing::warn!(

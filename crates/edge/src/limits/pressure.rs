@@ -1,5 +1,5 @@
-//! Whether the node is short of memory. Then it takes no more sessions, and only as many bytes of messages as it
-//! has room for, before the system kills it.
+//! Memory pressure. A node that is low on memory refuses new sessions and limits the bytes that are
+//! published, so that the system does not kill it.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -8,7 +8,7 @@ use fanfare_core::receipt::Refusal;
 
 const UNLIMITED: u64 = u64::MAX;
 
-/// Set by who watches the memory, asked by who would use it.
+/// Set by the node's memory monitor, and checked before work that needs memory.
 #[derive(Debug)]
 pub struct Pressure {
     high: AtomicBool,
@@ -49,7 +49,7 @@ impl Pressure {
     }
 }
 
-/// What is said to who would need some.
+/// Returns the refusal for a new session while memory is low.
 pub(crate) fn no_memory() -> Refusal {
     let why = "this node is low on memory: try another one";
     Refusal::new(Code::Overloaded, why).retry_after(2_000)

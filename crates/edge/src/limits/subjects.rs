@@ -1,5 +1,7 @@
-//! How much one subject may publish in a second. Callers without a credential have none, and programs
-//! (`$…`) publish for many.
+//! Limits how much each subject may publish per second.
+//!
+//! Anonymous clients have no subject. Programs (`$…`) are exempt, because they publish for many
+//! users.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +12,12 @@ use parking_lot::Mutex;
 
 use super::buckets::{Buckets, Rate};
 
-/// A subject that has limits.
+/// Returns the subject if limits apply to it.
 pub(crate) fn counted(subject: Option<&Arc<str>>) -> Option<&Arc<str>> {
     subject.filter(|subject| !subject.starts_with('$'))
 }
 
-/// See the module.
+/// The publish rates of all subjects.
 #[derive(Debug)]
 pub(crate) struct Subjects {
     messages: Limit,
@@ -41,22 +43,22 @@ impl Limit {
         }
     }
 
-    /// One that was refused for something else.
-    fn give_back(&self, subject: &Arc<str>) {
+    /// Refunds a message that was refused by the other limit.
+    fn refund(&self, subject: &Arc<str>) {
         if let Some(rate) = self.rate {
-            self.spent.lock().give_back(rate, subject, 1);
+            self.spent.lock().refund(rate, subject, 1);
         }
     }
 }
 
 impl Subjects {
-    /// `None`: as much as they like.
+    /// Creates the limits. `None` means no limit.
     pub(crate) fn new(messages: Option<Rate>, bytes: Option<Rate>) -> Self {
         let (messages, bytes) = (Limit::new(messages), Limit::new(bytes));
         Self { messages, bytes }
     }
 
-    /// Counts a message of so many bytes; `rate_limited` if it is too much.
+    /// Counts a message of this size, or refuses it with `rate_limited`.
     pub(crate) fn publish(
         &self,
         now: Duration,
@@ -69,7 +71,7 @@ impl Subjects {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let taken = self.messages.take(now, subject, 1).and_then(|()| {
             let bytes = self.bytes.take(now, subject, bytes);
-            bytes.inspect_err(|_| self.messages.give_back(subject))
+            bytes.inspect_err(|_| self.messages.refund(subject))
         });
         taken.map_err(|wait| {
             let ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).max(1);

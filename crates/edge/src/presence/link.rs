@@ -1,5 +1,5 @@
-//! This node's end of its presence links: one to every node, opened again whenever it ends. It answers what the leaders
-//! there ask.
+//! This node's presence links, over which it reports its members to the leaders. There is one link
+//! to every node, which is reopened whenever it closes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,12 +14,13 @@ use tokio_util::sync::DropGuard;
 
 use super::Presence;
 
-/// First and longest pause before a link is opened again. A node that has started must be heard soon: its leaders wait.
-const PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// The initial and maximum delay before a link is reopened. They are short, because the leaders on
+/// a node that has just started wait for these reports.
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
 impl Presence {
-    /// Keeps a link to each node of the view.
+    /// Keeps one link open to each node of the view.
     pub(super) async fn keep_links(self: Arc<Self>) {
         let mut views = self.deps.view.clone();
         let mut links: BTreeMap<NodeId, DropGuard> = BTreeMap::new();
@@ -42,7 +43,7 @@ impl Presence {
     }
 
     async fn keep_link(self: Arc<Self>, node: NodeId) {
-        let mut pause = PAUSE;
+        let mut backoff = MIN_BACKOFF;
         loop {
             if let Some(peer) = self.deps.peers.peer(node) {
                 let mut link = Link {
@@ -52,16 +53,16 @@ impl Presence {
                 };
                 link.serve(&*peer).await;
                 if link.answered {
-                    pause = PAUSE;
+                    backoff = MIN_BACKOFF;
                 }
             }
-            self.deps.clock.sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            self.deps.clock.sleep(backoff).await;
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 }
 
-/// One link, until it ends.
+/// One connection of a link.
 struct Link<'a> {
     presence: &'a Presence,
     node: NodeId,
@@ -78,34 +79,34 @@ impl Link<'_> {
     async fn serve(&mut self, peer: &dyn Peer) {
         let (presence, node) = (self.presence, self.node);
         let clock = &presence.deps.clock;
-        // One at a time: what waits here could be gathered.
+        // The channel holds one report, so that later changes are combined instead of queued.
         let (reports, to_leaders) = mpsc::channel(1);
         let mut questions = peer.presence(presence.deps.node, to_leaders);
         let mut changed = presence.changed.subscribe();
-        let (mut heard, mut said) = (clock.now(), clock.now());
+        let (mut received, mut sent) = (clock.now(), clock.now());
         loop {
             changed.mark_unchanged();
             let has_claims = presence.with(|local, _| local.has_claims(node));
-            let speaks = has_claims || clock.now() >= said + HEARTBEAT;
+            let must_send = has_claims || clock.now() >= sent + HEARTBEAT;
             tokio::select! { biased;
                 question = questions.recv() => {
                     let Some(question) = question else { return };
-                    (heard, self.answered) = (clock.now(), true);
+                    (received, self.answered) = (clock.now(), true);
                     presence.with(|local, _| match question {
                         Question::Ask(shard, claimant) => local.asked(node, shard, claimant),
                         Question::Stop(shard) => local.stopped(node, shard),
                         Question::Heartbeat => {}
                     });
                 }
-                () = clock.sleep_until(heard + PATIENCE) => return,
-                room = reports.reserve(), if speaks => {
+                () = clock.sleep_until(received + PATIENCE) => return,
+                room = reports.reserve(), if must_send => {
                     let Ok(room) = room else { return };
                     let claims = presence.with(|local, now| local.next_claims(node, now));
                     room.send(claims.map_or(Report::Heartbeat, Report::Claims));
-                    said = clock.now();
+                    sent = clock.now();
                 }
-                _ = changed.changed(), if !speaks => {}
-                () = clock.sleep_until(said + HEARTBEAT), if !speaks => {}
+                _ = changed.changed(), if !must_send => {}
+                () = clock.sleep_until(sent + HEARTBEAT), if !must_send => {}
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The topics that one session or poll has joined. When this is dropped, its connection has ended.
+//! The topics that one session or poll has joined.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,30 +19,30 @@ use crate::directory::no_shards;
 use crate::limits::Rate;
 use crate::state::EdgeState;
 
-/// Of `join` and `leave` frames: each may become a message to everybody in the topic.
-const FRAMES: Rate = Rate {
+/// The rate of `join` and `leave` commands. Each may cause a message to everyone in the topic.
+const COMMAND_RATE: Rate = Rate {
     per_second: 2,
     burst: 100,
 };
 
-/// See the module.
+/// The joins of one connection. Dropping this reports the connection as lost.
 pub(crate) struct Memberships {
     presence: Arc<Presence>,
     rows: BTreeMap<TopicName, Visit>,
-    /// Of a poll: for how long it holds after its answer.
+    /// For a poll, how long its member stays after the response.
     stay_ms: u64,
-    /// Of [`FRAMES`].
+    /// The bucket for [`COMMAND_RATE`].
     spent: Duration,
 }
 
-/// A join that is allowed.
+/// A join that has been authorized.
 struct Allowed {
     visit: Visit,
     data: Option<MemberData>,
 }
 
 impl Memberships {
-    /// Of a session that has joined nothing yet.
+    /// Creates the memberships of a session that has not joined anything yet.
     pub(crate) fn new(state: &EdgeState) -> Box<Self> {
         Box::new(Self {
             presence: Arc::clone(&state.presence),
@@ -52,7 +52,7 @@ impl Memberships {
         })
     }
 
-    /// Refuses the joins of a request unless all are allowed. `stay`: it is a poll.
+    /// Checks all joins of a request. `stay` is set for a poll.
     pub(crate) fn check(
         state: &EdgeState,
         principal: &Principal,
@@ -76,7 +76,8 @@ impl Memberships {
         Ok(())
     }
 
-    /// Joins what a request names, which has been [checked](Self::check); `None` if that is nothing.
+    /// Performs the joins of a request, which must have been [checked](Self::check). Returns `None`
+    /// if there are none.
     pub(crate) fn of_request(
         state: &EdgeState,
         principal: &Principal,
@@ -94,16 +95,16 @@ impl Memberships {
         Ok(Some(memberships))
     }
 
-    /// Counts a frame.
+    /// Counts a command against the rate limit.
     pub(crate) fn admit(&mut self, now: Duration) -> Result<(), Refusal> {
-        FRAMES.take(&mut self.spent, now, 1).map_err(|wait| {
+        COMMAND_RATE.take(&mut self.spent, now, 1).map_err(|wait| {
             let why = "a session can join and leave twice a second; for what changes faster, publish messages";
             let ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
             Refusal::new(Code::RateLimited, why).retry_after(ms.max(1))
         })
     }
 
-    /// Joins a topic, or says new data there. Returns as whom.
+    /// Joins a topic or updates the member's data, and returns the member's identity.
     pub(crate) fn join(
         &mut self,
         state: &EdgeState,
@@ -125,7 +126,7 @@ impl Memberships {
             (None, _) if self.rows.len() >= MAX_JOINS => return Err(too_many(topic)),
             (None, data) => {
                 let stay_ms = self.stay_ms;
-                // Data from the token is as new as the token.
+                // Data from the token counts as new.
                 let age_ms = join.data.as_ref().map_or(0, |_| join.data_age_ms);
                 let data = data.map(|data| (data, age_ms));
                 let joined = self
@@ -144,7 +145,7 @@ impl Memberships {
         })
     }
 
-    /// Leaves a topic at once.
+    /// Leaves a topic immediately, without a grace period.
     pub(crate) fn leave(&mut self, topic: &TopicName) -> Result<(), Refusal> {
         let why = "this session has not joined this topic";
         let visit = self.rows.remove(topic);
@@ -155,7 +156,8 @@ impl Memberships {
         Ok(())
     }
 
-    /// The session has new credentials. Leaves, and returns, the topics in which it may not stay as who it is.
+    /// Applies new credentials. Leaves and returns the topics in which they do not allow the same
+    /// member.
     pub(crate) fn on_refresh(&mut self, rights: &Rights) -> Vec<TopicName> {
         let mut over = Vec::new();
         for (topic, visit) in &self.rows {
@@ -170,7 +172,7 @@ impl Memberships {
                 .check(Act::Presence, topic)
                 .and_then(|()| rights.visitor(&same))
             {
-                // Without room the data stays as it was.
+                // If the new data does not fit into the budget, the old data remains.
                 Ok((_, Some(data))) => self.presence.change(|local, now| {
                     local.update(visit, data, now).ok();
                 }),
@@ -182,7 +184,7 @@ impl Memberships {
         over
     }
 
-    /// What it has joined.
+    /// Returns the joined topics.
     pub(crate) fn topics(&self) -> impl Iterator<Item = &TopicName> {
         self.rows.keys()
     }

@@ -1,6 +1,8 @@
-//! Room for the drafts that are in flight: so many bytes of a node, of which a shard takes as much as it leaves to
-//! the others, and no more. So there is always room for them, however many shards have lost their majority: that shows
-//! only later, and what was sent until then stays until its time is over.
+//! The memory budget for the messages in flight on this node.
+//!
+//! A shard may use only as many bytes as it leaves free. Other shards therefore always have room,
+//! however many shards have lost their majority. Such a loss is detected only later, and the
+//! messages sent until then hold their bytes until they time out.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,31 +12,31 @@ use fanfare_core::id::ShardId;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-/// All of it.
 #[derive(Debug)]
 pub(super) struct ByteBudget {
     free: Arc<Semaphore>,
-    most: u32,
-    /// Bytes on their way to shards. Those that wait for it have room, and are none of them.
+    limit: u32,
+    /// The bytes of all shards. A message that is waiting to enter a shard has a permit, but is not
+    /// counted here.
     entered: Arc<AtomicU64>,
     shards: Mutex<BTreeMap<ShardId, Arc<Share>>>,
 }
 
-/// What one shard has of it.
+/// One shard's part of the budget.
 #[derive(Debug, Default)]
 struct Share {
     bytes: AtomicU64,
-    /// Of all shards.
+    /// The same counter as [`ByteBudget::entered`].
     entered: Arc<AtomicU64>,
     left: Notify,
-    /// Somebody has waited in vain, and nothing has left since.
-    stands: AtomicBool,
+    /// True if a wait has timed out, and no message of the shard has completed since.
+    stalled: AtomicBool,
 }
 
-/// Room for one draft. Dropped, it is free again.
+/// The bytes reserved for one message. Dropping it releases them.
 #[derive(Debug)]
 pub struct BytePermit {
-    // Free before the share is told: whoever waits for that looks at both.
+    // The permit is dropped before the share wakes its waiters, because they depend on both.
     permit: OwnedSemaphorePermit,
     held: Option<Held>,
 }
@@ -46,22 +48,22 @@ struct Held {
 }
 
 impl ByteBudget {
-    pub(super) fn new(most: u32) -> Self {
+    pub(super) fn new(limit: u32) -> Self {
         Self {
-            free: Arc::new(Semaphore::new(most as usize)),
-            most,
+            free: Arc::new(Semaphore::new(limit as usize)),
+            limit,
             entered: Arc::default(),
             shards: Mutex::default(),
         }
     }
 
     pub(super) fn taken(&self) -> usize {
-        (self.most as usize).saturating_sub(self.free.available_permits())
+        (self.limit as usize).saturating_sub(self.free.available_permits())
     }
 
-    /// Completes once there is room for so many bytes. A draft above the limit takes all of it.
+    /// Waits until `bytes` are available. A message larger than the budget takes all of it.
     pub(super) async fn take(&self, bytes: u64) -> Option<BytePermit> {
-        let bytes = u32::try_from(bytes).map_or(self.most, |bytes| bytes.min(self.most));
+        let bytes = u32::try_from(bytes).map_or(self.limit, |bytes| bytes.min(self.limit));
         let held = None;
         if let Ok(permit) = Arc::clone(&self.free).try_acquire_many_owned(bytes) {
             return Some(BytePermit { permit, held });
@@ -72,8 +74,8 @@ impl ByteBudget {
 
     /// Completes once nothing is in flight.
     pub(super) async fn empty(&self) {
-        // The semaphore is never closed, so an error cannot be.
-        self.free.acquire_many(self.most).await.ok();
+        // This cannot fail, because the semaphore is never closed.
+        self.free.acquire_many(self.limit).await.ok();
     }
 
     fn share(&self, shard: ShardId) -> Arc<Share> {
@@ -86,15 +88,16 @@ impl ByteBudget {
         Arc::clone(self.shards.lock().entry(shard).or_insert_with(share))
     }
 
-    /// Completes once the shard may have this room, too; false at once where waiting is in vain.
+    /// Waits until the permit fits into the shard's share. Returns false at once if the shard is
+    /// stalled.
     pub(super) async fn enter(&self, shard: ShardId, room: &mut BytePermit) -> bool {
         let share = self.share(shard);
         let bytes = room.permit.num_permits() as u64;
         let order = Ordering::Relaxed;
-        // As much as this leaves. Without any of its own a shard always gets in, so whoever waits is woken.
+        // A shard with nothing in flight always fits. So a waiter always has a message to wake it.
         let fits = |held: u64| {
             let others = self.entered.load(order) + bytes;
-            let fits = held == 0 || held + others <= u64::from(self.most);
+            let fits = held == 0 || held + others <= u64::from(self.limit);
             fits.then_some(held + bytes)
         };
         loop {
@@ -105,25 +108,25 @@ impl ByteBudget {
                     share: Arc::clone(&share),
                     bytes,
                 });
-                // Several may have left before anybody looked.
+                // Several messages may have completed with only one wake-up, so it is passed on.
                 share.left.notify_one();
                 return true;
             }
-            if share.stands.load(order) {
+            if share.stalled.load(order) {
                 return false;
             }
             left.await;
         }
     }
 
-    /// Nothing of the shard has left for as long as anybody waits.
-    pub(super) fn stands(&self, shard: ShardId) {
-        self.share(shard).stands.store(true, Ordering::Relaxed);
+    /// Marks a shard as stalled, so that further messages fail without waiting.
+    pub(super) fn mark_stalled(&self, shard: ShardId) {
+        self.share(shard).stalled.store(true, Ordering::Relaxed);
     }
 }
 
 impl BytePermit {
-    /// Adds what was taken for the same draft.
+    /// Adds another permit for the same message.
     pub(super) fn merge(&mut self, more: Self) {
         self.permit.merge(more.permit);
     }
@@ -133,7 +136,7 @@ impl Drop for Held {
     fn drop(&mut self) {
         self.share.entered.fetch_sub(self.bytes, Ordering::Relaxed);
         self.share.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-        self.share.stands.store(false, Ordering::Relaxed);
+        self.share.stalled.store(false, Ordering::Relaxed);
         self.share.left.notify_one();
     }
 }
@@ -183,20 +186,20 @@ mod tests {
     async fn whoever_waits_takes_nothing_from_those_under_way() {
         let budget = ByteBudget::new(12);
         let take = async || budget.take(1).await.unwrap();
-        let mut under_way = Vec::new();
+        let mut in_flight = Vec::new();
         for _ in 0..6 {
             let mut room = take().await;
             budget.enter(ShardId(1), &mut room).await;
-            under_way.push(room);
+            in_flight.push(room);
         }
         let mut waiting = Vec::new();
         for _ in 0..6 {
             waiting.push(take().await);
         }
-        // As many come as go, though nothing is free.
+        // One enters for each that completes, although the budget is exhausted.
         for room in &mut waiting {
             assert!(budget.enter(ShardId(1), room).now_or_never().is_none());
-            under_way.pop();
+            in_flight.pop();
             let entered = budget.enter(ShardId(1), room).now_or_never();
             assert_eq!(entered, Some(true));
         }
@@ -205,13 +208,13 @@ mod tests {
     #[tokio::test]
     async fn where_nothing_leaves_nobody_waits_any_more() {
         let budget = ByteBudget::new(4);
-        let mut under_way = budget.take(2).await.unwrap();
-        budget.enter(ShardId(1), &mut under_way).await;
+        let mut in_flight = budget.take(2).await.unwrap();
+        budget.enter(ShardId(1), &mut in_flight).await;
         let mut next = budget.take(1).await.unwrap();
         assert!(budget.enter(ShardId(1), &mut next).now_or_never().is_none());
-        budget.stands(ShardId(1));
+        budget.mark_stalled(ShardId(1));
         assert!(!budget.enter(ShardId(1), &mut next).await);
-        drop(under_way);
+        drop(in_flight);
         assert!(budget.enter(ShardId(1), &mut next).await);
     }
 }

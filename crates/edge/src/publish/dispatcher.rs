@@ -1,5 +1,4 @@
-//! The dispatcher: one task that steps [`Publishing`] with what came in and moves its requests to the
-//! publish links, one link for each leading node.
+//! The task that drives [`Publishing`], and sends its requests over one publish link per leader.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -21,39 +20,39 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::budget::BytePermit;
-use super::under_way::UnderWay;
+use super::in_flight::InFlight;
 use crate::config::EdgeDeps;
 use crate::directory::Directory;
 
-/// Requests that wait in a link; then drafts wait in their lanes.
+/// The capacity of a link's queue. Further messages wait in `Publishing`.
 const LINK_DEPTH: usize = 256;
 
-/// A link is given up if nothing at all came on it for so long after a draft was sent, and its node
-/// is said to lead all the same.
-const SILENCE: Duration = Duration::from_secs(5);
+/// A link is replaced if nothing has arrived on it for this long after a message was sent, although
+/// its node is still reported as the leader.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Who waits for the end of a draft.
+/// The channel for a message's result.
 pub(super) type Reply = oneshot::Sender<Result<Receipt, Refusal>>;
 
-/// A draft among those of its stream.
+/// A message's entry in its stream's [`InFlight`].
 struct Sending {
-    of: Arc<UnderWay>,
+    of: Arc<InFlight>,
     topic: TopicName,
     number: u64,
 }
 
-/// What the dispatcher is told.
+/// An event for the dispatcher.
 pub(super) enum Input {
     Submit {
         stream: StreamId,
-        /// What else of the stream is under way, and the number of this one there.
-        among: (Arc<UnderWay>, u64),
+        /// The stream's messages in flight, and this one's number among them.
+        among: (Arc<InFlight>, u64),
         shard: ShardId,
         draft: Box<Draft>,
         deadline: Duration,
         room: BytePermit,
         reply: Option<Reply>,
-        /// It may not overtake the one before it of its topic.
+        /// True if the message must not overtake the previous one of its topic.
         in_order: bool,
     },
     Close(StreamId),
@@ -66,14 +65,14 @@ pub(super) enum Input {
         node: NodeId,
         link: u64,
     },
-    FetchResult {
+    LeaderFound {
         shard: ShardId,
         leader: Option<Redirect>,
     },
 }
 
-/// What waits for the dispatcher. Bounded without a count of its own: a draft holds its room, a verdict
-/// or a lost link answers a request, a closed stream was a request of some client.
+/// The dispatcher's queue. It needs no limit of its own: a message holds a permit, a verdict or a
+/// lost link responds to a request, and a closed stream was a client's request.
 #[derive(Default)]
 pub(super) struct Inbox {
     waiting: Mutex<Waiting>,
@@ -83,7 +82,8 @@ pub(super) struct Inbox {
 #[derive(Default)]
 struct Waiting {
     inputs: Vec<Input>,
-    /// The dispatcher has gone: what comes is dropped, which tells those who wait.
+    /// True once the dispatcher has stopped. Further inputs are dropped, which notifies their
+    /// senders.
     over: bool,
 }
 
@@ -102,7 +102,7 @@ impl Inbox {
     }
 }
 
-/// Runs until the node stops; then everything in flight is answered.
+/// Runs until the node stops, and then completes everything in flight.
 pub(super) async fn run(deps: EdgeDeps, directory: Arc<Directory>, inbox: Arc<Inbox>) {
     let stop = deps.stop.clone();
     let mut news = directory.news();
@@ -146,7 +146,7 @@ pub(super) async fn run(deps: EdgeDeps, directory: Arc<Directory>, inbox: Arc<In
                     let now = dispatcher.deps.clock.now();
                     dispatcher.publishing.leader(now, shard, Some(redirect));
                 }
-                // What was missed is learnt from redirects.
+                // Missed changes are learned from redirects.
                 Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => break,
             },
@@ -164,15 +164,15 @@ struct Dispatcher {
     replies: HashMap<Ticket, Waiter>,
     links: BTreeMap<NodeId, Link>,
     links_opened: u64,
-    /// Nodes whose links are full; each completes once there is room.
+    /// One future for each full link, which completes once the link has room.
     congested: FuturesUnordered<BoxFuture<'static, NodeId>>,
 }
 
-/// A draft that is on its way.
+/// A message in flight.
 struct Waiter {
     since: Duration,
     sending: Sending,
-    /// Given back with the answer.
+    /// Released together with the result.
     _room: BytePermit,
     reply: Option<Reply>,
 }
@@ -181,8 +181,8 @@ struct Link {
     id: u64,
     drafts: mpsc::Sender<PublishRequest>,
     full: bool,
-    /// When the first draft was sent after the last thing that came.
-    owes: Option<Duration>,
+    /// When the first message was sent after the link's last response.
+    unanswered_since: Option<Duration>,
     given_up: CancellationToken,
 }
 
@@ -219,7 +219,7 @@ impl Dispatcher {
                 answers,
             } => {
                 if let Some(open) = self.links.get_mut(&node).filter(|open| open.id == link) {
-                    open.owes = None;
+                    open.unanswered_since = None;
                 }
                 for answer in answers {
                     if let Verdict::Reroute(redirect) = &answer.verdict
@@ -235,7 +235,7 @@ impl Dispatcher {
                     self.lose(node);
                 }
             }
-            Input::FetchResult { shard, leader } => {
+            Input::LeaderFound { shard, leader } => {
                 if let Some(node) = leader.and_then(|found| found.leader) {
                     self.give_up_silent(now, node);
                 }
@@ -244,7 +244,7 @@ impl Dispatcher {
         }
     }
 
-    /// Does what the value asks for until it asks for nothing more.
+    /// Performs the effects of `Publishing` until there are no more.
     fn perform(&mut self) {
         loop {
             let effects: Vec<Effect> = self.publishing.effects().collect();
@@ -275,7 +275,8 @@ impl Dispatcher {
         }
         let mut waiter = self.replies.remove(&ticket);
         if let Some(waiter) = &waiter {
-            // Before its publisher knows, who may then send the next.
+            // This is recorded before the reply, because the publisher may then send its next
+            // message.
             let Sending { of, topic, number } = &waiter.sending;
             of.answered(topic, *number, result.is_ok(), waiter.reply.is_some());
             if result.is_ok() {
@@ -284,7 +285,7 @@ impl Dispatcher {
             }
         }
         match waiter.as_mut().and_then(|waiter| waiter.reply.take()) {
-            // Whoever does not wait any more does not want to know.
+            // The publisher may have stopped waiting.
             Some(reply) => drop(reply.send(result)),
             None => {
                 if let Err(refusal) = result {
@@ -306,11 +307,11 @@ impl Dispatcher {
         let tasks = self.deps.tracker.apart();
         tasks.spawn_for(async move { directory.seek(shard).await }, move |leader| {
             let leader = leader.unwrap_or(None);
-            inbox.put(Input::FetchResult { shard, leader });
+            inbox.put(Input::LeaderFound { shard, leader });
         });
     }
 
-    /// Moves requests into a node's link while there is room; true if something changed.
+    /// Moves requests into a node's link while it has room. Returns true if anything changed.
     fn fill(&mut self, node: NodeId) -> bool {
         let now = self.deps.clock.now();
         if !self.links.contains_key(&node) && !self.open(node) {
@@ -327,7 +328,7 @@ impl Dispatcher {
                 Ok(room) => match self.publishing.take(now, node) {
                     Some(request) => {
                         room.send(request);
-                        link.owes.get_or_insert(now);
+                        link.unanswered_since.get_or_insert(now);
                         moved = true;
                     }
                     None => break false,
@@ -336,7 +337,7 @@ impl Dispatcher {
                     link.full = true;
                     let drafts = link.drafts.clone();
                     self.congested.push(Box::pin(async move {
-                        // Free or closed: either way it is tried again.
+                        // The link is tried again whether it has room or has closed.
                         drafts.reserve().await.map(drop).ok();
                         node
                     }));
@@ -348,7 +349,7 @@ impl Dispatcher {
         if lost {
             self.lose(node);
         }
-        // What was refused in its turn has its answer now.
+        // `take` may also have refused messages, whose results are now pending.
         moved || lost || self.publishing.len() < unanswered
     }
 
@@ -358,7 +359,7 @@ impl Dispatcher {
         }
     }
 
-    /// Opens the link to a node; false if the view has no such node.
+    /// Opens the link to a node. Returns false if the view has no such node.
     fn open(&mut self, node: NodeId) -> bool {
         let Some(peer) = self.directory.peer(node) else {
             return false;
@@ -389,16 +390,19 @@ impl Dispatcher {
                 id: link,
                 drafts,
                 full: false,
-                owes: None,
+                unanswered_since: None,
                 given_up,
             },
         );
         true
     }
 
-    /// A node is said to lead. If it says nothing on its link, to any shard, it may on another.
+    /// Replaces the link to a reported leader if it is silent for all shards. A new link may work.
     fn give_up_silent(&mut self, now: Duration, node: NodeId) {
-        let silent = |link: &&Link| link.owes.is_some_and(|since| now >= since + SILENCE);
+        let silent = |link: &&Link| {
+            link.unanswered_since
+                .is_some_and(|since| now >= since + SILENCE_TIMEOUT)
+        };
         if let Some(link) = self.links.get(&node).filter(silent) {
             link.given_up.cancel();
             tracing::warn!(%node, "a publish link does not respond: opening another one");
@@ -413,7 +417,7 @@ impl Dispatcher {
         self.publishing.link_lost(self.deps.clock.now(), node);
     }
 
-    /// Answers everything, what came last too.
+    /// Completes every message, including those still in the inbox.
     fn end(mut self) {
         let inputs = {
             let mut waiting = self.inbox.lock();

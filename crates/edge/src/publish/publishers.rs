@@ -1,5 +1,4 @@
-//! Who publishes through this node and how much, for operators: counted once for each draft, told apart
-//! by client and subject.
+//! Counts the messages published through this node by client and subject, for operators.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,12 +10,13 @@ use parking_lot::Mutex;
 use crate::auth::Principal;
 use crate::auth::client::Client;
 
-/// Most publishers that are told apart; what others send is counted as one without a name.
-const ROWS: usize = 10_000;
-/// Between two searches for publishers that are quiet, while there is no room.
-const SWEEP: Duration = Duration::from_secs(1);
+/// The maximum number of publishers that are counted separately. Any others share one anonymous
+/// entry.
+const MAX_PUBLISHERS: usize = 10_000;
+/// The minimum interval between sweeps for idle publishers while the table is full.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A client and who it says it is.
+/// A client and its authenticated subject.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PublisherId {
     pub(crate) client: Client,
@@ -32,10 +32,10 @@ impl PublisherId {
     }
 }
 
-/// What one publisher sent lately.
+/// One publisher's recent traffic.
 pub(crate) type Sent = Arc<Mutex<Recent>>;
 
-/// See the module.
+/// The recent traffic of all publishers.
 #[derive(Default)]
 pub(crate) struct Publishers(Mutex<Table>);
 
@@ -47,7 +47,7 @@ struct Table {
 }
 
 impl Publishers {
-    /// Where drafts of this publisher are counted from now on.
+    /// Returns the counter for a publisher.
     pub(crate) fn sent_by(&self, now: Duration, who: PublisherId) -> Sent {
         let Table {
             rows,
@@ -57,19 +57,20 @@ impl Publishers {
         if let Some(sent) = rows.get(&who) {
             return Arc::clone(sent);
         }
-        if rows.len() >= ROWS && now >= *swept + SWEEP {
+        if rows.len() >= MAX_PUBLISHERS && now >= *swept + SWEEP_INTERVAL {
             *swept = now;
-            // Whoever holds its row goes on counting there.
+            // An entry that a stream still holds must stay, because the stream keeps counting
+            // there.
             rows.retain(|_, sent| Arc::strong_count(sent) > 1 || !sent.lock().is_quiet(now));
         }
-        match rows.len() < ROWS {
+        match rows.len() < MAX_PUBLISHERS {
             true => Arc::clone(rows.entry(who).or_default()),
             false => Arc::clone(others),
         }
     }
 
-    /// Who sent something lately, and how much.
-    pub(crate) fn loud(&self, now: Duration) -> Vec<(PublisherId, Pace)> {
+    /// Returns the publishers that have sent something recently, with their rates.
+    pub(crate) fn active(&self, now: Duration) -> Vec<(PublisherId, Pace)> {
         let table = self.0.lock();
         let rows = table.rows.iter().map(|(who, sent)| (who.clone(), sent));
         let others = [(PublisherId::default(), &table.others)];
@@ -101,18 +102,23 @@ mod tests {
             let sent = publishers.sent_by(now, who(number));
             sent.lock().note(now, 100);
         };
-        for number in 0..ROWS {
+        for number in 0..MAX_PUBLISHERS {
             send(at(100), number);
         }
-        send(at(101), ROWS);
-        send(at(101), ROWS + 1);
-        let loud = publishers.loud(at(102));
-        assert_eq!(loud.len(), ROWS + 1);
-        let others = loud.iter().find(|(who, _)| *who == PublisherId::default());
+        send(at(101), MAX_PUBLISHERS);
+        send(at(101), MAX_PUBLISHERS + 1);
+        let active = publishers.active(at(102));
+        assert_eq!(active.len(), MAX_PUBLISHERS + 1);
+        let others = active
+            .iter()
+            .find(|(who, _)| *who == PublisherId::default());
         assert_eq!(others.unwrap().1.messages, 2);
-        send(at(500), ROWS);
-        let loud = publishers.loud(at(501));
-        assert_eq!(loud.len(), 1);
-        assert_eq!((&loud[0].0, loud[0].1.messages), (&who(ROWS), 1));
+        send(at(500), MAX_PUBLISHERS);
+        let active = publishers.active(at(501));
+        assert_eq!(active.len(), 1);
+        assert_eq!(
+            (&active[0].0, active[0].1.messages),
+            (&who(MAX_PUBLISHERS), 1)
+        );
     }
 }

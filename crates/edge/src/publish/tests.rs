@@ -10,7 +10,7 @@ use fanfare_core::position::Position;
 
 use super::*;
 use crate::config::EdgeConfig;
-use crate::testing::{Mood, NODES, World};
+use crate::testing::{FakeCluster, Fixture, LeaderBehavior, NODES};
 
 const SECONDS: fn(u64) -> Duration = Duration::from_secs;
 
@@ -39,7 +39,7 @@ fn submit(stream: &PublishStream, draft: Draft) -> Published {
 
 fn submit_for(stream: &PublishStream, draft: Draft, time: Duration) -> Published {
     let cost = draft.cost();
-    let room = stream.room(cost);
+    let room = stream.reserve(cost);
     let room = futures_util::FutureExt::now_or_never(room)
         .unwrap()
         .unwrap();
@@ -56,16 +56,15 @@ fn code(result: Result<Receipt, Refusal>) -> (Code, Outcome) {
 }
 
 /// Waits until the cluster has seen so many drafts.
-async fn reached(world: &World, count: usize) {
-    while world.reached() < count {
+async fn reached(cluster: &FakeCluster, count: usize) {
+    while cluster.received() < count {
         tokio::task::yield_now().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn drafts_of_a_stream_are_placed_in_the_order_of_submission() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
+    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let stream = edge.publisher().stream();
     let sent: Vec<Published> = (0..600)
         .map(|n| submit(&stream, draft(&n.to_string(), None)))
@@ -75,13 +74,17 @@ async fn drafts_of_a_stream_are_placed_in_the_order_of_submission() {
         assert_eq!(offset(published.await), n);
     }
     let order: Vec<String> = (0..600).map(|n| n.to_string()).collect();
-    assert_eq!(world.placed("news"), order);
+    assert_eq!(cluster.placed("news"), order);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_is_low_on_memory_takes_only_its_allowance() {
-    let world = World::default();
-    let (edge, deps, _view) = world.edge(EdgeConfig::default()).await;
+    let Fixture {
+        cluster,
+        edge,
+        deps,
+        ..
+    } = Fixture::open(EdgeConfig::default()).await;
     let publish = |text| submit(&edge.publisher().stream(), draft(text, None));
     deps.pressure.allow(Some(1));
     assert_eq!(offset(publish("a").await), 1);
@@ -89,21 +92,20 @@ async fn a_node_that_is_low_on_memory_takes_only_its_allowance() {
     assert_eq!(refused, (Code::Overloaded, Outcome::NotPlaced));
     deps.pressure.allow(None);
     assert_eq!(offset(publish("c").await), 2);
-    assert_eq!(world.placed("news"), ["a", "c"]);
+    assert_eq!(cluster.placed("news"), ["a", "c"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_moved_leader_is_followed_in_order() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
+    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let stream = edge.publisher().stream();
     assert_eq!(offset(submit(&stream, draft("a", None)).await), 1);
-    world.elect(Some(NODES[2]));
+    cluster.elect(Some(NODES[2]));
     let sent = ["b", "c", "d"].map(|text| submit(&stream, draft(text, None)));
     for (n, published) in (2..).zip(sent) {
         assert_eq!(offset(published.await), n);
     }
-    assert_eq!(world.placed("news"), ["a", "b", "c", "d"]);
+    assert_eq!(cluster.placed("news"), ["a", "b", "c", "d"]);
     let shard = edge.directory().shard_of(&"news".parse().unwrap()).unwrap();
     assert_eq!(
         edge.directory().leader(shard),
@@ -114,22 +116,21 @@ async fn a_moved_leader_is_followed_in_order() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broken_link_tells_keyed_drafts_from_others() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
+    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let stream = edge.publisher().stream();
-    world.mood(Mood::PlaceInSilence);
+    cluster.set_behavior(LeaderBehavior::ApplySilently);
     let keyed = submit(&stream, draft("keyed", Some("k")));
     let plain = submit(&stream, draft("plain", None));
-    reached(&world, 2).await;
-    world.mood(Mood::Serve);
-    world.elect(Some(NODES[1]));
-    world.cut(NODES[0]);
+    reached(&cluster, 2).await;
+    cluster.set_behavior(LeaderBehavior::Serve);
+    cluster.elect(Some(NODES[1]));
+    cluster.cut();
     let receipt = keyed.await.unwrap();
-    assert_eq!(receipt.position, Some(Position::new(1, 1)));
+    assert_eq!(receipt.position, Some(Position::new(101, 1)));
     assert!(receipt.duplicate, "the first sending was placed");
     assert_eq!(code(plain.await), (Code::OutcomeUnknown, Outcome::Unknown));
     assert_eq!(
-        world.placed("news"),
+        cluster.placed("news"),
         ["keyed", "plain"],
         "and nothing twice"
     );
@@ -137,14 +138,18 @@ async fn a_broken_link_tells_keyed_drafts_from_others() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_fell_silent_is_left_for_the_new_one() {
-    let world = World::default();
-    let (edge, deps, _view) = world.edge(EdgeConfig::default()).await;
+    let Fixture {
+        cluster,
+        edge,
+        deps,
+        ..
+    } = Fixture::open(EdgeConfig::default()).await;
     let stream = edge.publisher().stream();
-    world.mood(Mood::Swallow);
+    cluster.set_behavior(LeaderBehavior::Ignore);
     let stuck = submit(&stream, draft("stuck", Some("k")));
-    reached(&world, 1).await;
-    world.mood(Mood::Serve);
-    world.elect(Some(NODES[1]));
+    reached(&cluster, 1).await;
+    cluster.set_behavior(LeaderBehavior::Serve);
+    cluster.elect(Some(NODES[1]));
     let start = deps.clock.now();
     assert_eq!(offset(stuck.await), 1);
     let took = deps.clock.now() - start;
@@ -153,11 +158,15 @@ async fn a_leader_that_fell_silent_is_left_for_the_new_one() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_is_silent_on_one_link_is_sent_to_on_another() {
-    let world = World::default();
-    let (edge, deps, _view) = world.edge(EdgeConfig::default()).await;
+    let Fixture {
+        cluster,
+        edge,
+        deps,
+        ..
+    } = Fixture::open(EdgeConfig::default()).await;
     let stream = edge.publisher().stream();
     assert_eq!(offset(submit(&stream, draft("heard", None)).await), 1);
-    world.hush();
+    cluster.hush();
     let start = deps.clock.now();
     let keyed = submit_for(&stream, draft("keyed", Some("k")), SECONDS(30));
     let plain = submit_for(&stream, draft("plain", None), SECONDS(30));
@@ -170,11 +179,15 @@ async fn a_leader_that_is_silent_on_one_link_is_sent_to_on_another() {
 
 #[tokio::test(start_paused = true)]
 async fn one_draft_at_a_time_with_little_time_leaves_a_silent_link_too() {
-    let world = World::default();
-    let (edge, deps, _view) = world.edge(EdgeConfig::default()).await;
+    let Fixture {
+        cluster,
+        edge,
+        deps,
+        ..
+    } = Fixture::open(EdgeConfig::default()).await;
     let stream = edge.publisher().stream();
     assert_eq!(offset(submit(&stream, draft("heard", None)).await), 1);
-    world.hush();
+    cluster.hush();
     let start = deps.clock.now();
     while submit_for(&stream, draft("again", None), SECONDS(1) / 2)
         .await
@@ -187,16 +200,20 @@ async fn one_draft_at_a_time_with_little_time_leaves_a_silent_link_too() {
 
 #[tokio::test(start_paused = true)]
 async fn a_link_that_answers_others_is_kept_whatever_one_draft_waits_for() {
-    let world = World::default();
-    let (edge, deps, _view) = world.edge(EdgeConfig::default()).await;
-    world.mood(Mood::Swallow);
+    let Fixture {
+        cluster,
+        edge,
+        deps,
+        ..
+    } = Fixture::open(EdgeConfig::default()).await;
+    cluster.set_behavior(LeaderBehavior::Ignore);
     let stuck = submit_for(
         &edge.publisher().stream(),
         draft("stuck", None),
         SECONDS(20),
     );
-    reached(&world, 1).await;
-    world.mood(Mood::Serve);
+    reached(&cluster, 1).await;
+    cluster.set_behavior(LeaderBehavior::Serve);
     let stream = edge.publisher().stream();
     for n in 1..15 {
         assert_eq!(offset(submit(&stream, draft("others", None)).await), n);
@@ -208,36 +225,43 @@ async fn a_link_that_answers_others_is_kept_whatever_one_draft_waits_for() {
 
 #[tokio::test(start_paused = true)]
 async fn without_a_leader_a_draft_ends_in_a_definite_failure_at_its_deadline() {
-    let world = World::default();
-    let (edge, deps, _view) = world.edge(EdgeConfig::default()).await;
-    world.elect(None);
+    let Fixture {
+        cluster,
+        edge,
+        deps,
+        ..
+    } = Fixture::open(EdgeConfig::default()).await;
+    cluster.elect(None);
     let start = deps.clock.now();
     let stream = edge.publisher().stream();
     let lost = submit(&stream, draft("lost", None));
     assert_eq!(code(lost.await), (Code::NoQuorum, Outcome::NotPlaced));
     assert_eq!(deps.clock.now() - start, SECONDS(5));
-    world.elect(Some(NODES[1]));
+    cluster.elect(Some(NODES[1]));
     assert_eq!(offset(submit(&stream, draft("next", None)).await), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_comes_in_time_serves_what_waited() {
-    let world = World::default();
-    let (edge, deps, _view) = world.edge(EdgeConfig::default()).await;
-    world.elect(None);
-    world.mute(NODES[1]);
+    let Fixture {
+        cluster,
+        edge,
+        deps,
+        ..
+    } = Fixture::open(EdgeConfig::default()).await;
+    cluster.elect(None);
+    cluster.mute(NODES[1]);
     let stream = edge.publisher().stream();
     let waits = submit(&stream, draft("waits", None));
     deps.clock.sleep(SECONDS(2)).await;
-    world.elect(Some(NODES[2]));
+    cluster.elect(Some(NODES[2]));
     assert_eq!(offset(waits.await), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_unanswered_draft_is_unknown_at_its_deadline() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
-    world.mood(Mood::Swallow);
+    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
+    cluster.set_behavior(LeaderBehavior::Ignore);
     let stream = edge.publisher().stream();
     let lost = submit(&stream, draft("lost", Some("k")));
     assert_eq!(code(lost.await), (Code::OutcomeUnknown, Outcome::Unknown));
@@ -245,30 +269,28 @@ async fn an_unanswered_draft_is_unknown_at_its_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn too_many_bytes_in_flight_are_overload_and_come_back() {
-    let world = World::default();
     let mut config = EdgeConfig::default();
     config.publish.bytes = 1_000;
-    let (edge, ..) = world.edge(config).await;
-    world.mood(Mood::Swallow);
+    let Fixture { cluster, edge, .. } = Fixture::open(config).await;
+    cluster.set_behavior(LeaderBehavior::Ignore);
     let stream = edge.publisher().stream();
     let first = submit(&stream, draft(&"x".repeat(700), None));
-    let room = stream.room(900).await.unwrap_err();
+    let room = stream.reserve(900).await.unwrap_err();
     assert_eq!(
         (room.code, room.outcome),
         (Code::Overloaded, Outcome::NotPlaced)
     );
     assert_eq!(code(first.await).0, Code::OutcomeUnknown);
-    assert!(stream.room(900).await.is_ok());
+    assert!(stream.reserve(900).await.is_ok());
     assert!(
-        stream.room(u64::MAX).await.is_ok(),
+        stream.reserve(u64::MAX).await.is_ok(),
         "a draft above the limit takes all of it"
     );
 }
 
 #[tokio::test(start_paused = true)]
 async fn ack_none_is_answered_at_once_and_placed_all_the_same() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
+    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let stream = edge.publisher().stream();
     let draft = Draft {
         ack: Ack::None,
@@ -278,15 +300,19 @@ async fn ack_none_is_answered_at_once_and_placed_all_the_same() {
     assert_eq!((receipt.position, receipt.reached), (None, Reached::None));
     drop(stream);
     edge.publisher().idle().await;
-    assert_eq!(world.placed("news"), ["quiet"]);
+    assert_eq!(cluster.placed("news"), ["quiet"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn what_is_refused_before_it_goes_its_way_never_reaches_a_leader() {
-    let world = World::default();
-    let (edge, _deps, view) = world.edge(EdgeConfig::default()).await;
+    let Fixture {
+        cluster,
+        edge,
+        view,
+        ..
+    } = Fixture::open(EdgeConfig::default()).await;
     let stream = edge.publisher().stream();
-    let room = || stream.room(1);
+    let room = || stream.reserve(1);
     let system = Draft {
         topic: "$sys.a".parse().unwrap(),
         ..draft("x", None)
@@ -322,17 +348,21 @@ async fn what_is_refused_before_it_goes_its_way_never_reaches_a_leader() {
         code(submit(&stream, draft("x", None)).await).0,
         Code::Draining
     );
-    assert_eq!(world.reached(), 0);
+    assert_eq!(cluster.received(), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_stops_answers_what_is_in_flight() {
-    let world = World::default();
-    let (edge, deps, _view) = world.edge(EdgeConfig::default()).await;
-    world.mood(Mood::Swallow);
+    let Fixture {
+        cluster,
+        edge,
+        deps,
+        ..
+    } = Fixture::open(EdgeConfig::default()).await;
+    cluster.set_behavior(LeaderBehavior::Ignore);
     let stream = edge.publisher().stream();
     let sent = submit(&stream, draft("sent", Some("k")));
-    reached(&world, 1).await;
+    reached(&cluster, 1).await;
     deps.stop.cancel();
     assert_eq!(code(sent.await), (Code::OutcomeUnknown, Outcome::Unknown));
     let late = submit(&stream, draft("late", None));
@@ -341,28 +371,31 @@ async fn a_node_that_stops_answers_what_is_in_flight() {
 
 #[tokio::test(start_paused = true)]
 async fn what_a_connection_has_read_is_let_go_while_the_draft_is_kept() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
-    world.mood(Mood::PlaceInSilence);
+    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
+    cluster.set_behavior(LeaderBehavior::ApplySilently);
     let stream = edge.publisher().stream();
     let read = Bytes::from(b"POST /v1/publish?topic=news k1 hello".to_vec());
     let mut sliced = draft("", None);
     sliced.content.payload = read.slice(31..);
     sliced.key = Some(Key::new(read.slice(28..30)).unwrap());
     let waiting = submit(&stream, sliced);
-    reached(&world, 1).await;
+    reached(&cluster, 1).await;
     assert!(read.is_unique(), "it lives as long as the draft");
-    assert_eq!(world.placed("news"), ["hello"]);
+    assert_eq!(cluster.placed("news"), ["hello"]);
     drop(waiting);
 }
 
 /// Its publisher has gone elsewhere long ago, and what it placed there may be forgotten.
 #[tokio::test(start_paused = true)]
 async fn what_lay_unread_while_the_node_stood_still_is_no_young_draft() {
-    let world = World::default();
-    let (edge, deps, _view) = world.edge(EdgeConfig::default()).await;
+    let Fixture {
+        cluster,
+        edge,
+        deps,
+        ..
+    } = Fixture::open(EdgeConfig::default()).await;
     let expired = Refusal::of_publish(Code::IdempotencyExpired, "too old");
-    world.mood(Mood::Refuse(expired));
+    cluster.set_behavior(LeaderBehavior::Refuse(expired));
     let stream = edge.publisher().stream();
     deps.backlog.look(deps.clock.now() + SECONDS(1));
     let judged = submit(&stream, draft("x", Some("k"))).await;
@@ -374,7 +407,7 @@ async fn what_lay_unread_while_the_node_stood_still_is_no_young_draft() {
         (lain.code, lain.outcome),
         (Code::NotReady, Outcome::NotPlaced)
     );
-    assert!(world.key_age() >= SECONDS(149));
+    assert!(cluster.key_age() >= SECONDS(149));
     assert_eq!(
         code(submit(&stream, bare).await).0,
         Code::IdempotencyExpired
@@ -383,12 +416,11 @@ async fn what_lay_unread_while_the_node_stood_still_is_no_young_draft() {
 
 #[tokio::test(start_paused = true)]
 async fn nothing_overtakes_a_draft_that_is_refused_for_a_moment() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
+    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let stream = edge.publisher().stream();
     let send = async |text: &str, in_order: bool| {
         let draft = draft(text, None);
-        match stream.turn(&draft, in_order).await {
+        match stream.reserve_next(&draft, in_order).await {
             Ok(room) => {
                 let published = stream.submit(&open(), room, draft, SECONDS(5), in_order);
                 published.await
@@ -397,10 +429,10 @@ async fn nothing_overtakes_a_draft_that_is_refused_for_a_moment() {
         }
     };
     let full = Refusal::of_publish(Code::StorageFull, "no room");
-    world.mood(Mood::Refuse(full));
+    cluster.set_behavior(LeaderBehavior::Refuse(full));
     let first = send("1", true).await;
     assert_eq!(code(first).0, Code::StorageFull);
-    world.mood(Mood::Serve);
+    cluster.set_behavior(LeaderBehavior::Serve);
     // Sent before their publisher heard of it.
     for text in ["2", "3"] {
         let behind = send(text, true).await;
@@ -413,40 +445,43 @@ async fn nothing_overtakes_a_draft_that_is_refused_for_a_moment() {
     for (text, in_order) in [("1", false), ("2", true), ("3", true)] {
         assert!(send(text, in_order).await.is_ok(), "{text}");
     }
-    assert_eq!(world.placed("news"), ["1", "2", "3"]);
+    assert_eq!(cluster.placed("news"), ["1", "2", "3"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn what_is_placed_at_once_overtakes_nothing() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
+    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let stream = edge.publisher().stream();
     let live = |text: &str| Draft {
         topic: "live.a".parse().unwrap(),
         ..draft(text, None)
     };
     assert_eq!(offset(submit(&stream, live("1")).await), 1);
-    assert_eq!(world.reached(), 0, "over no link");
-    world.elect(Some(NODES[1]));
+    assert_eq!(cluster.received(), 0, "over no link");
+    cluster.elect(Some(NODES[1]));
     let second = submit(&stream, live("2"));
     // Now this node leads again, and could place the next one before the last.
-    world.elect(Some(NODES[0]));
+    cluster.elect(Some(NODES[0]));
     let third = submit(&stream, live("3"));
     assert_eq!([offset(second.await), offset(third.await)], [2, 3]);
-    assert_eq!(world.placed("live.a"), ["1", "2", "3"]);
+    assert_eq!(cluster.placed("live.a"), ["1", "2", "3"]);
 
     let in_order = async |text: &str, in_order| {
-        let room = stream.turn(&live(text), in_order).await.unwrap();
+        let room = stream.reserve_next(&live(text), in_order).await.unwrap();
         let followed = stream.submit(&open(), room, live(text), SECONDS(5), in_order);
         followed.await
     };
     let full = Refusal::of_publish(Code::Overloaded, "full");
-    world.mood(Mood::Refuse(full));
+    cluster.set_behavior(LeaderBehavior::Refuse(full));
     assert_eq!(code(in_order("4", true).await).0, Code::Overloaded);
-    world.mood(Mood::Serve);
+    cluster.set_behavior(LeaderBehavior::Serve);
     assert_eq!(code(in_order("5", true).await).0, Code::Overloaded);
-    let reached = world.reached();
+    let reached = cluster.received();
     assert_eq!(offset(in_order("4", false).await), 4);
     assert_eq!(offset(in_order("5", true).await), 5);
-    assert_eq!(world.reached(), reached + 1, "the last one at once again");
+    assert_eq!(
+        cluster.received(),
+        reached + 1,
+        "the last one at once again"
+    );
 }

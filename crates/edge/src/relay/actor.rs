@@ -1,5 +1,7 @@
-//! The RelayActor: tells `core::relay` what came for its topics, does what that says, and gives what is new to the
-//! sessions at head, in rounds. It does not wait for any of them. And the supervisor that starts it again if it fails.
+//! The `RelayActor` and the supervisor that restarts it.
+//!
+//! The actor feeds its inbox into `core::relay`, performs the resulting effects, and offers new
+//! messages to sessions in rounds. It never waits for a session.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,15 +14,14 @@ use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
 
-use super::on::On;
-use super::rounds::{Batch, News, ROUND, Rounds};
-use super::row::{Effect, Relay};
+use super::attachment::Attachment;
+use super::rounds::{Batch, ROUND, Rounds, Update};
+use super::topic::{Effect, Relay};
 use super::{Relays, Work};
 
-/// What a RelayActor hears.
 #[derive(Debug)]
 pub(crate) enum Msg {
-    /// The inbox has news.
+    /// The inbox has new work.
     Kick,
 }
 
@@ -29,16 +30,16 @@ struct RelayActor;
 struct Args {
     relays: Arc<Relays>,
     worker: usize,
-    /// The one before it failed: nothing is known of what it had in hand.
-    again: bool,
+    /// True after a failure, in which any work in progress was lost.
+    restarted: bool,
 }
 
 struct State {
     relays: Arc<Relays>,
     worker: usize,
     rounds: Rounds,
-    /// Sessions told since others had the processor.
-    told: usize,
+    /// The number of sessions served since the actor last yielded.
+    served: usize,
 }
 
 impl Actor for RelayActor {
@@ -52,18 +53,18 @@ impl Actor for RelayActor {
         Args {
             relays,
             worker,
-            again,
+            restarted,
         }: Args,
     ) -> Result<State, ActorProcessingErr> {
         let mine = &relays.workers[worker];
         *mine.actor.lock() = Some(myself);
-        if again {
+        if restarted {
             let (mut effects, mut batch) = (Vec::new(), Batch::default());
             for relay in mine.rows.lock().values() {
                 relay.change(&relays.room, |topic| topic.restart(&mut effects));
                 relays.perform(relay, &mut effects, &mut batch);
             }
-            relays.help_again(worker);
+            relays.refresh_helpers(worker);
         }
         mine.kicked.store(false, Ordering::Release);
         mine.kick();
@@ -71,7 +72,7 @@ impl Actor for RelayActor {
             relays,
             worker,
             rounds: Rounds::default(),
-            told: 0,
+            served: 0,
         })
     }
 
@@ -86,10 +87,10 @@ impl Actor for RelayActor {
             relays,
             worker,
             rounds,
-            told,
+            served,
         } = state;
         let me = &relays.workers[*worker];
-        // Cleared before looking: what comes after this kicks again.
+        // The flag is cleared first, so that work that arrives from now on sends another kick.
         me.kicked.store(false, Ordering::Release);
         let work = std::mem::take(&mut *me.inbox.lock());
         let (mut batch, mut effects) = (Batch::default(), Vec::new());
@@ -97,20 +98,20 @@ impl Actor for RelayActor {
         for piece in work {
             relays.take(piece, now, &mut batch, rounds, &mut effects);
         }
-        for (relay, news) in batch.into_news() {
+        for (relay, update) in batch.into_updates() {
             for helper in relay.helpers() {
-                relays.workers[helper].push(Work::News(relay.clone(), news.clone()));
+                relays.workers[helper].push(Work::Update(relay.clone(), update.clone()));
             }
-            let most = ROUND.saturating_sub(*told);
-            *told += rounds.begin(relay, news, *worker, most);
+            let max = ROUND.saturating_sub(*served);
+            *served += rounds.begin(relay, update, *worker, max);
         }
-        *told += rounds.go(*worker, ROUND);
+        *served += rounds.go(*worker, ROUND);
         if !rounds.is_empty() {
             me.kick();
         }
-        if *told >= ROUND {
-            // On a busy processor publishers are read meanwhile, so that the next run is larger.
-            *told = 0;
+        if *served >= ROUND {
+            // Yielding lets a busy node read from publishers, which makes the next run larger.
+            *served = 0;
             tokio::task::yield_now().await;
         }
         Ok(())
@@ -128,7 +129,7 @@ impl Relays {
     ) {
         match work {
             Work::Attached(link, relay, attached) => {
-                let on = On {
+                let on = Attachment {
                     link,
                     id: attached.id,
                 };
@@ -139,7 +140,7 @@ impl Relays {
             }
             Work::Run(credit, relay, id, run) => {
                 let link = credit.link.clone();
-                let on = On { link, id };
+                let on = Attachment { link, id };
                 relay.change(&self.room, |topic| {
                     topic.run(&on, run, &*relay, now, effects);
                 });
@@ -148,14 +149,14 @@ impl Relays {
             }
             Work::Ended(link, relay, id, why) => {
                 let (node, belief) = (link.node(), self.belief(&relay, &why));
-                let on = On { link, id };
+                let on = Attachment { link, id };
                 relay.change(&self.room, |topic| {
                     topic.ended(&on, node, &why, belief, effects);
                 });
                 self.perform(&relay, effects, batch);
             }
             Work::Lost(link, relay, id) => {
-                let on = On { link, id };
+                let on = Attachment { link, id };
                 relay.change(&self.room, |topic| topic.lost(&on, effects));
                 self.perform(&relay, effects, batch);
             }
@@ -169,11 +170,11 @@ impl Relays {
                 });
                 self.perform(&relay, effects, batch);
             }
-            Work::News(relay, news) => rounds.add(relay, news),
+            Work::Update(relay, update) => rounds.add(relay, update),
         }
     }
 
-    /// Who leads a topic's shard, with what the end of an attachment says of it.
+    /// Returns the presumed leader of a topic's shard, after recording any redirect in `why`.
     fn belief(&self, relay: &Relay, why: &Ended) -> Redirect {
         let directory = &self.state.directory;
         let Some(shard) = directory.shard_of(relay.topic()) else {
@@ -185,7 +186,7 @@ impl Relays {
         directory.belief(shard)
     }
 
-    /// Does what `core` has decided about a topic.
+    /// Performs the effects that `core::relay` has returned for a topic.
     fn perform(self: &Arc<Self>, relay: &Arc<Relay>, effects: &mut Vec<Effect>, batch: &mut Batch) {
         for effect in effects.drain(..) {
             match effect {
@@ -195,7 +196,7 @@ impl Relays {
                         on.link.leads(shard, term);
                     }
                 }
-                Effect::TellRules => batch.of(relay).ruled = true,
+                Effect::TellRules => batch.of(relay).rules_changed = true,
                 Effect::Offer(block) => batch.of(relay).blocks.push(block),
                 Effect::HaveLook => batch.of(relay).moved = true,
                 Effect::TellNotFound => relay.lose_members(),
@@ -211,12 +212,12 @@ impl Relays {
         }
     }
 
-    /// A worker has lost what it had in hand of other workers' topics: their sessions look for
-    /// themselves.
-    fn help_again(&self, worker: usize) {
-        let looks = News {
+    /// Makes the sessions that a restarted worker serves for other workers' topics check their
+    /// tails, because updates for them may have been lost.
+    fn refresh_helpers(&self, worker: usize) {
+        let looks = Update {
             moved: true,
-            ..News::default()
+            ..Update::default()
         };
         for other in &self.workers {
             let rows = other.rows.lock();
@@ -224,12 +225,12 @@ impl Relays {
                 .values()
                 .filter(|row| row.helpers().any(|at| at == worker))
             {
-                self.workers[worker].push(Work::News(relay.clone(), looks.clone()));
+                self.workers[worker].push(Work::Update(relay.clone(), looks.clone()));
             }
         }
     }
 
-    /// Asks the leader for a page of a topic.
+    /// Requests a page of a topic from its leader.
     fn read(self: &Arc<Self>, relay: &Arc<Relay>, after: Position, pages: u32) {
         let (relays, relay) = (self.clone(), relay.clone());
         let (reading, topic) = (relays.reading.clone(), relay.topic().clone());
@@ -251,7 +252,7 @@ struct Workers {
     failures: Failures,
 }
 
-/// Starts the RelayActors under a supervisor that starts one again if it fails.
+/// Starts the relay actors under a supervisor that restarts them if they fail.
 pub(crate) async fn supervise(relays: Arc<Relays>) -> Result<ActorRef<()>, SpawnErr> {
     let deps = relays.state.deps.clone();
     let (supervisor, running) = Actor::spawn(None, RelaySupervisor, relays).await?;
@@ -265,12 +266,12 @@ impl RelaySupervisor {
         myself: &ActorRef<()>,
         relays: &Arc<Relays>,
         worker: usize,
-        again: bool,
+        restarted: bool,
     ) -> Result<ActorCell, SpawnErr> {
         let args = Args {
             relays: relays.clone(),
             worker,
-            again,
+            restarted,
         };
         let spawned = Actor::spawn_linked(None, RelayActor, args, myself.get_cell()).await;
         spawned.map(|(actor, _)| actor.get_cell())

@@ -1,5 +1,7 @@
-//! Who is to be attached where: for each shard with relays that wait, one task finds the leader and
-//! attaches them in batches, with growing pauses while nobody leads.
+//! Attaches relays to their leaders.
+//!
+//! Each shard with waiting relays has one task, which finds the leader and attaches them in
+//! batches. It backs off while the shard has no leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,19 +12,19 @@ use parking_lot::Mutex;
 
 use super::Relays;
 use super::link::Link;
-use super::row::Relay;
+use super::topic::Relay;
 
-/// Longest pause between two looks for a leader.
-const PAUSE: Duration = Duration::from_secs(1);
-/// Relays of one batch.
+/// The longest delay between two attempts to find a leader.
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// The maximum number of relays in one batch.
 const BATCH: usize = 1_000;
 
-/// Links by leader, and what waits for one.
+/// The links to leaders, and the relays that are waiting to be attached.
 #[derive(Default)]
 pub(super) struct Attacher {
     links: Mutex<BTreeMap<NodeId, Arc<Link>>>,
     shards: Mutex<BTreeMap<ShardId, Waiting>>,
-    /// Relays of topics whose shard is not known yet: the view has none.
+    /// Relays that were created while the view had no shards.
     unrouted: Mutex<Vec<Arc<Relay>>>,
 }
 
@@ -31,8 +33,8 @@ struct Waiting {
     relays: Vec<Arc<Relay>>,
     running: bool,
     failures: u32,
-    /// Batches taken so far, and how many there were at the last failure: all relays of a batch fail
-    /// at once, and that is one failure.
+    /// The number of batches so far, and that number at the last failure. The relays of a batch
+    /// fail together, and count as one failure.
     batches: u64,
     failed_at: Option<u64>,
 }
@@ -47,14 +49,14 @@ impl Attacher {
         self.links().iter().map(|link| link.attachments()).sum()
     }
 
-    /// An attachment of this shard came to be: whoever waits need not pause.
+    /// Resets the shard's backoff after a successful attachment.
     pub(super) fn succeeded(&self, shard: ShardId) {
         if let Some(waiting) = self.shards.lock().get_mut(&shard) {
             waiting.failures = 0;
         }
     }
 
-    /// One failed: the next look comes a little later each time.
+    /// Increases the shard's backoff after a failed attachment.
     pub(super) fn failed(&self, shard: ShardId) {
         let mut shards = self.shards.lock();
         let waiting = shards.entry(shard).or_default();
@@ -84,7 +86,7 @@ impl Attacher {
 }
 
 impl Relays {
-    /// A relay is to be attached at its topic's leader.
+    /// Queues a relay to be attached at its topic's leader.
     pub(super) fn want(self: &Arc<Self>, relay: &Arc<Relay>) {
         let Some(shard) = self.state.directory.shard_of(relay.topic()) else {
             self.attacher.unrouted.lock().push(relay.clone());
@@ -98,7 +100,7 @@ impl Relays {
         }
     }
 
-    /// Looks again for the shards of topics that had none.
+    /// Retries the relays whose shard was not known.
     pub(crate) fn retry_unrouted(self: &Arc<Self>) {
         let unrouted = std::mem::take(&mut *self.attacher.unrouted.lock());
         for relay in unrouted {
@@ -112,11 +114,11 @@ impl Relays {
             if deps.stop.is_cancelled() {
                 return;
             }
-            if let Some(pause) = pause(failures, deps.rng.next_u64()) {
+            if let Some(backoff) = backoff(failures, deps.rng.next_u64()) {
                 tokio::select! {
                     biased;
                     () = deps.stop.cancelled() => return,
-                    () = deps.clock.sleep(pause) => {}
+                    () = deps.clock.sleep(backoff) => {}
                 }
             }
             let link = self.leader_link(shard, failures).await;
@@ -127,7 +129,7 @@ impl Relays {
         }
     }
 
-    /// The link to the shard's leader. After a failure the replicas are asked first.
+    /// Returns the link to the shard's leader. After repeated failures, it asks the replicas first.
     async fn leader_link(self: &Arc<Self>, shard: ShardId, failures: u32) -> Option<Arc<Link>> {
         let directory = &self.state.directory;
         let known = if failures > 1 {
@@ -137,7 +139,8 @@ impl Relays {
         };
         let leader = match known {
             Some(leader) => leader,
-            // What was found may be older than what is known.
+            // The search may return an older term than the directory already has, so the directory
+            // decides.
             None => {
                 directory.seek(shard).await;
                 directory.leader(shard)?
@@ -154,14 +157,14 @@ impl Relays {
     }
 }
 
-/// How long to wait before looking again: not at all at first, then 25 ms doubled each time up to
-/// [`PAUSE`], less up to half of it by chance.
-fn pause(failures: u32, chance: u64) -> Option<Duration> {
+/// Returns the delay before the next attempt: none before the first failure, and then exponential
+/// backoff from 25 ms to [`MAX_BACKOFF`] with up to 50% jitter.
+fn backoff(failures: u32, random: u64) -> Option<Duration> {
     let doublings = failures.checked_sub(1)?;
     let full = Duration::from_millis(25)
         .saturating_mul(1 << doublings.min(10))
-        .min(PAUSE);
-    Some(full - full.mul_f64((chance % 1_000) as f64 / 2_000.0))
+        .min(MAX_BACKOFF);
+    Some(full - full.mul_f64((random % 1_000) as f64 / 2_000.0))
 }
 
 #[cfg(test)]

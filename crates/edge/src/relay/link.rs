@@ -1,5 +1,7 @@
-//! One delivery link: all topics that this edge follows at one leader. A reader hands what comes to
-//! the relays' workers, a writer says what waits; neither waits for the other.
+//! A delivery link, which carries all topics that this edge follows at one leader.
+//!
+//! One task passes incoming messages to the relays' workers, and another sends requests. Neither
+//! waits for the other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,26 +16,26 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use super::on::{LinkEnd, On};
+use super::attachment::{Attachment, LinkEnd};
 use super::rounds::Credit;
-use super::row::Relay;
+use super::topic::Relay;
 use super::{Relays, Work};
 use crate::metrics::Metrics;
 
-/// Credit is given back in pieces of so many bytes.
+/// Credit is returned to the leader once this many bytes have accumulated.
 const CREDIT_STEP: u64 = 64 << 10;
-/// Attachments of one message.
+/// The maximum number of attachments in one message.
 const BATCH: usize = 1_000;
-/// Messages of the leader that are taken together.
-const HEARD: usize = 64;
-/// A link that owes something is dead if nothing at all came for so long: a leader says something of
-/// what is live every second.
-const QUIET: Duration = Duration::from_secs(2);
+/// The maximum number of incoming messages that are handled together.
+const MAX_RECEIVED: usize = 64;
+/// A link with overdue responses is considered dead after this much silence. A leader sends a
+/// digest of its live topics every second.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A delivery link to one leader.
 pub(super) struct Link {
     node: NodeId,
-    /// The leader is this node, and its clock is ours.
+    /// True if the leader is this node, so that its timestamps are on our clock.
     own: bool,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
@@ -47,9 +49,9 @@ struct State {
     over: bool,
     next: u64,
     following: Following<Arc<Relay>>,
-    /// In which terms the node led its shards when it last answered.
+    /// The term in which the node last confirmed that it leads each shard.
     terms: BTreeMap<ShardId, Term>,
-    /// When the last thing came.
+    /// When the last message arrived.
     heard: Duration,
     transit: Transit,
     attach: Vec<Attach>,
@@ -58,7 +60,7 @@ struct State {
 }
 
 impl Link {
-    /// Opens a link, with its two tasks.
+    /// Opens a link and starts its two tasks.
     pub(super) fn open(relays: &Arc<Relays>, node: NodeId, peer: &Arc<dyn Peer>) -> Arc<Self> {
         let deps = &relays.state.deps;
         let (tx, rx) = mpsc::channel(16);
@@ -91,7 +93,7 @@ impl Link {
         self.node
     }
 
-    /// True once nothing comes over it any more.
+    /// Returns true once the link has closed.
     pub(super) fn is_over(&self) -> bool {
         self.state.lock().over
     }
@@ -101,7 +103,7 @@ impl Link {
         self.state.lock().following.count()
     }
 
-    /// Attaches relays of one shard at their last positions. False: the link is gone.
+    /// Attaches relays of one shard at their last positions. Returns false if the link has closed.
     pub(super) fn attach(
         self: &Arc<Self>,
         shard: ShardId,
@@ -115,7 +117,7 @@ impl Link {
         for relay in relays {
             let id = AttachId(state.next);
             let link = self.clone();
-            let Ok(after) = relay.attach(On { link, id }) else {
+            let Ok(after) = relay.attach(Attachment { link, id }) else {
                 continue;
             };
             state.next += 1;
@@ -133,12 +135,13 @@ impl Link {
         true
     }
 
-    /// Shards whose digests did not come for too long.
+    /// Returns the shards whose digests are overdue.
     pub(super) fn silent_shards(&self, now: Duration) -> BTreeSet<ShardId> {
         self.state.lock().following.silent(now)
     }
 
-    /// Shards in which another node leads in a newer term, though this one may not have heard of it.
+    /// Returns the shards that another node leads in a newer term, which the linked node may not
+    /// know yet.
     pub(super) fn deposed(&self, belief: impl Fn(ShardId) -> Redirect) -> Vec<ShardId> {
         let mut deposed = Vec::new();
         self.state.lock().terms.retain(|shard, term| {
@@ -151,28 +154,28 @@ impl Link {
         deposed
     }
 
-    /// Attachments to begin again.
+    /// Returns the attachments that must be renewed.
     pub(super) fn late(&self, now: Duration) -> Vec<AttachId> {
         self.state.lock().following.late(now)
     }
 
-    /// True if nothing at all came for a while.
+    /// Returns true if nothing has arrived for [`SILENCE_TIMEOUT`].
     pub(super) fn is_quiet(&self, now: Duration) -> bool {
-        now.saturating_sub(self.state.lock().heard) > QUIET
+        now.saturating_sub(self.state.lock().heard) > SILENCE_TIMEOUT
     }
 
-    /// Ends the link, whatever the other node thinks of it.
+    /// Closes the link from this side.
     pub(super) fn give_up(&self) {
         self.given_up.cancel();
     }
 
-    /// Ends all attachments of a shard, here and there.
+    /// Ends all attachments of a shard on both sides.
     pub(super) fn drop_shard(&self, shard: ShardId) -> Vec<(AttachId, Arc<Relay>)> {
         let ids = self.state.lock().following.of(shard);
         self.drop_all(ids)
     }
 
-    /// Ends attachments, here and there.
+    /// Ends attachments on both sides.
     pub(super) fn drop_all(&self, ids: Vec<AttachId>) -> Vec<(AttachId, Arc<Relay>)> {
         if ids.is_empty() {
             return Vec::new();
@@ -200,7 +203,8 @@ impl Link {
         } = &mut *state;
         while !attach.is_empty() {
             let batch = attach.drain(..attach.len().min(BATCH));
-            // What was ended before it was asked for is never asked for: the leader would keep it.
+            // An attachment that has already ended must not be requested, because the leader would
+            // keep it.
             let wanted: Vec<Attach> = batch.filter(|one| following.has(one.id)).collect();
             if !wanted.is_empty() {
                 return Some(EdgeMessage::Attach(wanted));
@@ -234,7 +238,7 @@ impl Link {
                 biased;
                 () = deps.stop.cancelled() => 0,
                 () = self.given_up.cancelled() => 0,
-                count = from.recv_many(&mut batch, HEARD) => count,
+                count = from.recv_many(&mut batch, MAX_RECEIVED) => count,
             };
             if count == 0 {
                 break;
@@ -243,7 +247,7 @@ impl Link {
         }
     }
 
-    /// Nothing comes any more: all that was attached is to be attached elsewhere.
+    /// Marks the link as closed, and has all its relays attached again.
     fn end(self: &Arc<Self>, relays: &Arc<Relays>) {
         let mut state = self.state.lock();
         state.over = true;
@@ -287,7 +291,8 @@ impl Link {
                             let credit = Credit::new(self.clone(), run.cost(), since);
                             work.push(Work::Run(credit, relay, id, run));
                         }
-                        // On its way when the attachment was ended: nobody else gives its credit back.
+                        // The run was in transit when its attachment ended, so its credit is
+                        // returned here.
                         None => state.credit += run.cost(),
                     }
                 }

@@ -1,5 +1,6 @@
-//! Who reads a topic live. A few are on the list of the topic's own worker; a crowd is on one list
-//! for each worker, so that all of them tell it.
+//! The subscriptions that read a topic live.
+//!
+//! The topic's own worker serves a small audience. A large one is split into one list per worker.
 
 use std::sync::{Arc, Weak};
 
@@ -8,17 +9,18 @@ use fanfare_core::receipt::Refusal;
 
 use super::run::Block;
 
-/// Members of a list before another worker takes a share.
-const CROWD: usize = 512;
+/// The length of a list at which another worker takes a share.
+const SPLIT_AT: usize = 512;
 
 /// A session as its relays see it.
 pub(crate) trait LiveReader: Send + Sync + 'static {
-    /// New blocks of the subscription `sub`: written at once if it is at head, else its pump is
-    /// woken. `moved`: after them the tail changed in another way, so the pump looks in any case.
+    /// Offers new blocks to the subscription `sub`. They are written at once if it is up to date,
+    /// and otherwise its pump is woken. `moved` means that the tail has also changed in another
+    /// way, which always wakes the pump.
     fn offer(&self, sub: u64, blocks: &[Block], moved: bool);
-    /// The rules that the subscription is served by from now on.
+    /// Sets the rules that apply to the subscription from now on.
     fn rule(&self, sub: u64, policy: Policy);
-    /// The subscription is over: the topic cannot be had any more.
+    /// Ends the subscription, because its topic is no longer available.
     fn lost(&self, sub: u64, why: &Refusal);
 }
 
@@ -26,50 +28,55 @@ pub(crate) trait LiveReader: Send + Sync + 'static {
 #[derive(Clone)]
 pub(super) struct Member {
     key: u64,
-    /// The subscription's number in its session.
+    /// The subscription's id within its session.
     sub: u64,
     /// `None` once it has left.
     reader: Option<Weak<dyn LiveReader>>,
 }
 
 impl Member {
-    /// Its number in its session, and the session, if both are still there.
+    /// Returns the subscription's id and its session, unless either is gone.
     pub(super) fn reach(&self) -> Option<(u64, Arc<dyn LiveReader>)> {
         Some((self.sub, self.reader.as_ref()?.upgrade()?))
     }
 }
 
-/// A subscription's place, by which it leaves.
+/// Identifies an entry, so that its subscription can remove it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct MemberKey {
     list: usize,
     key: u64,
 }
 
-/// All who read one topic.
+/// All live subscriptions of one topic.
 #[derive(Default)]
 pub(super) struct Members {
-    /// The first is of the topic's own worker, the others of those after it. None at the end is
-    /// empty.
+    /// The first list belongs to the topic's own worker, and the others to the following workers.
+    /// The last list is never empty.
     lists: Vec<List>,
     next_key: u64,
 }
 
-/// Those whom one worker tells, by ascending key.
+/// The subscriptions that one worker serves, by ascending key.
 #[derive(Default)]
 struct List {
     members: Arc<Vec<Member>>,
-    /// How many have left. Their places are cleared when they are half of all, so that a crowd that
-    /// leaves costs each of them the same.
+    /// The number of entries that have left. They are removed once they are half of the list, which
+    /// makes leaving take amortized constant time.
     gone: usize,
 }
 
 impl Members {
-    /// Takes one in, where it is told soonest. `workers`: how many lists there may be.
-    pub(super) fn join(&mut self, sub: u64, reader: Weak<dyn LiveReader>, workers: usize) -> Place {
+    /// Adds a subscription to the shortest list. There are at most `workers` lists.
+    pub(super) fn join(
+        &mut self,
+        sub: u64,
+        reader: Weak<dyn LiveReader>,
+        workers: usize,
+    ) -> MemberKey {
         let shortest = self.lists.iter().enumerate().min_by_key(|row| row.1.len());
         let list = match shortest {
-            Some((list, row)) if row.len() < CROWD || self.lists.len() >= workers => list,
+            Some((list, row)) if row.len() < SPLIT_AT || self.lists.len() >= workers => list,
             Some(_) | None => {
                 self.lists.push(List::default());
                 self.lists.len() - 1
@@ -79,10 +86,10 @@ impl Members {
         self.next_key += 1;
         let reader = Some(reader);
         Arc::make_mut(&mut self.lists[list].members).push(Member { key, sub, reader });
-        Place { list, key }
+        MemberKey { list, key }
     }
 
-    pub(super) fn leave(&mut self, place: Place) {
+    pub(super) fn leave(&mut self, place: MemberKey) {
         if let Some(list) = self.lists.get_mut(place.list) {
             list.leave(place.key);
         }
@@ -91,12 +98,12 @@ impl Members {
         }
     }
 
-    /// How many workers tell them.
+    /// Returns the number of lists.
     pub(super) fn lists(&self) -> usize {
         self.lists.len()
     }
 
-    /// Those of one list.
+    /// Returns a snapshot of one list.
     pub(super) fn list(&self, list: usize) -> Arc<Vec<Member>> {
         let list = self.lists.get(list);
         list.map(|list| list.members.clone()).unwrap_or_default()
@@ -154,7 +161,7 @@ mod tests {
     fn who_left_is_reached_no_more_and_takes_no_place_for_long() {
         let mut members = Members::default();
         let deaf: Arc<dyn LiveReader> = Arc::new(Deaf);
-        let places: Vec<Place> = (0..100)
+        let places: Vec<MemberKey> = (0..100)
             .map(|sub| members.join(sub, Arc::downgrade(&deaf), 4))
             .collect();
         for sub in (0..100).filter(|sub| sub % 3 != 0) {
@@ -177,16 +184,16 @@ mod tests {
     fn a_crowd_is_told_by_all_workers_and_a_few_by_one() {
         let mut members = Members::default();
         let deaf: Arc<dyn LiveReader> = Arc::new(Deaf);
-        let crowd = 10 * CROWD as u64;
+        let crowd = 10 * SPLIT_AT as u64;
         let mut places = Vec::new();
         for sub in 0..crowd {
-            let few = sub <= CROWD as u64;
+            let few = sub <= SPLIT_AT as u64;
             assert!(members.lists() <= 1 || !few, "{sub} need one worker");
             places.push(members.join(sub, Arc::downgrade(&deaf), 4));
         }
         let shares = (0..4).map(|list| members.list(list).len());
         assert!(
-            shares.clone().all(|share| share >= 2 * CROWD),
+            shares.clone().all(|share| share >= 2 * SPLIT_AT),
             "{:?}",
             shares.collect::<Vec<_>>()
         );

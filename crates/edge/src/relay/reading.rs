@@ -1,5 +1,7 @@
-//! Reads of resume answers and pages, with redirects: from the leader what only it knows, from any
-//! replica the rest. Equal requests for the head of a topic share one answer.
+//! Reads start positions, pages of history and member lists from the cluster, following redirects.
+//!
+//! Pages may come from any replica, and everything else comes from the leader. Concurrent requests
+//! for the head of a topic share one call.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -18,23 +20,23 @@ use fanfare_rpc::peer::Peer;
 
 use crate::state::EdgeState;
 
-/// How long a head is waited for without a known leader (protocol section 2).
-pub(crate) const READY_WITHIN: Duration = Duration::from_secs(5);
-/// A node that says nothing for so long is passed by.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// First and longest pause before another node, or the same, is asked again. All subscribers of a node that died
-/// ask at once, and those who lead then have enough to do.
-const PAUSE: Duration = Duration::from_millis(25);
-const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+/// How long a read waits while no leader is known (protocol section 2).
+pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for one node, after which another attempt is made.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The initial and maximum backoff between attempts. When a node fails, all its subscribers retry
+/// at once, and must not overload the new leaders.
+const MIN_BACKOFF: Duration = Duration::from_millis(25);
+const MAX_BACKOFF: Duration = Duration::from_millis(250);
 
-/// What a read ends in.
 type Read<T> = Result<T, Refusal>;
 
-/// Reads of this edge.
+/// Performs the reads of this edge.
 pub(crate) struct Reading {
     state: Arc<EdgeState>,
-    /// Topics whose head is being asked for, by whether a poll asks. Who comes while a request is
-    /// out shares the next one: an answer must not be older than its question (C22).
+    /// The pending requests for heads, by topic and by whether they are for a poll. A caller that
+    /// arrives during a request shares the next one, because a response must not be older than its
+    /// request (C22).
     rounds: Arc<Rounds<(TopicName, bool), Read<Resumed>>>,
 }
 
@@ -46,8 +48,10 @@ impl Reading {
         })
     }
 
-    /// The resume answer of a subscriber, from the leader. `wait`: how long a `min_position` may take
-    /// to be reached. `not_ready` if the leader cannot be asked within [`READY_WITHIN`].
+    /// Asks the leader where a subscriber resumes. `wait` is the time allowed for reaching
+    /// `min_position`.
+    ///
+    /// Fails with `not_ready` if the leader cannot be reached within [`READY_TIMEOUT`].
     pub(crate) async fn resume_from(
         self: &Arc<Self>,
         request: ResumeRequest,
@@ -73,10 +77,11 @@ impl Reading {
         };
         tokio::select! {
             biased;
-            // No answer, of a round that failed, is no head.
+            // The channel closes without a response if the shared request has panicked.
             answer = answer => answer.unwrap_or_else(|_| Err(not_ready(&topic))),
-            // Who comes late to a round waits for its end and for the next.
-            () = self.state.deps.clock.sleep(READY_WITHIN) => Err(not_ready(&topic)),
+            // A late caller waits for the current request and the next, so it needs its own
+            // timeout.
+            () = self.state.deps.clock.sleep(READY_TIMEOUT) => Err(not_ready(&topic)),
         }
     }
 
@@ -95,7 +100,7 @@ impl Reading {
 
     async fn resume_alone(&self, request: &ResumeRequest, wait: Duration) -> Read<Resumed> {
         let topic = &request.topic;
-        // Anything else is answered at once, by whoever can.
+        // Only a request with `min_position` can be held by the leader.
         let wait = if request.min_position.is_some() {
             wait
         } else {
@@ -106,13 +111,14 @@ impl Reading {
             let answers = peer.resume_from(shard, vec![request.clone()], wait_ms);
             async move { answers.await.pop() }
         };
-        let within = READY_WITHIN.max(wait);
+        let within = READY_TIMEOUT.max(wait);
         let resumed = self.ask(topic, true, within, wait, call).await;
         resumed.map_err(|refusal| refusal.topic(topic.clone()))
     }
 
-    /// A page of what follows `after`: of the leader if `leader`, else of any replica, this node's first.
-    /// Only the leader's says that a position is ahead (C17).
+    /// Reads the page after a position, from the leader if `leader` is true, or else from any
+    /// replica, this node's first. Only the leader can report that a position is ahead of the topic
+    /// (C17).
     pub(crate) async fn page(
         self: &Arc<Self>,
         topic: &TopicName,
@@ -131,7 +137,7 @@ impl Reading {
             });
             async move { Some(answer.await) }
         };
-        let asked = self.ask(topic, leader, READY_WITHIN, Duration::ZERO, call);
+        let asked = self.ask(topic, leader, READY_TIMEOUT, Duration::ZERO, call);
         let mut page = asked.await?;
         if leader && page.gap.is_none() && page.messages.is_empty() && page.head < after {
             let since = Since::After(after);
@@ -148,7 +154,7 @@ impl Reading {
         Ok(page)
     }
 
-    /// Who is in a topic, from the leader of its `members`.
+    /// Lists a topic's members, by asking the leader of its `members` topic.
     pub(crate) async fn members(
         &self,
         members: &TopicName,
@@ -158,17 +164,18 @@ impl Reading {
             let answer = peer.members(shard, query.clone());
             async move { Some(answer.await) }
         };
-        let asked = self.ask(members, true, READY_WITHIN, Duration::ZERO, call);
+        let asked = self.ask(members, true, READY_TIMEOUT, Duration::ZERO, call);
         asked.await.map_err(|why| why.topic(query.topic.clone()))
     }
 
-    /// Asks until somebody answers or the time is over. `None` of a call: the node was not reached.
+    /// Retries `call` until a node responds or `within` has passed. `call` returns `None` if it did
+    /// not reach the node, and may take `extra_wait` longer than usual.
     async fn ask<T, F>(
         &self,
         topic: &TopicName,
         leader: bool,
         within: Duration,
-        patience: Duration,
+        extra_wait: Duration,
         call: impl Fn(ShardId, Arc<dyn Peer>) -> F,
     ) -> Read<T>
     where
@@ -182,7 +189,7 @@ impl Reading {
                 && let Some(node) = self.target(shard, leader, attempt).await
                 && let Some(peer) = self.state.directory.peer(node)
             {
-                let answer_within = clock.now() + ANSWER_WITHIN + patience;
+                let answer_within = clock.now() + RESPONSE_TIMEOUT + extra_wait;
                 let answer = tokio::select! {
                     biased;
                     answer = call(shard, peer) => answer,
@@ -193,7 +200,8 @@ impl Reading {
                     Some(Err(ReadError::Refused(refusal))) => return Err(refusal),
                     Some(Err(ReadError::Reroute(redirect))) => {
                         let news = self.state.directory.learn(shard, redirect);
-                        // Any replica may lack a topic that is only just there: the leader is next.
+                        // A replica may not have a new topic yet, so the next node is tried without
+                        // delay.
                         if (news || !leader) && redirect.leader.is_some() && attempt == 0 {
                             attempt = 1;
                             continue;
@@ -207,17 +215,17 @@ impl Reading {
             if now >= deadline || self.state.deps.stop.is_cancelled() {
                 return Err(not_ready(topic));
             }
-            let pause = self.pause(attempt);
-            clock.sleep_until((now + pause).min(deadline)).await;
+            let backoff = self.backoff(attempt);
+            clock.sleep_until((now + backoff).min(deadline)).await;
         }
     }
 
-    /// Twice as long each time, less up to half of it by chance.
-    fn pause(&self, attempt: usize) -> Duration {
+    /// Returns an exponential backoff with up to 50% jitter.
+    fn backoff(&self, attempt: usize) -> Duration {
         let times = 1 << attempt.saturating_sub(1).min(8);
-        let pause = (PAUSE * times).min(LONGEST_PAUSE);
-        let ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
-        pause - Duration::from_millis(self.state.deps.rng.below(ms / 2))
+        let backoff = (MIN_BACKOFF * times).min(MAX_BACKOFF);
+        let ms = u64::try_from(backoff.as_millis()).unwrap_or(u64::MAX);
+        backoff - Duration::from_millis(self.state.deps.rng.below(ms / 2))
     }
 
     async fn target(&self, shard: ShardId, leader: bool, attempt: usize) -> Option<NodeId> {

@@ -1,5 +1,7 @@
-//! Who is told next. News of a topic goes from session to session, a few at a time in turn with
-//! other topics; what comes meanwhile waits for the topic's next pass and is told together.
+//! Schedules the fan-out of one worker fairly between topics.
+//!
+//! A pass offers an update to all sessions of a topic, a few at a time, taking turns with other
+//! topics. Updates that arrive during a pass are combined for the next one.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -8,64 +10,64 @@ use std::time::Duration;
 
 use fanfare_core::gap::Policy;
 
+use super::attachment::LinkEnd;
 use super::members::Member;
-use super::on::LinkEnd;
-use super::row::Relay;
 use super::run::Block;
+use super::topic::Relay;
 
-/// Sessions told before the inbox is looked at again and others get the processor.
+/// The number of sessions that are served before the worker checks its inbox and yields.
 pub(super) const ROUND: usize = 64;
-/// Sessions of one topic before the next one has its turn.
+/// The number of sessions of one topic that are served before the next topic has its turn.
 const TURN: usize = 16;
 
-/// A topic with so many sessions needs no turns.
+/// A topic with at most this many sessions is served immediately.
 const FEW: usize = 2;
 
-/// What sessions of one topic are told.
+/// What a topic's sessions have yet to be offered.
 #[derive(Clone, Default)]
-pub(super) struct News {
-    /// The topic's rules, before all else.
-    pub(super) ruled: bool,
-    /// In order.
+pub(super) struct Update {
+    /// True if the topic's rules have changed. They are applied before the blocks.
+    pub(super) rules_changed: bool,
+    /// The new blocks, in order.
     pub(super) blocks: Vec<Block>,
-    /// After that the tail changed in another way: nobody is at head before having looked again.
+    /// True if the tail has also changed in another way, so that every session must check it again.
     pub(super) moved: bool,
-    /// Of the runs among the blocks: so no more follows before sessions have them.
+    /// The credit of the runs in `blocks`. Holding it keeps the leader from outpacing the fan-out.
     pub(super) credit: Vec<Arc<Credit>>,
 }
 
-impl News {
+impl Update {
     fn is_empty(&self) -> bool {
-        !self.ruled && !self.moved && self.blocks.is_empty()
+        !self.rules_changed && !self.moved && self.blocks.is_empty()
     }
 
     fn add(&mut self, later: Self) {
-        self.ruled |= later.ruled;
+        self.rules_changed |= later.rules_changed;
         self.moved |= later.moved;
         self.blocks.extend(later.blocks);
         self.credit.extend(later.credit);
     }
 }
 
-/// Credit of a run in hand. It goes back to the link with the last who has it in hand, should that
-/// end by a panic too: else the link would be narrower for good.
+/// The flow-control credit of a run. Dropping it returns the credit to the link, even during a
+/// panic, which would otherwise shrink the link's window permanently.
 pub(super) struct Credit {
     pub(super) link: Arc<dyn LinkEnd>,
     bytes: u64,
-    /// When the leader had the run to send, by this node's clock.
+    /// When the run was ready at the leader, by this node's clock.
     since: Duration,
-    /// Some session was told.
-    told: AtomicBool,
+    /// True if the run was offered to at least one session.
+    served: AtomicBool,
 }
 
 impl Credit {
     pub(super) fn new(link: Arc<dyn LinkEnd>, bytes: u64, since: Duration) -> Self {
-        let told = AtomicBool::new(false);
+        let served = AtomicBool::new(false);
         Self {
             link,
             bytes,
             since,
-            told,
+            served,
         }
     }
 }
@@ -73,45 +75,45 @@ impl Credit {
 impl Drop for Credit {
     fn drop(&mut self) {
         self.link.credit(self.bytes);
-        if *self.told.get_mut() {
+        if *self.served.get_mut() {
             self.link.note_delivery(self.since);
         }
     }
 }
 
-/// By topic hash and address.
+/// A relay's topic hash and memory address.
 type Key = (u64, usize);
 
 fn key(relay: &Arc<Relay>) -> Key {
     (relay.hash(), Arc::as_ptr(relay).addr())
 }
 
-/// What one look into the inbox brought.
+/// The updates that result from one read of the inbox.
 #[derive(Default)]
 pub(super) struct Batch {
-    news: BTreeMap<Key, (Arc<Relay>, News)>,
+    update: BTreeMap<Key, (Arc<Relay>, Update)>,
 }
 
 impl Batch {
-    /// The news of a topic.
-    pub(super) fn of(&mut self, relay: &Arc<Relay>) -> &mut News {
-        let fresh = || (relay.clone(), News::default());
-        &mut self.news.entry(key(relay)).or_insert_with(fresh).1
+    /// Returns the update of a topic.
+    pub(super) fn of(&mut self, relay: &Arc<Relay>) -> &mut Update {
+        let fresh = || (relay.clone(), Update::default());
+        &mut self.update.entry(key(relay)).or_insert_with(fresh).1
     }
 
-    /// Keeps the credit of a run until its topic was told, if there is anything to tell.
+    /// Holds a run's credit until its topic's update has been offered, if there is an update.
     pub(super) fn hold(&mut self, relay: &Arc<Relay>, credit: Credit) {
-        if let Some((_, news)) = self.news.get_mut(&key(relay)) {
-            news.credit.push(Arc::new(credit));
+        if let Some((_, update)) = self.update.get_mut(&key(relay)) {
+            update.credit.push(Arc::new(credit));
         }
     }
 
-    pub(super) fn into_news(self) -> impl Iterator<Item = (Arc<Relay>, News)> {
-        self.news.into_values()
+    pub(super) fn into_updates(self) -> impl Iterator<Item = (Arc<Relay>, Update)> {
+        self.update.into_values()
     }
 }
 
-/// What one worker has to tell.
+/// The pending fan-out of one worker.
 #[derive(Default)]
 pub(super) struct Rounds {
     topics: BTreeMap<Key, Topic>,
@@ -122,46 +124,47 @@ pub(super) struct Rounds {
 struct Topic {
     relay: Arc<Relay>,
     pass: Option<Pass>,
-    /// For the pass after this.
-    next: News,
+    /// The update for the next pass.
+    next: Update,
 }
 
-/// One way through the sessions of a topic.
+/// One iteration over the sessions of a topic.
 struct Pass {
-    news: News,
+    update: Update,
     policy: Option<Policy>,
     members: Arc<Vec<Member>>,
-    told: usize,
+    served: usize,
 }
 
 impl Rounds {
-    pub(super) fn add(&mut self, relay: Arc<Relay>, news: News) {
+    pub(super) fn add(&mut self, relay: Arc<Relay>, update: Update) {
         let key = key(&relay);
         if let Some(topic) = self.topics.get_mut(&key) {
-            return topic.next.add(news);
+            return topic.next.add(update);
         }
         let topic = Topic {
             relay,
             pass: None,
-            next: news,
+            next: update,
         };
         self.topics.insert(key, topic);
         self.line.push_back(key);
     }
 
-    /// The same, but the sessions of a topic that has few are told at once, up to `most`. Says how many were.
+    /// Like [`add`](Self::add), but serves a topic with few sessions immediately if `max` allows
+    /// it. Returns the number of sessions served.
     pub(super) fn begin(
         &mut self,
         relay: Arc<Relay>,
-        news: News,
+        update: Update,
         worker: usize,
-        most: usize,
+        max: usize,
     ) -> usize {
-        if most < FEW || self.topics.contains_key(&key(&relay)) {
-            self.add(relay, news);
+        if max < FEW || self.topics.contains_key(&key(&relay)) {
+            self.add(relay, update);
             return 0;
         }
-        let mut pass = Pass::new(&relay, worker, news);
+        let mut pass = Pass::new(&relay, worker, update);
         if pass.members.len() <= FEW {
             return pass.go(FEW).max(1);
         }
@@ -169,7 +172,7 @@ impl Rounds {
         let topic = Topic {
             relay,
             pass: Some(pass),
-            next: News::default(),
+            next: Update::default(),
         };
         self.topics.insert(key, topic);
         self.line.push_back(key);
@@ -180,59 +183,59 @@ impl Rounds {
         self.line.is_empty()
     }
 
-    /// Tells at most `most` sessions of `worker`; says how many.
-    pub(super) fn go(&mut self, worker: usize, most: usize) -> usize {
-        let mut told = 0;
-        while told < most
+    /// Serves at most `max` sessions of `worker`, and returns how many it served.
+    pub(super) fn go(&mut self, worker: usize, max: usize) -> usize {
+        let mut served = 0;
+        while served < max
             && let Some(key) = self.line.pop_front()
         {
             let Some(topic) = self.topics.get_mut(&key) else {
                 continue;
             };
-            // A topic without sessions takes its time too.
-            told += topic.go(worker, TURN.min(most - told)).max(1);
+            // A topic without sessions takes time too, so it counts as one.
+            served += topic.go(worker, TURN.min(max - served)).max(1);
             if topic.pass.is_none() && topic.next.is_empty() {
                 self.topics.remove(&key);
             } else {
                 self.line.push_back(key);
             }
         }
-        told
+        served
     }
 }
 
 impl Topic {
-    fn go(&mut self, worker: usize, most: usize) -> usize {
+    fn go(&mut self, worker: usize, max: usize) -> usize {
         let Self { relay, pass, next } = self;
         let pass = pass.get_or_insert_with(|| Pass::new(relay, worker, std::mem::take(next)));
-        let told = pass.go(most);
-        if pass.told >= pass.members.len() {
+        let served = pass.go(max);
+        if pass.served >= pass.members.len() {
             self.pass = None;
         }
-        told
+        served
     }
 }
 
 impl Pass {
-    fn new(relay: &Relay, worker: usize, news: News) -> Self {
+    fn new(relay: &Relay, worker: usize, update: Update) -> Self {
         let members = relay.members_of(worker);
         if !members.is_empty() {
-            let credit = news.credit.iter();
-            credit.for_each(|credit| credit.told.store(true, Ordering::Relaxed));
+            let credit = update.credit.iter();
+            credit.for_each(|credit| credit.served.store(true, Ordering::Relaxed));
         }
-        // Read after the list: who came to it knows no later rules.
-        let policy = news.ruled.then(|| relay.rules());
+        // The rules are read after the list, so that no session on it already has newer ones.
+        let policy = update.rules_changed.then(|| relay.rules());
         Self {
-            news,
+            update,
             policy,
             members,
-            told: 0,
+            served: 0,
         }
     }
 
-    fn go(&mut self, most: usize) -> usize {
-        let News { blocks, moved, .. } = &self.news;
-        let some = self.members.iter().skip(self.told).take(most);
+    fn go(&mut self, max: usize) -> usize {
+        let Update { blocks, moved, .. } = &self.update;
+        let some = self.members.iter().skip(self.served).take(max);
         let mut count = 0;
         for member in some {
             count += 1;
@@ -243,7 +246,7 @@ impl Pass {
                 reader.offer(sub, blocks, *moved);
             }
         }
-        self.told += count;
+        self.served += count;
         count
     }
 }

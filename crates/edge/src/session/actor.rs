@@ -1,4 +1,4 @@
-//! A session's life: hello, subscribe, publish, refresh, heartbeat, the end. Messages to the subscriber do not pass
+//! The actor that handles a session's commands, heartbeats and end. Delivered messages do not pass
 //! through it.
 
 mod credentials;
@@ -29,14 +29,14 @@ use crate::publish::PublishStream;
 use crate::session::opening::Opening;
 use crate::session::stats::SessionStats;
 
-/// Where a session is told something.
+/// The address of a session's actor.
 pub(crate) type SessionRef = Address<State>;
 
 pub(crate) struct Args {
     pub(crate) common: Common,
     pub(crate) output: Arc<dyn SessionOutput>,
     pub(crate) stats: Arc<SessionStats>,
-    /// The name of the session.
+    /// The session's id, as operators see it.
     pub(crate) name: String,
     pub(crate) opening: Opening,
     pub(crate) lost: Lost,
@@ -48,28 +48,29 @@ pub(crate) struct State {
     stats: Arc<SessionStats>,
     control: Session,
     name: String,
-    /// Of `hello`, else of the URL: for the first `subscribe` of a topic that has none of its own.
-    /// A topic's position goes once it was answered: what follows it would come again.
+    /// The cursor from `hello` or the URL, for topics that are subscribed without their own. A
+    /// position is removed once it has been used, or a later subscribe would repeat messages.
     cursor: Option<Cursor>,
     /// True if the client wants a cursor with every delivery.
     cursors: bool,
     permits: BTreeMap<u64, Permit>,
-    /// Attachments on their way: an answer with another serial is an old one's.
+    /// The pending attachment of each topic. A result with another serial is from an earlier
+    /// request.
     attaching: BTreeMap<TopicName, u64>,
     serial: u64,
-    /// Serials of attachments that a `refresh` has disallowed while they were on their way.
+    /// The serials of pending attachments that a `refresh` has disallowed.
     disallowed: BTreeSet<u64>,
     stream: Option<Arc<PublishStream>>,
-    /// Each with its `id`, and whether it is `in_order`.
+    /// The messages that wait for memory, each with its `id` and its `in_order` flag.
     drafts: VecDeque<(u64, Draft, bool)>,
-    /// Held while a connection that has ended waits for `drafts` to become empty.
+    /// Held while a closed connection waits for `drafts` to become empty.
     closing: Option<oneshot::Sender<()>>,
-    /// Topics that it has joined; most sessions have none.
+    /// The joined topics. Most sessions have none.
     memberships: Option<Box<Memberships>>,
     over: bool,
 }
 
-/// Begins a session.
+/// Starts a session's actor.
 pub(crate) fn begin(args: Args) -> SessionRef {
     let deps = &args.common.state.deps;
     let (tasks, stop) = (deps.tracker.apart(), deps.stop.clone());
@@ -83,13 +84,13 @@ impl Handler for State {
         self.common.state.deps.tracker.trial();
         if self.over {
             if matches!(msg, Msg::Tick) {
-                self.leave();
+                self.abort_if_stalled();
             }
             return None;
         }
         match msg {
             Msg::Command(command, permit) => match self.fetch_missing_key(&command) {
-                // Its token was signed with a key that is not known yet.
+                // The command must wait until the key that signed its token has been fetched.
                 Some(keys) => {
                     let then =
                         |state: &mut Self, me: &SessionRef| state.command(me, *command, permit);
@@ -104,7 +105,7 @@ impl Handler for State {
                 topic,
                 result,
             } => self.attached(serial, id, &topic, result),
-            Msg::Reserved(room) => self.room(myself, room),
+            Msg::Reserved(room) => self.on_reserved(myself, room),
             Msg::Published { id, result } => self.published(id, result),
             Msg::Closing(done) => self.closing = Some(done).filter(|_| !self.drafts.is_empty()),
             Msg::Lost(sub, why) => self.lost(sub, why),
@@ -114,7 +115,7 @@ impl Handler for State {
         None
     }
 
-    /// One session's failure is its own: it is closed, the others go on.
+    /// Closes the session after a panic. Other sessions are not affected.
     fn failed(&mut self) {
         self.end(Refusal::new(Code::Internal, Code::Internal.title()));
     }
@@ -132,7 +133,7 @@ impl State {
         } = args;
         let me = myself.downgrade();
         lost.set(move |msg| {
-            // A session that is gone has lost all its topics.
+            // There is nothing to do if the session has already ended.
             me.send(msg);
         });
         let config = &common.state.config.sessions;
@@ -170,7 +171,7 @@ impl State {
         let count = opening.attached.len();
         for (number, one) in (1..).zip(opening.attached) {
             state.control.on_subscribe(&one.topic).ok();
-            state.is_let_in_to(&one.topic);
+            state.count_if_open(&one.topic);
             state.deliver(None, one, number == count);
         }
         if opening.requests.is_empty() {
@@ -222,7 +223,7 @@ impl State {
                     self.respond(id, Event::Unsubscribed { id, topic, why });
                 }
                 Err(refusal) => {
-                    // Cursors may keep its place, because it was refused for a moment.
+                    // The cursor may still contain the topic if it was refused temporarily.
                     self.output.end(&topic);
                     self.refuse(Some(id), refusal);
                 }
@@ -234,7 +235,7 @@ impl State {
             } => {
                 self.drafts.push_back((id, draft, in_order));
                 if self.drafts.len() == 1 {
-                    self.make_room(myself);
+                    self.reserve_next(myself);
                 }
             }
             Command::Join { id, join } => self.join(id, join),
@@ -242,7 +243,7 @@ impl State {
             Command::Refresh { id, token } => {
                 match self.common.state.access.rights_of_token(&token) {
                     Ok(rights) => self.refresh(id, rights),
-                    // The old one still counts.
+                    // The old token remains valid.
                     Err(refusal) => self.refuse(Some(id), refusal.field("token")),
                 }
             }
@@ -302,8 +303,8 @@ impl State {
         }
     }
 
-    /// The last word was said. A client that does not take even that is not waited for.
-    fn leave(&self) {
+    /// Aborts an ended session whose client does not even read the final event.
+    fn abort_if_stalled(&self) {
         self.stats.ticked.store(false, Ordering::Release);
         let now = self.common.state.deps.clock.now();
         let stall = self.common.state.config.sessions.write_stall;
@@ -327,7 +328,7 @@ impl State {
         if let Some(id) = id {
             self.permits.remove(&id);
         }
-        // An empty map keeps the memory of its last rows.
+        // An empty map would keep its last node allocated.
         if self.permits.is_empty() {
             self.permits = BTreeMap::new();
         }
@@ -341,7 +342,7 @@ impl State {
         self.answered(id);
     }
 
-    /// The session is over: its last word, and whoever runs its connection is told.
+    /// Sends the final event, and notifies the transport.
     fn end(&mut self, why: Refusal) {
         self.over = true;
         self.memberships = None;

@@ -1,5 +1,5 @@
-//! How a subscriber gets its answer: from the relay's tail if that alone can say, else from the
-//! topic's leader.
+//! Determines where a subscription starts: from the relay's tail if possible, and otherwise by
+//! asking the topic's leader.
 
 use std::time::Duration;
 
@@ -54,13 +54,13 @@ impl AttachRequest {
             topic: start.topic.clone(),
             since,
             min_position: start.min_position,
-            wait: crate::relay::reading::READY_WITHIN,
+            wait: crate::relay::reading::READY_TIMEOUT,
             poll: false,
             ask_leader: false,
         }
     }
 
-    /// What the leader is asked.
+    /// Returns the request for the leader.
     pub(crate) fn resume(&self) -> ResumeRequest {
         ResumeRequest {
             topic: self.topic.clone(),
@@ -71,20 +71,20 @@ impl AttachRequest {
     }
 }
 
-/// A topic with its answer.
+/// A topic whose start is known, with the source of its messages.
 pub(crate) struct Attached {
     pub(crate) topic: TopicName,
     pub(crate) source: Source,
     pub(crate) resumed: Resumed,
 }
 
-/// The answer to a request, and a lease on the topic's relay.
+/// Leases the topic's relay and determines the start.
 pub(crate) async fn attach(common: &Common, request: AttachRequest) -> Result<Attached, Refusal> {
     let relay = common.relays.lease(&request.topic);
     let known = match (request.since, request.min_position) {
         _ if request.ask_leader => None,
         (Since::After(at), None) if request.since != Since::FIRST => relay.resume_from(at),
-        // Injected: the head is what this node has heard of.
+        // Injected: uses the head that this node knows, which may be stale.
         (Since::Latest, None) if bug("B13") => relay.resume_latest(),
         _ => None,
     };
@@ -99,7 +99,7 @@ pub(crate) async fn attach(common: &Common, request: AttachRequest) -> Result<At
     })
 }
 
-/// The leader's answer to a request.
+/// Asks the leader where a request starts.
 pub(crate) async fn resume_from(
     common: &Common,
     request: &AttachRequest,
@@ -108,7 +108,7 @@ pub(crate) async fn resume_from(
     common.reading.resume_from(resume, request.wait).await
 }
 
-/// The answers to several requests; the first refusal refuses all.
+/// Attaches several topics, and fails at the first refusal.
 pub(crate) async fn attach_all(
     common: &Common,
     requests: Vec<AttachRequest>,

@@ -1,4 +1,4 @@
-//! What all sessions of an edge have in common.
+//! The services that all sessions of an edge share.
 
 use std::sync::Arc;
 
@@ -7,12 +7,12 @@ use crate::relay::Relays;
 use crate::relay::reading::Reading;
 use crate::state::EdgeState;
 
-/// See the module. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Common {
     pub(crate) state: Arc<EdgeState>,
     pub(crate) relays: Arc<Relays>,
     pub(crate) reading: Arc<Reading>,
-    /// How many sessions each subject has.
-    pub(crate) crowd: Arc<SessionCounts>,
+    /// The number of sessions of each address and subject.
+    pub(crate) counts: Arc<SessionCounts>,
 }

@@ -1,5 +1,7 @@
-//! The delivery state of one session: subscriptions and the wire, behind one small lock. Whoever
-//! has news drains under it: the relay for a topic at head, the pump for all else.
+//! The delivery state of one session: its subscriptions and its wire, behind one small lock.
+//!
+//! A relay writes directly to a subscription that is up to date. The pump, which runs in the
+//! transport's task, does everything else.
 
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
@@ -17,24 +19,25 @@ use fanfare_core::subscription::{Paged, Subscription};
 use fanfare_host::{Clock, Counter};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::backpressure::QueuedBytes;
 use super::event::Event;
-use super::held::Held;
 pub(crate) use super::locked::SessionStatus;
-use super::locked::{AHEAD, DrainResult, SPARE_PLACES, State, Sub};
-use super::pager::{Pager, Want};
+use super::locked::{AHEAD_TIMEOUT, DrainResult, SPARE_PLACES, State, Sub};
+use super::pager::{PageWanted, Pager};
 use super::sink::{Counts, Source};
 use super::wire::{Flush, Wire};
 use crate::relay::{Block, EdgeRun, LiveReader};
 use crate::state::EdgeState;
 
-/// Pages and drains of one turn of the pump before others get the processor.
-const TURNS: usize = 16;
+/// The iterations after which the pump yields to other tasks.
+const MAX_ITERATIONS: usize = 16;
 
-/// A session's delivery as its actor sees it, whatever the wire.
+/// A session's delivery with the type of its wire erased, for the actor and the registry.
 pub(crate) trait SessionOutput: LiveReader {
-    /// Says something that is no item. After [`Event::Disconnect`] nothing is said any more.
+    /// Sends an event. Nothing is sent after [`Event::Disconnect`].
     fn send(&self, event: Event);
-    /// The answer to an attachment: says it, with the session's cursor if `with_cursor`, then delivers.
+    /// Sends [`Event::Subscribed`], with the session's cursor if `with_cursor`, and starts
+    /// delivery.
     fn begin(
         self: Arc<Self>,
         id: Option<u64>,
@@ -43,73 +46,73 @@ pub(crate) trait SessionOutput: LiveReader {
         resumed: &Resumed,
         with_cursor: bool,
     );
-    /// A position was presented for a topic: cursors carry it until the topic has its answer.
+    /// Puts a client's position into the cursor while its topic is still being attached.
     fn present(&self, topic: &TopicName, at: Position);
-    /// No item of the topic is said any more, and no cursor has it. False if it had no answer yet.
+    /// Stops delivering a topic and removes it from the cursor. Returns false if delivery had not
+    /// begun.
     fn end(&self, topic: &TopicName) -> bool;
-    /// No item of the topic is said any more, and cursors keep its place: its client will come back to it.
+    /// Stops delivering a topic but keeps it in the cursor, because the client will subscribe
+    /// again.
     fn leave(&self, topic: &TopicName);
-    /// The topic of a subscription that a relay speaks of.
+    /// Returns the topic of a subscription.
     fn topic_of(&self, id: u64) -> Option<TopicName>;
-    /// Where the session stands.
+    /// Returns the session's cursor.
     fn cursor(&self) -> Option<String>;
-    /// When it last said something; a subscription that waits in vain is looked at.
+    /// Returns when the session last wrote. Also wakes the pump if a subscription has stalled.
     fn pulse(&self) -> Pulse;
-    /// Messages that it has not got.
+    /// Returns the number of messages that the session has not received yet.
     fn lag(&self) -> u64;
-    /// Nothing is said any more; all topics are let go.
+    /// Drops all subscriptions and stops sending.
     fn close(&self);
     /// Closes the session and aborts the wire of a client that has stopped reading.
     fn abort(&self);
     /// Sends a cursor with every delivery from now on.
     fn enable_cursors(&self);
-    /// Messages delivered.
+    /// Returns the number of delivered messages.
     fn delivered(&self) -> u64;
-    /// Where it stands, with at most so many topics by name; `None`: it has not the topic that is
-    /// wanted.
+    /// Returns the session's status with at most `named` topics, or `None` if it does not follow
+    /// `wanted`.
     fn status(&self, wanted: Option<&TopicName>, named: usize) -> Option<SessionStatus>;
-    /// The code it ended by, if by one.
+    /// Returns the code of the session's [`Event::Disconnect`], if it has sent one.
     fn ended_by(&self) -> Option<Code>;
 }
 
-/// Told of a subscription that the relay lost, and why.
+/// Called with a subscription's id and the reason when its topic is no longer available.
 type OnLost = Box<dyn Fn(u64, &Refusal) + Send + Sync>;
 
-/// One session's delivery.
 pub(crate) struct Delivery<W> {
     state: Mutex<State<W>>,
     clock: Arc<dyn Clock>,
-    /// Called when the relay loses a topic.
     on_lost: OnLost,
     counts: Counts,
     ended_by: Mutex<Option<Code>>,
 }
 
-/// What was on the wire, and where the session stands behind it.
+/// What was taken from the wire, and the session's positions after it.
 pub(crate) struct Taken<T> {
     pub(crate) wire: T,
     pub(crate) cursor: String,
     pub(crate) positions: Vec<(TopicName, Position)>,
-    /// Every subscription has all there is.
+    /// True if every subscription is up to date.
     pub(crate) at_head: bool,
 }
 
-/// What the pump is waiting for.
+/// The reason why the pump has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pumped {
-    /// News.
+    /// Everything has been delivered. The task is woken when there is more.
     Idle,
-    /// Room on the wire.
+    /// The wire has data queued. Pump again once the transport can take it.
     Blocked,
-    /// Nothing: the session is over and all is with the transport.
+    /// The session has ended, and the transport has taken everything.
     Over,
-    /// The other end is gone.
+    /// The client is gone.
     Broken,
 }
 
 impl<W: Wire> Delivery<W> {
-    /// A session that says nothing yet. `cursor`: positions that were presented, carried until
-    /// their topics have their answers. `on_lost`: told of topics that the relay lost.
+    /// Creates a delivery without subscriptions. `cursor` holds the client's positions until their
+    /// topics are attached.
     pub(crate) fn new(
         wire: W,
         cursor: Cursor,
@@ -126,12 +129,12 @@ impl<W: Wire> Delivery<W> {
             places: config.sessions.topics + SPARE_PLACES,
             cursors: false,
             waker: None,
-            news: false,
+            woken: false,
             over: false,
             next_sub: 0,
             sent,
             stuck: None,
-            held: Held::new(metrics.clone()),
+            held: QueuedBytes::new(metrics.clone()),
         };
         Arc::new(Self {
             state: Mutex::new(state),
@@ -146,13 +149,14 @@ impl<W: Wire> Delivery<W> {
         })
     }
 
-    /// Brings all that can be brought, as far as the wire takes it. Wakes `cx` when there is news.
-    pub(crate) fn poll_pump(&self, cx: &mut Context<'_>, fetch: &mut Pager) -> Pumped {
-        for _ in 0..TURNS {
+    /// Delivers as much as the wire accepts, and registers `cx` to be woken when there is more.
+    pub(crate) fn poll_pump(&self, cx: &mut Context<'_>, pager: &mut Pager) -> Pumped {
+        for _ in 0..MAX_ITERATIONS {
             let now = self.clock.now();
             let mut state = self.state.lock();
-            // Cleared before looking: news that comes after this wakes again.
-            state.news = false;
+            // The flag is cleared first, so that anything that arrives from now on wakes the task
+            // again.
+            state.woken = false;
             if !state
                 .waker
                 .as_ref()
@@ -163,14 +167,15 @@ impl<W: Wire> Delivery<W> {
             match state.flush(now, &self.counts) {
                 Flush::Broken => return Pumped::Broken,
                 Flush::Clear if state.over => return Pumped::Over,
-                // Where something waits all the time there would be no turn for the others.
+                // A wire that has data queued but still has room is drained anyway, or a busy topic
+                // would starve the others.
                 Flush::Pending if state.over || !state.wire.has_room() => return Pumped::Blocked,
                 Flush::Clear | Flush::Pending => {}
             }
             let DrainResult { wanted, blocked } = state.drain(now, &self.counts);
             if let Some(want) = wanted {
                 let sub = want.sub;
-                if fetch.start(want) {
+                if pager.start(want) {
                     state.served(sub);
                 }
             }
@@ -179,22 +184,23 @@ impl<W: Wire> Delivery<W> {
             if flush == Flush::Broken {
                 return Pumped::Broken;
             }
-            // Also while the wire waits: a topic that needs pages has its turn beside a busy one.
-            let page = fetch.poll(cx);
+            // Pages are polled even while the wire is busy, so that a topic that needs them is not
+            // starved.
+            let page = pager.poll(cx);
             match (page, flush) {
                 (Poll::Ready((want, result)), _) => self.on_page(&want, result),
                 (Poll::Pending, Flush::Pending | Flush::Broken) => return Pumped::Blocked,
-                // The wire took all of it at once, so nobody else will say that there is room.
+                // The flush has made room again, and nothing else would wake the pump to use it.
                 (Poll::Pending, Flush::Clear) if blocked => {}
                 (Poll::Pending, Flush::Clear) => return Pumped::Idle,
             }
         }
-        // Others get the processor; nothing else would wake this one.
+        // Yield to other tasks, and run again afterwards.
         cx.waker().wake_by_ref();
         Pumped::Idle
     }
 
-    fn on_page(&self, want: &Want, result: Result<Page, Refusal>) {
+    fn on_page(&self, want: &PageWanted, result: Result<Page, Refusal>) {
         let mut state = self.state.lock();
         let Some(sub) = state.subs.iter_mut().find(|sub| sub.id == want.sub) else {
             return;
@@ -223,24 +229,25 @@ impl<W: Wire> Delivery<W> {
             Paged::Progress => {
                 (sub.fruitless, sub.ask_leader, sub.ahead_since) = (false, false, None);
             }
-            // A replica may be behind: the leader is not.
+            // A replica may be behind, so the leader is asked next.
             Paged::Nothing => (sub.fruitless, sub.ask_leader) = (want.leader, true),
         }
     }
 
-    /// Does something with the wire, then moves it on.
+    /// Calls `act` with the wire, and then flushes it.
     pub(crate) fn write(&self, act: impl FnOnce(&mut W)) {
         let mut state = self.state.lock();
         act(&mut state.wire);
         self.settle(state, false);
     }
 
-    /// True if every subscription has all there is.
+    /// Returns true if every subscription is up to date.
     pub(crate) fn is_at_head(&self) -> bool {
         self.state.lock().is_at_head()
     }
 
-    /// Takes all from the wire, with where the session stands after just that: relays go on bringing.
+    /// Calls `take` and reads the positions under one lock, because relays may deliver more at any
+    /// time.
     pub(crate) fn take_all<T>(&self, take: impl FnOnce(&mut W) -> T) -> Taken<T> {
         let mut state = self.state.lock();
         let subs = state.subs.iter();
@@ -252,21 +259,21 @@ impl<W: Wire> Delivery<W> {
         }
     }
 
-    /// Takes something from the wire.
+    /// Calls `take` with the wire, without flushing it.
     pub(crate) fn with_wire<T>(&self, take: impl FnOnce(&mut W) -> T) -> T {
         take(&mut self.state.lock().wire)
     }
 
-    /// Flushes, lets go of the lock and wakes the pump if something waits.
+    /// Flushes, releases the lock, and wakes the pump if it has work to do.
     fn settle(&self, mut state: MutexGuard<'_, State<W>>, wake: bool) {
         let flush = state.flush(self.clock.now(), &self.counts);
-        let news = wake || flush != Flush::Clear || state.wire.wants_wake();
-        let waker = if news { state.wake() } else { None };
+        let woken = wake || flush != Flush::Clear || state.wire.wants_wake();
+        let waker = if woken { state.wake() } else { None };
         drop(state);
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// What `send` does under the lock, and that the last word was said.
+    /// Queues an event, and marks the session as ended if it is the last one.
     fn put(&self, state: &mut State<W>, event: Event) {
         if state.over {
             return;
@@ -354,13 +361,14 @@ impl<W: Wire> SessionOutput for Delivery<W> {
             cursor: with_cursor.then(|| state.cursor.to_string()),
         };
         self.put(&mut state, subscribed);
-        // From here on runs are offered; what came before is in the tail, where the pump looks.
+        // New runs are offered from here on. Earlier ones are in the tail, where the pump finds
+        // them.
         let reader: Weak<dyn LiveReader> = Arc::downgrade(&(self.clone() as Arc<dyn LiveReader>));
         let (place, refused) = match &source {
             Source::Relay(relay) => (Some(relay.join(sub, reader)), relay.is_refused()),
             Source::UpTo(_) => (None, false),
         };
-        // Of a change before this the relay told others; of one after it, this one too.
+        // The rules are read after joining, so that no change can fall in between.
         if let Source::Relay(relay) = &source
             && let Some(policy) = relay.policy()
         {
@@ -377,7 +385,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
             ask_leader: false,
             fruitless: false,
         };
-        // Most sessions have one topic, and a list that grows by itself has room for four.
+        // Most sessions have one topic, but a `Vec` would allocate room for four.
         if state.subs.is_empty() {
             state.subs.reserve_exact(1);
         }
@@ -424,7 +432,7 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         let mut state = self.state.lock();
         let late = |sub: &Sub| {
             sub.ahead_since
-                .is_some_and(|then| now.saturating_sub(then) >= AHEAD)
+                .is_some_and(|then| now.saturating_sub(then) >= AHEAD_TIMEOUT)
         };
         let waker = if state.subs.iter().any(late) {
             state.wake()

@@ -1,4 +1,4 @@
-//! What lies behind a session's lock: its subscriptions, its wire, and who waits for news.
+//! The state behind a session's lock: its subscriptions, its wire, and the pump's waker.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -11,41 +11,41 @@ use fanfare_core::rule::Class;
 use fanfare_core::subscription::{Drained, Phase, Subscription};
 use fanfare_rpc::roster::SessionTopic;
 
-use super::held::Held;
-use super::pager::Want;
+use super::backpressure::QueuedBytes;
+use super::pager::PageWanted;
 use super::sink::{Counts, Source, WireSink};
 use super::wire::{Flush, Target, Wire};
 use crate::relay::{self, EdgeRun};
 
-/// A subscription that stays ahead of its relay for so long asks the leader.
-pub(super) const AHEAD: Duration = Duration::from_secs(2);
+/// A subscription that is ahead of its relay for this long asks the leader.
+pub(super) const AHEAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One topic of the session.
 pub(super) struct Sub {
     pub(super) id: u64,
-    /// On the relay's lists.
-    pub(super) place: Option<relay::Place>,
+    /// Its entry in the relay's lists.
+    pub(super) place: Option<relay::MemberKey>,
     pub(super) topic: TopicName,
     pub(super) hash: u64,
     pub(super) source: Source,
     pub(super) core: Subscription<Arc<EdgeRun>>,
     pub(super) ahead_since: Option<Duration>,
-    /// A page is to come from the leader: a replica's had nothing.
+    /// True if the next page must come from the leader, because a replica had nothing new.
     pub(super) ask_leader: bool,
-    /// The last page had nothing new, or failed.
+    /// True if the last page had nothing new, or failed.
     pub(super) fruitless: bool,
 }
 
 impl Sub {
-    /// Messages that it has not got, if that can be said.
+    /// Returns the number of messages that it has not received yet, if that is known.
     fn lag(&self) -> Option<u64> {
         let (at, head) = (self.core.at(), self.source.last());
-        // Of another epoch there is no saying how many are between.
+        // Offsets of different epochs cannot be compared.
         let head = head.filter(|head| head.epoch == at.epoch)?;
         Some(head.offset.0.saturating_sub(at.offset.0))
     }
 
-    /// What it has, what it reads, and the way from there to the wire.
+    /// Borrows the subscription, its source, and a sink that writes to the wire.
     pub(super) fn parts<'a, W>(
         &'a mut self,
         wire: &'a mut W,
@@ -75,7 +75,7 @@ impl Sub {
 }
 
 impl Drop for Sub {
-    /// Whatever becomes of the session, the relay does not keep its place.
+    /// Removes the subscription from its relay, however the session has ended.
     fn drop(&mut self) {
         if let (Source::Relay(relay), Some(place)) = (&self.source, self.place) {
             relay.leave(place);
@@ -83,43 +83,42 @@ impl Drop for Sub {
     }
 }
 
-/// How a session stands, for an operator.
+/// The status of a session, for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SessionStatus {
     pub(crate) topics: Vec<SessionTopic>,
-    /// All of its topics.
+    /// The total number of its topics.
     pub(crate) count: usize,
-    /// Messages that it has not got, over all topics whose head is known.
+    /// The messages that it has not received yet, over all topics whose head is known.
     pub(crate) lag: u64,
-    /// Bytes that wait for the transport.
+    /// The bytes queued for the transport.
     pub(crate) waiting: usize,
 }
 
 /// How many topics a cursor holds beyond the session's limit, for those that the session has left temporarily.
 pub(super) const SPARE_PLACES: usize = 50;
 
-/// All that whoever drains may touch.
 pub(super) struct State<W> {
     pub(super) subs: Vec<Sub>,
     pub(super) wire: W,
     pub(super) cursor: Cursor,
-    /// Most topics in the cursor.
+    /// The maximum number of topics in the cursor.
     pub(super) places: usize,
     /// True if the client asked for a cursor with every delivery.
     pub(super) cursors: bool,
     pub(super) waker: Option<Waker>,
-    /// The pump was woken and has not looked yet.
-    pub(super) news: bool,
-    /// Nothing is said any more.
+    /// True if the pump has been woken and has not run yet.
+    pub(super) woken: bool,
+    /// True once nothing more may be sent.
     pub(super) over: bool,
     pub(super) next_sub: u64,
     pub(super) sent: Duration,
     pub(super) stuck: Option<Duration>,
-    pub(super) held: Held,
+    pub(super) held: QueuedBytes,
 }
 
 impl<W: Wire> State<W> {
-    /// Moves the wire on and takes note of its progress.
+    /// Flushes the wire and records its progress.
     pub(super) fn flush(&mut self, now: Duration, counts: &Counts) -> Flush {
         let (moved, flush) = self.wire.flush();
         if moved {
@@ -144,21 +143,22 @@ impl<W: Wire> State<W> {
         self.cursors || self.subs.len() == 1
     }
 
-    /// True once: the pump has to be woken, and was not since it last looked.
+    /// Returns the pump's waker, unless the pump has already been woken.
     pub(super) fn wake(&mut self) -> Option<Waker> {
-        if std::mem::replace(&mut self.news, true) {
+        if std::mem::replace(&mut self.woken, true) {
             None
         } else {
             self.waker.take()
         }
     }
 
-    /// True if every subscription has all there is.
+    /// Returns true if every subscription is up to date.
     pub(super) fn is_at_head(&self) -> bool {
         self.subs.iter().all(|sub| sub.core.phase() == Phase::Live)
     }
 
-    /// Messages that it has not got. Who has all there is costs no look at the topics.
+    /// Returns the number of messages not received yet. Live subscriptions are skipped, which
+    /// avoids locking their relays.
     pub(super) fn lag(&self) -> u64 {
         let behind = self
             .subs
@@ -167,12 +167,12 @@ impl<W: Wire> State<W> {
         behind.filter_map(Sub::lag).sum()
     }
 
-    /// Where the session stands; empty if it has no topic.
+    /// Returns the session's cursor, or `None` if it has no topic.
     pub(super) fn cursor(&self) -> Option<String> {
         (!self.cursor.is_empty()).then(|| self.cursor.to_string())
     }
 
-    /// Forgets a topic, but for its place.
+    /// Removes a subscription, but keeps its position in the cursor if there is room.
     pub(super) fn leave(&mut self, topic: &TopicName) {
         self.subs.retain(|sub| sub.topic != *topic);
         if self.cursor.rows().len() > self.places {
@@ -192,7 +192,7 @@ impl<W: Wire> State<W> {
         let mut topics: Vec<SessionTopic> = self.subs.iter().map(topic).collect();
         let count = topics.len();
         let lag = topics.iter().filter_map(|topic| topic.lag).sum();
-        // The worst, and the one that was asked for, are among those named.
+        // The requested topic comes first, followed by those with the largest lag.
         topics.sort_by_key(|row| (Some(&row.topic) != wanted, std::cmp::Reverse(row.lag)));
         topics.truncate(named);
         Some(SessionStatus {
@@ -203,10 +203,10 @@ impl<W: Wire> State<W> {
         })
     }
 
-    /// Drains every subscription that is not at head, as far as there is room on the wire.
+    /// Drains every subscription that is behind, as far as the wire has room.
     pub(super) fn drain(&mut self, now: Duration, counts: &Counts) -> DrainResult {
         let wants_cursor = self.wants_cursor();
-        let mut wanted: Option<Want> = None;
+        let mut wanted: Option<PageWanted> = None;
         let mut blocked = None;
         let Self {
             subs, wire, cursor, ..
@@ -229,14 +229,14 @@ impl<W: Wire> State<W> {
                 Drained::Wait { ahead: true } => {
                     let since = *sub.ahead_since.get_or_insert(now);
                     sub.ask_leader = true;
-                    now.saturating_sub(since) >= AHEAD
+                    now.saturating_sub(since) >= AHEAD_TIMEOUT
                 }
             };
             let better = wanted
                 .as_ref()
                 .is_none_or(|other| other.pause && !sub.fruitless);
             if page && better {
-                wanted = Some(Want {
+                wanted = Some(PageWanted {
                     sub: sub.id,
                     topic: sub.topic.clone(),
                     after: sub.core.at(),
@@ -245,7 +245,7 @@ impl<W: Wire> State<W> {
                 });
             }
         }
-        // Who used up the room, and all before it, wait behind those who got none.
+        // For fairness, the subscriptions that were served move behind those that were not.
         subs.rotate_left(blocked.unwrap_or(0));
         DrainResult {
             wanted,
@@ -253,7 +253,7 @@ impl<W: Wire> State<W> {
         }
     }
 
-    /// A page was asked for on behalf of a subscription: for the next it waits at the end of the line.
+    /// Moves a subscription whose page was just requested to the end of the line.
     pub(super) fn served(&mut self, sub: u64) {
         if let Some(at) = self.subs.iter().position(|row| row.id == sub) {
             let row = self.subs.remove(at);
@@ -262,10 +262,9 @@ impl<W: Wire> State<W> {
     }
 }
 
-/// What a drain came to.
 pub(super) struct DrainResult {
-    /// The page that is wanted next.
-    pub(super) wanted: Option<Want>,
-    /// It stopped for want of room: there is more to drain once the wire has moved on.
+    /// The page to request next.
+    pub(super) wanted: Option<PageWanted>,
+    /// True if the wire ran out of room, so that there is more to drain after a flush.
     pub(super) blocked: bool,
 }

@@ -1,5 +1,7 @@
-//! How a session is told something: it waits in a list, and a task takes it from there. An idle session has no task, and
-//! no room for what it may be told.
+//! A minimal actor runtime for sessions.
+//!
+//! Messages wait in a queue, and a task is spawned only while there are any. An idle actor
+//! therefore has neither a task nor a buffer.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -9,24 +11,25 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-/// What hears.
+/// An actor's message handler.
 pub(crate) trait Handler: Send + Sized + 'static {
     type Msg: Send;
 
-    /// Takes one message. What it returns is waited for, and goes on with the session, before the next one.
+    /// Handles one message. If it returns a [`Wait`], that completes before the next message is
+    /// handled.
     fn handle(&mut self, me: &Address<Self>, msg: Self::Msg) -> Option<Wait<Self>>;
 
-    /// It panicked, and hears nothing more.
+    /// Called after the handler has panicked. The actor receives no more messages.
     fn failed(&mut self);
 }
 
-/// A wait, and what comes after it.
+/// A future, and the action to run on the actor once it completes.
 pub(crate) type Wait<S> = (
     BoxFuture<'static, ()>,
     Box<dyn FnOnce(&mut S, &Address<S>) + Send>,
 );
 
-/// Where one of them is told something. A clone is the same.
+/// The address of an actor. Clones refer to the same actor.
 pub(crate) struct Address<S: Handler>(Arc<Mailbox<S>>);
 
 impl<S: Handler> Clone for Address<S> {
@@ -37,7 +40,8 @@ impl<S: Handler> Clone for Address<S> {
 
 struct Mailbox<S: Handler> {
     waiting: Mutex<Waiting<S::Msg>>,
-    /// `None` before it has begun, and after its end. Locked by the task alone, and at the end.
+    /// `None` before the start and after the end. Only the actor's task and [`Address::end`] lock
+    /// it.
     state: Mutex<Option<S>>,
     tasks: Tasks,
     stop: CancellationToken,
@@ -45,13 +49,13 @@ struct Mailbox<S: Handler> {
 
 struct Waiting<M> {
     messages: VecDeque<M>,
-    /// A task takes them, or will.
+    /// True while a task is handling the messages, or is about to.
     taken: bool,
     over: bool,
 }
 
 impl<S: Handler> Address<S> {
-    /// Begins one. `tasks` run it until `stop`.
+    /// Starts an actor whose messages are handled on `tasks` until `stop` is cancelled.
     pub(crate) fn begin(
         tasks: Tasks,
         stop: CancellationToken,
@@ -74,7 +78,7 @@ impl<S: Handler> Address<S> {
         me
     }
 
-    /// Tells it something; false if it is over.
+    /// Sends a message. Returns false if the actor has ended.
     pub(crate) fn send(&self, msg: S::Msg) -> bool {
         let mut waiting = self.0.waiting.lock();
         if waiting.over {
@@ -89,14 +93,14 @@ impl<S: Handler> Address<S> {
         true
     }
 
-    /// It hears nothing more, and is dropped.
+    /// Ends the actor, and drops its state and its messages.
     pub(crate) fn end(&self) {
         let messages = self.close();
         let state = self.0.state.lock().take();
         drop((messages, state));
     }
 
-    /// The same address, which does not keep it.
+    /// Returns an address that does not keep the actor alive.
     pub(crate) fn downgrade(&self) -> WeakAddress<S> {
         WeakAddress(Arc::downgrade(&self.0))
     }
@@ -107,7 +111,7 @@ impl<S: Handler> Address<S> {
         std::mem::take(&mut waiting.messages)
     }
 
-    /// Takes what waits, if anything does.
+    /// Spawns a task if there are messages.
     fn run(&self) {
         if !self.has_more() {
             return;
@@ -124,12 +128,12 @@ impl<S: Handler> Address<S> {
         });
     }
 
-    /// False: nothing waits, and whoever tells it something next has it taken.
+    /// Returns false if the queue is empty, in which case the next sender spawns a task.
     fn has_more(&self) -> bool {
         let mut waiting = self.0.waiting.lock();
         waiting.taken = !waiting.messages.is_empty();
         if !waiting.taken {
-            // An empty list keeps the room of its last messages.
+            // An empty queue would keep its buffer.
             waiting.messages = VecDeque::new();
         }
         waiting.taken
@@ -156,11 +160,11 @@ impl<S: Handler> Address<S> {
     }
 }
 
-/// See [`Address::downgrade`].
+/// An address that does not keep its actor alive.
 pub(crate) struct WeakAddress<S: Handler>(Weak<Mailbox<S>>);
 
 impl<S: Handler> WeakAddress<S> {
-    /// As [`Address::send`].
+    /// Like [`Address::send`].
     pub(crate) fn send(&self, msg: S::Msg) -> bool {
         let mailbox = self.0.upgrade();
         mailbox.is_some_and(|mailbox| Address(mailbox).send(msg))
@@ -173,7 +177,7 @@ mod tests {
 
     use super::*;
 
-    /// Tells what it hears.
+    /// Forwards every message to a channel.
     struct Parrot(mpsc::Sender<String>);
 
     impl Parrot {

@@ -1,4 +1,4 @@
-//! What a session is told.
+//! The messages of a session's actor.
 
 use std::sync::{Arc, OnceLock};
 
@@ -10,21 +10,20 @@ use super::attach::Attached;
 use super::command::{BadCommand, Command};
 use crate::publish::BytePermit;
 
-/// Held from a frame's arrival until it is answered: without one, no frame is read.
+/// Held from a command's arrival until its response. The transport reads nothing without one.
 pub(crate) type Permit = OwnedSemaphorePermit;
 
-/// What a session hears.
 pub(crate) enum Msg {
     Command(Box<Command>, Permit),
     Bad(BadCommand, Permit),
-    /// The end of an attachment's wait: which one, whose request, and what became of it.
+    /// The result of the attachment `serial`, which was requested by the command `id`.
     Attached {
         serial: u64,
         id: Option<u64>,
         topic: TopicName,
         result: Result<Box<Attached>, Refusal>,
     },
-    /// There is room, or none, for the first draft that waits.
+    /// The result of reserving memory for the first waiting message.
     Reserved(Result<BytePermit, Refusal>),
     Published {
         id: u64,
@@ -32,22 +31,22 @@ pub(crate) enum Msg {
     },
     /// The client has ended the connection. The sender is dropped once all drafts read so far are submitted or refused.
     Closing(oneshot::Sender<()>),
-    /// A relay lost the topic of this subscription.
+    /// The topic of this subscription is no longer available.
     Lost(u64, Refusal),
-    /// Something may be due.
+    /// A heartbeat, a timeout or a check of the credentials may be due.
     Tick,
     End(Refusal),
 }
 
-/// Tells a session of lost topics. The session is there only after the delivery.
+/// Forwards lost topics from a delivery to the actor, which is created later than the delivery.
 #[derive(Clone, Default)]
 pub(crate) struct Lost(Arc<OnceLock<Box<Tell>>>);
 
 type Tell = dyn Fn(Msg) + Send + Sync;
 
 impl Lost {
-    /// What a delivery calls.
-    pub(crate) fn teller(&self) -> impl Fn(u64, &Refusal) + Send + Sync + 'static {
+    /// Returns the callback for the delivery.
+    pub(crate) fn callback(&self) -> impl Fn(u64, &Refusal) + Send + Sync + 'static {
         let send = self.0.clone();
         move |sub, why| {
             if let Some(send) = send.get() {
@@ -56,7 +55,7 @@ impl Lost {
         }
     }
 
-    /// Says whom to tell, before anything is attached.
+    /// Sets the receiver. This must happen before any topic is attached.
     pub(crate) fn set(&self, send: impl Fn(Msg) + Send + Sync + 'static) {
         self.0.get_or_init(|| Box::new(send));
     }

@@ -1,4 +1,4 @@
-//! What a session begins with.
+//! The initial state of a session.
 
 use std::time::Duration;
 
@@ -8,7 +8,6 @@ use crate::auth::Principal;
 use crate::presence::Memberships;
 use crate::session::attach::{AttachRequest, Attached};
 
-/// See the module.
 pub(crate) struct Opening {
     pub(crate) transport: &'static str,
     pub(crate) principal: Principal,
@@ -19,15 +18,15 @@ pub(crate) struct Opening {
     pub(crate) cursors: bool,
     /// True if the client can send commands.
     pub(crate) interactive: bool,
-    /// False: `hello` has to come first.
+    /// False if the first command must be `hello`.
     pub(crate) open: bool,
-    /// Of a WebSocket's URL: where topics go on that are subscribed later.
+    /// The positions for topics that an interactive session subscribes to later.
     pub(crate) cursor: Option<Cursor>,
-    /// Topics that have their answers.
+    /// The topics that are already attached.
     pub(crate) attached: Vec<Attached>,
-    /// Topics of a WebSocket's URL: what refuses one of them ends the session.
+    /// The topics that the actor must attach. The session ends if one of them is refused.
     pub(crate) requests: Vec<AttachRequest>,
-    /// Topics that its request has joined.
+    /// The topics that are already joined.
     pub(crate) memberships: Option<Box<Memberships>>,
 }
 

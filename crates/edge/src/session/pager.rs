@@ -1,4 +1,4 @@
-//! The page a session's pump is waiting for: at most one at a time.
+//! Reads pages of history for a session's pump, one at a time.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -14,25 +14,25 @@ use futures_util::future::BoxFuture;
 
 use crate::relay::reading::Reading;
 
-/// Pause before a page is asked for again that had nothing new.
-const PAUSE: Duration = Duration::from_millis(200);
+/// The delay before a page that had nothing new is requested again.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// Which page.
+/// The page that a subscription needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Want {
+pub(crate) struct PageWanted {
     pub(crate) sub: u64,
     pub(crate) topic: TopicName,
     pub(crate) after: Position,
-    /// Only the leader may answer.
+    /// True if only the leader may respond.
     pub(crate) leader: bool,
-    /// The last one had nothing new, or failed.
+    /// True if the last page had nothing new, or failed.
     pub(crate) pause: bool,
 }
 
-/// A page and what it was asked for.
-pub(crate) type Fetched = (Want, Result<Page, Refusal>);
+/// A request and its result.
+pub(crate) type Fetched = (PageWanted, Result<Page, Refusal>);
 
-/// The pump's request for a page.
+/// Holds the request in flight.
 pub(crate) struct Pager {
     reading: Arc<Reading>,
     clock: Arc<dyn Clock>,
@@ -48,15 +48,15 @@ impl Pager {
         }
     }
 
-    /// Asks for a page; false if another is on its way.
-    pub(crate) fn start(&mut self, want: Want) -> bool {
+    /// Requests a page. Returns false if another request is in flight.
+    pub(crate) fn start(&mut self, want: PageWanted) -> bool {
         if self.running.is_some() {
             return false;
         }
         let (reading, clock) = (self.reading.clone(), self.clock.clone());
         let page = async move {
             if want.pause {
-                clock.sleep(PAUSE).await;
+                clock.sleep(RETRY_DELAY).await;
             }
             let result = reading.page(&want.topic, want.after, want.leader).await;
             (want, result)
@@ -65,7 +65,7 @@ impl Pager {
         true
     }
 
-    /// The page, once it is there. Pending too if none was asked for.
+    /// Polls for the page. Also returns `Pending` if none was requested.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Fetched> {
         let Some(running) = &mut self.running else {
             return Poll::Pending;

@@ -1,5 +1,5 @@
-//! All sessions of this edge: who may open one, who is told when the node leaves, and what they
-//! share (relays, reading, the wheel that says when something is due).
+//! The registry of this edge's sessions. It admits and opens them, runs their timers, and
+//! disconnects them when the node drains.
 
 mod roster;
 
@@ -34,11 +34,11 @@ use crate::state::{EdgeState, leaving};
 
 pub use roster::Roster;
 
-/// Sessions are looked at once a second, a slot at a time.
+/// The sessions are divided into this many slots, each of which is checked once a second.
 const SLOTS: usize = 16;
-const TURN: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The readers' side of an edge. Cheap to clone.
+/// All sessions of an edge, and the services that they share. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Sessions {
     pub(crate) state: Arc<EdgeState>,
@@ -63,7 +63,7 @@ struct Row {
 }
 
 impl Sessions {
-    /// Starts the relays, their supervisor and the wheel, on the node's tracker.
+    /// Starts the relays and the registry's tasks on the node's tracker.
     pub(crate) async fn start(state: Arc<EdgeState>) -> Result<Self, SpawnErr> {
         let reading = Reading::new(state.clone());
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
@@ -75,7 +75,7 @@ impl Sessions {
             state: Arc::clone(&state),
             relays,
             reading,
-            crowd: Arc::new(SessionCounts::new(limits.per_address, limits.per_subject)),
+            counts: Arc::new(SessionCounts::new(limits.per_address, limits.per_subject)),
         };
         let shared = Shared {
             common,
@@ -89,9 +89,9 @@ impl Sessions {
             shared: Arc::new(shared),
         };
         let tracker = sessions.state.deps.tracker.clone();
-        tracker.spawn(sessions.clone().turn(relay_supervisor));
-        tracker.spawn(sessions.clone().leave());
-        tracker.spawn(sessions.clone().look_again());
+        tracker.spawn(sessions.clone().run_timers(relay_supervisor));
+        tracker.spawn(sessions.clone().disconnect_on_drain());
+        tracker.spawn(sessions.clone().recheck_rights());
         Ok(sessions)
     }
 
@@ -104,7 +104,7 @@ impl Sessions {
         &self.shared.common.relays
     }
 
-    /// Of long polls.
+    /// Returns the waits that long polls share.
     pub(crate) fn waits(&self) -> &Waits {
         &self.shared.waits
     }
@@ -113,7 +113,7 @@ impl Sessions {
         &self.shared.common.reading
     }
 
-    /// Number of sessions.
+    /// Returns the number of sessions.
     pub(crate) fn count(&self) -> usize {
         self.shared.slots.iter().map(|slot| slot.lock().len()).sum()
     }
@@ -131,8 +131,8 @@ impl Sessions {
         if self.state.deps.pressure.is_high() {
             return Err(no_memory());
         }
-        let Common { crowd, .. } = self.common();
-        let places = (crowd.of_address(client)?, crowd.of_subject(subject)?);
+        let Common { counts, .. } = self.common();
+        let places = (counts.of_address(client)?, counts.of_subject(subject)?);
         let admission = self.shared.permits.clone().try_acquire_owned();
         let taken = |permit| Admission::new(permit, places, self.state.deps.metrics.clone());
         admission.map(taken).map_err(|_| {
@@ -145,8 +145,8 @@ impl Sessions {
         Pager::new(self.reading().clone(), self.state.deps.clock.clone())
     }
 
-    /// Opens a session: from here on it is on the list, until its guard is dropped. `cursor`: the positions that
-    /// were presented.
+    /// Opens a session, which stays registered until its [`Registration`] is dropped. `cursor`
+    /// holds the client's positions.
     pub(super) fn open<W: Wire>(
         &self,
         mut admission: Admission,
@@ -157,7 +157,7 @@ impl Sessions {
         let stats = Arc::new(SessionStats::new(&self.state.deps, &opening));
         stats.keep(admission.take_subject());
         let lost = Lost::default();
-        let delivery = Delivery::new(wire, cursor, &self.state, lost.teller());
+        let delivery = Delivery::new(wire, cursor, &self.state, lost.callback());
         let output: Arc<dyn SessionOutput> = delivery.clone();
         let id = self.shared.next.fetch_add(1, Ordering::Relaxed);
         let args = Args {
@@ -174,11 +174,12 @@ impl Sessions {
             stats,
         };
         self.shared.slots[slot(id)].lock().insert(id, row.clone());
-        // Whoever was let in just before the node began to leave may be on no list of `leave`.
+        // A session that was admitted just before the drain began may be missing from the drain's
+        // list.
         if self.state.is_draining() {
             row.actor.send(Msg::End(leaving().retry_after(500)));
         }
-        // Nor is one looked at whose credential was taken back just before.
+        // Likewise, its credential may have been revoked just before it was registered.
         if row.stats.subject().is_some() {
             row.actor.send(Msg::Tick);
         }
@@ -191,14 +192,14 @@ impl Sessions {
         (delivery, registration)
     }
 
-    /// The wheel: each slot once a second. And what relays have to look at.
-    async fn turn(self, relay_supervisor: ActorRef<()>) {
+    /// Checks the timers of each slot once a second, and sweeps the relays.
+    async fn run_timers(self, relay_supervisor: ActorRef<()>) {
         let deps = self.state.deps.clone();
         let mut at = 0;
-        let mut behind = Behind::default();
+        let mut behind = LagCounter::default();
         let stall = self.state.config.sessions.write_stall;
         loop {
-            let step = deps.clock.sleep(TURN / SLOTS as u32);
+            let step = deps.clock.sleep(TICK_INTERVAL / SLOTS as u32);
             tokio::select! {
                 biased;
                 () = deps.stop.cancelled() => break,
@@ -206,10 +207,9 @@ impl Sessions {
             }
             let (now, wall_ms) = (deps.clock.now(), deps.clock.wall_ms());
             for row in self.shared.slots[at].lock().values() {
-                behind.look(row.output.lag());
+                behind.add(row.output.lag());
                 let due = row.stats.may_be_due(now, wall_ms, stall, &*row.output);
                 if due && !row.stats.ticked.swap(true, Ordering::AcqRel) {
-                    // A session whose actor is gone is on its way out.
                     row.actor.send(Msg::Tick);
                 }
             }
@@ -224,9 +224,9 @@ impl Sessions {
         relay_supervisor.stop(None);
     }
 
-    /// Has every session look whether its rights still hold, spread over a second, whenever an API key or a
-    /// subject may have been revoked, or a signing key withdrawn.
-    async fn look_again(self) {
+    /// Makes every session check its rights, spread over a second, whenever an API key or a subject
+    /// may have been revoked, or a signing key withdrawn.
+    async fn recheck_rights(self) {
         let deps = self.state.deps.clone();
         let mut withdrawals = self.state.access.withdrawals();
         loop {
@@ -238,21 +238,20 @@ impl Sessions {
             for slot in self.shared.slots.iter() {
                 for row in slot.lock().values() {
                     if !row.stats.ticked.swap(true, Ordering::AcqRel) {
-                        // A session whose actor is gone is on its way out.
                         row.actor.send(Msg::Tick);
                     }
                 }
                 tokio::select! {
                     biased;
                     () = deps.stop.cancelled() => return,
-                    () = deps.clock.sleep(TURN / SLOTS as u32) => {}
+                    () = deps.clock.sleep(TICK_INTERVAL / SLOTS as u32) => {}
                 }
             }
         }
     }
 
-    /// When the node leaves: every session is told, spread over the time there is.
-    async fn leave(self) {
+    /// When the node drains, disconnects each session at a random time within the given period.
+    async fn disconnect_on_drain(self) {
         let deps = self.state.deps.clone();
         let mut draining = self.state.draining.clone();
         let drain = tokio::select! {
@@ -269,10 +268,10 @@ impl Sessions {
                 rows.push((deps.rng.below(1 << 32), row.clone()));
             }
         }
-        rows.sort_by_key(|(chance, _)| *chance);
+        rows.sort_by_key(|(random, _)| *random);
         let begin = deps.clock.now();
-        for (chance, row) in rows {
-            let share = chance as f64 / (1_u64 << 32) as f64;
+        for (random, row) in rows {
+            let share = random as f64 / (1_u64 << 32) as f64;
             tokio::select! {
                 biased;
                 () = deps.stop.cancelled() => return,
@@ -289,29 +288,29 @@ fn slot(id: u64) -> usize {
     usize::try_from(id % SLOTS as u64).unwrap_or(0)
 }
 
-/// How many of the sessions that were looked at lack messages.
+/// Counts the sessions that lag behind their topics.
 #[derive(Default)]
-struct Behind {
+struct LagCounter {
     count: u64,
-    /// Most that one of them lacks.
+    /// The largest lag, in messages.
     furthest: u64,
 }
 
-impl Behind {
-    /// A session lacks so many.
-    fn look(&mut self, lag: u64) {
+impl LagCounter {
+    /// Adds one session.
+    fn add(&mut self, lag: u64) {
         self.count += u64::from(lag > 0);
         self.furthest = self.furthest.max(lag);
     }
 
-    /// All were looked at.
+    /// Publishes the result once all sessions have been added.
     fn note(self, metrics: &Metrics) {
         metrics.behind.set(self.count);
         metrics.furthest_behind.set(self.furthest);
     }
 }
 
-/// A session's place on the list. Dropping it ends the session, whatever it was doing.
+/// A session's entry in the registry. Dropping it ends the session, whatever it was doing.
 pub(crate) struct Registration {
     sessions: Sessions,
     id: u64,
@@ -320,12 +319,10 @@ pub(crate) struct Registration {
 }
 
 impl Registration {
-    /// The session's actor.
     pub(crate) fn actor(&self) -> &SessionRef {
         &self.row.actor
     }
 
-    /// What its connection and its actor share.
     pub(crate) fn stats(&self) -> &Arc<SessionStats> {
         &self.row.stats
     }

@@ -1,4 +1,4 @@
-//! What a subscription reads, and how what it reads gets to the wire.
+//! The source of a subscription's messages, and the sink that passes them to the wire.
 
 use std::sync::Arc;
 
@@ -8,16 +8,15 @@ use fanfare_core::relay::{Follow, Next, Span};
 use fanfare_core::subscription::Sink;
 use fanfare_host::Counter;
 
-use super::held::few;
+use super::backpressure::throttled_range;
 use super::wire::{Target, Wire};
 use crate::metrics::Metrics;
 use crate::relay::{EdgeRun, Lease};
 
-/// What a subscription reads.
 pub(crate) enum Source {
-    /// The topic's tail, on and on.
+    /// The topic's relay, without an end.
     Relay(Lease),
-    /// Pages up to a head that is known: a short poll.
+    /// Pages of history up to a known head, for a short poll.
     UpTo(Position),
 }
 
@@ -38,23 +37,23 @@ impl Follow<Arc<EdgeRun>> for Source {
     }
 }
 
-/// What one session and the whole edge count.
+/// The counters of one session and of the whole edge.
 pub(crate) struct Counts {
-    /// Messages delivered to this session.
+    /// The messages delivered to this session.
     pub(crate) delivered: Counter,
     pub(crate) metrics: Arc<Metrics>,
-    /// Bytes that may wait for all slow sessions.
+    /// The limit on the total bytes queued for slow sessions.
     pub(crate) waiting: u64,
 }
 
 impl Counts {
-    /// True if no more should wait for slow sessions.
+    /// Returns true if that limit has been reached.
     fn is_full(&self) -> bool {
         self.metrics.waiting.get() >= self.waiting
     }
 }
 
-/// Takes items of one subscription to the wire.
+/// Passes the items of one subscription to the wire, and advances the cursor.
 pub(super) struct WireSink<'a, W> {
     pub(super) wire: &'a mut W,
     pub(super) target: Target<'a>,
@@ -65,7 +64,7 @@ impl<W: Wire> Sink<Arc<EdgeRun>> for WireSink<'_, W> {
     fn run(&mut self, span: &Span, run: &Arc<EdgeRun>, skip: u32) -> u32 {
         let range = match self.counts.is_full() {
             false => skip..span.count,
-            true => few(self.wire, span, run, skip),
+            true => throttled_range(self.wire, span, run, skip),
         };
         if range.is_empty() {
             self.counts.metrics.held_back.inc();

@@ -1,4 +1,4 @@
-//! What a session's connection, its actor and the wheel share.
+//! The state that a session's transport, its actor and the registry share.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,46 +13,44 @@ use tokio::sync::Notify;
 use super::opening::{Opening, millis};
 use crate::auth::client::{Client, agent_of};
 use crate::config::EdgeDeps;
-use crate::limits::admission::OfSubject;
+use crate::limits::admission::SubjectSlot;
 use crate::metrics::Metrics;
 use crate::publish::publishers::PublisherId;
 use crate::session::delivery::SessionOutput;
 
-/// A session whose client takes nothing is looked at so often: within the time that an answer may take beyond a
-/// heartbeat, since that only runs while the client could answer.
-const STUCK: Duration = Duration::from_secs(5);
+/// How often a session whose client reads nothing is checked. This must be within the grace period
+/// of a heartbeat, which runs only while the client is able to respond.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What a session's connection, its actor and the wheel share.
 pub(crate) struct SessionStats {
-    /// True on a WebSocket: its client asks, and hears of topics that end.
+    /// True if the client can send commands, and is notified when a single topic ends.
     pub(crate) interactive: bool,
-    /// `hello` came, or was not needed.
+    /// True once `hello` has arrived, or if it is not needed.
     pub(crate) open: AtomicBool,
-    /// A tick is in the actor's mailbox.
+    /// True while a tick is in the actor's mailbox.
     pub(crate) ticked: AtomicBool,
-    /// When its actor was last told to look.
-    looked_ms: AtomicU64,
-    /// The last word was said: the connection ends within a moment.
+    /// When the last tick was due.
+    last_tick_ms: AtomicU64,
+    /// Notified once the final event has been queued.
     pub(crate) ended: Notify,
-    /// Topics that were resumed without a gap.
+    /// The number of topics that were resumed without a gap.
     pub(crate) resumed: AtomicU64,
     pub(super) transport: &'static str,
     pub(super) client: Client,
     pub(super) opened: Duration,
-    /// Who it is, once that is known, and its place if it became known later.
+    /// The authenticated subject, and the session's slot among those of that subject.
     subject: Mutex<Option<Arc<str>>>,
-    place: Mutex<OfSubject>,
+    place: Mutex<SubjectSlot>,
     labels: Mutex<Labels>,
     heartbeat_ms: AtomicU64,
-    /// ms of the clock when the client was last heard.
-    heard_ms: AtomicU64,
-    /// Wall clock at which its rights end; `u64::MAX`: never.
+    /// When the client last sent something, by the monotonic clock.
+    last_activity_ms: AtomicU64,
+    /// The wall-clock time at which the rights expire, or `u64::MAX` for never.
     expires_ms: AtomicU64,
-    /// It is let in only because the node is open.
     anonymous: AnonymousSessionGuard,
 }
 
-/// What operators see of a session, and nothing else depends on.
+/// Information that only operators use.
 #[derive(Default)]
 struct Labels {
     name: Option<Arc<str>>,
@@ -60,7 +58,6 @@ struct Labels {
 }
 
 impl SessionStats {
-    /// Of a session that is about to open.
     pub(super) fn new(deps: &EdgeDeps, opening: &Opening) -> Self {
         let now = deps.clock.now();
         let rights = &opening.principal.rights;
@@ -68,11 +65,11 @@ impl SessionStats {
             interactive: opening.interactive,
             open: AtomicBool::new(opening.open),
             ticked: AtomicBool::new(false),
-            looked_ms: AtomicU64::new(0),
+            last_tick_ms: AtomicU64::new(0),
             ended: Notify::new(),
             resumed: AtomicU64::new(0),
             heartbeat_ms: AtomicU64::new(millis(opening.heartbeat)),
-            heard_ms: AtomicU64::new(millis(now)),
+            last_activity_ms: AtomicU64::new(millis(now)),
             expires_ms: AtomicU64::new(rights.expires_ms.unwrap_or(u64::MAX)),
             anonymous: AnonymousSessionGuard::new(deps.metrics.clone()),
             transport: opening.transport,
@@ -90,7 +87,7 @@ impl SessionStats {
         }
     }
 
-    /// Whose session it is from now on, and for how long.
+    /// Updates the subject and the expiry.
     pub(crate) fn set_rights(&self, rights: &Rights) {
         self.subject.lock().clone_from(&rights.subject);
         let end = rights.expires_ms.unwrap_or(u64::MAX);
@@ -100,13 +97,13 @@ impl SessionStats {
         }
     }
 
-    /// Keeps a place of its subject for as long as it lives.
-    pub(crate) fn keep(&self, place: OfSubject) {
+    /// Holds a slot of the subject for the lifetime of the session.
+    pub(crate) fn keep(&self, place: SubjectSlot) {
         *self.place.lock() = place;
     }
 
-    /// Only an open node has this session.
-    pub(crate) fn is_let_in(&self) {
+    /// Records that the session is allowed only because of `insecure_open`.
+    pub(crate) fn count_as_open(&self) {
         self.anonymous.set(true);
     }
 
@@ -114,7 +111,7 @@ impl SessionStats {
         &self.client
     }
 
-    /// Whose session it is, as far as it is known.
+    /// Returns the identity under which the session's publishes are counted.
     pub(crate) fn who(&self) -> PublisherId {
         let mut client = self.client.clone();
         client.name = self.name();
@@ -124,7 +121,7 @@ impl SessionStats {
         }
     }
 
-    /// The name that the application gave it.
+    /// Returns the name that the application gave the session.
     pub(super) fn name(&self) -> Option<Arc<str>> {
         self.labels.lock().name.clone()
     }
@@ -136,7 +133,7 @@ impl SessionStats {
         }
     }
 
-    /// The topics that it has joined.
+    /// Returns the joined topics.
     pub(super) fn joins(&self) -> Vec<TopicName> {
         self.labels.lock().joins.to_vec()
     }
@@ -154,28 +151,28 @@ impl SessionStats {
             .store(millis(heartbeat), Ordering::Relaxed);
     }
 
-    /// Something came from the client.
+    /// Records that the client has sent something.
     pub(crate) fn record_activity(&self, now: Duration) {
-        self.heard_ms.store(millis(now), Ordering::Relaxed);
+        self.last_activity_ms.store(millis(now), Ordering::Relaxed);
     }
 
-    /// For how long nothing came from the client; `None`: its transport only takes.
+    /// Returns how long the client has been silent, or `None` if its transport is one-way.
     pub(super) fn quiet(&self, now: Duration) -> Option<Duration> {
-        let heard = Duration::from_millis(self.heard_ms.load(Ordering::Relaxed));
+        let heard = Duration::from_millis(self.last_activity_ms.load(Ordering::Relaxed));
         self.interactive.then(|| now.saturating_sub(heard))
     }
 
-    /// When the session last heard and said something.
+    /// Returns when the session last received and sent something.
     pub(crate) fn pulse(&self, output: &dyn SessionOutput) -> Pulse {
-        let heard = Duration::from_millis(self.heard_ms.load(Ordering::Relaxed));
+        let heard = Duration::from_millis(self.last_activity_ms.load(Ordering::Relaxed));
         Pulse {
             heard: self.interactive.then_some(heard),
             ..output.pulse()
         }
     }
 
-    /// True if the actor has to look: what is due exactly is for it to say. `stall`: how long a client may take
-    /// nothing.
+    /// Returns true if the actor needs a tick. The actor decides exactly what is due. `stall` is
+    /// how long a client may read nothing.
     pub(super) fn may_be_due(
         &self,
         now: Duration,
@@ -186,32 +183,33 @@ impl SessionStats {
         let pulse = self.pulse(output);
         let since = |then: Duration| now.saturating_sub(then);
         let heartbeat = Duration::from_millis(self.heartbeat_ms.load(Ordering::Relaxed));
-        let looked = Duration::from_millis(self.looked_ms.load(Ordering::Relaxed));
+        let looked = Duration::from_millis(self.last_tick_ms.load(Ordering::Relaxed));
         let late = |then: Duration| since(then) >= heartbeat;
         let due = match pulse.stuck {
-            // There is nothing to ask of it. Thousands may be so.
-            Some(then) => since(then) >= stall || since(looked) >= STUCK,
+            // Heartbeats are pointless for a stalled client, and there may be thousands of those.
+            Some(then) => since(then) >= stall || since(looked) >= STALL_CHECK_INTERVAL,
             None => late(pulse.sent) || pulse.heard.is_some_and(late),
         };
         let due = due
             || !self.open.load(Ordering::Relaxed)
             || wall_ms >= self.expires_ms.load(Ordering::Relaxed);
         if due {
-            self.looked_ms.store(millis(now), Ordering::Relaxed);
+            self.last_tick_ms.store(millis(now), Ordering::Relaxed);
         }
         due
     }
 }
 
-/// Whether only an open node has a session: who will be refused once it is closed. It counts until nobody holds this
-/// any more: a session's actor may still be at work when its connection is gone.
+/// Counts a session that would be refused without `insecure_open`.
+///
+/// The count is released on drop, because the actor may still be running after its connection is
+/// gone.
 struct AnonymousSessionGuard {
     now: AtomicBool,
     metrics: Arc<Metrics>,
 }
 
 impl AnonymousSessionGuard {
-    /// Of a session that is none yet.
     fn new(metrics: Arc<Metrics>) -> Self {
         let now = AtomicBool::new(false);
         Self { now, metrics }
@@ -242,7 +240,7 @@ mod tests {
         let session = Arc::new(AnonymousSessionGuard::new(metrics.clone()));
         let actor = session.clone();
         drop(session);
-        // A `subscribe` that was on its way when the connection went.
+        // A `subscribe` was still in the mailbox when the connection closed.
         actor.set(true);
         actor.set(true);
         assert_eq!(metrics.open_sessions.get(), 1);

@@ -1,16 +1,22 @@
-//! A cluster in memory for tests of readers: core's shard and its leader's end of attachments,
-//! without a log. All nodes see one state; who leads it, and what links lose, is a test's word.
+//! A cluster in memory that uses the real shards and attachments of `core`, without a log.
+//!
+//! All nodes share one state. The test decides which node leads, how it responds, and what the
+//! links lose.
 
+mod admin;
+mod delivery;
 mod node;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use fanfare_core::attach::{LinkId, Listener, Listeners, Notice, Outbox};
 use fanfare_core::code::Code;
 use fanfare_core::gap::{Page, Resumed, Since};
 use fanfare_core::id::{NodeId, ShardId, Term};
+use fanfare_core::leader::verdict;
 use fanfare_core::link::{
     Attach, EdgeMessage, Ended, LeaderMessage, PageRequest, PublishAnswer, PublishRequest,
     ReadError, Redirect, ResumeRequest, Verdict,
@@ -18,10 +24,10 @@ use fanfare_core::link::{
 use fanfare_core::message::{Ack, Content, Draft, Meta};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
-use fanfare_core::receipt::{Reached, Receipt, Refusal};
-use fanfare_core::rule::{Class, RuleTable};
+use fanfare_core::receipt::{Receipt, Refusal};
+use fanfare_core::rule::{Class, RuleLayer, RuleTable};
 use fanfare_core::shard::{
-    At, Batch, Command, DraftOutcome, Effects, Entry, Outcome, RuleChange, Secret, Shard, Toll,
+    At, Batch, Command, Effects, Entry, Outcome, RuleChange, Secret, Shard, Toll,
 };
 use fanfare_host::Tasks;
 use fanfare_rpc::peer::{Peer, Peers};
@@ -32,33 +38,58 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use crate::testing::NODES;
-
 use node::FakeNode;
 
-/// What a test does with the cluster. Clones share it.
+pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+/// How the leader handles publishes and topic commands.
+#[derive(Clone, Debug, Default)]
+pub enum LeaderBehavior {
+    #[default]
+    Serve,
+    /// Applies them, but never responds.
+    ApplySilently,
+    /// Neither places messages nor responds.
+    Ignore,
+    Refuse(Refusal),
+}
+
+/// A handle to the cluster. Clones share the same cluster.
 #[derive(Clone)]
 pub struct FakeCluster(Arc<Mutex<Inner>>);
 
+#[derive(Default)]
 struct Inner {
     shards: BTreeMap<ShardId, Shard>,
     index: u64,
     lead: Redirect,
+    behavior: LeaderBehavior,
+    /// The payloads of each topic, in the order in which they were placed.
+    placed: BTreeMap<TopicName, Vec<Bytes>>,
+    /// The topics that were created by a command.
+    topics: BTreeMap<TopicName, RuleLayer>,
     listeners: BTreeMap<TopicName, Listeners>,
     links: BTreeMap<LinkId, Link>,
     next_link: u64,
-    /// Runs that are lost on their way.
+    /// Cancelled to break the current links, or to silence them.
+    cut: CancellationToken,
+    hush: CancellationToken,
+    /// The number of runs that are still to be dropped, and of those that were.
     lose: usize,
     lost: usize,
-    /// Attachments that were asked for, by topic.
+    /// The requested attachments, with their nodes and positions.
     asked: Vec<(NodeId, TopicName, Option<Position>)>,
-    stands: usize,
+    resumes: usize,
     pages: usize,
-    /// Nodes that say nothing to readers.
+    /// The number of messages that have arrived over publish links.
+    received: usize,
+    /// The age of the last idempotency key.
+    key_age: Duration,
+    /// The nodes that do not respond to resume requests and leader searches.
     mute: Vec<NodeId>,
-    /// Who answers for a topic's resume answer fails at it so many times more, a little later.
+    /// The number of resume requests that are still to panic.
     crashes: usize,
-    /// Topics whose attachments get no answer.
+    /// The topics whose attachments get no response.
     ignored: Vec<TopicName>,
     tracker: Tasks,
 }
@@ -67,31 +98,17 @@ struct Link {
     node: NodeId,
     outbox: Outbox,
     news: Arc<Notify>,
-    cut: CancellationToken,
-    hush: CancellationToken,
 }
 
 impl FakeCluster {
     pub(super) fn new() -> Self {
         let mut inner = Inner {
             shards: (0..2).map(|id| (ShardId(id), Shard::new(2))).collect(),
-            index: 0,
             lead: Redirect {
                 leader: Some(NODES[0]),
                 term: Term(1),
             },
-            listeners: BTreeMap::new(),
-            links: BTreeMap::new(),
-            next_link: 0,
-            lose: 0,
-            lost: 0,
-            asked: Vec::new(),
-            stands: 0,
-            pages: 0,
-            mute: Vec::new(),
-            crashes: 0,
-            ignored: Vec::new(),
-            tracker: Tasks::default(),
+            ..Inner::default()
         };
         for shard in [ShardId(0), ShardId(1)] {
             let begin = Command::Begin {
@@ -108,22 +125,22 @@ impl FakeCluster {
         act(&mut self.0.lock())
     }
 
-    /// Places one message; returns its position.
+    /// Places one message, and returns its position.
     pub fn publish(&self, topic: &str, payload: &str) -> Position {
         self.publish_all(topic, &[payload])
     }
 
-    /// Places messages as one batch; returns the last position.
+    /// Places messages as one batch, and returns the last position.
     pub fn publish_all(&self, topic: &str, payloads: &[&str]) -> Position {
         self.publish_as(topic, "text/plain", payloads)
     }
 
-    /// Places messages of a type as one batch; returns the last position.
+    /// Places messages of a type as one batch, and returns the last position.
     pub fn publish_as(&self, topic: &str, kind: &str, payloads: &[&str]) -> Position {
         let draft = |payload: &&str| Draft {
             topic: topic.parse().unwrap(),
             content: Content {
-                payload: bytes::Bytes::copy_from_slice(payload.as_bytes()),
+                payload: Bytes::copy_from_slice(payload.as_bytes()),
                 meta: Arc::new(Meta {
                     content_type: kind.parse().unwrap(),
                     ..Meta::default()
@@ -135,7 +152,10 @@ impl FakeCluster {
             expect: None,
         };
         let drafts = payloads.iter().map(draft).collect();
-        self.with(|inner| inner.place(drafts))
+        let Verdict::Placed(receipt) = self.with(|inner| inner.place(drafts)) else {
+            panic!("the messages were not placed")
+        };
+        receipt.position.unwrap()
     }
 
     /// Applies a command to the shard of a topic.
@@ -144,7 +164,7 @@ impl FakeCluster {
         self.with(|inner| inner.apply(shard, command));
     }
 
-    /// An hour of running time passes.
+    /// Advances the shards' running time by an hour.
     pub fn pass_an_hour(&self) {
         for shard in [ShardId(0), ShardId(1)] {
             self.with(|inner| inner.later(shard, 3_600_000, Command::Tick));
@@ -168,11 +188,11 @@ impl FakeCluster {
         for shard in [ShardId(0), ShardId(1)] {
             self.with(|inner| inner.apply(shard, Command::SetRules(table.clone())));
         }
-        // Edges learn of it when they attach again.
+        // Edges receive the new rules when they attach again.
         self.with(|inner| inner.end_all(&Ended::StreamEnded));
     }
 
-    /// Another node leads from now on; the old one sends its edges there. `None`: nobody.
+    /// Changes the leader of all shards. The old leader redirects its edges.
     pub fn elect(&self, leader: Option<NodeId>) {
         self.with(|inner| {
             inner.lead = Redirect {
@@ -183,7 +203,7 @@ impl FakeCluster {
         });
     }
 
-    /// Another node leads from now on, and the old one does not hear of it.
+    /// Changes the leader without the old one noticing.
     pub fn usurp(&self, leader: NodeId) -> Redirect {
         self.with(|inner| {
             inner.lead = Redirect {
@@ -194,37 +214,60 @@ impl FakeCluster {
         })
     }
 
-    /// Breaks all delivery links.
+    /// Sets how the leader handles publishes and topic commands.
+    pub fn set_behavior(&self, behavior: LeaderBehavior) {
+        self.with(|inner| inner.behavior = behavior);
+    }
+
+    /// Returns the payloads of a topic, in order.
+    pub fn placed(&self, topic: &str) -> Vec<String> {
+        let topic: TopicName = topic.parse().unwrap();
+        let payloads = self.with(|inner| inner.placed.get(&topic).cloned());
+        let text = |payload: Bytes| String::from_utf8_lossy(&payload).into_owned();
+        payloads.into_iter().flatten().map(text).collect()
+    }
+
+    /// Returns the number of messages that have arrived over publish links.
+    pub fn received(&self) -> usize {
+        self.with(|inner| inner.received)
+    }
+
+    /// Returns the age that the last idempotency key arrived with.
+    pub fn key_age(&self) -> Duration {
+        self.with(|inner| inner.key_age)
+    }
+
+    /// Breaks all current links.
     pub fn cut(&self) {
-        self.with(|inner| inner.links.values().for_each(|link| link.cut.cancel()));
+        self.with(|inner| std::mem::take(&mut inner.cut).cancel());
     }
 
-    /// On the links that are there now nothing is said or heard any more, and none of them ends.
+    /// Silences all current links in both directions, without closing them.
     pub fn hush(&self) {
-        self.with(|inner| inner.links.values().for_each(|link| link.hush.cancel()));
+        self.with(|inner| std::mem::take(&mut inner.hush).cancel());
     }
 
-    /// So many runs get lost on their way.
+    /// Drops the next `count` runs in transit.
     pub fn lose_runs(&self, count: usize) {
         self.with(|inner| inner.lose = count);
     }
 
-    /// How many runs were lost.
+    /// Returns the number of dropped runs.
     pub fn lost(&self) -> usize {
         self.with(|inner| inner.lost)
     }
 
-    /// A node says nothing to readers any more.
+    /// Makes a node stop responding to resume requests and leader searches.
     pub fn mute(&self, node: NodeId) {
         self.with(|inner| inner.mute.push(node));
     }
 
-    /// The next question for a resume answer ends in a panic of whoever asks.
+    /// Makes the next resume request panic in its caller's task.
     pub fn crash(&self) {
         self.with(|inner| inner.crashes += 1);
     }
 
-    /// Attachments of a topic get no answer any more.
+    /// Stops responding to the attachments of a topic.
     pub fn ignore(&self, topic: &str) {
         self.with(|inner| inner.ignored.push(topic.parse().unwrap()));
     }
@@ -233,14 +276,14 @@ impl FakeCluster {
         self.with(|inner| inner.listeners.values().map(Listeners::len).sum())
     }
 
-    /// Attachments that were asked for: where, and from which position.
+    /// Returns the requested attachments, with their nodes and positions.
     pub fn asked(&self) -> Vec<(NodeId, TopicName, Option<Position>)> {
         self.with(|inner| inner.asked.clone())
     }
 
-    /// How many resume answers, and how many pages, were asked for.
+    /// Returns the number of resume requests and of page requests.
     pub fn reads(&self) -> (usize, usize) {
-        self.with(|inner| (inner.stands, inner.pages))
+        self.with(|inner| (inner.resumes, inner.pages))
     }
 }
 
@@ -271,6 +314,13 @@ impl Inner {
     fn pass_on(&mut self, effects: Effects) {
         let mut notices = Vec::new();
         for (topic, messages) in effects.placed {
+            let payloads = messages
+                .iter()
+                .map(|message| message.content.payload.clone());
+            self.placed
+                .entry(topic.clone())
+                .or_default()
+                .extend(payloads);
             if let Some(listeners) = self.listeners.get_mut(&topic) {
                 notices.extend(listeners.offer(&messages));
             }
@@ -280,112 +330,20 @@ impl Inner {
                 notices.extend(listeners.end_all(&Ended::StreamEnded));
             }
         }
-        self.tell(notices);
+        self.send(notices);
     }
 
-    fn place(&mut self, drafts: Vec<Draft>) -> Position {
-        let shard = drafts[0].topic.shard(2);
+    /// Places messages of one topic as a batch, and returns the verdict on the last one.
+    fn place(&mut self, drafts: Vec<Draft>) -> Verdict {
+        let topic = drafts[0].topic.clone();
         let batch = Batch {
             wall_ms: 1_772_360_130_123,
             drafts,
         };
-        let Outcome::Placed(outcomes) = self.apply(shard, Command::Place(batch)) else {
-            panic!("a batch ends in fates")
+        let Outcome::Placed(outcomes) = self.apply(topic.shard(2), Command::Place(batch)) else {
+            panic!("a batch has one outcome for each message")
         };
-        match outcomes.last() {
-            Some(DraftOutcome::Placed { position, .. }) => *position,
-            other => panic!("not placed: {other:?}"),
-        }
-    }
-
-    /// Ends all attachments.
-    fn end_all(&mut self, why: &Ended) {
-        let all = self.listeners.values_mut();
-        let notices = all.flat_map(|listeners| listeners.end_all(why)).collect();
-        self.tell(notices);
-    }
-
-    fn tell(&mut self, notices: Vec<Notice>) {
-        for one in notices {
-            let (Notice::Run(who, _) | Notice::Ended(who, _)) = &one;
-            let who = *who;
-            let Some(link) = self.links.get_mut(&who.link) else {
-                continue;
-            };
-            match one {
-                Notice::Run(_, run) => {
-                    let _over = link.outbox.run(who.id, run, Duration::ZERO);
-                }
-                Notice::Ended(_, why) => link.outbox.end(who.id, why),
-            }
-            link.news.notify_one();
-        }
-    }
-
-    fn hear(&mut self, link: LinkId, messages: EdgeMessage) {
-        let node = self.links[&link].node;
-        match messages {
-            EdgeMessage::Attach(requests) => {
-                for Attach {
-                    id,
-                    shard,
-                    topic,
-                    after,
-                } in requests
-                {
-                    self.asked.push((node, topic.clone(), after));
-                    if self.ignored.contains(&topic) {
-                        continue;
-                    }
-                    let outbox_of =
-                        |links: &mut BTreeMap<LinkId, Link>| links.remove(&link).unwrap();
-                    let mut row = outbox_of(&mut self.links);
-                    if self.lead.leader == Some(node) {
-                        let state = &self.shards[&shard];
-                        let now = state
-                            .resume_from(&topic, Since::Latest, false, self.lead.term)
-                            .unwrap();
-                        let (limit, bytes) = Listeners::CATCH_UP;
-                        let page = after.map(|at| state.page(&topic, at, limit, bytes).unwrap());
-                        let listeners = self.listeners.entry(topic.clone()).or_default();
-                        let attached = listeners.attach(Listener { link, id }, after, &now, page);
-                        row.outbox.attached(shard, topic.hash64(), attached);
-                    } else {
-                        row.outbox.end(id, Ended::NotLeader(self.lead));
-                    }
-                    self.links.insert(link, row);
-                }
-            }
-            EdgeMessage::Detach(ids) => {
-                for id in ids {
-                    self.links.get_mut(&link).unwrap().outbox.detach(id);
-                    for listeners in self.listeners.values_mut() {
-                        listeners.detach(Listener { link, id });
-                    }
-                }
-            }
-            EdgeMessage::Credit(bytes) => self.links.get_mut(&link).unwrap().outbox.credit(bytes),
-        }
-        self.links[&link].news.notify_one();
-    }
-
-    fn next_message(&mut self, link: LinkId) -> Option<LeaderMessage> {
-        loop {
-            let message = self.links.get_mut(&link)?.outbox.next_message()?;
-            if matches!(message, LeaderMessage::Run(..)) && self.lose > 0 {
-                self.lose -= 1;
-                self.lost += 1;
-                continue;
-            }
-            return Some(message);
-        }
-    }
-
-    fn digests(&self, link: LinkId) -> Vec<LeaderMessage> {
-        self.links
-            .get(&link)
-            .map(|link| link.outbox.digests().collect())
-            .unwrap_or_default()
+        verdict(&topic, outcomes.last().unwrap(), Class::Durable).unwrap()
     }
 
     fn reads(&self, node: NodeId, shard: ShardId) -> Result<&Shard, ReadError> {

@@ -1,19 +1,19 @@
-//! An edge whose cluster is a fake: how a story opens and ends, and how long its readers may wait.
+//! Builds an edge on a fake cluster, and checks at the end of a test that nothing has leaked.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_core::view::View;
+use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, ShardId};
+use fanfare_core::view::{Addresses, Node, NodeState, Replica, ShardRow, StoreState, View};
 use fanfare_host::{Clock, RealClock, SeededRng, Tasks};
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::FakeCluster;
+use super::{FakeCluster, NODES};
 use crate::Edge;
 use crate::config::{EdgeConfig, EdgeDeps};
 use crate::session::registry::Sessions;
-use crate::testing::{NODES, view};
 
 /// A clock whose wall time follows tokio's paused time, so that tokens expire without waiting.
 struct PausedClock {
@@ -43,7 +43,7 @@ impl Clock for PausedClock {
     }
 }
 
-/// An edge of a fake cluster, and what it was built with.
+/// An edge, its cluster, and its dependencies.
 pub struct Fixture {
     pub cluster: FakeCluster,
     pub edge: Edge,
@@ -52,7 +52,7 @@ pub struct Fixture {
 }
 
 impl Fixture {
-    /// An edge of node 1 in a cluster led by node 1.
+    /// Builds the edge of node 1, which leads all shards.
     pub async fn open(config: EdgeConfig) -> Self {
         let cluster = FakeCluster::new();
         let (view, receiver) = watch::channel(Arc::new(view()));
@@ -79,14 +79,14 @@ impl Fixture {
 
     /// Returns the number of subscriptions that read a topic's relay.
     pub fn readers(&self, topic: &str) -> usize {
-        self.sessions().relays().readers(topic)
+        self.sessions().relays().readers(&topic.parse().unwrap())
     }
 
     pub(crate) fn sessions(&self) -> &Sessions {
         &self.edge.sessions
     }
 
-    /// Waits for something, and says what it was if it does not come.
+    /// Waits until `holds` returns true, or panics with `what`.
     pub async fn until(&self, what: &str, mut holds: impl FnMut() -> bool) {
         for _ in 0..15_000 {
             if holds() {
@@ -97,7 +97,7 @@ impl Fixture {
         panic!("never came: {what}");
     }
 
-    /// The end of a test: nothing may be left but what lingers on purpose.
+    /// Stops the edge, and asserts that no session, relay, attachment or task is left.
     pub async fn close(self) {
         let sessions = self.sessions().clone();
         self.until("no session is left", || sessions.count() == 0)
@@ -112,5 +112,43 @@ impl Fixture {
         self.deps.tracker.close();
         let ended = tokio::time::timeout(Duration::from_secs(60), self.deps.tracker.wait()).await;
         assert!(ended.is_ok(), "{} tasks are left", self.deps.tracker.len());
+    }
+}
+
+/// Returns a view with three nodes, two shards with a replica on each of them, and no rules.
+pub fn view() -> View {
+    let node = |id: NodeId| Node {
+        id,
+        name: format!("n{id}"),
+        generation: Generation(1),
+        level: fanfare_core::level::KNOWN,
+        disk: DiskId(u128::from(id.0)),
+        store: StoreState::ReadWrite,
+        state: NodeState::Active,
+        addresses: Addresses::default(),
+        history_budget: 0,
+    };
+    let replicas = |base: u64| {
+        NODES.iter().map(move |id| Replica {
+            id: ReplicaId(base + id.0),
+            node: *id,
+        })
+    };
+    let shard = |id: u32| ShardRow {
+        id: ShardId(id),
+        replicas: replicas(u64::from(id) * 10).collect(),
+        leaving: Vec::new(),
+        repaired: None,
+        preferred: Some(NODES[0]),
+        begun: true,
+    };
+    View {
+        version: 1,
+        cluster: ClusterId(1),
+        level: fanfare_core::level::KNOWN,
+        nodes: NODES.iter().map(|id| (*id, node(*id))).collect(),
+        shards: vec![shard(0), shard(1)],
+        payload_limit: 64 << 10,
+        ..View::empty()
     }
 }

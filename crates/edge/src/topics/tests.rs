@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use super::*;
 use crate::Edge;
 use crate::config::EdgeConfig;
-use crate::testing::{Mood, NODES, World};
+use crate::testing::{Fixture, LeaderBehavior, NODES};
 
 #[derive(Default)]
 struct Keeper(Mutex<Vec<TopicPattern>>);
@@ -44,9 +44,8 @@ fn count(count: u64) -> RuleLayer {
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_is_made_described_listed_and_ended_on_its_leader() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
-    world.elect(Some(NODES[2]));
+    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
+    cluster.elect(Some(NODES[2]));
     let admin = admin(&edge, &Arc::default());
     let caller = Caller::default;
     let news: TopicName = "news".parse().unwrap();
@@ -86,44 +85,46 @@ async fn a_topic_is_made_described_listed_and_ended_on_its_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn without_a_leader_there_is_no_quorum_after_a_while() {
-    let world = World::default();
-    let (edge, deps, _view) = world.edge(EdgeConfig::default()).await;
-    world.elect(None);
+    let Fixture {
+        cluster,
+        edge,
+        deps,
+        ..
+    } = Fixture::open(EdgeConfig::default()).await;
+    cluster.elect(None);
     let start = deps.clock.now();
     let get = admin(&edge, &Arc::default()).get(Caller::default(), "news".parse().unwrap());
     assert_eq!(get.await.unwrap_err().code, Code::NoQuorum);
-    assert!(deps.clock.now() - start < PATIENCE * 2);
+    assert!(deps.clock.now() - start < LEADER_TIMEOUT * 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_change_that_its_leader_took_and_did_not_answer_is_no_failure() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
+    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let admin = admin(&edge, &Arc::default());
     let news: TopicName = "news".parse().unwrap();
-    world.mood(Mood::PlaceInSilence);
+    cluster.set_behavior(LeaderBehavior::ApplySilently);
     let made = admin.create(Caller::default(), news.clone(), count(5));
     let unknown = made.await.unwrap_err();
     let told = (Code::OutcomeUnknown, Outcome::Unknown);
     assert_eq!((unknown.code, unknown.outcome), told);
     let read = admin.get(Caller::default(), news.clone()).await;
     assert_eq!(read.unwrap_err().code, Code::NoQuorum);
-    world.mood(Mood::Serve);
+    cluster.set_behavior(LeaderBehavior::Serve);
     let there = admin.get(Caller::default(), news.clone()).await.unwrap();
     assert_eq!(there.rules.retain_count, 5);
 
-    world.mood(Mood::PlaceInSilence);
+    cluster.set_behavior(LeaderBehavior::ApplySilently);
     let ended = admin.delete(Caller::default(), news.clone(), None).await;
     assert_eq!(ended.unwrap_err().outcome, Outcome::Unknown);
-    world.mood(Mood::Serve);
+    cluster.set_behavior(LeaderBehavior::Serve);
     let gone = admin.get(Caller::default(), news).await;
     assert_eq!(gone.unwrap_err().code, Code::TopicNotFound);
 }
 
 #[tokio::test(start_paused = true)]
 async fn rules_are_checked_and_then_kept() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
+    let Fixture { edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let keeper = Arc::<Keeper>::default();
     let admin = admin(&edge, &keeper);
     let pattern: TopicPattern = "chat.>".parse().unwrap();
@@ -162,8 +163,7 @@ async fn rules_are_checked_and_then_kept() {
 
 #[tokio::test(start_paused = true)]
 async fn what_no_shard_can_hold_is_refused_with_what_would_fit() {
-    let world = World::default();
-    let (edge, _deps, view) = world.edge(EdgeConfig::default()).await;
+    let Fixture { edge, view, .. } = Fixture::open(EdgeConfig::default()).await;
     view.send_modify(|shared| {
         let mut told = fanfare_core::view::View::clone(shared);
         for node in told.nodes.values_mut() {

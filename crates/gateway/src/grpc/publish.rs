@@ -20,8 +20,9 @@ use tokio::sync::mpsc;
 
 use super::GrpcApi;
 
-/// Drafts of one stream that are answered in a row before anything else is looked at.
-const AT_ONCE: usize = 64;
+/// The number of messages with an immediate result that are handled in a row, before the stream
+/// checks for other events.
+const MAX_IN_A_ROW: usize = 64;
 
 impl Publisher for GrpcApi {
     fn payload_limit(&self) -> u64 {
@@ -63,22 +64,22 @@ impl Publisher for GrpcApi {
     }
 }
 
-/// The other endpoints check as they read.
+/// Validates a JSON payload. The other protocols do this while they parse.
 fn check_json(draft: &mut Draft) -> Result<(), Refusal> {
     let checked = draft::check_json(&mut draft.content);
     checked.map_err(|refusal| refusal.field("payload").topic(draft.topic.clone()))
 }
 
-/// One publish stream: each topic's answers in its order, topics independently. Bounded by the
-/// drafts that `rpc` leaves unanswered.
+/// One publish stream. Results are in order within each topic, and topics do not wait for each
+/// other. `rpc` limits the number of messages in flight.
 struct Streaming {
     edge: Edge,
     stream: PublishStream,
     principal: Principal,
     answers: mpsc::Sender<Result<StreamAnswer, Refusal>>,
-    /// The oldest unanswered draft of each topic.
+    /// The oldest pending message of each topic.
     heads: FuturesUnordered<BoxFuture<'static, (TopicName, StreamAnswer)>>,
-    /// The younger ones of topics that have a head.
+    /// The later messages of those topics.
     waiting: BTreeMap<TopicName, VecDeque<(u64, Published)>>,
 }
 
@@ -92,11 +93,11 @@ impl Streaming {
             tokio::select! {
                 biased;
                 Some((topic, answer)) = self.heads.next() => {
-                    self.tell(answer).await;
+                    self.send(answer).await;
                     self.next_of(topic);
                 }
                 () = self.answers.closed() => return,
-                // What was placed is answered first.
+                // Pending results are sent before the stream ends.
                 refusal = &mut over, if self.heads.is_empty() => {
                     self.answers.send(Err(refusal)).await.ok();
                     return;
@@ -109,18 +110,19 @@ impl Streaming {
         }
     }
 
-    /// A client that has gone is noticed by who runs this.
-    async fn tell(&mut self, answer: StreamAnswer) {
+    /// Sends a result. [`run`](Self::run) detects a client that is gone.
+    async fn send(&mut self, answer: StreamAnswer) {
         if let Err(why) = &answer.result {
             self.edge.deps().metrics.refusals.note(why.code);
         }
         self.answers.send(Ok(answer)).await.ok();
     }
 
-    /// This draft, and those behind it that are there already, as long as each has its answer at once.
+    /// Submits a message, and then those that are already queued for as long as each has an
+    /// immediate result.
     async fn submit_all(&mut self, first: StreamDraft, drafts: &mut mpsc::Receiver<StreamDraft>) {
         let mut next = Some(first);
-        for _ in 0..AT_ONCE {
+        for _ in 0..MAX_IN_A_ROW {
             let Some(draft) = next else { return };
             if !self.submit(draft).await {
                 return;
@@ -132,7 +134,7 @@ impl Streaming {
         }
     }
 
-    /// True if it has its answer.
+    /// Returns true if the message's result has been sent.
     async fn submit(&mut self, draft: StreamDraft) -> bool {
         let StreamDraft {
             seq,
@@ -142,7 +144,7 @@ impl Streaming {
         } = draft;
         let topic = draft.topic.clone();
         let mut published = match check_json(&mut draft) {
-            Ok(()) => match self.stream.turn(&draft, in_order).await {
+            Ok(()) => match self.stream.reserve_next(&draft, in_order).await {
                 Ok(room) => {
                     let rights = &self.principal.rights;
                     self.stream.submit(rights, room, draft, within, in_order)
@@ -156,7 +158,7 @@ impl Streaming {
             return false;
         }
         if let Some(result) = published.known() {
-            self.tell(StreamAnswer { seq, result }).await;
+            self.send(StreamAnswer { seq, result }).await;
             return true;
         }
         self.waiting.insert(topic.clone(), VecDeque::new());

@@ -9,8 +9,8 @@ use http::{Request, header};
 
 use crate::config::Hosts;
 
-/// Refuses a request for a host that is not ours, or for two: who stands between may have gone by the other
-/// one (RFC 9112, 3.2).
+/// Refuses a request for a host that is not allowed. Two hosts are refused too, because a proxy may
+/// have used the other one (RFC 9112, 3.2).
 pub(super) fn wrong_host<B>(request: &Request<B>, hosts: &Hosts) -> Option<Refusal> {
     if request.headers().get_all(header::HOST).iter().count() > 1 {
         let why = "a request must name exactly one host";
@@ -20,9 +20,10 @@ pub(super) fn wrong_host<B>(request: &Request<B>, hosts: &Hosts) -> Option<Refus
     (!host_allowed(request, hosts)).then(|| Refusal::new(Code::OriginNotAllowed, why))
 }
 
-/// False if the request came through a name that is not ours: then it may be a page's whose name was
-/// bound to this address (DNS rebinding). Such a page names its host, and never an address: balancers
-/// and monitors name the address, or nothing. HTTP/2 names the host in the URI.
+/// Returns false for a host name that is not ours, which may be a DNS rebinding attack.
+///
+/// Such an attack always sends a name. IP addresses and a missing host are allowed, because load
+/// balancers and monitors send those.
 pub(super) fn host_allowed<B>(request: &Request<B>, hosts: &Hosts) -> bool {
     let Hosts::Listed(listed) = hosts else {
         return true;
@@ -33,13 +34,14 @@ pub(super) fn host_allowed<B>(request: &Request<B>, hosts: &Hosts) -> bool {
         None => unnamed && request.uri().authority().is_none(),
         Some(authority) => {
             let host = authority.host().to_ascii_lowercase();
-            // A name may end with the dot of the root.
+            // A fully qualified name may end with a dot.
             let host = host.strip_suffix('.').unwrap_or(&host);
             host == "localhost" || address(host).is_some() || is_listed(listed, host)
         }
     }
 }
 
+/// Returns the request's host. HTTP/2 has it in the URI.
 pub(super) fn host<B>(request: &Request<B>) -> Option<Authority> {
     let named = || {
         request
@@ -53,7 +55,7 @@ pub(super) fn host<B>(request: &Request<B>) -> Option<Authority> {
     request.uri().authority().cloned().or_else(named)
 }
 
-/// True if an origin or a host matches an entry, in which a `*` stands for one or more labels of a name.
+/// Returns true if an origin or a host matches an entry, in which `*` matches one or more labels.
 pub(super) fn is_listed(entries: &[String], text: &str) -> bool {
     let is_labels = |part: &str| {
         let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
@@ -69,7 +71,7 @@ pub(super) fn is_listed(entries: &[String], text: &str) -> bool {
     })
 }
 
-/// The address that a host is, if it is no name.
+/// Parses a host as an IP address.
 pub(super) fn address(host: &str) -> Option<IpAddr> {
     let bare = host
         .strip_prefix('[')

@@ -13,36 +13,37 @@ use super::host::{address, host, is_listed};
 use crate::config::Origins;
 use crate::problem::bare;
 
-/// Ours, and those that htmx 2 looks for in each answer: where it may not, browsers log an error for each.
+/// Our response headers, and those that htmx 2 reads from each response. Browsers log an error for
+/// each one that is not exposed.
 const EXPOSED: &str = "ETag, Link, Retry-After, Fanfare-Request-Id, HX-Trigger, HX-Location, \
      HX-Refresh, HX-Redirect, HX-Push, HX-Push-Url, HX-Replace-Url, HX-Retarget, HX-Reswap, \
      HX-Reselect, HX-Trigger-After-Swap, HX-Trigger-After-Settle";
 const METHODS: &str = "GET, HEAD, POST";
-/// Ours, and what htmx 2 and 4 add to each of their requests. What else a page asks for is added.
+/// Our request headers, and those that htmx 2 and 4 add. A preflight can request more.
 const REQUEST_HEADERS: &str = "Authorization, Content-Type, Idempotency-Key, Idempotency-Age, \
      Last-Event-ID, If-None-Match, HX-Request, HX-Request-Type, HX-Current-URL, HX-Target, \
      HX-Source, HX-Trigger, HX-Trigger-Name, HX-Prompt, HX-Boosted";
 
-/// Marks an answer that caches hand to whoever asks: it must not depend on the page that asked first.
+/// Marks a response for shared caches. Its CORS headers must not depend on the request's origin.
 #[derive(Clone, Copy)]
 pub(crate) struct Shared;
 
-/// Marks an answer that any page may read: it is no secret, and the same for everybody.
+/// Marks a response that any page may read, because it is the same for everyone.
 #[derive(Clone, Copy)]
 pub(crate) struct Public;
 
-/// What the `Origin` of a request is to this edge.
+/// The classification of a request's `Origin`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// None: no browser, or one that sees no need to tell.
+    /// There is no such header, so the request is not cross-origin or not from a browser.
     Absent,
-    /// One that may read answers, and send cookies unless all may.
+    /// The page may read responses. It may also send cookies, unless the value is `*`.
     Allowed(HeaderValue),
     Refused,
 }
 
 impl Origin {
-    /// Judges a request.
+    /// Classifies a request.
     pub(crate) fn of<B>(request: &Request<B>, allowed: &Origins) -> Self {
         let mut values = request.headers().get_all(header::ORIGIN).iter();
         match (values.next(), values.next()) {
@@ -57,7 +58,8 @@ impl Origin {
         }
     }
 
-    /// True if a cookie may count: browsers add it to requests of any page.
+    /// Returns true if the request's cookies may be used. Browsers add them to the requests of any
+    /// page.
     pub(crate) fn trusted(&self, headers: &HeaderMap) -> bool {
         let site = headers.get(HeaderName::from_static("sec-fetch-site"));
         match self {
@@ -67,7 +69,7 @@ impl Origin {
         }
     }
 
-    /// Adds what lets an allowed page read the answer.
+    /// Adds the headers that let an allowed page read the response.
     pub(crate) fn add_cors_headers(&self, response: &mut Response, allowed: &Origins) {
         if response.extensions().get::<Public>().is_some() {
             let every = Self::Allowed(HeaderValue::from_static("*"));
@@ -101,9 +103,10 @@ impl Origin {
         }
     }
 
-    /// The answer to `OPTIONS`. A page that is not allowed gets no headers, which refuses it. One that
-    /// is allowed may send any header: none gives it more than its origin does, and libraries and
-    /// tracing add what nobody can list.
+    /// Returns the response to `OPTIONS`. A page that is not allowed gets no CORS headers.
+    ///
+    /// An allowed page may send any header. None of them grants more than its origin does, and
+    /// tracing libraries add headers that cannot be listed in advance.
     pub(crate) fn preflight(&self, allow: &'static str, asked: &HeaderMap) -> Response {
         let mut response = bare(StatusCode::NO_CONTENT);
         let headers = response.headers_mut();
@@ -148,7 +151,7 @@ impl RejectedOriginLog {
     }
 }
 
-/// Who may read an answer whoever asked for it. A page of the same host needs no word of it.
+/// Returns the allowed origin for a response in a shared cache. A page of the same host needs none.
 fn every_page(allowed: &Origins) -> Origin {
     match allowed {
         Origins::SameHost => Origin::Absent,
@@ -162,7 +165,7 @@ fn every_page(allowed: &Origins) -> Origin {
     }
 }
 
-/// Our headers, and those that a preflight asks for.
+/// Returns our request headers, followed by the others that a preflight requests.
 fn request_headers(asked: &HeaderMap) -> HeaderValue {
     let mut all = REQUEST_HEADERS.to_owned();
     let values = asked.get_all(header::ACCESS_CONTROL_REQUEST_HEADERS);
@@ -182,7 +185,7 @@ fn may(origin: &HeaderValue, host: Option<&Authority>, allowed: &Origins) -> boo
     let Ok(text) = origin.to_str() else {
         return false;
     };
-    // `null`, and whatever is no origin, never passes.
+    // `null` and malformed origins are never allowed.
     let Some((scheme, authority)) = text.split_once("://") else {
         return false;
     };

@@ -1,30 +1,12 @@
-//! The edge listener of a test's cluster, without a socket.
+//! Sends HTTP requests to a fixture's router, without a socket.
 
-use std::sync::Arc;
-
-use axum::Router;
 use axum::body::Body;
-use fanfare_core::readiness::Reason;
-use fanfare_edge::Edge;
-use fanfare_edge::config::EdgeConfig;
-use fanfare_edge::testing::World;
 use http::{HeaderMap, request};
 use http_body_util::BodyExt as _;
-use parking_lot::Mutex;
 use serde_json::Value;
 use tower::ServiceExt as _;
 
-use super::gateway;
-use crate::Gateway;
-use crate::config::GatewayConfig;
-
-pub(crate) struct TestEdge {
-    pub(crate) world: World,
-    pub(crate) edge: Edge,
-    pub(crate) gateway: Gateway,
-    pub(crate) router: Router,
-    pub(crate) readiness: Arc<Mutex<Result<(), Reason>>>,
-}
+use super::Fixture;
 
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -43,7 +25,7 @@ impl Answer {
             .map_or("", |value| value.to_str().unwrap())
     }
 
-    /// Status, code, outcome, advice.
+    /// Checks an error response, and returns its status, code, outcome and advice.
     pub(crate) fn problem(&self) -> (u16, String, String, String) {
         let json = self.json();
         let text = |name: &str| json[name].as_str().unwrap().to_owned();
@@ -55,27 +37,7 @@ impl Answer {
     }
 }
 
-pub(crate) async fn edge(config: EdgeConfig) -> TestEdge {
-    edge_with(GatewayConfig::default(), config).await
-}
-
-pub(crate) async fn edge_with(http: GatewayConfig, config: EdgeConfig) -> TestEdge {
-    let readiness = Arc::new(Mutex::new(Ok(())));
-    let current = readiness.clone();
-    let gateway = gateway(http, &config, move || *current.lock());
-    let world = World::default();
-    let (edge, ..) = world.edge(config).await;
-    gateway.start(edge.clone());
-    TestEdge {
-        world,
-        edge,
-        router: gateway.router(),
-        gateway,
-        readiness,
-    }
-}
-
-impl TestEdge {
+impl Fixture {
     pub(crate) async fn send(&self, request: request::Builder, body: impl Into<Body>) -> Answer {
         let request = request
             .header("host", "edge.example")

@@ -1,4 +1,4 @@
-//! A connection in memory whose ends are sockets: bounded, so that a reader can be slow.
+//! An in-memory connection with a bounded buffer, so that tests can have slow readers.
 
 use std::collections::VecDeque;
 use std::io;
@@ -23,7 +23,7 @@ struct End {
     capacity: usize,
 }
 
-/// Two connected streams, each with room for so many bytes on the way to the other.
+/// Returns two connected streams that each buffer `capacity` bytes.
 pub(crate) fn pipe(capacity: usize) -> (Stream, Stream) {
     let (one, two) = (Arc::<Mutex<Way>>::default(), Arc::<Mutex<Way>>::default());
     let end = |from: &Arc<Mutex<Way>>, to: &Arc<Mutex<Way>>| {

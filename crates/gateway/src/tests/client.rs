@@ -22,24 +22,10 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tower::ServiceExt as _;
 
-use crate::testing::{Fixture, Patience, pipe};
+use crate::testing::{Answer, Fixture, WaitBudget, pipe};
 
 /// Signs of life in a row after which a wait has failed: they come for ever.
 const QUIET: usize = 10;
-
-pub(super) struct Answer {
-    pub(super) status: u16,
-    pub(super) headers: HeaderMap,
-    pub(super) body: String,
-}
-
-impl Answer {
-    pub(super) fn header(&self, name: &str) -> &str {
-        self.headers
-            .get(name)
-            .map_or("", |value| value.to_str().unwrap())
-    }
-}
 
 /// A request without a body and its whole answer.
 pub(super) async fn get(fixture: &Fixture, uri: &str, headers: &[(&str, &str)]) -> Answer {
@@ -54,7 +40,9 @@ pub(super) async fn send(
 ) -> Answer {
     let response = respond(fixture, method, uri, headers).await;
     let (parts, body) = response.into_parts();
-    let body = fixture.patience.soon("the end of a body", body.collect());
+    let body = fixture
+        .wait_budget
+        .soon("the end of a body", body.collect());
     let body = body.await.unwrap().to_bytes();
     Answer {
         status: parts.status.as_u16(),
@@ -89,7 +77,7 @@ pub(super) async fn answered(
 ) -> http::Response<Body> {
     let request = request.body(Body::empty()).unwrap();
     let answer = fixture.router.clone().oneshot(request);
-    fixture.patience.soon("an answer", answer).await.unwrap()
+    fixture.wait_budget.soon("an answer", answer).await.unwrap()
 }
 
 /// An EventSource.
@@ -99,7 +87,7 @@ pub(super) struct Events {
     body: Body,
     parser: Parser,
     ready: VecDeque<SseItem>,
-    patience: Arc<Patience>,
+    wait_budget: Arc<WaitBudget>,
 }
 
 impl Events {
@@ -123,14 +111,14 @@ impl Events {
             body,
             parser: Parser::new(1 << 20),
             ready,
-            patience: fixture.patience.clone(),
+            wait_budget: fixture.wait_budget.clone(),
         }
     }
 
     /// The next item; `None` at the end of the stream.
     pub(super) async fn item(&mut self) -> Option<SseItem> {
         while self.ready.is_empty() {
-            let frame = self.patience.soon("an event", self.body.frame()).await?;
+            let frame = self.wait_budget.soon("an event", self.body.frame()).await?;
             let piece = frame.unwrap().into_data().unwrap();
             let mut items = Vec::new();
             self.parser.push(&piece, &mut items).unwrap();
@@ -165,7 +153,7 @@ pub(super) struct Socket {
     socket: WebSocketStream<fanfare_host::Stream>,
     /// Items of a frame that were not asked for yet.
     ready: VecDeque<Received>,
-    patience: Arc<Patience>,
+    wait_budget: Arc<WaitBudget>,
 }
 
 impl Socket {
@@ -186,13 +174,13 @@ impl Socket {
         });
         let uri = format!("ws://edge.example{uri}");
         let handshake = tokio_tungstenite::client_async(uri, client);
-        let patience = fixture.patience.clone();
-        let (socket, response) = patience.soon("a handshake", handshake).await.unwrap();
+        let wait_budget = fixture.wait_budget.clone();
+        let (socket, response) = wait_budget.soon("a handshake", handshake).await.unwrap();
         assert_eq!(response.status(), 101);
         Self {
             socket,
             ready: VecDeque::new(),
-            patience,
+            wait_budget,
         }
     }
 
@@ -202,12 +190,15 @@ impl Socket {
 
     pub(super) async fn message(&mut self, message: Message) {
         let sent = self.socket.send(message);
-        self.patience.soon("room for a frame", sent).await.unwrap();
+        self.wait_budget
+            .soon("room for a frame", sent)
+            .await
+            .unwrap();
     }
 
     /// The next message; `None` if the connection is over.
     pub(super) async fn next(&mut self) -> Option<Message> {
-        self.patience
+        self.wait_budget
             .soon("a frame", self.socket.next())
             .await?
             .ok()

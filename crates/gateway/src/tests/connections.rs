@@ -9,14 +9,14 @@ use tokio::io::DuplexStream;
 use tokio_util::task::TaskTracker;
 
 use crate::config::{GatewayConfig, Hosts};
-use crate::testing::{TestEdge, edge_with};
+use crate::testing::Fixture;
 use axum::body::Body;
 use fanfare_edge::config::EdgeConfig;
 use http::{Method, Request};
 
-fn connect(edge: &TestEdge, tracker: &TaskTracker) -> TokioIo<DuplexStream> {
+fn connect(fixture: &Fixture, tracker: &TaskTracker) -> TokioIo<DuplexStream> {
     let (client, server) = tokio::io::duplex(4 << 10);
-    let service = TowerToHyperService::new(edge.router.clone());
+    let service = TowerToHyperService::new(fixture.router.clone());
     tracker.spawn(async move {
         let server = TokioIo::new(server);
         auto::Builder::new(TokioExecutor::new())
@@ -27,19 +27,19 @@ fn connect(edge: &TestEdge, tracker: &TaskTracker) -> TokioIo<DuplexStream> {
     TokioIo::new(client)
 }
 
-async fn edge_with_host() -> TestEdge {
+async fn fixture_with_host() -> Fixture {
     let config = GatewayConfig {
         hosts: Hosts::Listed(vec!["push.example".to_owned()]),
         ..GatewayConfig::default()
     };
-    edge_with(config, EdgeConfig::default()).await
+    Fixture::open_with(config, EdgeConfig::default()).await
 }
 
 #[tokio::test]
 async fn one_connection_serves_many_requests() {
-    let edge = edge_with_host().await;
+    let fixture = fixture_with_host().await;
     let tracker = TaskTracker::new();
-    let io = connect(&edge, &tracker);
+    let io = connect(&fixture, &tracker);
     let (mut client, connection) = hyper::client::conn::http1::handshake(io).await.unwrap();
     tracker.spawn(connection);
     let large = Bytes::from("x".repeat(60 << 10));
@@ -71,14 +71,14 @@ async fn one_connection_serves_many_requests() {
             matches!(method, Method::HEAD | Method::OPTIONS)
         );
     }
-    assert_eq!(edge.world.placed("news").last().unwrap(), "last");
+    assert_eq!(fixture.cluster.placed("news").last().unwrap(), "last");
 }
 
 #[tokio::test]
 async fn http2_names_the_host_in_its_uri() {
-    let edge = edge_with_host().await;
+    let fixture = fixture_with_host().await;
     let tracker = TaskTracker::new();
-    let io = connect(&edge, &tracker);
+    let io = connect(&fixture, &tracker);
     let executor = TokioExecutor::new();
     let (mut client, connection) = hyper::client::conn::http2::handshake(executor, io)
         .await
@@ -95,14 +95,14 @@ async fn http2_names_the_host_in_its_uri() {
             "{host}"
         );
     }
-    assert_eq!(edge.world.placed("news"), ["hi"]);
+    assert_eq!(fixture.cluster.placed("news"), ["hi"]);
 }
 
 #[tokio::test]
 async fn the_pages_of_a_mode_are_guarded_and_have_the_headers_of_every_answer() {
-    let edge = edge_with_host().await;
+    let fixture = fixture_with_host().await;
     let page = axum::Router::new().route("/", axum::routing::get(async || "hi"));
-    let pages = edge.gateway.pages(page);
+    let pages = fixture.gateway.pages(page);
     for (method, host, status) in [
         (Method::GET, "push.example", 200),
         (Method::OPTIONS, "push.example", 204),

@@ -33,11 +33,11 @@ async fn subscribe(fixture: &Fixture, topics: Vec<Start>) -> mpsc::Receiver<Even
     };
     let service = &fixture.grpc;
     let answer = service.subscribe(Caller::default(), request);
-    fixture.patience.soon("an answer", answer).await.unwrap()
+    fixture.wait_budget.soon("an answer", answer).await.unwrap()
 }
 
 async fn next(fixture: &Fixture, events: &mut mpsc::Receiver<Event>) -> Option<Event> {
-    fixture.patience.soon("an event", events.recv()).await
+    fixture.wait_budget.soon("an event", events.recv()).await
 }
 
 fn request(topic: &str, after: Option<Position>) -> HistoryRequest {

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use crate::config::{GatewayConfig, Hosts, Origins};
-use crate::testing::{edge, edge_with};
+use crate::testing::Fixture;
 use axum::extract::ConnectInfo;
 use fanfare_edge::config::EdgeConfig;
 use http::Request;
@@ -16,9 +16,9 @@ fn post(uri: &str) -> http::request::Builder {
 
 #[tokio::test(start_paused = true)]
 async fn an_open_node_refuses_credentials_it_cannot_check() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     for value in ["Bearer eyJ", "Bearer ffk_1", "Bearer"] {
-        let answer = edge
+        let answer = fixture
             .send(post(NEWS).header("Authorization", value), "x")
             .await;
         assert_eq!(
@@ -34,24 +34,24 @@ async fn an_open_node_refuses_credentials_it_cannot_check() {
         assert!(!answer.body.contains("eyJ"));
     }
     let both = Request::get("/v1/sse?topic=news&token=eyJ").header("Authorization", "Bearer eyJ");
-    let answer = edge.send(both, "").await;
+    let answer = fixture.send(both, "").await;
     assert_eq!(
         (answer.problem().0, answer.json()["field"].as_str()),
         (400, Some("token"))
     );
     let password = post(NEWS).header("Authorization", "Basic YW5uYTpi");
     assert_eq!(
-        edge.send(password, "x").await.status,
+        fixture.send(password, "x").await.status,
         200,
         "it is for a proxy on the way"
     );
     let cookie = post(NEWS).header("Cookie", "fanfare_token=eyJ");
     assert_eq!(
-        edge.send(cookie, "x").await.status,
+        fixture.send(cookie, "x").await.status,
         200,
         "a cookie never publishes"
     );
-    let misplaced = edge
+    let misplaced = fixture
         .send(post("/v1/publish?topic=news&token=eyJ"), "x")
         .await;
     assert_eq!(misplaced.json()["field"], "token");
@@ -59,35 +59,37 @@ async fn an_open_node_refuses_credentials_it_cannot_check() {
 
 #[tokio::test(start_paused = true)]
 async fn paths_and_methods_that_are_not_there_are_told() {
-    let edge = edge(EdgeConfig::default()).await;
-    let answer = edge.send(Request::get("/v1/nothing"), "").await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let answer = fixture.send(Request::get("/v1/nothing"), "").await;
     assert_eq!(
         answer.problem(),
         (404, "no_route".into(), "none".into(), "give_up".into())
     );
-    let answer = edge.send(post("/v1/nothing"), "").await;
+    let answer = fixture.send(post("/v1/nothing"), "").await;
     assert_eq!(answer.problem().2, "not_placed");
-    let answer = edge.send(Request::get(NEWS), "").await;
+    let answer = fixture.send(Request::get(NEWS), "").await;
     assert_eq!(
         (answer.problem().0, answer.header("allow")),
         (405, "POST, OPTIONS")
     );
-    let answer = edge.send(Request::head("/v1/sse?topic=news"), "").await;
+    let answer = fixture.send(Request::head("/v1/sse?topic=news"), "").await;
     assert_eq!(
         (answer.status, answer.header("allow")),
         (405, "GET, OPTIONS")
     );
-    let answer = edge.send(Request::get("/v1/errors/no_quorum"), "").await;
+    let answer = fixture.send(Request::get("/v1/errors/no_quorum"), "").await;
     assert!(answer.status == 200 && answer.body.starts_with("no_quorum: "));
     assert_eq!(answer.header("content-type"), "text/plain; charset=utf-8");
     assert_eq!(
-        edge.send(Request::get("/v1/errors/nonsense"), "")
+        fixture
+            .send(Request::get("/v1/errors/nonsense"), "")
             .await
             .status,
         404
     );
     assert!(
-        edge.send(Request::get("/"), "")
+        fixture
+            .send(Request::get("/"), "")
             .await
             .body
             .contains("fanfare")
@@ -96,9 +98,9 @@ async fn paths_and_methods_that_are_not_there_are_told() {
 
 #[tokio::test(start_paused = true)]
 async fn pages_of_other_origins_neither_publish_nor_read() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     let foreign = || post(NEWS).header("Origin", "https://evil.example");
-    let answer = edge.send(foreign(), "x").await;
+    let answer = fixture.send(foreign(), "x").await;
     assert_eq!(
         answer.problem(),
         (
@@ -110,11 +112,11 @@ async fn pages_of_other_origins_neither_publish_nor_read() {
     );
     assert!(answer.body.contains("edge.allowed_origins"));
     assert_eq!(answer.header("access-control-allow-origin"), "");
-    let answer = edge
+    let answer = fixture
         .send(Request::get("/v1/ws").header("Origin", "null"), "")
         .await;
     assert_eq!(answer.problem().0, 403);
-    let answer = edge
+    let answer = fixture
         .send(
             Request::get("/v1/errors/draining").header("Origin", "https://evil.example"),
             "",
@@ -124,7 +126,7 @@ async fn pages_of_other_origins_neither_publish_nor_read() {
         (answer.status, answer.header("access-control-allow-origin")),
         (200, "")
     );
-    assert_eq!(edge.world.reached(), 0);
+    assert_eq!(fixture.cluster.received(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -134,9 +136,9 @@ async fn allowed_pages_read_answers_and_errors() {
         origins: Origins::Listed(listed),
         ..GatewayConfig::default()
     };
-    let edge = edge_with(config, EdgeConfig::default()).await;
+    let fixture = Fixture::open_with(config, EdgeConfig::default()).await;
     for uri in [NEWS, "/v1/publish"] {
-        let answer = edge
+        let answer = fixture
             .send(post(uri).header("Origin", "https://app.example"), "x")
             .await;
         assert_eq!(
@@ -151,7 +153,7 @@ async fn allowed_pages_read_answers_and_errors() {
     let preflight = Request::options(NEWS)
         .header("Origin", "https://app.example")
         .header("Access-Control-Request-Method", "POST");
-    let answer = edge.send(preflight, "").await;
+    let answer = fixture.send(preflight, "").await;
     assert_eq!(answer.status, 204);
     assert_eq!(
         answer.header("access-control-allow-methods"),
@@ -169,7 +171,8 @@ async fn allowed_pages_read_answers_and_errors() {
     assert_eq!(answer.header("access-control-max-age"), "7200");
     let foreign = Request::options(NEWS).header("Origin", "https://evil.example");
     assert_eq!(
-        edge.send(foreign, "")
+        fixture
+            .send(foreign, "")
             .await
             .header("access-control-allow-methods"),
         ""
@@ -182,15 +185,15 @@ async fn a_host_that_is_not_ours_is_a_rebound_name() {
         hosts: Hosts::Listed(vec!["push.example".to_owned()]),
         ..GatewayConfig::default()
     };
-    let edge = edge_with(config, EdgeConfig::default()).await;
-    let answer = edge.send(post(NEWS), "x").await;
+    let fixture = Fixture::open_with(config, EdgeConfig::default()).await;
+    let answer = fixture.send(post(NEWS), "x").await;
     assert_eq!(
         (answer.problem().0, answer.problem().1),
         (403, "origin_not_allowed".to_owned())
     );
     assert!(answer.body.contains("allowed_hosts"));
     // Balancers name a host of their own when they ask whether the node lives.
-    assert_eq!(edge.send(Request::get("/"), "").await.status, 200);
+    assert_eq!(fixture.send(Request::get("/"), "").await.status, 200);
 }
 
 #[tokio::test(start_paused = true)]
@@ -199,7 +202,7 @@ async fn one_address_does_not_ask_without_end() {
         per_second: 1,
         burst: 2,
     });
-    let edge = edge(EdgeConfig {
+    let fixture = Fixture::open(EdgeConfig {
         requests,
         ..EdgeConfig::default()
     })
@@ -209,9 +212,12 @@ async fn one_address_does_not_ask_without_end() {
         post(uri).extension(ConnectInfo(address))
     };
     for _ in 0..2 {
-        assert_eq!(edge.send(from("192.0.2.1:5", NEWS), "x").await.status, 200);
+        assert_eq!(
+            fixture.send(from("192.0.2.1:5", NEWS), "x").await.status,
+            200
+        );
     }
-    let answer = edge.send(from("192.0.2.1:6", NEWS), "x").await;
+    let answer = fixture.send(from("192.0.2.1:6", NEWS), "x").await;
     assert_eq!(
         answer.problem(),
         (
@@ -222,11 +228,17 @@ async fn one_address_does_not_ask_without_end() {
         )
     );
     assert_eq!(answer.header("retry-after"), "1");
-    assert_eq!(edge.send(from("192.0.2.2:5", NEWS), "x").await.status, 200);
-    assert_eq!(edge.send(from("127.0.0.1:5", NEWS), "x").await.status, 200);
+    assert_eq!(
+        fixture.send(from("192.0.2.2:5", NEWS), "x").await.status,
+        200
+    );
+    assert_eq!(
+        fixture.send(from("127.0.0.1:5", NEWS), "x").await.status,
+        200
+    );
     let stream = Request::get("/v1/sse?topic=news");
     let stream = stream.extension(ConnectInfo("192.0.2.1:7".parse::<SocketAddr>().unwrap()));
-    let answer = edge.send(stream, "").await;
+    let answer = fixture.send(stream, "").await;
     assert_eq!(
         answer.status, 200,
         "an EventSource gives up on anything else"

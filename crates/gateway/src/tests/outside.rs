@@ -8,10 +8,10 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::frame::Frame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 
-use super::client::{Answer, Socket, get, one, send};
+use super::client::{Socket, get, one, send};
 use super::ws::{fixture, greeted};
 use crate::config::{GatewayConfig, Origins};
-use crate::testing::Fixture;
+use crate::testing::{Answer, Fixture};
 use fanfare_edge::config::EdgeConfig;
 
 /// All that a cache would keep of an answer.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fanfare_rpc::public::{Caller, Publisher as _};
 
-use crate::testing::{Answer, TestEdge, edge};
+use crate::testing::{Answer, Fixture};
 use axum::body::Body;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::config::EdgeConfig;
@@ -13,17 +13,17 @@ use http::Request;
 
 const NEWS: &str = "/v1/publish?topic=news";
 
-async fn json(edge: &TestEdge, body: impl Into<Body>) -> Answer {
+async fn json(fixture: &Fixture, body: impl Into<Body>) -> Answer {
     let request = Request::post(NEWS).header("Content-Type", "application/json");
-    edge.send(request, body).await
+    fixture.send(request, body).await
 }
 
-async fn batch(edge: &TestEdge, body: impl Into<Body>) -> Answer {
+async fn batch(fixture: &Fixture, body: impl Into<Body>) -> Answer {
     let request = Request::post("/v1/publish/batch").header("Content-Type", "application/x-ndjson");
-    edge.send(request, body).await
+    fixture.send(request, body).await
 }
 
-async fn grpc(edge: &TestEdge, content_type: &str, payload: &str) -> Result<(), Refusal> {
+async fn grpc(fixture: &Fixture, content_type: &str, payload: &str) -> Result<(), Refusal> {
     use fanfare_core::message::{Ack, Content, Draft, Meta};
     let meta = Meta {
         content_type: content_type.parse().unwrap(),
@@ -40,7 +40,7 @@ async fn grpc(edge: &TestEdge, content_type: &str, payload: &str) -> Result<(), 
         ack: Ack::Committed,
         expect: None,
     };
-    let publisher = crate::GrpcApi::new(edge.edge.clone());
+    let publisher = &fixture.grpc;
     let within = std::time::Duration::from_secs(5);
     let answer = publisher.publish(Caller::default(), draft, within).await;
     answer.map(drop)
@@ -48,51 +48,51 @@ async fn grpc(edge: &TestEdge, content_type: &str, payload: &str) -> Result<(), 
 
 #[tokio::test(start_paused = true)]
 async fn a_byte_order_mark_before_json_is_dropped() {
-    let edge = edge(EdgeConfig::default()).await;
-    assert_eq!(json(&edge, "\u{feff}{\"n\":1}").await.status, 200);
+    let fixture = Fixture::open(EdgeConfig::default()).await;
+    assert_eq!(json(&fixture, "\u{feff}{\"n\":1}").await.status, 200);
     let line = "\u{feff}{\"topic\":\"news\",\"data\":{\"n\":2}}\r\n\u{feff}\n";
-    assert!(batch(&edge, line).await.body.contains("\"ack\""));
-    grpc(&edge, "application/json", "\u{feff}{\"n\":3}")
+    assert!(batch(&fixture, line).await.body.contains("\"ack\""));
+    grpc(&fixture, "application/json", "\u{feff}{\"n\":3}")
         .await
         .unwrap();
     assert_eq!(
-        edge.world.placed("news"),
+        fixture.cluster.placed("news"),
         ["{\"n\":1}", "{\"n\":2}", "{\"n\":3}"]
     );
 }
 
 #[tokio::test(start_paused = true)]
 async fn json_that_nobody_could_read_is_refused_on_every_way_in() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     let deep = format!("{}{}", "[".repeat(10_000), "]".repeat(10_000));
     let detail = "more than 100 levels of lists and objects, at column 101";
-    let answer = json(&edge, deep.clone()).await;
+    let answer = json(&fixture, deep.clone()).await;
     assert_eq!(answer.problem().1, "invalid_payload");
     assert!(answer.body.contains(detail), "{}", answer.body);
     let line = format!("{{\"topic\":\"news\",\"data\":{deep}}}");
-    let answer = batch(&edge, line).await;
+    let answer = batch(&fixture, line).await;
     assert!(answer.body.contains(detail), "{}", answer.body);
-    let refusal = grpc(&edge, "application/json", &deep).await.unwrap_err();
+    let refusal = grpc(&fixture, "application/json", &deep).await.unwrap_err();
     assert!(refusal.detail.contains(detail), "{}", refusal.detail);
-    assert_eq!(edge.world.reached(), 0);
+    assert_eq!(fixture.cluster.received(), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_refusal_of_json_says_what_is_wrong_and_where() {
-    let edge = edge(EdgeConfig::default()).await;
-    let answer = json(&edge, "{\n  \"temp\": NaN\n}").await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let answer = json(&fixture, "{\n  \"temp\": NaN\n}").await;
     let detail = "`NaN` is not valid JSON, at line 2, column 11";
     assert!(answer.json()["detail"].as_str().unwrap().ends_with(detail));
     let lines = "{\"topic\":\"news\",\"data\":\"a\"}\n{\"topic\":\"news\",\"data\":\"b\",}";
-    let answer = batch(&edge, lines).await;
+    let answer = batch(&fixture, lines).await;
     let detail = "a comma with nothing after it, at column 28";
     assert!(answer.body.contains(detail), "{}", answer.body);
-    assert_eq!(edge.world.placed("news"), ["a"]);
+    assert_eq!(fixture.cluster.placed("news"), ["a"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_batch_that_is_no_lines_hears_it_once() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     let object = "{\"topic\":\"news\",\"data\":\"a\"}";
     let wide = |text: &str| {
         text.encode_utf16()
@@ -116,7 +116,7 @@ async fn a_batch_that_is_no_lines_hears_it_once() {
         (wide(&format!("\u{feff}{object}\r\n{object}\r\n")), "UTF-16"),
         (wide(&format!("{object}\n{object}\n")), "UTF-16"),
     ] {
-        let answer = batch(&edge, body).await;
+        let answer = batch(&fixture, body).await;
         assert_eq!(answer.body.lines().count(), 1, "{}", answer.body);
         let problem = &answer.json()["error"];
         assert!(
@@ -125,12 +125,12 @@ async fn a_batch_that_is_no_lines_hears_it_once() {
         );
         assert_eq!(problem["outcome"], "not_placed");
     }
-    assert_eq!(edge.world.reached(), 0);
+    assert_eq!(fixture.cluster.received(), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn lines_of_json_have_several_names() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     let line = "{\"topic\":\"news\",\"data\":\"a\"}";
     for (name, status) in [
         ("Application/JSONL; charset=utf-8", 200),
@@ -138,15 +138,15 @@ async fn lines_of_json_have_several_names() {
         ("application/json", 400),
     ] {
         let request = Request::post("/v1/publish/batch").header("Content-Type", name);
-        assert_eq!(edge.send(request, line).await.status, status, "{name}");
+        assert_eq!(fixture.send(request, line).await.status, status, "{name}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_text_cut_within_an_emoji_is_placed_as_a_browser_sends_it() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     let line = r#"{"topic":"news","data":"see you \ud83d","tags":{"mood":"\ud83d"}}"#;
-    let answer = batch(&edge, line).await;
+    let answer = batch(&fixture, line).await;
     assert!(answer.body.contains("\"ack\""), "{}", answer.body);
-    assert_eq!(edge.world.placed("news"), ["see you \u{fffd}"]);
+    assert_eq!(fixture.cluster.placed("news"), ["see you \u{fffd}"]);
 }

@@ -47,7 +47,7 @@ async fn a_topic_that_is_refused_for_a_moment_keeps_its_place() {
     let hello = format!(r#"{{"type":"hello","cursor":"{both}"}}"#);
     socket.say(&hello).await;
     assert!(matches!(socket.frame().await, ServerFrame::Welcome(_)));
-    fixture.patient(5);
+    fixture.allow_waiting(5);
     fixture.cluster.elect(None);
     socket
         .say(r#"{"type":"subscribe","id":2,"topic":"chat"}"#)
@@ -75,7 +75,7 @@ async fn whoever_follows_one_topic_is_told_cursors_whatever_was_refused_before()
     let mut socket = Socket::open(&fixture, "/v1/ws").await;
     socket.say(r#"{"type":"hello"}"#).await;
     assert!(matches!(socket.frame().await, ServerFrame::Welcome(_)));
-    fixture.patient(5);
+    fixture.allow_waiting(5);
     let at = fixture.cluster.publish("chat", "1");
     fixture.cluster.elect(None);
     let subscribe = format!(r#"{{"type":"subscribe","id":2,"topic":"chat","from":"{at}"}}"#);
@@ -99,7 +99,7 @@ async fn whoever_follows_one_topic_is_told_cursors_whatever_was_refused_before()
         cursor.rows().len()
     };
     // The relay finds its way back to the leader.
-    fixture.patient(30);
+    fixture.allow_waiting(30);
     assert_eq!(told(&mut socket).await, 2, "the other one has its place");
     socket
         .say(r#"{"type":"unsubscribe","id":4,"topic":"chat"}"#)

@@ -5,9 +5,9 @@ use std::time::Duration;
 use fanfare_core::position::Position;
 use fanfare_protocol::poll::PollBody;
 
-use super::client::{Answer, briefs, get, send};
+use super::client::{briefs, get, send};
 use crate::config::GatewayConfig;
-use crate::testing::Fixture;
+use crate::testing::{Answer, Fixture};
 use fanfare_edge::config::EdgeConfig;
 use fanfare_edge::testing::NODES;
 
@@ -127,7 +127,7 @@ async fn an_answer_holds_at_most_a_mebibyte_of_payload() {
 #[tokio::test(start_paused = true)]
 async fn a_long_poll_waits_for_the_first_item() {
     let fixture = opened().await;
-    fixture.patient(7);
+    fixture.allow_waiting(7);
     let head = fixture.cluster.publish("news", "1");
     let begin = fixture.deps.clock.now();
     let polled = get(&fixture, "/v1/poll?topic=news&wait=25", &[]);
@@ -150,7 +150,7 @@ async fn a_long_poll_waits_for_the_first_item() {
 #[tokio::test(start_paused = true)]
 async fn a_long_poll_without_news_ends_a_little_before_its_time() {
     let fixture = opened().await;
-    fixture.patient(10);
+    fixture.allow_waiting(10);
     let begin = fixture.deps.clock.now();
     let answer = get(&fixture, "/v1/poll?topic=news&wait=10", &[]).await;
     let took = (fixture.deps.clock.now() - begin).as_millis();
@@ -162,7 +162,7 @@ async fn a_long_poll_without_news_ends_a_little_before_its_time() {
 #[tokio::test(start_paused = true)]
 async fn a_wait_is_spent_once() {
     let fixture = opened().await;
-    fixture.patient(10);
+    fixture.allow_waiting(10);
     let head = fixture.cluster.publish("news", "1");
     fixture.cluster.elect(None);
     let begin = fixture.deps.clock.now();
@@ -182,7 +182,7 @@ async fn a_wait_is_spent_once() {
 #[tokio::test(start_paused = true)]
 async fn a_long_poll_passes_a_leader_that_says_nothing() {
     let fixture = opened().await;
-    fixture.patient(5);
+    fixture.allow_waiting(5);
     let seen = fixture.cluster.publish("news", "1");
     let at = fixture.cluster.publish("news", "2");
     fixture.cluster.mute(NODES[0]);
@@ -199,7 +199,7 @@ async fn a_long_poll_passes_a_leader_that_says_nothing() {
 #[tokio::test(start_paused = true)]
 async fn nobody_waits_for_a_head_longer_than_five_seconds() {
     let fixture = opened().await;
-    fixture.patient(5);
+    fixture.allow_waiting(5);
     fixture.cluster.elect(None);
     let begin = fixture.deps.clock.now();
     let one = get(&fixture, "/v1/poll?topic=news&from=latest", &[]);
@@ -326,7 +326,7 @@ async fn polls_that_all_may_read_are_cached_if_the_operator_says_so() {
 #[tokio::test(start_paused = true)]
 async fn a_page_that_follows_polls_on_and_is_left_alone_without_news() {
     let fixture = opened().await;
-    fixture.patient(2);
+    fixture.allow_waiting(2);
     let at = fixture.cluster.publish("news", "2 < 3");
     let first = get(&fixture, "/v1/poll?topic=news&format=html&follow=5", &[]).await;
     assert_eq!(first.status, 200);
@@ -399,7 +399,7 @@ async fn a_page_that_may_not_read_is_told_how_to_be_let_in() {
 #[tokio::test(start_paused = true)]
 async fn a_page_that_follows_ends_on_what_cannot_pass_and_polls_on_through_the_rest() {
     let fixture = opened().await;
-    fixture.patient(5);
+    fixture.allow_waiting(5);
     let gone = get(&fixture, "/v1/poll?topic=$vault&format=html&follow=5", &[]).await;
     assert_eq!(gone.status, 200);
     assert!(
@@ -423,7 +423,7 @@ async fn a_page_that_follows_ends_on_what_cannot_pass_and_polls_on_through_the_r
 #[tokio::test(start_paused = true)]
 async fn a_page_that_is_opened_without_a_leader_begins_later_where_it_was_to_begin() {
     let fixture = opened().await;
-    fixture.patient(25);
+    fixture.allow_waiting(25);
     let at = fixture.cluster.publish("news", "1");
     fixture.cluster.publish("news", "2");
     fixture.cluster.elect(None);

@@ -5,12 +5,12 @@ use std::time::Duration;
 use fanfare_core::code::Outcome;
 use futures_util::StreamExt as _;
 
-use crate::testing::edge;
+use crate::testing::Fixture;
 use axum::body::Body;
 use fanfare_core::code::Code;
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::config::EdgeConfig;
-use fanfare_edge::testing::Mood;
+use fanfare_edge::testing::LeaderBehavior;
 use http::Request;
 
 const NEWS: &str = "/v1/publish?topic=news";
@@ -22,32 +22,32 @@ fn post(uri: &str) -> http::request::Builder {
 
 #[tokio::test(start_paused = true)]
 async fn a_publish_is_answered_with_its_position() {
-    let edge = edge(EdgeConfig::default()).await;
-    let answer = edge.send(post(NEWS), "hi").await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let answer = fixture.send(post(NEWS), "hi").await;
     assert_eq!(answer.status, 200);
     assert_eq!(
         answer.body.strip_suffix('\n'),
         Some(
-            r#"{"topic":"news","position":"1-1","class":"durable","reached":"durable","duplicate":false}"#
+            r#"{"topic":"news","position":"101-1","class":"durable","reached":"durable","duplicate":false}"#
         )
     );
     let keyed = || post(NEWS).header("Idempotency-Key", "\"a1\"");
     assert_eq!(
-        edge.send(keyed(), "two").await.json()["dedup"]["remaining_ms"],
+        fixture.send(keyed(), "two").await.json()["dedup"]["remaining_ms"],
         120_000
     );
     let untouched = post(NEWS).header("Content-Encoding", "identity");
     let again = untouched.header("Idempotency-Key", "a1");
-    let again = edge.send(again, "two").await;
+    let again = fixture.send(again, "two").await;
     assert_eq!(again.json()["duplicate"], true);
-    assert_eq!(again.json()["position"], "1-2");
-    assert_eq!(edge.world.placed("news"), ["hi", "two"]);
+    assert_eq!(again.json()["position"], "101-2");
+    assert_eq!(fixture.cluster.placed("news"), ["hi", "two"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn ack_none_is_202_and_placed_in_the_background() {
-    let edge = edge(EdgeConfig::default()).await;
-    let answer = edge
+    let fixture = Fixture::open(EdgeConfig::default()).await;
+    let answer = fixture
         .send(post("/v1/publish?topic=news&ack=none"), "quiet")
         .await;
     assert_eq!(answer.status, 202);
@@ -56,13 +56,13 @@ async fn ack_none_is_202_and_placed_in_the_background() {
         Some(r#"{"topic":"news","class":"durable","reached":"none"}"#),
         "a line, for terminals"
     );
-    edge.edge.publisher().idle().await;
-    assert_eq!(edge.world.placed("news"), ["quiet"]);
+    fixture.edge.publisher().idle().await;
+    assert_eq!(fixture.cluster.placed("news"), ["quiet"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn what_a_client_has_wrong_is_named_and_nothing_is_placed() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     let json = |body: &'static str| (post(NEWS).header("Content-Type", "application/json"), body);
     let cases = [
         ((post("/v1/publish"), "x"), 400, "invalid_argument", "topic"),
@@ -130,7 +130,7 @@ async fn what_a_client_has_wrong_is_named_and_nothing_is_placed() {
         ((post(BATCH), "{}"), 400, "invalid_argument", "Content-Type"),
     ];
     for ((request, body), status, code, field) in cases {
-        let answer = edge.send(request, body).await;
+        let answer = fixture.send(request, body).await;
         let (s, c, outcome, advice) = answer.problem();
         assert_eq!(
             (s, &*c, &*outcome, &*advice),
@@ -143,21 +143,21 @@ async fn what_a_client_has_wrong_is_named_and_nothing_is_placed() {
         .header("Idempotency-Key", "a")
         .header("Idempotency-Key", "b");
     assert_eq!(
-        edge.send(twice, "x").await.json()["field"],
+        fixture.send(twice, "x").await.json()["field"],
         "Idempotency-Key"
     );
-    assert_eq!(edge.world.reached(), 0);
+    assert_eq!(fixture.cluster.received(), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_payload_above_the_limit_is_413_with_and_without_a_length() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     let fits = "x".repeat(64 << 10);
-    assert_eq!(edge.send(post(NEWS), fits.clone()).await.status, 200);
-    let answer = edge.send(post(NEWS), fits.clone() + "x").await;
+    assert_eq!(fixture.send(post(NEWS), fits.clone()).await.status, 200);
+    let answer = fixture.send(post(NEWS), fits.clone() + "x").await;
     assert_eq!(answer.problem().0, 413);
     let parts = futures_util::stream::iter([fits, "x".to_owned()]).map(Ok::<_, std::io::Error>);
-    let answer = edge.send(post(NEWS), Body::from_stream(parts)).await;
+    let answer = fixture.send(post(NEWS), Body::from_stream(parts)).await;
     assert_eq!(
         answer.problem(),
         (
@@ -169,7 +169,7 @@ async fn a_payload_above_the_limit_is_413_with_and_without_a_length() {
     );
     let sized = post(NEWS).header("Content-Length", (64 << 10) + 1);
     assert_eq!(
-        edge.send(sized, Body::empty()).await.problem().0,
+        fixture.send(sized, Body::empty()).await.problem().0,
         413,
         "before the body is read"
     );
@@ -177,7 +177,7 @@ async fn a_payload_above_the_limit_is_413_with_and_without_a_length() {
 
 #[tokio::test(start_paused = true)]
 async fn refusals_of_the_leader_keep_code_status_outcome_and_advice() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     let cases = [
         (Code::NoQuorum, 503, "retry_later"),
         (Code::Overloaded, 503, "retry_later"),
@@ -193,8 +193,10 @@ async fn refusals_of_the_leader_keep_code_status_outcome_and_advice() {
     ];
     for (code, status, advice) in cases {
         let refusal = Refusal::of_publish(code, "as a test wants").retry_after(1_500);
-        edge.world.mood(Mood::Refuse(refusal));
-        let answer = edge.send(post(NEWS), "x").await;
+        fixture
+            .cluster
+            .set_behavior(LeaderBehavior::Refuse(refusal));
+        let answer = fixture.send(post(NEWS), "x").await;
         let outcome = code.publish_outcome();
         let said = (
             status,
@@ -211,15 +213,15 @@ async fn refusals_of_the_leader_keep_code_status_outcome_and_advice() {
 
 #[tokio::test(start_paused = true)]
 async fn expectations_and_keys_are_judged_by_the_leader() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     let first = "/v1/publish?topic=news&expect=0-0";
-    assert_eq!(edge.send(post(first), "a").await.status, 200);
-    let answer = edge.send(post(first), "b").await;
+    assert_eq!(fixture.send(post(first), "a").await.status, 200);
+    let answer = fixture.send(post(first), "b").await;
     assert_eq!(answer.problem().0, 412);
-    assert_eq!(answer.json()["head"], "1-1");
+    assert_eq!(answer.json()["head"], "101-1");
     let keyed = || post(NEWS).header("Idempotency-Key", "k");
-    edge.send(keyed(), "c").await;
-    let answer = edge.send(keyed(), "another body").await;
+    fixture.send(keyed(), "c").await;
+    let answer = fixture.send(keyed(), "another body").await;
     assert_eq!(
         (answer.problem().0, answer.problem().1),
         (422, "idempotency_mismatch".to_owned())
@@ -228,10 +230,10 @@ async fn expectations_and_keys_are_judged_by_the_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn what_is_not_known_in_time_is_504_and_what_was_not_sent_503() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     let url = "/v1/publish?topic=news&timeout=2";
-    edge.world.mood(Mood::Swallow);
-    let answer = edge.send(post(url), "x").await;
+    fixture.cluster.set_behavior(LeaderBehavior::Ignore);
+    let answer = fixture.send(post(url), "x").await;
     assert_eq!(
         answer.problem(),
         (
@@ -242,9 +244,9 @@ async fn what_is_not_known_in_time_is_504_and_what_was_not_sent_503() {
         )
     );
     assert_eq!(answer.json()["topic"], "news");
-    edge.world.elect(None);
-    edge.world.mood(Mood::Serve);
-    let answer = edge.send(post(url), "x").await;
+    fixture.cluster.elect(None);
+    fixture.cluster.set_behavior(LeaderBehavior::Serve);
+    let answer = fixture.send(post(url), "x").await;
     assert_eq!(
         answer.problem(),
         (
@@ -258,17 +260,17 @@ async fn what_is_not_known_in_time_is_504_and_what_was_not_sent_503() {
 
 #[tokio::test(start_paused = true)]
 async fn a_body_that_does_not_come_is_408_without_a_body() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     let never = futures_util::stream::pending::<Result<Vec<u8>, std::io::Error>>();
-    let answer = edge.send(post(NEWS), Body::from_stream(never)).await;
+    let answer = fixture.send(post(NEWS), Body::from_stream(never)).await;
     assert_eq!((answer.status, answer.body.as_str()), (408, ""));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leaving_node_sends_publishers_elsewhere() {
-    let edge = edge(EdgeConfig::default()).await;
-    edge.edge.drain(Duration::from_secs(1)).await;
-    let answer = edge.send(post(NEWS), "x").await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
+    fixture.edge.drain(Duration::from_secs(1)).await;
+    let answer = fixture.send(post(NEWS), "x").await;
     assert_eq!(
         answer.problem(),
         (

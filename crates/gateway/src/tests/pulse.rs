@@ -11,7 +11,7 @@ use super::ws::{fixture, many};
 #[tokio::test(start_paused = true)]
 async fn a_client_that_says_nothing_is_sent_away() {
     let fixture = fixture().await;
-    fixture.patient(10);
+    fixture.allow_waiting(10);
     let mut silent = Socket::open(&fixture, "/v1/ws").await;
     assert_eq!(silent.ending().await, ("hello_timeout".to_owned(), 4002));
     drop(silent);
@@ -37,7 +37,7 @@ async fn a_client_that_is_gone_without_a_word_is_noticed() {
 #[tokio::test(start_paused = true)]
 async fn a_client_that_answers_pings_is_kept() {
     let fixture = fixture().await;
-    fixture.patient(60);
+    fixture.allow_waiting(60);
     let mut socket = Socket::open(&fixture, "/v1/ws?topic=news&heartbeat=5").await;
     socket.frame().await;
     subscribed(socket.frame().await);

@@ -62,7 +62,7 @@ async fn a_publish_does_not_overtake_one_that_the_old_token_did_not_allow() {
 async fn a_pending_subscribe_that_the_new_token_does_not_allow_is_forbidden() {
     let (user, mut socket, refresh) = reader().await;
     user.fixture.cluster.mute(NODES[0]);
-    user.fixture.patient(6);
+    user.fixture.allow_waiting(6);
     socket
         .say(r#"{"type":"subscribe","id":1,"topic":"news"}"#)
         .await;

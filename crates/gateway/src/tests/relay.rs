@@ -144,7 +144,7 @@ async fn a_run_lost_on_its_way_is_missed_at_the_next() {
 #[tokio::test(start_paused = true)]
 async fn a_subscription_that_died_in_silence_is_found_by_its_digest() {
     let fixture = opened().await;
-    fixture.patient(5);
+    fixture.allow_waiting(5);
     let mut events = listening(&fixture).await;
     fixture.cluster.lose_runs(1);
     let lost = fixture.cluster.publish("news", "the last one is lost");
@@ -329,7 +329,7 @@ async fn those_who_ask_for_the_head_at_once_share_the_question() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_says_nothing_is_not_waited_for_without_end() {
     let fixture = opened().await;
-    fixture.patient(5);
+    fixture.allow_waiting(5);
     fixture.cluster.mute(NODES[0]);
     let begin = fixture.deps.clock.now();
     let answer = get(&fixture, "/v1/poll?topic=news", &[]).await;

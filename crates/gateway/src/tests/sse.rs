@@ -161,7 +161,7 @@ async fn a_topic_that_is_not_there_begins_with_its_first_message() {
 #[tokio::test(start_paused = true)]
 async fn a_refusal_that_may_pass_is_a_short_stream_and_another_a_status() {
     let fixture = fixture().await;
-    fixture.patient(5);
+    fixture.allow_waiting(5);
     fixture.cluster.elect(None);
     let mut events = Events::open(&fixture, "/v1/sse?topic=news", &[]).await;
     assert_eq!(events.status, 200);
@@ -193,7 +193,7 @@ async fn a_refusal_that_may_pass_is_a_short_stream_and_another_a_status() {
 #[tokio::test(start_paused = true)]
 async fn a_quiet_stream_says_that_it_lives() {
     let fixture = fixture().await;
-    fixture.patient(20);
+    fixture.allow_waiting(20);
     let mut events = Events::open(&fixture, "/v1/sse?topic=news&heartbeat=5", &[]).await;
     subscribed(events.frame().await);
     let begin = fixture.deps.clock.now();
@@ -212,7 +212,7 @@ async fn a_quiet_stream_says_that_it_lives() {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_leaves_tells_every_stream_where_it_stands() {
     let fixture = fixture().await;
-    fixture.patient(2);
+    fixture.allow_waiting(2);
     let mut events = Events::open(&fixture, "/v1/sse?topic=news", &[]).await;
     subscribed(events.frame().await);
     let at = fixture.cluster.publish("news", "last");
@@ -412,7 +412,7 @@ async fn no_stream_is_held_for_a_page_that_may_not_read_it() {
 #[tokio::test(start_paused = true)]
 async fn a_page_that_asks_for_it_sees_heartbeats() {
     let fixture = fixture().await;
-    fixture.patient(20);
+    fixture.allow_waiting(20);
     for format in ["json", "html"] {
         let uri = format!("/v1/sse?topic=news&heartbeat=5&heartbeats=true&format={format}");
         let mut events = Events::open(&fixture, &uri, &[]).await;

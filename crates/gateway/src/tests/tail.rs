@@ -10,14 +10,14 @@ use http_body_util::BodyExt as _;
 use serde_json::Value;
 use tower::ServiceExt as _;
 
-use crate::testing::{Fixture, Patience};
+use crate::testing::{Fixture, WaitBudget};
 use fanfare_edge::config::EdgeConfig;
 
 struct Tail {
     body: Body,
     lines: Lines,
     ready: std::collections::VecDeque<Value>,
-    patience: Arc<Patience>,
+    wait_budget: Arc<WaitBudget>,
 }
 
 impl Tail {
@@ -27,7 +27,7 @@ impl Tail {
             .body(Body::empty())
             .unwrap();
         let answer = fixture.router.clone().oneshot(request);
-        let response = fixture.patience.soon("an answer", answer).await.unwrap();
+        let response = fixture.wait_budget.soon("an answer", answer).await.unwrap();
         assert_eq!(response.status(), 200);
         assert_eq!(response.headers()["content-type"], "application/x-ndjson");
         assert_eq!(response.headers()["x-accel-buffering"], "no");
@@ -36,13 +36,13 @@ impl Tail {
             body: response.into_body(),
             lines: Lines::new(1 << 20),
             ready,
-            patience: fixture.patience.clone(),
+            wait_budget: fixture.wait_budget.clone(),
         }
     }
 
     async fn line(&mut self) -> Option<Value> {
         while self.ready.is_empty() {
-            let piece = self.patience.soon("a line", self.body.frame());
+            let piece = self.wait_budget.soon("a line", self.body.frame());
             let piece = piece.await?.unwrap().into_data().unwrap();
             let ready = &mut self.ready;
             let take = |line: &[u8]| {
@@ -87,7 +87,7 @@ async fn each_line_of_one_topic_says_where_it_stands() {
 #[tokio::test(start_paused = true)]
 async fn a_quiet_tail_beats_and_a_leaving_node_ends_it() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
-    fixture.patient(7);
+    fixture.allow_waiting(7);
     let mut tail = Tail::open(&fixture, "/v1/tail?topic=a&topic=b&heartbeat=5").await;
     tail.line().await;
     tail.line().await;

@@ -12,7 +12,7 @@ use fanfare_edge::config::EdgeConfig;
 
 async fn opened() -> (Fixture, Position) {
     let fixture = Fixture::open(EdgeConfig::default()).await;
-    fixture.patient(30);
+    fixture.allow_waiting(30);
     let head = fixture.cluster.publish("news", "1");
     // The node follows the topic from now on.
     poll(&fixture, 0, format!("from={head}&wait=1")).await;

@@ -19,7 +19,7 @@ async fn codes(event: impl AsyncFnOnce(&SignedIn)) -> [String; 2] {
     } = &user;
     // A leader does not respond while the position is not reached.
     fixture.cluster.mute(NODES[0]);
-    fixture.patient(60);
+    fixture.allow_waiting(60);
     let headers = [("authorization", bearer.as_str())];
     let poll = get(
         fixture,

@@ -409,7 +409,7 @@ async fn a_client_that_asks_and_does_not_read_is_read_no_more_until_it_does() {
 async fn relay_and_pumps_on_threads_keep_the_order() {
     let fixture = fixture().await;
     // Here the clock is a real one.
-    fixture.patient(3_600);
+    fixture.allow_waiting(3_600);
     fixture.cluster.rules(&many(Slow::CatchUp));
     let mut sockets = Vec::new();
     for n in 0..24 {

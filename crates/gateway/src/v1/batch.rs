@@ -1,5 +1,7 @@
-//! `POST /v1/publish/batch`: a draft a line in, an answer a line out, in order, while the request
-//! is still being read. When the answer's head may leave is the accept loop's affair.
+//! `POST /v1/publish/batch`: one message per request line, and one result per response line.
+//!
+//! Results are produced in order while the request is still being read. The HTTP server decides
+//! when the response may begin.
 
 mod lines;
 
@@ -34,16 +36,16 @@ use crate::route::Rejection;
 use lines::Lines;
 
 const NDJSON: &str = "application/x-ndjson";
-/// Other names of the same.
-const LINES: [&str; 3] = [
+/// The other accepted names for that media type.
+const NDJSON_ALIASES: [&str; 3] = [
     "application/jsonl",
     "application/ndjson",
     "application/x-jsonlines",
 ];
-/// Bytes of answers that are written at once, if so many are there.
-const WRITE: usize = 16 << 10;
+/// The size at which available results are written without adding more.
+const WRITE_BYTES: usize = 16 << 10;
 
-/// What a line came to: a draft on its way, or a refusal that never was one.
+/// A submitted message, or the reason why its line was refused.
 type Line = Result<Published, Refusal>;
 
 pub(super) fn router(gateway: &Gateway) -> Router {
@@ -54,10 +56,10 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
     if let Some(response) = reject_encoding(&call) {
         return Ok(response);
     }
-    let (principal, timeout) = opening(&call).await?;
+    let (principal, timeout) = check_request(&call).await?;
     let limits = call.gateway().limits();
-    // Room for all answers, and for the one that says it was too much: over HTTP/1.1 nobody takes them
-    // before the request was read.
+    // The channel holds every result and a final error, because over HTTP/1.1 the response is not
+    // read before the request is complete.
     let (lines, answers) = mpsc::channel(limits.batch_lines.saturating_add(1));
     let edge = call.edge();
     let reader = Reader {
@@ -75,53 +77,53 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
         (header::CONTENT_TYPE, NDJSON),
         (header::CACHE_CONTROL, "no-store"),
     ];
-    let body = Body::from_stream(written(answers, &call.context.id, metrics));
+    let body = Body::from_stream(encode_results(answers, &call.context.id, metrics));
     Ok((headers, body).into_response())
 }
 
-async fn opening(call: &Call) -> Result<(Principal, Duration), Refusal> {
+async fn check_request(call: &Call) -> Result<(Principal, Duration), Refusal> {
     let principal = call.authenticate(None).await?;
     principal.rights.check_publisher()?;
     let timeout = PublishQuery::read_batch(call.query())?;
     let named = call.single_header("Content-Type")?.unwrap_or_default();
     let essence = named.split(|byte| *byte == b';').next().unwrap_or_default();
     let is = |name: &&str| essence.trim_ascii().eq_ignore_ascii_case(name.as_bytes());
-    if !is(&NDJSON) && !LINES.iter().any(is) {
+    if !is(&NDJSON) && !NDJSON_ALIASES.iter().any(is) {
         let why = "the Content-Type of a batch must be application/x-ndjson";
         return Err(Refusal::new(Code::InvalidArgument, why).field("Content-Type"));
     }
-    let most = call.gateway().limits().batch_bytes;
+    let max = call.gateway().limits().batch_bytes;
     match content_length(&call.headers) {
-        Some(length) if length > most as u64 => Err(too_large(&format!("{most} bytes"))),
+        Some(length) if length > max as u64 => Err(too_large(&format!("{max} bytes"))),
         _ => Ok((principal, timeout)),
     }
 }
 
-fn too_large(most: &str) -> Refusal {
+fn too_large(max: &str) -> Refusal {
     Refusal::of_publish(
         Code::PayloadTooLarge,
-        format!("a batch can have at most {most}"),
+        format!("a batch can have at most {max}"),
     )
 }
 
-/// Takes lines off the request and puts them on their way.
+/// Reads the lines of a request and submits them.
 struct Reader {
     edge: Edge,
     stream: PublishStream,
     principal: Principal,
     limits: Limits,
     timeout: Duration,
-    /// Lines so far.
+    /// The number of lines so far.
     count: usize,
     lines: mpsc::Sender<Line>,
 }
 
-/// Reading is over: too much, or nobody waits for answers.
-struct Over;
+/// Reading must stop, because a limit was exceeded or the response was dropped.
+struct Stop;
 
 impl Reader {
-    /// Ends with the request, with what is too much of it, or when it makes no progress. What was
-    /// cut off is no line; lines without an answer are unknown.
+    /// Runs until the request ends, exceeds a limit or stalls. A truncated line is dropped. The
+    /// client must treat lines without a result as unknown.
     async fn run(mut self, mut body: Body) {
         let clock = self.edge.deps().clock.clone();
         let pause = self.edge.config().publish.body_timeout;
@@ -149,8 +151,8 @@ impl Reader {
                 }
             }
             if total > self.limits.batch_bytes {
-                let most = format!("{} bytes", self.limits.batch_bytes);
-                self.lines.send(Err(too_large(&most))).await.ok();
+                let max = format!("{} bytes", self.limits.batch_bytes);
+                self.lines.send(Err(too_large(&max))).await.ok();
                 return;
             }
         }
@@ -159,7 +161,7 @@ impl Reader {
         }
     }
 
-    async fn line(&mut self, line: &[u8]) -> Result<(), Over> {
+    async fn line(&mut self, line: &[u8]) -> Result<(), Stop> {
         let line = unmarked(line).trim_ascii();
         if line.is_empty() {
             return Ok(());
@@ -168,65 +170,69 @@ impl Reader {
         if self.count == 1
             && let Some(why) = no_lines(line)
         {
-            // Told once, not of each line.
+            // The whole body has the wrong format, so it gets one error instead of one per line.
             let refusal = Refusal::of_publish(Code::InvalidArgument, why).field("body");
             self.lines.send(Err(refusal)).await.ok();
-            return Err(Over);
+            return Err(Stop);
         }
         if self.count > self.limits.batch_lines {
-            let most = format!("{} lines", self.limits.batch_lines);
-            self.lines.send(Err(too_large(&most))).await.ok();
-            return Err(Over);
+            let max = format!("{} lines", self.limits.batch_lines);
+            self.lines.send(Err(too_large(&max))).await.ok();
+            return Err(Stop);
         }
         let sent = self.submit(line).await;
-        self.lines.send(sent).await.map_err(|_| Over)
+        self.lines.send(sent).await.map_err(|_| Stop)
     }
 
     async fn submit(&self, line: &[u8]) -> Line {
         let draft = draft::of_line(line, &self.limits)?;
-        // Whoever sends refused lines again finds nothing of their topics before them.
-        let room = self.stream.turn(&draft, true).await?;
+        // Lines are always in order, so that a retried line is not overtaken by later ones of its
+        // topic.
+        let room = self.stream.reserve_next(&draft, true).await?;
         let rights = &self.principal.rights;
         Ok(self.stream.submit(rights, room, draft, self.timeout, true))
     }
 }
 
-/// The answers as lines, in order; those that are there go in one write.
-fn written(
+/// Encodes the results in order, and combines those that are available into one write.
+fn encode_results(
     answers: mpsc::Receiver<Line>,
     id: &RequestId,
     metrics: Arc<Metrics>,
 ) -> impl futures_util::Stream<Item = Result<Bytes, std::convert::Infallible>> + use<> {
     let state = (answers, None::<Line>, 0_usize, (id.clone(), metrics));
-    stream::unfold(state, |(mut answers, held, mut index, told)| async move {
-        let (id, metrics) = &told;
-        let mut out = Vec::new();
-        let mut line = match held {
-            Some(line) => line,
-            None => answers.recv().await?,
-        };
-        let held = loop {
-            let result = match line {
-                Err(refusal) => Err(refusal),
-                Ok(mut published) if out.is_empty() => (&mut published).await,
-                Ok(mut published) => match (&mut published).now_or_never() {
-                    Some(result) => result,
-                    None => break Some(Ok(published)),
-                },
+    stream::unfold(
+        state,
+        |(mut answers, held, mut index, context)| async move {
+            let (id, metrics) = &context;
+            let mut out = Vec::new();
+            let mut line = match held {
+                Some(line) => line,
+                None => answers.recv().await?,
             };
-            if let Err(refusal) = &result {
-                metrics.refusals.note(refusal.code);
-            }
-            put_line(&mut out, index, result, id);
-            index += 1;
-            line = match answers.try_recv() {
-                Ok(line) if out.len() < WRITE => line,
-                Ok(line) => break Some(line),
-                Err(_) => break None,
+            let held = loop {
+                let result = match line {
+                    Err(refusal) => Err(refusal),
+                    Ok(mut published) if out.is_empty() => (&mut published).await,
+                    Ok(mut published) => match (&mut published).now_or_never() {
+                        Some(result) => result,
+                        None => break Some(Ok(published)),
+                    },
+                };
+                if let Err(refusal) = &result {
+                    metrics.refusals.note(refusal.code);
+                }
+                put_line(&mut out, index, result, id);
+                index += 1;
+                line = match answers.try_recv() {
+                    Ok(line) if out.len() < WRITE_BYTES => line,
+                    Ok(line) => break Some(line),
+                    Err(_) => break None,
+                };
             };
-        };
-        Some((Ok(Bytes::from(out)), (answers, held, index, told)))
-    })
+            Some((Ok(Bytes::from(out)), (answers, held, index, context)))
+        },
+    )
 }
 
 fn put_line(out: &mut Vec<u8>, index: usize, result: Result<Receipt, Refusal>, id: &RequestId) {

@@ -68,7 +68,7 @@ pub(super) fn text(content_type: &'static str, body: impl Into<Body>) -> Respons
     (headers, body.into()).into_response()
 }
 
-/// What a code means, for people.
+/// Explains an error code.
 fn explain(code: Code) -> String {
     let number = |n: Option<u16>| n.map_or_else(|| "-".to_owned(), |n| n.to_string());
     let outcome = code.publish_outcome();
@@ -87,7 +87,6 @@ fn explain(code: Code) -> String {
     )
 }
 
-/// The page at `/`.
 const HOME: &str = "<!doctype html><html lang=\"en\"><meta \
                                charset=\"utf-8\"><title>fanfare</title><h1>fanfare</h1><p>This is a node of a \
                                fanfare cluster. Publish with <code>POST /v1/publish?topic=T</code>; subscribe \
@@ -100,14 +99,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn paths_match_exactly() {
-        let edge = crate::testing::edge(Default::default()).await;
+        let fixture = crate::testing::Fixture::open(Default::default()).await;
         for (path, status) in [
             ("/v1/publish", 405),
             ("/v1/publish/", 404),
             ("/v1/errors/no_quorum", 200),
             ("/v1/errors/nonsense", 404),
         ] {
-            let response = edge.send(http::Request::get(path), "").await;
+            let response = fixture.send(http::Request::get(path), "").await;
             assert_eq!(response.status, status, "{path}");
         }
     }

@@ -1,4 +1,4 @@
-//! `POST /v1/publish`: one draft, whose payload is the body.
+//! `POST /v1/publish`: publishes the request body as one message.
 
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
         return Err(too_large(limits.payload).into());
     }
     let stream = edge.publish_stream(&principal);
-    let mut room = stream.room(head_cost(&query)).await?;
+    let mut room = stream.reserve(head_cost(&query)).await?;
     let payload = tokio::select! {
         biased;
         payload = collect(body, limits.payload, &stream, &mut room) => payload?,
@@ -74,7 +74,7 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
     Ok(acked(published.await?))
 }
 
-/// What a draft takes beside its payload, at most.
+/// Returns an upper bound on a message's cost without its payload.
 fn head_cost(query: &PublishQuery) -> u64 {
     const KEY_AND_TYPE: u64 = 256;
     let empty = Draft {
@@ -95,8 +95,10 @@ fn head_cost(query: &PublishQuery) -> u64 {
     empty.cost() + KEY_AND_TYPE
 }
 
-/// The whole body. Room is taken for what has come, not for what was announced: who sends nothing
-/// keeps no room from others.
+/// Reads the whole body, or returns `None` if it was cut off.
+///
+/// Memory is reserved as the data arrives, and not by `Content-Length`, so that a client that sends
+/// nothing cannot block others.
 async fn collect(
     body: Body,
     limit: usize,
@@ -111,15 +113,15 @@ async fn collect(
             Err(why) if why.is::<LengthLimitError>() => return Err(too_large(limit)),
             Err(_) => return Ok(None),
         };
-        // Trailers say nothing here.
+        // Trailers are ignored.
         let Ok(piece) = frame.into_data() else {
             continue;
         };
-        stream.more(room, piece.len() as u64).await?;
+        stream.reserve_more(room, piece.len() as u64).await?;
         if whole.is_empty() {
             whole = piece;
         } else {
-            // Without a copy if nobody else holds what came so far.
+            // This does not copy if the buffer is not shared.
             let mut longer = BytesMut::from(whole);
             longer.extend_from_slice(&piece);
             whole = longer.freeze();
@@ -133,7 +135,7 @@ fn too_large(limit: usize) -> Refusal {
     Refusal::of_publish(Code::PayloadTooLarge, why).field("body")
 }
 
-/// 200 with the position, or 202 for ack `none`.
+/// Returns 200 with the position, or 202 for ack `none`.
 fn acked(receipt: Receipt) -> Response {
     let status = match receipt.position {
         Some(_) => StatusCode::OK,
@@ -149,7 +151,7 @@ fn acked(receipt: Receipt) -> Response {
     (status, headers, body).into_response()
 }
 
-/// A refusal of a publish says what became of it; those that were none before say it now.
+/// Marks a refusal that has no outcome yet as `not_placed`.
 pub(super) fn with_outcome(refusal: Refusal) -> Refusal {
     match refusal.outcome {
         Outcome::None => refusal.as_publish(),
@@ -169,7 +171,6 @@ pub(super) fn reject_encoding(call: &Call) -> Option<Response> {
     Some(with_status(&refusal, status, &call.context.id))
 }
 
-/// `Content-Length`, if there is one.
 pub(super) fn content_length(headers: &HeaderMap) -> Option<u64> {
     headers
         .get(header::CONTENT_LENGTH)?

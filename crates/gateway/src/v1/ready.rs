@@ -50,7 +50,7 @@ mod tests {
     use http::Request;
 
     use crate::config::{GatewayConfig, Hosts};
-    use crate::testing::edge_with;
+    use crate::testing::Fixture;
 
     #[tokio::test(start_paused = true)]
     async fn balancers_hear_whether_clients_should_be_sent_here_however_often_they_ask() {
@@ -66,18 +66,18 @@ mod tests {
             }),
             ..EdgeConfig::default()
         };
-        let edge = edge_with(http, config).await;
-        let ask = || edge.send(Request::get("/v1/ready"), "");
+        let fixture = Fixture::open_with(http, config).await;
+        let ask = || fixture.send(Request::get("/v1/ready"), "");
         for _ in 0..5 {
             let answer = ask().await;
             assert_eq!((answer.status, answer.body.as_str()), (200, "ok\n"));
         }
-        *edge.readiness.lock() = Err(Reason::CutOff);
+        *fixture.readiness.lock() = Err(Reason::CutOff);
         let answer = ask().await;
         assert_eq!(answer.status, 503);
         assert_eq!(answer.header("cache-control"), "no-store");
         assert_eq!(answer.body, format!("not ready: {}\n", Reason::CutOff));
         // Who comes all the same is served as far as that goes.
-        assert_eq!(edge.send(Request::get("/"), "").await.status, 200);
+        assert_eq!(fixture.send(Request::get("/"), "").await.status, 200);
     }
 }

@@ -1,4 +1,4 @@
-//! The JavaScript client as its sources are, for pages without npm and without a build.
+//! `GET /v1/client/FILE`: the sources of the JavaScript client, for pages without npm or a build.
 
 use std::future::ready;
 
@@ -15,15 +15,14 @@ use crate::middleware::mount;
 use crate::middleware::origin::Public;
 use crate::route::Route;
 
-/// All of them, as the build script found them.
+/// All source files, as the build script has found them.
 static SCRIPTS: &[Script] = include!(concat!(env!("OUT_DIR"), "/scripts.rs"));
 
-/// A source file.
 #[derive(Debug, PartialEq, Eq)]
 struct Script {
-    /// Its path below the sources: files import each other by it.
+    /// The path within the source directory, by which the files import each other.
     name: &'static str,
-    /// Changes with the text.
+    /// The `ETag`.
     tag: &'static str,
     text: &'static str,
 }
@@ -48,8 +47,8 @@ pub(super) fn router(gateway: &Gateway) -> Router {
 }
 
 impl Script {
-    /// The file, or 304 if the browser has it: `seen` is `If-None-Match`. It asks each time, since the files
-    /// of two releases do not fit together.
+    /// Returns the file, or 304 if the browser has it. Browsers must always revalidate, because the
+    /// files of two releases do not work together.
     fn respond(&self, request: &HeaderMap) -> Response {
         let seen = request
             .get(IF_NONE_MATCH)
@@ -74,7 +73,7 @@ mod tests {
     use http::Request;
 
     use super::*;
-    use crate::testing::edge;
+    use crate::testing::Fixture;
     use fanfare_edge::config::EdgeConfig;
 
     fn named(name: &str) -> Option<&'static Script> {
@@ -83,31 +82,31 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_page_of_any_origin_imports_the_client_and_asks_for_a_newer_one() {
-        let edge = edge(EdgeConfig::default()).await;
+        let fixture = Fixture::open(EdgeConfig::default()).await;
         let page = || {
             let request = Request::get("/v1/client/index.js");
             request.header("Origin", "https://any.example")
         };
-        let file = edge.send(page(), "").await;
+        let file = fixture.send(page(), "").await;
         assert!(file.status == 200 && file.body.contains("export function connect"));
         for (name, value) in [
             ("content-type", "text/javascript; charset=utf-8"),
             ("access-control-allow-origin", "*"),
             ("cache-control", "no-cache"),
-            // It would hold for a worker that is such a file.
+            // A policy would apply to a worker that is loaded from this file.
             ("content-security-policy", ""),
             ("vary", ""),
         ] {
             assert_eq!(file.header(name), value, "{name}");
         }
         let same = page().header("If-None-Match", file.header("etag"));
-        let same = edge.send(same, "").await;
+        let same = fixture.send(same, "").await;
         assert_eq!((same.status, &*same.body), (304, ""));
         let older = page().header("If-None-Match", "\"0123456789abcdef\"");
-        assert_eq!(edge.send(older, "").await.status, 200);
+        assert_eq!(fixture.send(older, "").await.status, 200);
         for none in ["", "nothing.js", "../src/index.js", "index.js/"] {
             let none = Request::get(format!("/v1/client/{none}"));
-            assert_eq!(edge.send(none, "").await.problem().0, 404);
+            assert_eq!(fixture.send(none, "").await.problem().0, 404);
         }
     }
 

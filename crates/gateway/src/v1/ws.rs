@@ -34,7 +34,7 @@ use crate::problem::problem;
 use crate::route::{FailedRequest, Rejection, Route};
 use connection::{Accepted, Connection};
 
-/// Of the WebSocket protocol itself.
+/// The version of the WebSocket protocol.
 const VERSION: &str = "13";
 
 pub(super) fn router(gateway: &Gateway) -> Router {
@@ -115,13 +115,14 @@ async fn open_upgraded(accepted: Accepted, upgrade: OnUpgrade) -> Option<Box<Con
         tracing::error!("a WebSocket came over a stream that is not the accept loop's");
         return None;
     };
-    // Copied and dropped: else hyper's buffer lives as long as the session.
+    // The bytes are copied, or else hyper's whole buffer would live as long as the session.
     let early = read_buf.to_vec();
     drop(read_buf);
     Connection::open(accepted, io.into_inner(), early).await
 }
 
-/// The answer to a handshake that is refused. It says the version that is spoken (RFC 6455, 4.2.2).
+/// Returns the response to a refused handshake, which states the supported version (RFC 6455,
+/// 4.2.2).
 fn render_error(request: &FailedRequest<'_>, refusal: Refusal) -> Response {
     let mut response = problem(&refusal, request.id);
     let version = HeaderValue::from_static(VERSION);
@@ -131,7 +132,8 @@ fn render_error(request: &FailedRequest<'_>, refusal: Refusal) -> Response {
     response
 }
 
-/// The answer to the client's key, and whether our subprotocol was offered (RFC 6455, 4.2).
+/// Validates a handshake (RFC 6455, 4.2). Returns `Sec-WebSocket-Accept`, and whether the client
+/// has offered our subprotocol.
 fn handshake(headers: &HeaderMap) -> Result<(HeaderValue, bool), Refusal> {
     let has = |name: HeaderName, token: &str| {
         let values = headers

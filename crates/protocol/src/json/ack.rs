@@ -1,4 +1,4 @@
-//! Acks (protocol section 3): written by an edge, read by a client.
+//! Encodes and decodes acks (protocol section 3).
 
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
@@ -19,7 +19,7 @@ pub struct Acked {
     pub class: Option<Named<Class>>,
     pub reached: Named<Reached>,
     pub duplicate: bool,
-    /// ms of running time for which the key is still known.
+    /// How much longer the key is remembered, in running time of the shard.
     pub dedup_remaining_ms: Option<u64>,
 }
 
@@ -48,7 +48,7 @@ impl Acked {
         }
     }
 
-    /// Reads the body of an answer with status 200 or 202.
+    /// Reads the body of a response with status 200 or 202.
     pub fn read(json: &[u8]) -> Result<Self, Malformed> {
         let mut members = Members::read(json).ok_or(Malformed::NotAnObject)?;
         Ok(Self::of_members(&mut members)?)

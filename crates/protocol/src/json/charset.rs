@@ -1,13 +1,13 @@
-//! Whether a payload is the text that its bytes are as UTF-8. A type may declare another charset, and
-//! bytes of some can be read as UTF-8 by chance: then they are other characters.
+//! Decides whether a payload is UTF-8 text. Its content type may declare another charset, whose
+//! bytes can be valid UTF-8 by coincidence and still mean other characters.
 
 use encoding_rs::{Encoding, UTF_8};
 use fanfare_core::message::ContentType;
 
-/// The text of a payload, if it can be told as such.
+/// Returns the payload as text, if it is UTF-8.
 pub(crate) fn utf8<'a>(content_type: &ContentType, payload: &'a [u8]) -> Option<&'a str> {
     let text = std::str::from_utf8(payload).ok()?;
-    // JSON is UTF-8, whatever stands beside it (RFC 8259, 8.1).
+    // JSON is always UTF-8, whatever charset is declared (RFC 8259, 8.1).
     let declared = declared(content_type.as_str()).filter(|_| !content_type.is_json());
     let means_it = declared.is_none_or(|label| means_utf8(label, text));
     means_it.then_some(text)
@@ -26,12 +26,12 @@ fn means_utf8(label: &str, text: &str) -> bool {
     if label.eq_ignore_ascii_case("utf-8") {
         return true;
     }
-    // As Python spells it.
+    // Python writes charset names with underscores.
     let label = label.replace('_', "-");
     match Encoding::for_label(label.as_bytes()) {
         Some(encoding) if encoding == UTF_8 => true,
-        // Of a charset with one byte a character no real text is also UTF-8, but for ASCII: who sends
-        // one has declared the wrong charset.
+        // Real text in a single-byte charset is valid UTF-8 only if it is ASCII. Otherwise the
+        // sender has declared the wrong charset.
         Some(encoding) => {
             encoding.is_single_byte() || (encoding.is_ascii_compatible() && text.is_ascii())
         }

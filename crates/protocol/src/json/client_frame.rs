@@ -1,5 +1,5 @@
-//! What a client says on a WebSocket (protocol section 4): read by an edge, which names every
-//! member it does not know, and written by a client.
+//! The frames that a client sends on a WebSocket (protocol section 4). The decoder refuses unknown
+//! members by name.
 
 use std::fmt::Display;
 
@@ -22,7 +22,7 @@ use crate::presence::member_data;
 use crate::query::{read_position, read_since};
 use crate::secret::Secret;
 
-/// A frame of a client. An edge reads cursors; to a client they are opaque text (`C = String`).
+/// A frame from a client. A server parses cursors, but a client treats them as text (`C = String`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientFrame<C = Cursor> {
     Hello(Hello<C>),
@@ -31,13 +31,13 @@ pub enum ClientFrame<C = Cursor> {
         id: u64,
         topic: TopicName,
     },
-    /// `in_order`: refused if the one before it of its topic was, for something that may pass.
+    /// With `in_order`, the message is refused if the previous one of its topic failed temporarily.
     Publish {
         id: u64,
         draft: Draft,
         in_order: bool,
     },
-    /// To be a member of a topic, or to say new data there.
+    /// Joins a topic as a member, or updates the member's data.
     Join {
         id: u64,
         join: Join,
@@ -55,18 +55,18 @@ pub enum ClientFrame<C = Cursor> {
     },
 }
 
-/// The first frame, unless the URL names topics.
+/// The first frame, unless the URL has topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hello<C = Cursor> {
     pub id: Option<u64>,
     pub token: Option<Secret>,
-    /// For every later `subscribe` without a cursor of its own.
+    /// Applies to every later `subscribe` without a cursor of its own.
     pub cursor: Option<C>,
-    /// 5,000–55,000.
+    /// From 5,000 to 55,000.
     pub heartbeat_ms: Option<u64>,
-    /// A cursor in `items` with several topics too.
+    /// Requests a cursor in every `items` frame, even with several topics.
     pub cursors: bool,
-    /// Free text, for the operator.
+    /// The name under which operators see the session.
     pub client: Option<String>,
 }
 
@@ -75,7 +75,7 @@ pub struct Hello<C = Cursor> {
 pub struct Subscribe<C = Cursor> {
     pub id: u64,
     pub topic: TopicName,
-    /// Wins over `hello.cursor`, and either over `from`.
+    /// Overrides `hello.cursor`. A position in either of them overrides `from`.
     pub cursor: Option<C>,
     pub from: Option<Since>,
     pub min_position: Option<Position>,
@@ -84,21 +84,21 @@ pub struct Subscribe<C = Cursor> {
 /// A frame that is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadFrame {
-    /// The frame's id, if it had a good one: the `error` carries it.
+    /// The frame's id, if it had a valid one. The `error` frame repeats it.
     pub id: Option<u64>,
     pub refusal: Refusal,
-    /// True: it ends the session. Any other gets `error`, and the session goes on.
+    /// If true, the session ends. Otherwise the client gets `error`, and the session continues.
     pub fatal: bool,
 }
 
 impl BadFrame {
-    /// What a binary frame is answered with.
+    /// Returns the refusal of a binary frame.
     pub fn binary() -> Self {
         Self::fatal(Code::ProtocolError, "frames must be text, not binary")
     }
 
-    /// Who waits for an answer must learn that there is none: without an `id` to refuse it by, the
-    /// session ends.
+    /// Refuses an oversized frame. Without an `id` the session ends, because the client would
+    /// otherwise wait for a response forever.
     fn too_large(beginning: &[u8], limit: usize) -> Self {
         let (mut members, _) = Members::begun(beginning);
         let why = format!("a frame can have at most {limit} bytes");
@@ -110,7 +110,8 @@ impl BadFrame {
         Self {
             id: Some(id),
             refusal: match members.raw("type") {
-                // Nothing else is as large, so one whose type stands further on is a publish too.
+                // Only a publish can be this large, so a frame whose type was cut off counts as
+                // one.
                 Some("\"publish\"") | None => refusal.as_publish(),
                 Some(_) => refusal,
             },
@@ -128,7 +129,7 @@ impl BadFrame {
 }
 
 impl<C> ClientFrame<C> {
-    /// By which its answer names it, if there is to be one.
+    /// Returns the id that the response repeats.
     pub fn id(&self) -> Option<u64> {
         match self {
             Self::Hello(hello) => hello.id,
@@ -144,12 +145,12 @@ impl<C> ClientFrame<C> {
 }
 
 impl ClientFrame {
-    /// Reads the payload of a text frame. Of one above the limit the beginning is enough.
+    /// Reads the payload of a text frame. For a frame above the limit, its beginning is enough.
     pub fn read(json: &[u8], limits: &Limits) -> Result<Self, Box<BadFrame>> {
         if json.len() > limits.frame {
             return Err(Box::new(BadFrame::too_large(json, limits.frame)));
         }
-        // The heartbeat of libraries that know nothing of this protocol.
+        // Generic WebSocket libraries send this as their heartbeat.
         if json == b"ping" {
             return Ok(Self::Ping { id: None });
         }
@@ -224,7 +225,7 @@ impl ClientFrame {
 }
 
 impl<C: Display> ClientFrame<C> {
-    /// Appends the payload of a text frame. Text transports take printable keys alone.
+    /// Appends the payload of a text frame. Idempotency keys must be printable ASCII.
     pub fn put(&self, out: &mut Vec<u8>) {
         match self {
             Self::Hello(hello) => {

@@ -1,5 +1,5 @@
-//! Drafts (protocol section 3): of an HTTP request, of a batch line, of a `publish` frame; with all
-//! checks and the content types of those that name none.
+//! Reads messages to publish (protocol section 3) from an HTTP request, a batch line or a `publish`
+//! frame. It validates them, and infers a content type if they have none.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::limit::Limits;
 use crate::query::PublishQuery;
 use crate::spelling::Spelled;
 
-/// The headers of a publish request that say something of its draft, as they were sent.
+/// The raw headers of a publish request that describe its message.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DraftHeaders<'a> {
     /// `Content-Type`.
@@ -33,7 +33,7 @@ pub struct DraftHeaders<'a> {
     pub key_age: Option<&'a [u8]>,
 }
 
-/// The draft of `POST /v1/publish`: the body is the payload, stored as it is.
+/// Reads the message of `POST /v1/publish`. The body is the payload, and is stored unchanged.
 pub fn of_request(
     query: PublishQuery,
     headers: DraftHeaders<'_>,
@@ -63,7 +63,7 @@ pub fn of_request(
     read().map_err(Refusal::as_publish)
 }
 
-/// The draft of one line of `POST /v1/publish/batch`.
+/// Reads one line of `POST /v1/publish/batch`.
 pub fn of_line(line: &[u8], limits: &Limits) -> Result<Draft, Refusal> {
     if line.len() > limits.frame {
         return Err(too_large("a line", limits.frame));
@@ -84,8 +84,8 @@ pub fn of_line(line: &[u8], limits: &Limits) -> Result<Draft, Refusal> {
     read().map_err(Refusal::as_publish)
 }
 
-/// Takes what a message has that subscribers got and a draft has not: so what was read out goes back as
-/// it is.
+/// Ignores the members that only a delivered message has, so that an exported message can be
+/// published again unchanged.
 fn read_out(members: &mut Members<'_>) -> Result<(), Refusal> {
     match members.peek("type") {
         Some("\"message\"") => {
@@ -102,7 +102,7 @@ fn read_out(members: &mut Members<'_>) -> Result<(), Refusal> {
     }
 }
 
-/// The draft of the members that are left of a frame or line.
+/// Reads a message from the remaining members of a frame or line.
 pub(super) fn of_members(members: &mut Members<'_>, limits: &Limits) -> Result<Draft, Refusal> {
     let topic = publish_topic(&members.need_text("topic")?)?;
     let named: Option<ContentType> = members.parsed("content_type")?;
@@ -136,7 +136,8 @@ pub(super) fn of_members(members: &mut Members<'_>, limits: &Limits) -> Result<D
     checked(draft, field, limits)
 }
 
-/// Takes `data` or `data_base64`: the payload as it is stored, its type, and the member's name.
+/// Takes `data` or `data_base64`, and returns the payload to store, its type, and the member's
+/// name.
 fn payload(
     members: &mut Members<'_>,
     named: Option<ContentType>,
@@ -195,7 +196,7 @@ fn content(
     Content { payload, meta }
 }
 
-/// What holds for every draft, whoever brought it; `field` is where its payload stood.
+/// Applies the checks that every message must pass. `field` names its payload in errors.
 fn checked(mut draft: Draft, field: &str, limits: &Limits) -> Result<Draft, Refusal> {
     if draft.content.payload.len() > limits.payload {
         return Err(too_large("a payload", limits.payload).field(field));
@@ -204,7 +205,8 @@ fn checked(mut draft: Draft, field: &str, limits: &Limits) -> Result<Draft, Refu
     Ok(draft)
 }
 
-/// A payload whose type says JSON has to be some: it goes out as JSON. A byte order mark is dropped.
+/// Checks that a payload with a JSON content type is valid JSON, because it is embedded in JSON on
+/// delivery. A byte order mark is removed.
 pub fn check_json(content: &mut Content) -> Result<(), Refusal> {
     if !content.meta.content_type.is_json() {
         return Ok(());
@@ -222,12 +224,12 @@ pub fn check_json(content: &mut Content) -> Result<(), Refusal> {
     Err(Refusal::of_publish(Code::InvalidPayload, why))
 }
 
-/// The type that a request names.
+/// Parses the content type of a request.
 fn named(raw: &[u8], body: &[u8]) -> Result<ContentType, Refusal> {
     let text = std::str::from_utf8(raw).ok();
     let named = text.and_then(|text| text.trim().parse::<ContentType>().ok());
     let named = named.ok_or_else(|| refused("Content-Type", "not a valid content type"))?;
-    // curl says this of every body unless told otherwise.
+    // curl sends this type by default, whatever the body is.
     let form = "application/x-www-form-urlencoded";
     match named.essence().eq_ignore_ascii_case(form) {
         true => Ok(unnamed(body)),
@@ -235,7 +237,7 @@ fn named(raw: &[u8], body: &[u8]) -> Result<ContentType, Refusal> {
     }
 }
 
-/// The type of a body that names none.
+/// Infers the type of a body.
 fn unnamed(body: &[u8]) -> ContentType {
     let text = std::str::from_utf8(body).is_ok();
     of_name(if text {
@@ -245,7 +247,7 @@ fn unnamed(body: &[u8]) -> ContentType {
     })
 }
 
-/// The type of a name that is one.
+/// Parses a constant content type.
 fn of_name(name: &'static str) -> ContentType {
     name.parse().unwrap_or_default()
 }
@@ -255,9 +257,10 @@ fn too_large(what: &str, limit: usize) -> Refusal {
     Refusal::of_publish(Code::PayloadTooLarge, why)
 }
 
-/// Appends the members of a draft to an object, in such a form that exactly its payload is stored:
-/// JSON with white space goes as base64, since the white space is part of what a key covers; and so
-/// does text that is mostly escapes, since any payload must fit into a frame.
+/// Appends the members of a message so that exactly its payload is stored.
+///
+/// JSON with white space is sent as base64, because an idempotency key covers the white space too.
+/// So is text that is mostly escapes, because every allowed payload must fit into a frame.
 pub(super) fn put_members(out: &mut Vec<u8>, draft: &Draft) {
     let Draft {
         topic,

@@ -1,14 +1,14 @@
-//! Why bytes are not the JSON that they should be: the reason and the place, as people find it in what
-//! they sent. Asked only once something was refused.
+//! Explains why input is not valid JSON, with a position that a person can find. This runs only
+//! after the input has been refused.
 
 use serde_json::value::RawValue;
 
 use super::write::depth_exceeded;
 use crate::limit::JSON_DEPTH;
 
-/// What editors and shells put before UTF-8.
+/// The byte order mark that some editors and shells put before UTF-8.
 const MARK: &[u8] = b"\xef\xbb\xbf";
-/// Words that other languages write for values.
+/// Literals of other languages that are not valid JSON.
 const FOREIGN: &[&str] = &[
     "NaN",
     "nan",
@@ -21,12 +21,12 @@ const FOREIGN: &[&str] = &[
     "nil",
 ];
 
-/// The same without a byte order mark, which says nothing of UTF-8 and which no editor shows.
+/// Removes a byte order mark, which has no meaning in UTF-8 and is invisible in editors.
 pub fn unmarked(text: &[u8]) -> &[u8] {
     text.strip_prefix(MARK).unwrap_or(text)
 }
 
-/// What is wrong with bytes that are to be one JSON value; `None` if nothing is.
+/// Returns why the bytes are not one JSON value, or `None` if they are.
 pub(crate) fn fault(json: &[u8]) -> Option<String> {
     match serde_json::from_slice::<&RawValue>(json) {
         Ok(_) => depth_exceeded(json, JSON_DEPTH).map(|at| {
@@ -37,7 +37,7 @@ pub(crate) fn fault(json: &[u8]) -> Option<String> {
     }
 }
 
-/// Why bytes are not one JSON object that is read here.
+/// Returns why the bytes are not an acceptable JSON object.
 pub(crate) fn no_object(json: &[u8]) -> String {
     let json = unmarked(json);
     if let Some(why) = fault(json) {
@@ -53,7 +53,8 @@ pub(crate) fn no_object(json: &[u8]) -> String {
     format!("this is {kind}")
 }
 
-/// What a text is that was sent as lines of JSON, known by its first line; `None` if it may be lines.
+/// Recognizes common mistakes in the first line of NDJSON. Returns `None` if the format looks
+/// right.
 pub fn no_lines(first: &[u8]) -> Option<&'static str> {
     match first {
         _ if is_wide(first) => Some("this is UTF-16: save or send it as UTF-8"),
@@ -66,7 +67,7 @@ pub fn no_lines(first: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// True for UTF-16 and UTF-32: no JSON has a zero.
+/// Returns true for UTF-16 and UTF-32. JSON in UTF-8 never has a zero byte.
 fn is_wide(text: &[u8]) -> bool {
     matches!(text, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) || text.iter().take(4).any(|b| *b == 0)
 }
@@ -99,7 +100,7 @@ fn reason(json: &[u8], error: &serde_json::Error) -> String {
     placed(json, at, &hint(json, at, error))
 }
 
-/// The place where the word begins in which `at` stands.
+/// Returns the start of the word that contains `at`.
 fn begin_of_word(json: &[u8], at: usize) -> usize {
     let in_word = |byte: &u8| byte.is_ascii_alphabetic();
     if !json.get(at).is_some_and(in_word) {
@@ -136,7 +137,7 @@ fn hint(json: &[u8], at: usize, error: &serde_json::Error) -> String {
     why.to_owned()
 }
 
-/// A reason with its place. The line is named if there are several.
+/// Adds the position to a reason. The line is included only if there are several.
 fn placed(json: &[u8], at: usize, why: &str) -> String {
     let before = &json[..at];
     let begin = before

@@ -1,4 +1,4 @@
-//! Messages and gaps (protocol section 1): written for subscribers, read by clients.
+//! Encodes and decodes messages and gaps (protocol section 1).
 
 use std::fmt;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ pub(super) fn put_tags(out: &mut Vec<u8>, tags: &Tags) {
     out.push(b'}');
 }
 
-/// Appends `data` or `data_base64`. Bytes that are not what their type says are base64.
+/// Appends `data` or `data_base64`. A payload that does not match its content type is base64.
 fn put_payload(out: &mut Vec<u8>, content_type: &ContentType, payload: &[u8]) {
     if content_type.is_json() && is_json(payload) {
         put_name(out, "data");
@@ -96,7 +96,7 @@ pub(crate) fn put_item(out: &mut Vec<u8>, item: &Item) {
 pub enum Received {
     Message(ReceivedMessage),
     Gap(ReceivedGap),
-    /// An item of a type that a newer server has: passed over.
+    /// An item of a type from a newer server, which is ignored.
     Other(String),
 }
 
@@ -108,7 +108,7 @@ impl Received {
         Ok(Self::of_members(&kind, &mut members)?)
     }
 
-    /// Reads an item of `kind` from the members that are left.
+    /// Reads an item of `kind` from the remaining members.
     pub(super) fn of_members(kind: &str, members: &mut Members<'_>) -> Result<Self, Wrong> {
         Ok(match kind {
             "message" => Self::Message(read_message(members)?),
@@ -117,8 +117,8 @@ impl Received {
         })
     }
 
-    /// Appends the item as the line of JSON it came as: for a client that hands items on. One of a
-    /// newer server is its type alone.
+    /// Appends the item as JSON, for a client that forwards items. Only the type of an unknown item
+    /// is kept.
     pub fn put(&self, out: &mut Vec<u8>) {
         match self {
             Self::Message(ReceivedMessage { topic, message }) => {
@@ -137,23 +137,23 @@ impl Received {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceivedMessage {
     pub topic: TopicName,
-    /// A JSON payload comes without white space between its tokens.
+    /// A JSON payload arrives without white space between its tokens.
     pub message: Message,
 }
 
-/// All slots after `from` up to and including `to` are left out.
+/// A gap: the positions after `from`, up to and including `to`, were not delivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceivedGap {
     pub topic: TopicName,
     pub reason: Reason,
     pub from: Position,
     pub to: Position,
-    /// Messages left out, if known.
+    /// The number of missed messages, if it is known.
     pub missed: Option<u64>,
 }
 
 impl ReceivedGap {
-    /// The gap as clients of a topic receive it.
+    /// Converts a gap of a topic.
     pub(crate) fn new(topic: TopicName, gap: &Gap) -> Self {
         Self {
             topic,
@@ -183,14 +183,14 @@ impl ReceivedGap {
     }
 }
 
-/// Why slots were left out. The application gets those with unknown reasons too.
+/// The reason for a gap. Applications also receive gaps with unknown reasons.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
     DataLoss,
     EpochChanged,
-    /// The only one with `to` below `from`: it lowers the highest position processed.
+    /// The only reason with `to` below `from`. It lowers the highest processed position.
     PositionAhead,
-    /// `None`: a limit that a newer server has.
+    /// Contains `None` for a limit that only a newer server has.
     Trimmed(Option<TrimmedBy>),
     Conflated,
     /// A reason that a newer server has.
@@ -235,7 +235,8 @@ impl From<GapReason> for Reason {
     }
 }
 
-/// The server said something that is not of this protocol: end the session and tell it.
+/// The server has sent something that violates the protocol. The client ends the session and
+/// reports this.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     #[error("not a JSON object")]
@@ -296,7 +297,7 @@ fn read_message(members: &mut Members<'_>) -> Result<ReceivedMessage, Wrong> {
     Ok(ReceivedMessage { topic, message })
 }
 
-/// Takes the member `tags`; none are no tags.
+/// Takes the member `tags`, which is optional.
 pub(super) fn read_tags(members: &mut Members<'_>) -> Result<Tags, Wrong> {
     let Some(tags) = members.object("tags")? else {
         return Ok(Tags::default());

@@ -1,4 +1,4 @@
-//! The members of one JSON object, taken out by name; what is left over or repeated can be told.
+//! Reads the members of a JSON object by name, and detects unknown and repeated ones.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -13,10 +13,10 @@ use super::fault::unmarked;
 use crate::field::{clip, refused};
 use crate::spelling::{Named, Spelled};
 
-/// Most members of an object; real ones have a dozen.
+/// The maximum number of members in an object. Real ones have about a dozen.
 const MAX_MEMBERS: usize = 512;
 
-/// What is wrong with a member.
+/// An invalid member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Wrong {
     pub(crate) field: String,
@@ -42,7 +42,7 @@ impl From<Wrong> for Refusal {
     }
 }
 
-/// Members that nobody has taken yet, in the order sent.
+/// The members that have not been taken yet, in their original order.
 #[derive(Debug, Default)]
 pub(crate) struct Members<'a> {
     rows: Vec<(Cow<'a, str>, &'a str)>,
@@ -50,7 +50,8 @@ pub(crate) struct Members<'a> {
 }
 
 impl<'a> Members<'a> {
-    /// Reads an object; `None` if the bytes are not one JSON object, or one beyond all bounds.
+    /// Reads an object. Returns `None` if the bytes are not one JSON object, or have too many
+    /// members.
     pub(crate) fn read(json: &'a [u8]) -> Option<Self> {
         Self::read_up_to(json, MAX_MEMBERS)
     }
@@ -61,7 +62,8 @@ impl<'a> Members<'a> {
         whole.then_some(members)
     }
 
-    /// The members that stand whole in the beginning of an object, and whether that is all there is.
+    /// Returns the complete members of a possibly truncated object, and whether the object was
+    /// complete.
     pub(crate) fn begun(json: &'a [u8]) -> (Self, bool) {
         Self::parse(json, MAX_MEMBERS)
     }
@@ -74,19 +76,19 @@ impl<'a> Members<'a> {
         (members, whole)
     }
 
-    /// Takes the value of `name` as it is spelled.
+    /// Takes the raw JSON of a member.
     pub(crate) fn raw(&mut self, name: &str) -> Option<&'a str> {
         let at = self.rows.iter().position(|(have, _)| have == name)?;
         Some(self.rows.remove(at).1)
     }
 
-    /// The value of `name` as it is spelled; it is not taken.
+    /// Returns the raw JSON of a member without taking it.
     pub(crate) fn peek(&self, name: &str) -> Option<&'a str> {
         let row = self.rows.iter().find(|(have, _)| have == name)?;
         Some(row.1)
     }
 
-    /// Takes what `read` makes of a value, which is to be `what`.
+    /// Takes a member and converts it with `read`. `what` describes a valid value in the error.
     fn take<T>(
         &mut self,
         name: &'static str,
@@ -105,17 +107,17 @@ impl<'a> Members<'a> {
         self.take(name, "a string", read_string)
     }
 
-    /// The same, to be kept.
+    /// Takes a string as an owned value.
     pub(crate) fn string(&mut self, name: &'static str) -> Result<Option<String>, Wrong> {
         Ok(self.text(name)?.map(Cow::into_owned))
     }
 
-    /// Takes a string that must be there.
+    /// Takes a required string.
     pub(crate) fn need_text(&mut self, name: &'static str) -> Result<Cow<'a, str>, Wrong> {
         self.text(name)?.ok_or_else(|| Wrong::missing(name))
     }
 
-    /// Takes a word, maybe one that a newer server has.
+    /// Takes an enumerated value, which may be one from a newer server.
     pub(crate) fn named<T: Spelled>(
         &mut self,
         name: &'static str,
@@ -123,12 +125,12 @@ impl<'a> Members<'a> {
         Ok(self.text(name)?.map(|text| Named::read(&text)))
     }
 
-    /// Takes a word that must be there.
+    /// Takes a required enumerated value.
     pub(crate) fn need_named<T: Spelled>(&mut self, name: &'static str) -> Result<Named<T>, Wrong> {
         self.named(name)?.ok_or_else(|| Wrong::missing(name))
     }
 
-    /// Takes a string that says a `T`.
+    /// Takes a string and parses it.
     pub(crate) fn parsed<T>(&mut self, name: &'static str) -> Result<Option<T>, Wrong>
     where
         T: FromStr<Err: fmt::Display>,
@@ -138,7 +140,7 @@ impl<'a> Members<'a> {
         read.map_err(|why: T::Err| Wrong::new(name, why.to_string()))
     }
 
-    /// Takes a string that says a `T` and must be there.
+    /// Takes a required string and parses it.
     pub(crate) fn need_parsed<T>(&mut self, name: &'static str) -> Result<T, Wrong>
     where
         T: FromStr<Err: fmt::Display>,
@@ -154,7 +156,7 @@ impl<'a> Members<'a> {
         })
     }
 
-    /// Takes `true` or `false`; false if it is not there.
+    /// Takes a boolean, which defaults to false.
     pub(crate) fn flag(&mut self, name: &'static str) -> Result<bool, Wrong> {
         let flag = self.take(name, "true or false", |raw| raw.parse().ok())?;
         Ok(flag.unwrap_or(false))
@@ -173,7 +175,7 @@ impl<'a> Members<'a> {
         })
     }
 
-    /// Refuses an object, the member `field` of another, that names something twice.
+    /// Refuses repeated members in a nested object, which is the member `field` of its parent.
     pub(crate) fn no_repeats(&self, field: &'static str) -> Result<(), Wrong> {
         match &self.repeated {
             Some(name) => Err(Wrong::new(field, format!("`{name}` is repeated"))),
@@ -181,7 +183,7 @@ impl<'a> Members<'a> {
         }
     }
 
-    /// Refuses what nobody has taken, and what came twice. For servers; clients ignore it.
+    /// Refuses unknown and repeated members. Only servers call this, because clients ignore them.
     pub(crate) fn finish(&self) -> Result<(), Wrong> {
         if let Some(name) = &self.repeated {
             return Err(Wrong::new(clip(name), "repeated member"));
@@ -192,7 +194,7 @@ impl<'a> Members<'a> {
         }
     }
 
-    /// What nobody has taken: names and values as spelled.
+    /// Returns the remaining names with their raw JSON.
     pub(crate) fn into_rows(self) -> Vec<(Cow<'a, str>, &'a str)> {
         self.rows
     }
@@ -202,15 +204,16 @@ impl<'a> Members<'a> {
 #[derive(Deserialize)]
 pub(crate) struct BorrowedText<'a>(#[serde(borrow)] pub(crate) Cow<'a, str>);
 
-/// The text of a valid JSON value, if that is a string. Programs that cut a text to its length may cut an
-/// emoji in two and write half of it as an escape: that is U+FFFD, as browsers have it wherever they
-/// send text as it is.
+/// Returns the text of a valid JSON value, if that is a string.
+///
+/// A program that truncates text may split an emoji, and write an unpaired surrogate as an escape.
+/// That becomes U+FFFD, as it does when a browser sends such text.
 pub(crate) fn read_string(raw: &str) -> Option<Cow<'_, str>> {
     if let Ok(text) = serde_json::from_str::<BorrowedText<'_>>(raw) {
         return Some(text.0);
     }
     let Halves(mut bytes) = serde_json::from_str(raw).ok()?;
-    // Half a pair has three bytes, of which the second tells it from all characters; so has U+FFFD.
+    // A surrogate is encoded in three bytes, like U+FFFD, and no character has such a second byte.
     for at in 2..bytes.len() {
         if let [0xed, 0xa0..=0xbf, _] = bytes[at - 2..=at] {
             bytes[at - 2..=at].copy_from_slice("\u{fffd}".as_bytes());
@@ -219,7 +222,7 @@ pub(crate) fn read_string(raw: &str) -> Option<Cow<'_, str>> {
     String::from_utf8(bytes).ok().map(Cow::Owned)
 }
 
-/// The bytes of a string in which halves of surrogate pairs stand as they are.
+/// The bytes of a string that may contain unpaired surrogates.
 struct Halves(Vec<u8>);
 
 impl<'de> Deserialize<'de> for Halves {
@@ -242,7 +245,7 @@ impl<'de> Deserialize<'de> for Halves {
     }
 }
 
-/// Fills in the members of an object, one by one, up to a limit.
+/// Collects the members of an object, up to a limit.
 struct Object<'m, 'a>(&'m mut Members<'a>, usize);
 
 impl<'de> DeserializeSeed<'de> for Object<'_, 'de> {

@@ -1,5 +1,5 @@
-//! JSON as protocol section 1 spells it: messages, gaps, drafts, frames, acks and problems, written
-//! by hand into bytes and read member by member.
+//! The JSON of protocol section 1: messages, gaps, publishes, frames, acks and problems. It is
+//! written directly into bytes, and read member by member.
 
 pub mod ack;
 mod charset;

@@ -1,5 +1,5 @@
-//! Problems (protocol section 9): a refusal as `application/problem+json` or as the members of an
-//! `error` frame, and what a client makes of either.
+//! Encodes and decodes errors (protocol section 9), as `application/problem+json` or as the members
+//! of an `error` frame.
 
 use fanfare_core::code::{Advice, Code, Outcome};
 use fanfare_core::name::TopicName;
@@ -14,13 +14,13 @@ use crate::spelling::Named;
 /// The media type of a problem.
 pub const CONTENT_TYPE: &str = "application/problem+json";
 
-/// HTTP status of a refusal. A code that answers no request is 500.
+/// Returns the HTTP status of a refusal, or 500 for a code that is never a response to a request.
 pub fn status(refusal: &Refusal) -> u16 {
     refusal.code.http().unwrap_or(500)
 }
 
-/// Appends the body of a refusal. `status` is the answer's own: 415 has no code of its own. `base` is the
-/// path under which clients find the routes.
+/// Appends the body of an error response. `status` is passed separately because 415 has no code of
+/// its own. `base` is the path prefix of the routes.
 pub fn put_problem(
     out: &mut Vec<u8>,
     refusal: &Refusal,
@@ -44,9 +44,10 @@ pub fn put_problem(
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     pub code: Named<Code>,
-    /// Without one, a publish's outcome is unknown.
+    /// If this is absent, the outcome of a publish is unknown.
     pub outcome: Option<Named<Outcome>>,
-    /// Without a known one, the client goes by status or close code (protocol section 11).
+    /// If this is absent or unknown, the client uses the status or close code (protocol section
+    /// 11).
     pub advice: Option<Named<Advice>>,
     pub detail: String,
     pub field: Option<String>,
@@ -57,7 +58,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// Reads the body of an answer that is a problem.
+    /// Reads the body of an error response.
     pub fn read(json: &[u8]) -> Result<Self, Malformed> {
         let mut members = Members::read(json).ok_or(Malformed::NotAnObject)?;
         Ok(Self::of_members(&mut members)?)
@@ -91,7 +92,8 @@ impl Problem {
         put_number_if(out, "retry_after_ms", self.retry_after_ms);
     }
 
-    /// What this says of a publish: only a definite failure says that nothing was placed.
+    /// Returns the outcome of a publish. It is unknown unless the server reports a definite
+    /// failure.
     pub fn publish_outcome(&self) -> Outcome {
         match self.outcome.as_ref().and_then(Named::known) {
             Some(Outcome::NotPlaced) => Outcome::NotPlaced,

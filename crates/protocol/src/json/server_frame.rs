@@ -1,5 +1,5 @@
-//! What a server says on a WebSocket, and, line by line or event by event, on the other streams
-//! (protocol sections 4, 5, 8): written by an edge, read by a client that passes over what is new.
+//! The frames that a server sends on a WebSocket, and as lines or events on the other streams
+//! (protocol sections 4, 5, 8). The decoder ignores what it does not know.
 
 use fanfare_core::code::{Advice, Code};
 use fanfare_core::gap::{Answer, Resumed};
@@ -20,24 +20,24 @@ use super::write::{
 use crate::limit::Limits;
 use crate::spelling::{AnswerKind, Named};
 
-/// Anything a server says, as a client received it.
+/// A frame from a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServerFrame {
     Welcome(Welcome),
     Subscribed(Subscribed),
-    /// Items, and where the session stands after the last of them, if that was said.
+    /// Items, and the session's cursor after the last of them, if the server has sent it.
     Items {
         items: Vec<Received>,
         cursor: Option<String>,
     },
     Unsubscribed(Unsubscribed),
-    /// `member`: `None` for a guest.
+    /// `member` is `None` for a guest.
     Joined {
         id: u64,
         topic: TopicName,
         member: Option<MemberId>,
     },
-    /// The session is no member of the topic any more.
+    /// The session is no longer a member of the topic.
     Left(Unsubscribed),
     Ack {
         id: u64,
@@ -53,32 +53,32 @@ pub enum ServerFrame {
     },
     Heartbeat,
     Disconnect(Disconnect),
-    /// Of a type that a newer server has: passed over.
+    /// A frame of a type from a newer server, which is ignored.
     Other(String),
 }
 
-/// Among `features`: a `publish` may be `in_order`.
+/// The feature that lets a `publish` be `in_order`.
 pub const IN_ORDER: &str = "in_order";
-/// Among `features`: `join` and `leave`, and all else of presence.
+/// The feature for presence, including `join` and `leave`.
 pub const PRESENCE: &str = "presence";
-/// Among `features`: a join may have `data_age_ms`.
+/// The feature that lets a join have `data_age_ms`.
 pub const DATA_AGE: &str = "data_age";
 
-/// The answer to `hello`.
+/// The response to `hello`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Welcome {
     pub id: Option<u64>,
     pub session: String,
     pub node: String,
     pub heartbeat_ms: u64,
-    /// ms until the credentials expire.
+    /// The time until the credentials expire.
     pub expires_in_ms: Option<u64>,
     pub limits: WelcomeLimits,
-    /// What was added to version 1.
+    /// The additions to version 1 that the server supports.
     pub features: Vec<String>,
 }
 
-/// The limits a client must keep.
+/// The limits that a client must respect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WelcomeLimits {
     pub max_topics: u64,
@@ -98,22 +98,21 @@ impl From<&Limits> for WelcomeLimits {
     }
 }
 
-/// The answer to attaching a topic.
+/// The response to a subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscribed {
     pub id: Option<u64>,
     pub topic: TopicName,
     pub class: Named<Class>,
     pub answer: Named<AnswerKind>,
-    /// The position after which delivery was asked; absent with `latest`.
+    /// The position after which delivery was requested. It is absent for `latest`.
     pub from: Option<Position>,
     pub head: Position,
-    /// What to resume from if nothing else comes.
+    /// The cursor to resume from if no item follows.
     pub cursor: Option<String>,
 }
 
 impl Subscribed {
-    /// The answer to a resume.
     pub fn new(
         id: Option<u64>,
         topic: TopicName,
@@ -136,7 +135,7 @@ impl Subscribed {
         }
     }
 
-    /// Appends the members that say how its subscriber stands to a topic.
+    /// Appends the members that describe where the subscription starts.
     pub(crate) fn put_answer(&self, out: &mut Vec<u8>) {
         put_text(out, "class", self.class.as_str());
         put_text(out, "answer", self.answer.as_str());
@@ -144,7 +143,7 @@ impl Subscribed {
         put_word(out, "head", self.head);
     }
 
-    /// Reads them, and the rest if it is there.
+    /// Reads those members, and the cursor if there is one.
     pub(crate) fn of_members(
         id: Option<u64>,
         topic: TopicName,
@@ -162,7 +161,7 @@ impl Subscribed {
     }
 }
 
-/// The end of a topic in a session: asked for, or (with a code) not.
+/// The end of a subscription or membership. It has a code unless the client requested it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unsubscribed {
     pub id: Option<u64>,
@@ -173,7 +172,7 @@ pub struct Unsubscribed {
 }
 
 impl Unsubscribed {
-    /// With a refusal if nobody asked for it.
+    /// Creates the frame. `why` is set unless the client requested it.
     pub fn new(id: Option<u64>, topic: TopicName, why: Option<Refusal>) -> Self {
         Self {
             id,
@@ -203,7 +202,7 @@ impl Unsubscribed {
     }
 }
 
-/// New credentials were taken.
+/// Confirms that new credentials were accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refreshed {
     pub id: u64,
@@ -216,13 +215,12 @@ pub struct Disconnect {
     pub code: Named<Code>,
     pub advice: Option<Named<Advice>>,
     pub retry_after_ms: Option<u64>,
-    /// After the last item sent.
+    /// The cursor after the last item sent.
     pub cursor: Option<String>,
     pub detail: String,
 }
 
 impl Disconnect {
-    /// The end that a refusal makes.
     pub fn new(refusal: &Refusal, cursor: Option<String>) -> Self {
         Self {
             code: refusal.code.into(),
@@ -301,8 +299,8 @@ impl ServerFrame {
         out.push(b'}');
     }
 
-    /// Reads a text frame, a line of a tail, or the data of an SSE event. A message or gap that
-    /// stands alone is `Items` of one. What this version does not know is passed over.
+    /// Reads a text frame, an NDJSON line, or the data of an SSE event. A single message or gap
+    /// becomes `Items`. Unknown members are ignored.
     pub fn read(json: &[u8]) -> Result<Self, Malformed> {
         let mut members = Members::read(json).ok_or(Malformed::NotAnObject)?;
         let kind = members.need_text("type")?;
@@ -316,7 +314,7 @@ impl ServerFrame {
     }
 
     fn of_members(kind: &str, members: &mut Members<'_>) -> Result<Self, Wrong> {
-        // Of a frame that is not known nobody knows what an id is.
+        // An invalid id is an error only in known frames, since a newer frame may use another type.
         let id = members.number("id");
         let need_id = |id: Result<Option<u64>, Wrong>| id?.ok_or_else(|| Wrong::missing("id"));
         Ok(match kind {

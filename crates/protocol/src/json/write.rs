@@ -1,5 +1,5 @@
-//! The pieces of JSON that everything here is written with: strings, numbers, times, base64, and a
-//! payload's own JSON with its white space removed and its spelling kept.
+//! Writes JSON values: strings, numbers, times, base64, and JSON payloads, which are minified but
+//! otherwise unchanged.
 
 use std::fmt::Display;
 use std::io::Write as _;
@@ -80,20 +80,20 @@ pub(crate) fn put_text_if(out: &mut Vec<u8>, name: &str, text: Option<&str>) {
     }
 }
 
-/// Appends a member whose value is a string without anything to escape, such as a position.
+/// Appends a member whose value is a string that needs no escaping, such as a position.
 pub(crate) fn put_word(out: &mut Vec<u8>, name: &str, value: impl Display) {
     put_name(out, name);
     put_quoted(out, value);
 }
 
-/// The same, if there is one.
+/// Like [`put_word`], if there is a value.
 pub(crate) fn put_word_if(out: &mut Vec<u8>, name: &str, value: Option<impl Display>) {
     if let Some(value) = value {
         put_word(out, name, value);
     }
 }
 
-/// Appends a member whose value is a word, maybe one of a newer server, if there is one.
+/// Appends a member with an enumerated value, if there is one.
 pub(super) fn put_named_if<T: Spelled>(out: &mut Vec<u8>, name: &str, word: Option<&Named<T>>) {
     put_text_if(out, name, word.map(Named::as_str));
 }
@@ -104,21 +104,21 @@ pub(crate) fn put_number(out: &mut Vec<u8>, name: &str, value: impl Display) {
     put_plain(out, value);
 }
 
-/// The same, if there is one.
+/// Like [`put_number`], if there is a value.
 pub(crate) fn put_number_if(out: &mut Vec<u8>, name: &str, value: Option<impl Display>) {
     if let Some(value) = value {
         put_number(out, name, value);
     }
 }
 
-/// Begins the object of a frame, which who goes on also ends.
+/// Begins the object of a frame. The caller must close it.
 pub(super) fn put_begin(out: &mut Vec<u8>, kind: &str, id: Option<u64>) {
     out.push(b'{');
     put_text(out, "type", kind);
     put_number_if(out, "id", id);
 }
 
-/// Appends a member whose value is a list, of which `put` appends each row.
+/// Appends a member whose value is a list, and calls `put` for each element.
 pub(crate) fn put_list<T>(
     out: &mut Vec<u8>,
     name: &str,
@@ -136,7 +136,7 @@ pub(crate) fn put_list<T>(
     out.push(b']');
 }
 
-/// Appends a wall clock time, ms since 1970, as RFC 3339 in UTC; later than year 9999 is that.
+/// Appends milliseconds since 1970 as RFC 3339 in UTC. Times after the year 9999 are clamped.
 pub(crate) fn put_time(out: &mut Vec<u8>, wall_ms: u64) {
     let at = i64::try_from(wall_ms)
         .ok()
@@ -151,7 +151,7 @@ pub(crate) fn put_base64(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
     let begin = out.len();
     out.resize(begin + bytes.len().div_ceil(3) * 4, 0);
-    // The room is exact, so it cannot be too small.
+    // The buffer has exactly the required size, so this cannot fail.
     let written = STANDARD.encode_slice(bytes, &mut out[begin..]).unwrap_or(0);
     out.truncate(begin + written);
     out.push(b'"');
@@ -162,13 +162,13 @@ pub(crate) fn read_base64(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text).ok()
 }
 
-/// True if `payload` is one JSON value in UTF-8, of no more than [`JSON_DEPTH`] levels.
+/// Returns true if `payload` is one JSON value in UTF-8, with at most [`JSON_DEPTH`] levels.
 pub fn is_json(payload: &[u8]) -> bool {
     serde_json::from_slice::<&RawValue>(payload).is_ok()
         && depth_exceeded(payload, JSON_DEPTH).is_none()
 }
 
-/// The place in a valid JSON value at which it is deeper than `limit` levels.
+/// Returns the offset at which a valid JSON value exceeds `limit` levels.
 pub(crate) fn depth_exceeded(json: &[u8], limit: usize) -> Option<usize> {
     let opens = |byte: &u8| matches!(byte, b'[' | b'{');
     if json.len() < 2 * limit || json.iter().filter(|byte| opens(byte)).count() <= limit {
@@ -191,8 +191,8 @@ pub(crate) fn depth_exceeded(json: &[u8], limit: usize) -> Option<usize> {
     None
 }
 
-/// Appends a valid JSON value without the white space between its tokens. Numbers, escapes and
-/// the order of members stay as they are spelled.
+/// Appends a valid JSON value without the white space between its tokens. Numbers, escapes and the
+/// order of members are unchanged.
 pub(crate) fn put_minified(out: &mut Vec<u8>, json: &[u8]) {
     let mut done = 0;
     let mut at = 0;
@@ -210,8 +210,10 @@ pub(crate) fn put_minified(out: &mut Vec<u8>, json: &[u8]) {
     out.extend_from_slice(&json[done..]);
 }
 
-/// Replaces each half of a surrogate pair by U+FFFD in a valid JSON value. Programs that cut a text to its
-/// length write such escapes, browsers read them, and most other readers would refuse the whole message.
+/// Replaces each unpaired surrogate escape in a valid JSON value with U+FFFD.
+///
+/// Programs that truncate text write such escapes. Browsers accept them, but most other parsers
+/// would refuse the whole message.
 pub(crate) fn mend_halves(json: &mut [u8]) {
     let mut at = 0;
     while let Some(next) = json
@@ -222,7 +224,7 @@ pub(crate) fn mend_halves(json: &mut [u8]) {
         at += match escaped(json, at) {
             Some(0xd800..=0xdbff) if matches!(escaped(json, at + 6), Some(0xdc00..=0xdfff)) => 12,
             Some(0xd800..=0xdfff) => {
-                // As long as the half, so that nothing moves.
+                // The replacement has the same length, so nothing has to move.
                 json[at..at + 6].copy_from_slice(b"\\ufffd");
                 6
             }
@@ -232,13 +234,13 @@ pub(crate) fn mend_halves(json: &mut [u8]) {
     }
 }
 
-/// The code unit of the `\uXXXX` at a place.
+/// Returns the code unit of the `\uXXXX` escape at `at`.
 fn escaped(json: &[u8], at: usize) -> Option<u16> {
     let digits = json.get(at..at + 6)?.strip_prefix(b"\\u")?;
     u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
 }
 
-/// The place after the string that begins at `begin`.
+/// Returns the offset after the string that begins at `begin`.
 fn end_of_string(json: &[u8], begin: usize) -> usize {
     let mut at = begin + 1;
     while at < json.len() {

@@ -1,11 +1,11 @@
-//! Parameters that others add to a URL on its way from who wrote it: polyfills of EventSource, cache
-//! busters, trackers. They say nothing to fanfare and are passed over, and so whatever else is unknown
-//! is somebody's mistake and is told.
+//! Recognizes the parameters that third parties add to URLs, such as `EventSource` polyfills, cache
+//! busters and trackers. These are ignored, so that any other unknown parameter can be refused as a
+//! mistake.
 
-/// The name of the last event's id as polyfills send it in the URL, which cannot send the header.
+/// The parameter that polyfills use because they cannot send the `Last-Event-ID` header.
 const LAST_EVENT_ID: &str = "lasteventid";
 
-/// Names of trackers and of service workers, in lower case.
+/// The parameters of trackers and service workers, in lower case.
 const NAMES: &[&str] = &[
     "gad_source",
     "gad_campaignid",
@@ -18,11 +18,11 @@ const NAMES: &[&str] = &[
     "ngsw-bypass",
     "srsltid",
 ];
-/// Beginnings of names: whatever nobody should read, campaigns, the settings of a polyfill.
+/// The prefixes of private parameters, campaigns, and the settings of a polyfill.
 const BEGINNINGS: &[&str] = &["_", "utm_", "evs_"];
-/// Ends of names: ids of clicks.
+/// The suffixes of click ids.
 const ENDS: &[&str] = &["clid", "clkid", "braid"];
-/// Cache busters with these names have a number; a word may be a wish.
+/// These are cache busters only if their value is a number. Any other value may be a mistake.
 const NUMBERED: &[&str] = &[
     "cb",
     "nonce",
@@ -36,7 +36,7 @@ const NUMBERED: &[&str] = &[
     "v",
 ];
 
-/// True if others add such a parameter. `value` is as it was sent.
+/// Returns true if a third party has added this parameter. `value` is not decoded.
 pub(super) fn is_extra(name: &str, value: &str) -> bool {
     if is_last_event_id(name) {
         return false;
@@ -51,18 +51,19 @@ pub(super) fn is_extra(name: &str, value: &str) -> bool {
         || ENDS.iter().any(|end| name.ends_with(end))
         || name.contains("cache")
         || (NUMBERED.contains(&&*name) && number(value))
-        // A time alone, without a name.
+        // A bare timestamp is a cache buster too.
         || (value.is_empty() && number(&name))
 }
 
-/// The value of one of our own parameters that begin with `_`. Older nodes ignore them, so a malformed one is ignored too.
+/// Returns the value of one of our own parameters that begin with `_`. Older nodes ignore them, so
+/// a malformed one is ignored too.
 pub(super) fn optional(query: &str, name: &str) -> Option<String> {
     let mut pairs = query.split('&');
     let value = pairs.find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))?;
     super::decode(value)
 }
 
-/// True for `lastEventId` in any of its spellings.
+/// Returns true for any spelling of `lastEventId`.
 pub(super) fn is_last_event_id(name: &str) -> bool {
     let name = name.strip_prefix("evs_").unwrap_or(name);
     let letters = name.bytes().filter(|byte| !b"-_".contains(byte));

@@ -1,4 +1,4 @@
-//! `join` and its companions, in the URL of a stream or poll.
+//! The presence parameters, such as `join`, in the URL of a stream or poll.
 
 use std::time::Duration;
 
@@ -12,18 +12,20 @@ use crate::field::{reader_topic, refused};
 use crate::limit::MAX_ID;
 use crate::presence::{member_data, member_id};
 
-/// Default of `stay`: timers of hidden tabs run once a minute.
+/// The default of `stay`, in seconds. Timers in hidden tabs run only once a minute.
 const STAY: u64 = 75;
-/// The parameter by which the URL of the next poll says when its `data` was set: `TIME-HASH`. An age would be out of date
-/// by the time the URL is used. The hash makes it void if the client replaces the data. Older nodes ignore it.
+/// The parameter that records when `data` was set, as `TIME-HASH`, in the URL of the next poll.
+///
+/// An age would be out of date by the time the URL is used. The hash invalidates the time if the
+/// client replaces the data. Older nodes ignore the parameter.
 const DATA_SET: &str = "_data_set";
 
-/// What the URL of a stream or poll joins.
+/// The joins in the URL of a stream or poll.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UrlJoins {
-    /// They differ in their topics alone.
+    /// These differ only in their topics.
     pub joins: Vec<Join>,
-    /// For how long a poll's member stays after the answer.
+    /// How long a poll's member stays after the response.
     pub stay: Duration,
     /// When the application set the data, in ms of the wall clock, if a node has recorded that.
     data_set_ms: Option<u64>,
@@ -73,7 +75,7 @@ impl UrlJoins {
         }
     }
 
-    /// Gives each parameter that says the same.
+    /// Calls `put` with each parameter that reproduces these joins.
     pub(crate) fn put(&self, put: &mut impl FnMut(&str, &str)) {
         let Some(first) = self.joins.first() else {
             return;
@@ -101,7 +103,7 @@ impl UrlJoins {
     }
 }
 
-/// The time in [`DATA_SET`], if it belongs to this data.
+/// Returns the time in [`DATA_SET`], if it belongs to this data.
 fn read_data_set(query: &str, data: &MemberData) -> Option<u64> {
     let value = extra::optional(query, DATA_SET)?;
     let (set_ms, hash) = value.split_once('-')?;

@@ -10,12 +10,12 @@ use crate::field::{reader_topic, refused};
 use crate::json::put_plain;
 use crate::presence::member_id;
 
-/// What the URL of `GET /v1/members` says.
+/// The query of `GET /v1/members`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MembersQuery {
     pub query: MemberQuery,
     pub format: BodyFormat,
-    /// How often a page asks again; only as HTML.
+    /// How often a page polls. Allowed only with HTML.
     pub follow: Option<Duration>,
 }
 
@@ -54,7 +54,7 @@ impl MembersQuery {
         })
     }
 
-    /// The URL that asks the same. `base` is the configured base path.
+    /// Returns a URL for the same request, below the path prefix `base`.
     pub fn url(&self, base: &str) -> String {
         let MemberQuery {
             topic,

@@ -1,4 +1,4 @@
-//! `from` of the routes that read: said once it holds for all topics, else once for each, in the order of
+//! The `from` parameter, which is given once for all topics, or once for each in the order of
 //! `topic`.
 
 use fanfare_core::gap::Since;
@@ -9,7 +9,7 @@ use super::ReadQuery;
 use crate::field::refused;
 
 impl ReadQuery {
-    /// The topics in the order given, each with what `from` says of it.
+    /// Returns the topics in the order given, each with its `from`.
     pub fn starts(&self) -> impl Iterator<Item = (&TopicName, Option<Since>)> {
         let of = |place: usize| match &*self.from {
             [all] => Some(*all),
@@ -20,7 +20,7 @@ impl ReadQuery {
     }
 }
 
-/// Refuses a `from` of which nobody could say whose it is.
+/// Refuses values of `from` that cannot be matched to topics.
 pub(super) fn check(topics: &[TopicName], from: &[Since]) -> Result<(), Refusal> {
     let why = match (topics.len(), from) {
         (0, [_, ..]) => "can only be used with `topic`: each `subscribe` has its own",

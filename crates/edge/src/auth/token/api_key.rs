@@ -1,4 +1,4 @@
-//! API keys: 32 bytes of chance as text. A cluster keeps no more of one than its digest.
+//! API keys, which are 32 random bytes as text. The cluster stores only their digests.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
@@ -6,10 +6,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use fanfare_core::credential::KeyDigest;
 use fanfare_host::Rng;
 
-/// By this a key is told from a token, and found where it does not belong.
+/// Distinguishes a key from a token, and lets secret scanners find leaked keys.
 const PREFIX: &str = "ffk_";
 
-/// A new key: its text, and what is kept of it.
+/// Generates a key, and returns it with its digest.
 pub fn new_key(rng: &dyn Rng) -> (String, KeyDigest) {
     let mut bytes = [0; 32];
     for part in bytes.chunks_exact_mut(8) {
@@ -20,7 +20,7 @@ pub fn new_key(rng: &dyn Rng) -> (String, KeyDigest) {
     (text, digest)
 }
 
-/// What a cluster would keep of a credential, if that is an API key.
+/// Returns the digest of a credential, or `None` if it is not an API key.
 pub(crate) fn key_digest(credential: &str) -> Option<KeyDigest> {
     credential
         .starts_with(PREFIX)
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn the_digest_is_sha_256() {
-        // Of FIPS 180-2.
+        // The test vector is from FIPS 180-2.
         let KeyDigest(digest) = digest_of("abc");
         assert_eq!(digest[..4], [0xba, 0x78, 0x16, 0xbf]);
         assert_eq!(digest[28..], [0xf2, 0x00, 0x15, 0xad]);

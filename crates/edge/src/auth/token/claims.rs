@@ -1,4 +1,4 @@
-//! What a token says: read into rights, and written for one that is issued.
+//! Reads the claims of a token into rights, and writes the claims of a new token.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,16 +14,16 @@ use serde_json::{Map, Value, json};
 use super::keys::{Signer, part, secret_lines};
 use super::{BadKey, BadToken, Keys, check_size, quoted};
 
-/// Most patterns of one list.
-const PATTERNS: usize = 100;
-/// Where a pattern of `auth.user` has the subject.
-const PLACE: &str = "{sub}";
-/// Where an issuer has the `tid` of the token, as Microsoft Entra ID writes it.
+/// The maximum number of patterns in one list.
+const MAX_PATTERNS: usize = 100;
+/// The placeholder for the subject in the patterns of `auth.user`.
+const SUBJECT: &str = "{sub}";
+/// The placeholder for the token's `tid` in an issuer, as Microsoft Entra ID writes it.
 const TENANT: &str = "{tenantid}";
-/// Beside the grants: the data with which the subject joins.
+/// The member, next to the grants, that holds the subject's presence data.
 const MEMBER_DATA: &str = "member_data";
 
-/// What the operator asks of tokens.
+/// The configured requirements for tokens.
 #[derive(Clone, Debug)]
 pub struct TokenRules {
     /// The claim that lists what a token allows.
@@ -33,11 +33,11 @@ pub struct TokenRules {
     /// The accepted values of `iss` and `aud`. An empty list accepts any.
     pub issuers: Vec<String>,
     pub audiences: Vec<String>,
-    /// By how much the clock of an issuer may be ahead.
+    /// How far the clock of an issuer may be ahead.
     pub clock_skew: Duration,
-    /// Furthest end of a token from now.
+    /// How far in the future a token may expire.
     pub max_lifetime: Duration,
-    /// What a token without that claim allows.
+    /// The grants of a token that does not have `claim`.
     pub user: Templates,
 }
 
@@ -51,11 +51,11 @@ pub struct Templates {
 }
 
 impl Templates {
-    /// What they allow this subject.
+    /// Returns the grants for a subject.
     fn of(&self, subject: &str) -> Result<Grants, BadToken> {
         let escaped = escaped(subject);
         let fill = |templates: &[String]| {
-            let filled = templates.iter().map(|one| one.replace(PLACE, &escaped));
+            let filled = templates.iter().map(|one| one.replace(SUBJECT, &escaped));
             let read = filled.map(|one| one.parse::<TopicPattern>());
             read.collect::<Result<Vec<_>, _>>()
         };
@@ -76,12 +76,12 @@ impl Templates {
     }
 }
 
-/// True if a text is a pattern of topics once a subject stands in it.
+/// Returns true if `text` is a valid topic pattern once `{sub}` is replaced.
 pub fn is_template(text: &str) -> bool {
-    text.replace(PLACE, "x").parse::<TopicPattern>().is_ok()
+    text.replace(SUBJECT, "x").parse::<TopicPattern>().is_ok()
 }
 
-/// A subject as one segment of a topic, which no other subject has.
+/// Escapes a subject so that it is one topic segment, and differs from that of every other subject.
 fn escaped(subject: &str) -> String {
     let mut out = String::with_capacity(subject.len());
     for byte in subject.bytes() {
@@ -98,7 +98,7 @@ fn wrong(why: impl Into<String>) -> BadToken {
     BadToken::Claims(why.into())
 }
 
-/// Reads the claims of a token whose signature is good.
+/// Reads the claims of a token whose signature has been verified.
 pub(super) fn read(
     raw: &str,
     by: Signer,
@@ -113,9 +113,9 @@ pub(super) fn read(
         return Err(BadToken::Expired);
     }
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    let (most, skew) = (millis(rules.max_lifetime), millis(rules.clock_skew));
-    // Who issues the longest one that is taken has a clock of its own, too.
-    if expires_ms - wall_ms > most.saturating_add(skew) {
+    let (max_lifetime, skew) = (millis(rules.max_lifetime), millis(rules.clock_skew));
+    // The skew is added because an issuer that uses the maximum lifetime has its own clock.
+    if expires_ms - wall_ms > max_lifetime.saturating_add(skew) {
         let why = "`exp` is later than `auth.max_lifetime` allows";
         return Err(wrong(why));
     }
@@ -128,15 +128,15 @@ pub(super) fn read(
     };
     past("nbf")?;
     let issued_ms = past("iat")?;
-    // That its subject was revoked is remembered no longer than this.
-    let oldest = wall_ms.saturating_sub(most.saturating_add(skew));
+    // Revocations are remembered only this long, so an older token might have been revoked.
+    let oldest = wall_ms.saturating_sub(max_lifetime.saturating_add(skew));
     if issued_ms.is_some_and(|at| at < oldest) {
         return Err(wrong("`iat` is longer ago than `auth.max_lifetime` allows"));
     }
     check_issuer(&claims, &rules.issuers, by)?;
     check_audience(&claims, &rules.audiences, by)?;
     let grants = match claims.get(&rules.claim) {
-        // That alone says nothing of topics.
+        // Member data alone grants no topics, so `auth.user` still applies.
         Some(granted)
             if granted
                 .as_object()
@@ -182,7 +182,7 @@ fn subject<'a>(
     Ok(subject)
 }
 
-/// A time in ms since 1970, given in seconds.
+/// Reads a claim in seconds since 1970, and returns it in milliseconds.
 fn time(claims: &Map<String, Value>, name: &str) -> Result<Option<u64>, BadToken> {
     let Some(value) = claims.get(name) else {
         return Ok(None);
@@ -190,7 +190,7 @@ fn time(claims: &Map<String, Value>, name: &str) -> Result<Option<u64>, BadToken
     let whole = value.as_u64().map(|seconds| seconds.saturating_mul(1_000));
     let broken = || {
         let seconds = value.as_f64().filter(|seconds| *seconds >= 0.0)?;
-        // Beyond what a u64 holds it is as good as never, and refused as too far.
+        // The cast saturates, and such a distant time is refused later.
         Some((seconds * 1_000.0) as u64)
     };
     let at = whole.or_else(broken);
@@ -246,17 +246,18 @@ fn check_audience(
 
 fn mismatch(name: &str, wanted: &[String], found: Option<&Value>) -> BadToken {
     // Issuers' URLs differ near their end, so more is shown than of other claims.
-    const SHOWN: usize = 200;
+    const MAX_BYTES: usize = 200;
     let wanted: Vec<_> = wanted.iter().map(|one| format!("{one:?}")).collect();
     let found = found.map_or_else(|| "missing".to_owned(), Value::to_string);
-    let found = escape_controls(&found[..found.floor_char_boundary(SHOWN)]);
+    let found = escape_controls(&found[..found.floor_char_boundary(MAX_BYTES)]);
     wrong(format!(
         "`{name}` must be {}, but is {found}",
         wanted.join(" or ")
     ))
 }
 
-/// What the claim of ours allows. Whatever is not known in it may be a restriction.
+/// Reads fanfare's own claim. An unknown member is refused, because it may be meant as a
+/// restriction.
 fn grants(granted: &Value, claim: &str) -> Result<Grants, BadToken> {
     let members = granted.as_object();
     let members = members.ok_or_else(|| wrong(format!("`{claim}` must be an object")))?;
@@ -306,25 +307,27 @@ pub fn patterns(value: &Value) -> Result<Vec<TopicPattern>, String> {
 }
 
 fn check_count(patterns: usize) -> Result<(), String> {
-    match patterns > PATTERNS {
-        true => Err(format!("has {patterns} patterns; the limit is {PATTERNS}")),
+    match patterns > MAX_PATTERNS {
+        true => Err(format!(
+            "has {patterns} patterns; the limit is {MAX_PATTERNS}"
+        )),
         false => Ok(()),
     }
 }
 
-/// A token that is to be issued.
+/// The claims of a token to issue.
 #[derive(Clone, Debug)]
 pub struct Claims {
     pub subject: String,
-    /// Without any the token says nothing of topics, and `auth.user` counts.
+    /// If these are empty, the token has no claim about topics, and `auth.user` applies.
     pub grants: Grants,
     pub issued_ms: u64,
     pub lifetime: Duration,
 }
 
 impl Claims {
-    /// The token, signed with the first secret of `secrets`, which is written as
-    /// [`Keys::secrets`] reads it. `claim`: see [`TokenRules::claim`].
+    /// Returns the token, signed with the first secret in `secrets`, which has the format of
+    /// [`Keys::secrets`]. `claim` is as in [`TokenRules::claim`].
     pub fn sign(&self, secrets: &str, claim: &str) -> Result<String, BadKey> {
         check_subject(&self.subject).map_err(|why| BadKey::new(format!("SUBJECT {why}")))?;
         let grants = &self.grants;
@@ -336,7 +339,7 @@ impl Claims {
         ] {
             check_count(list.len()).map_err(|why| BadKey::new(format!("`{name}` {why}")))?;
         }
-        // What no node would take signs nothing either.
+        // Secrets that a node would refuse must not be used for signing either.
         Keys::secrets(secrets)?;
         let secret = secret_lines(secrets).next().map(|(_, line)| line);
         let issued = self.issued_ms / 1_000;

@@ -1,13 +1,16 @@
-//! A short number by which nodes see whether they let in the same clients.
+//! A short digest with which nodes check that they accept the same clients.
 
 use aws_lc_rs::digest::{Context, SHA256};
 
 use super::keys::Keys;
 
 impl Keys {
-    /// Differs between nodes that have other keys or `settings`, but for one chance in 65,535; never 0. Whoever hears it
-    /// can rule out most guesses at a secret that was made up, and no useful part of those at a random one.
-    /// `with_public`: unless nodes fetch public keys, which they do one after the other.
+    /// Returns a non-zero 16-bit digest of the keys and `settings`. Different inputs collide with a
+    /// probability of 1 in 65,535.
+    ///
+    /// The digest rules out most guesses at a weak secret, but does not help to guess a random one.
+    /// `with_public` must be false if nodes fetch public keys, because they do so at different
+    /// times.
     pub fn fingerprint(&self, settings: &str, with_public: bool) -> u32 {
         let mut keys: Vec<Vec<u8>> = self.bytes_of_keys(with_public).collect();
         keys.sort_unstable();
@@ -33,7 +36,7 @@ mod tests {
         let (a, b) = ("a".repeat(32), "b".repeat(32));
         let of = |text: &str, settings| Keys::secrets(text).unwrap().fingerprint(settings, true);
         let both = of(&format!("{a}\n{b}"), "open");
-        // In any order, and said twice.
+        // Order and repetition do not matter.
         assert_eq!(both, of(&format!("# new\n{b}\n{a}\n{b}"), "open"));
         assert_ne!(both, of(&a, "open"));
         assert_ne!(both, of(&format!("{a}\n{b}"), ""));

@@ -1,5 +1,6 @@
-//! Keys that tokens are checked with: secrets and the public keys of issuers. A key's algorithms are fixed when it is
-//! read, whatever a token claims.
+//! The keys that verify tokens: shared secrets and the public keys of issuers.
+//!
+//! A key's algorithms are fixed when it is read, so a token cannot choose another one.
 
 mod public;
 
@@ -15,10 +16,10 @@ use serde_json::{Map, Value};
 use super::{BadToken, quoted};
 use public::is_public;
 
-/// Fewest bytes of a secret: what HMAC-SHA256 is as strong as.
-const SECRET: usize = 32;
+/// The minimum length of a secret, which matches the strength of HMAC-SHA256.
+const MIN_SECRET_BYTES: usize = 32;
 
-/// Why a text holds no key.
+/// The reason why a key could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct BadKey(String);
@@ -37,7 +38,7 @@ fn bad(why: impl Into<String>) -> BadKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Signer {
     pub(super) key: SigningKeyId,
-    /// It is a secret shared with the cluster, not the key of an issuer.
+    /// True for a secret shared with the cluster, and false for the key of an issuer.
     pub(super) is_secret: bool,
 }
 
@@ -48,7 +49,7 @@ const HS256: Algorithms = &["HS256"];
 
 #[derive(Clone, Debug)]
 struct Key {
-    /// `kid`: tokens that name another key are none of this one's.
+    /// The `kid`. A token with a different `kid` is not checked against this key.
     id: Option<String>,
     algorithms: Algorithms,
     key: DecodingKey,
@@ -83,7 +84,7 @@ impl Key {
         self.algorithms == HS256
     }
 
-    /// `algorithm` must be one of this key's.
+    /// Verifies a signature. `algorithm` must be one of this key's.
     fn verifies(&self, algorithm: &str, text: &[u8], signature: &str) -> bool {
         let with = |algorithm| verify(signature, text, &self.key, algorithm).unwrap_or(false);
         match algorithm {
@@ -102,7 +103,7 @@ impl Key {
 #[derive(Clone, Debug, Default)]
 pub struct Keys {
     all: Vec<Key>,
-    /// An issuer has more, which nobody has fetched yet.
+    /// True while the keys of an issuer have not been fetched yet.
     awaited: bool,
 }
 
@@ -114,32 +115,33 @@ impl From<Vec<Key>> for Keys {
 }
 
 impl Keys {
-    /// Most keys of a set.
-    pub const MOST: usize = 64;
+    /// The maximum number of keys in a set.
+    pub const MAX_KEYS: usize = 64;
 
-    /// True if no token can be good.
+    /// Returns true if there is no key, so that no token can be valid.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
-    /// What the keys are made of.
+    /// Returns the raw bytes of each key.
     pub(super) fn bytes_of_keys(&self, with_public: bool) -> impl Iterator<Item = Vec<u8>> {
         let keys = self.all.iter();
         keys.filter(move |key| with_public || key.is_secret())
             .map(|key| bytes_of(&key.key))
     }
 
-    /// The `kid` of each key that has one.
+    /// Returns the `kid` of each key that has one.
     pub fn ids(&self) -> impl Iterator<Item = &str> {
         self.all.iter().filter_map(|key| key.id.as_deref())
     }
 
-    /// False if the key that signed a token has been withdrawn.
+    /// Returns false if the key that signed a token has been withdrawn.
     pub(crate) fn contains(&self, identity: SigningKeyId) -> bool {
         self.all.iter().any(|key| key.identity == identity)
     }
 
-    /// Those of an issuer that are still to be fetched: until then nothing is said against its tokens.
+    /// Returns a placeholder for keys that are still to be fetched. Until then, the issuer's tokens
+    /// get a temporary error.
     pub fn awaited() -> Self {
         Self {
             all: Vec::new(),
@@ -147,7 +149,7 @@ impl Keys {
         }
     }
 
-    /// The `kid` of a token that names a key of an issuer which is not among these.
+    /// Returns the token's `kid` if it names an issuer's key that is not in this set.
     pub(crate) fn lacks(&self, token: &str) -> Option<String> {
         super::check_size(token).ok()?;
         let head: Map<String, Value> = part(token.split_once('.')?.0)?;
@@ -157,7 +159,7 @@ impl Keys {
         (is_public(named) && !may_verify && !is_known).then(|| id.to_owned())
     }
 
-    /// The keys that may have signed a token with this `alg` and `kid`.
+    /// Returns the keys that may have signed a token with this `alg` and `kid`.
     fn candidates<'a>(
         &'a self,
         algorithm: &'a str,
@@ -169,7 +171,7 @@ impl Keys {
         })
     }
 
-    /// True if the others are these, in the same order.
+    /// Returns true if both sets have the same keys in the same order.
     pub fn is_same(&self, others: &Self) -> bool {
         let all = self.all.iter().zip(&others.all);
         self.awaited == others.awaited
@@ -177,7 +179,7 @@ impl Keys {
             && all.into_iter().all(|(a, b)| a.is_same(b))
     }
 
-    /// These and the others.
+    /// Returns the union of both sets.
     #[must_use]
     pub fn and(mut self, others: Self) -> Self {
         self.all.extend(others.all);
@@ -185,7 +187,7 @@ impl Keys {
         self
     }
 
-    /// Secrets, one a line, for HS256. Their bytes count as they stand, never decoded.
+    /// Reads one HS256 secret per line. Each is used byte for byte, and is never decoded.
     pub fn secrets(text: &str) -> Result<Self, BadKey> {
         let keys = secret_lines(text).map(|(at, line)| secret(line).map_err(|why| (at + 1, why)));
         let keys: Vec<Key> = keys
@@ -193,20 +195,20 @@ impl Keys {
             .map_err(|(line, why)| bad(format!("line {line}: {why}")))?;
         match keys.len() {
             0 => Err(bad("it contains no secret")),
-            1..=Self::MOST => Ok(keys.into()),
+            1..=Self::MAX_KEYS => Ok(keys.into()),
             many => Err(bad(format!(
                 "it has {many} lines; the limit is {}",
-                Self::MOST
+                Self::MAX_KEYS
             ))),
         }
     }
 
-    /// True if a text of secrets has none any more.
+    /// Returns true if `text` contains no secret.
     pub fn is_emptied(text: &str) -> bool {
         secret_lines(text).next().is_none()
     }
 
-    /// Who signed `text`, by what the head says and a key of ours confirms.
+    /// Returns the key that signed `text`, among those that match the token's header.
     pub(super) fn signer(
         &self,
         head: &str,
@@ -215,7 +217,7 @@ impl Keys {
     ) -> Result<Signer, BadToken> {
         let head: Map<String, Value> = part(head)
             .ok_or_else(|| BadToken::unsigned("its header is not a JSON object in base64url"))?;
-        // `crit` names what a reader must know, and none of this is known here.
+        // These members require extensions, none of which is supported.
         if let Some(name) = ["crit", "zip", "enc", "b64"]
             .into_iter()
             .find(|name| head.contains_key(*name))
@@ -244,7 +246,7 @@ impl Keys {
         if !is_public(named) || self.ids().any(|known| Some(known) == id) {
             return Err(BadToken::Unsigned(why));
         }
-        // Without a `kid`, only the signature tells the tokens of a new key from others.
+        // Without a `kid`, only the signature distinguishes the tokens of a new key from others.
         let key = id.unwrap_or(signature).to_owned();
         Err(BadToken::UnknownKey { key, why })
     }
@@ -263,21 +265,23 @@ impl Keys {
     }
 }
 
-/// A part of a token as what its JSON holds.
+/// Decodes one part of a token as JSON.
 pub(super) fn part<T: serde::de::DeserializeOwned>(raw: &str) -> Option<T> {
     let json = URL_SAFE_NO_PAD.decode(raw).ok()?;
     serde_json::from_slice(&json).ok()
 }
 
-/// The lines that hold secrets, with their numbers from 0. A remark would sign for whoever can guess it; what begins
-/// with `#` and has no space is a password like others.
+/// Returns the lines that hold secrets, numbered from 0.
+///
+/// Comments are skipped, because they would be secrets that are easy to guess. A line that begins
+/// with `#` but has no space is an ordinary password.
 pub(super) fn secret_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let is_remark = |line: &str| {
+    let is_comment = |line: &str| {
         let rest = line.trim().strip_prefix('#');
         rest.is_some_and(|rest| rest.is_empty() || rest.contains(char::is_whitespace))
     };
     let lines = text.lines().enumerate();
-    lines.filter(move |(_, line)| !line.trim().is_empty() && !is_remark(line))
+    lines.filter(move |(_, line)| !line.trim().is_empty() && !is_comment(line))
 }
 
 fn secret(line: &str) -> Result<Key, String> {
@@ -287,11 +291,11 @@ fn secret(line: &str) -> Result<Key, String> {
     if line.starts_with(['"', '\'']) || line.contains("AUTH__SECRET") {
         return Err("a secret must be alone on its line, without a name or quotes".to_owned());
     }
-    if line.len() < SECRET {
+    if line.len() < MIN_SECRET_BYTES {
         let why = "a secret must have at least 32 bytes: `openssl rand -hex 32` creates one";
         return Err(why.to_owned());
     }
-    // What everybody may read would sign for everybody.
+    // A public key that is used as a secret would let anyone sign tokens.
     if serde_json::from_str::<Map<String, Value>>(line).is_ok() {
         return Err("it is JSON: public keys belong in `auth.jwks_file`".to_owned());
     }

@@ -1,4 +1,4 @@
-//! Whose session it is: the credential of `hello`, new ones by `refresh`, and when they end.
+//! The commands that carry credentials: `hello` and `refresh`.
 
 use std::sync::Arc;
 
@@ -10,11 +10,11 @@ use futures_util::future::BoxFuture;
 
 use super::subscribe::no_longer_allowed;
 use super::{Command, Event, State};
-use crate::limits::admission::OfSubject;
+use crate::limits::admission::SubjectSlot;
 use crate::session::command::Hello;
 
 impl State {
-    /// Newer keys, if the token of a frame needs them and they may be fetched now.
+    /// Returns a future for newer keys, if the command's token needs them.
     pub(super) fn fetch_missing_key(&self, command: &Command) -> Option<BoxFuture<'static, ()>> {
         let token = match command {
             Command::Hello(hello) => hello.token.as_deref(),
@@ -65,39 +65,39 @@ impl State {
         self.welcome(hello.id);
     }
 
-    /// Takes note of a session that only an open node has.
-    pub(super) fn is_let_in_to(&self, topic: &TopicName) {
+    /// Counts the session if only `insecure_open` allows this topic.
+    pub(super) fn count_if_open(&self, topic: &TopicName) {
         if self.control.rights().grants.ends_for(Act::Subscribe, topic) {
-            self.stats.is_let_in();
+            self.stats.count_as_open();
         }
     }
 
-    /// A place among the sessions of this subject, unless it has one.
-    fn log_in(&self, rights: &Rights) -> Result<Option<OfSubject>, Refusal> {
+    /// Reserves a slot for the subject of `rights`, unless the session already has one.
+    fn log_in(&self, rights: &Rights) -> Result<Option<SubjectSlot>, Refusal> {
         let known = self.stats.subject();
         let news = known.is_none() || known != rights.subject;
-        let place = news.then(|| self.common.crowd.of_subject(rights.subject.as_ref()));
+        let place = news.then(|| self.common.counts.of_subject(rights.subject.as_ref()));
         place.transpose()
     }
 
-    /// It is known from now on whose session it is, if there is a place for it.
-    fn logged_in(&mut self, place: Option<OfSubject>) {
+    /// Takes the slot of a new subject, if there is one.
+    fn logged_in(&mut self, place: Option<SubjectSlot>) {
         let Some(place) = place else { return };
         self.stats.keep(place);
-        // What it publishes from now on is its own.
+        // Later publishes are attributed to the new subject.
         let stream = self.stream.take();
-        self.stream = stream.map(|stream| Arc::new(stream.again(self.stats.who())));
+        self.stream = stream.map(|stream| Arc::new(stream.reattributed(self.stats.who())));
     }
 
     pub(super) fn refresh(&mut self, id: u64, rights: Rights) {
         let place = match self.log_in(&rights) {
             Ok(place) => place,
-            // It goes on as it was.
+            // The session continues with its old credentials.
             Err(refusal) => return self.refuse(Some(id), refusal),
         };
         let lost = match self.control.on_refresh(rights) {
             Ok(lost) => lost,
-            // Somebody else's: who it was may be gone.
+            // The token is for another subject, so the original user may have signed out.
             Err(refusal) => return self.end(refusal),
         };
         self.stats.set_rights(self.control.rights());

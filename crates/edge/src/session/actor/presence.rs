@@ -1,4 +1,4 @@
-//! The frames `join` and `leave` of a session.
+//! The commands `join` and `leave`.
 
 use fanfare_core::code::Code;
 use fanfare_core::grant::Act;
@@ -43,7 +43,7 @@ impl State {
         }
     }
 
-    /// Ends the visits that new credentials do not allow.
+    /// Leaves the topics that the new credentials do not allow.
     pub(super) fn check_memberships(&mut self) {
         let rights = self.control.rights();
         let over = self
@@ -70,7 +70,7 @@ impl State {
             .topics()
             .any(|topic| grants.ends_for(Act::Presence, topic))
         {
-            self.stats.is_let_in();
+            self.stats.count_as_open();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The drafts of one session: they wait for room one after the other, so that their order stays.
+//! The command `publish`. Messages reserve memory one after another, which keeps their order.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +9,10 @@ use fanfare_core::receipt::{Receipt, Refusal};
 use super::{Event, Msg, SessionRef, State};
 use crate::publish::BytePermit;
 
-/// A publisher's deadline on a WebSocket.
-const PUBLISH_WITHIN: Duration = Duration::from_secs(5);
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl State {
-    pub(super) fn make_room(&mut self, myself: &SessionRef) {
+    pub(super) fn reserve_next(&mut self, myself: &SessionRef) {
         let Some((_, draft, in_order)) = self.drafts.front().cloned() else {
             self.closing = None;
             return;
@@ -21,12 +20,12 @@ impl State {
         let publisher = &self.common.state.publisher;
         let stream = self
             .stream
-            .get_or_insert_with(|| Arc::new(publisher.stream().of(self.stats.who())))
+            .get_or_insert_with(|| Arc::new(publisher.stream().attributed_to(self.stats.who())))
             .clone();
         let myself = myself.clone();
         let tasks = self.common.state.deps.tracker.apart();
         tasks.spawn_for(
-            async move { stream.turn(&draft, in_order).await },
+            async move { stream.reserve_next(&draft, in_order).await },
             move |room| {
                 let failed = |_| Err(Refusal::of_publish(Code::Internal, Code::Internal.title()));
                 myself.send(Msg::Reserved(room.unwrap_or_else(failed)));
@@ -34,14 +33,14 @@ impl State {
         );
     }
 
-    pub(super) fn room(&mut self, myself: &SessionRef, room: Result<BytePermit, Refusal>) {
+    pub(super) fn on_reserved(&mut self, myself: &SessionRef, room: Result<BytePermit, Refusal>) {
         let Some((id, draft, in_order)) = self.drafts.pop_front() else {
             return;
         };
         match (room, &self.stream) {
             (Ok(room), Some(stream)) => {
                 let rights = self.control.rights();
-                let published = stream.submit(rights, room, draft, PUBLISH_WITHIN, in_order);
+                let published = stream.submit(rights, room, draft, PUBLISH_TIMEOUT, in_order);
                 let myself = myself.clone();
                 let tasks = self.common.state.deps.tracker.apart();
                 tasks.spawn_for(published, move |result| {
@@ -53,7 +52,7 @@ impl State {
             (Err(refusal), _) => self.published(id, Err(refusal)),
             (Ok(_), None) => {}
         }
-        self.make_room(myself);
+        self.reserve_next(myself);
     }
 
     pub(super) fn published(&mut self, id: u64, result: Result<Receipt, Refusal>) {

@@ -1,4 +1,4 @@
-//! The topics of one session: how they are attached, and how they end without a request.
+//! The command `subscribe`, and topics that end without a command.
 
 use std::sync::atomic::Ordering;
 
@@ -12,7 +12,7 @@ use super::{Event, Msg, SessionRef, State};
 use crate::config::SessionLimits;
 use crate::session::attach::{AttachRequest, Attached, TopicStart, attach};
 
-/// Why a topic ends after a `refresh`.
+/// Returns the reason for a topic that ends after a `refresh`.
 pub(super) fn no_longer_allowed() -> Refusal {
     Refusal::new(
         Code::Forbidden,
@@ -32,7 +32,8 @@ impl State {
         let request = AttachRequest::stream(start, since);
         match self.request(myself, Some(id), request) {
             Err(refusal) => self.refuse(Some(id), refusal),
-            // Other topics may be answered before, and the last cursor is what a client comes back with.
+            // Other topics may be attached first, and the client resumes from the last cursor that
+            // it received. So that cursor must already contain this position.
             Ok(()) => {
                 if let Some(at) = since.position() {
                     self.output.present(&start.topic, at);
@@ -41,7 +42,7 @@ impl State {
         }
     }
 
-    /// Begins an attachment.
+    /// Authorizes a topic and starts to attach it.
     pub(super) fn request(
         &mut self,
         myself: &SessionRef,
@@ -52,7 +53,7 @@ impl State {
         let access = &self.common.state.access;
         access.check(rights, self.stats.client(), Act::Subscribe, &request.topic)?;
         self.control.on_subscribe(&request.topic)?;
-        self.is_let_in_to(&request.topic);
+        self.count_if_open(&request.topic);
         self.serial += 1;
         let (serial, topic) = (self.serial, request.topic.clone());
         self.attaching.insert(topic.clone(), serial);
@@ -62,7 +63,7 @@ impl State {
         tasks.spawn_for(attached, move |result| {
             let internal = |_| Err(Refusal::new(Code::Internal, Code::Internal.title()));
             let result = result.unwrap_or_else(internal);
-            // A session that ended meanwhile wants no answer.
+            // The result is dropped if the session has ended meanwhile.
             myself.send(Msg::Attached {
                 serial,
                 id,
@@ -101,7 +102,7 @@ impl State {
                 self.control.on_detached(topic);
                 match id {
                     Some(_) => {
-                        self.let_go(topic, &refusal);
+                        self.end_topic(topic, &refusal);
                         self.refuse(id, refusal);
                     }
                     None => self.end(refusal),
@@ -110,8 +111,9 @@ impl State {
         }
     }
 
-    /// Ends a topic. Where its client may ask again, cursors keep its place: the socket may be cut before that.
-    fn let_go(&self, topic: &TopicName, why: &Refusal) {
+    /// Ends a topic. After a temporary error its position stays in the cursor, because the
+    /// connection may break before the client subscribes again.
+    fn end_topic(&self, topic: &TopicName, why: &Refusal) {
         if why.may_pass() {
             self.output.leave(topic);
         } else {
@@ -146,7 +148,7 @@ impl State {
         if !self.stats.interactive {
             return self.end(why);
         }
-        self.let_go(&topic, &why);
+        self.end_topic(&topic, &why);
         self.control.on_detached(&topic);
         let (id, why) = (None, Some(why));
         self.output.send(Event::Unsubscribed { id, topic, why });

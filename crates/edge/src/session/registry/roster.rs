@@ -1,5 +1,5 @@
-//! Sessions as an operator sees them: looked up when somebody asks, so that an idle session pays
-//! nothing for it.
+//! Lists and disconnects sessions for operators. Everything is computed on request, so that idle
+//! sessions cost nothing.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -19,21 +19,21 @@ use crate::publish::publishers::PublisherId;
 use crate::session::delivery::SessionStatus;
 use crate::session::messages::Msg;
 
-/// Sessions that are looked at for one page, wanted or not.
-const LOOKED_AT: usize = 2_000;
+/// The maximum number of sessions that are examined for one page, whether or not they match.
+const MAX_EXAMINED: usize = 2_000;
 
 /// A page ends once its joins have this many bytes, so that it stays below the 4 MiB that gRPC clients accept.
 const JOIN_BYTES: usize = 1 << 20;
 
-/// The list of this edge's sessions.
+/// The operator's view of this edge's sessions.
 #[derive(Clone)]
 pub struct Roster(pub(crate) Sessions);
 
 impl Roster {
-    /// A page of sessions in the order of their numbers.
+    /// Returns a page of sessions, ordered by id.
     pub fn page(&self, asked: &SessionsAsked) -> SessionsPage<SessionInfo> {
-        let numbers = self.0.numbers(asked.after, LOOKED_AT);
-        let all = numbers.len() < LOOKED_AT;
+        let numbers = self.0.numbers(asked.after, MAX_EXAMINED);
+        let all = numbers.len() < MAX_EXAMINED;
         let mut page = SessionsPage::default();
         let mut join_bytes = 0;
         for number in numbers {
@@ -93,11 +93,11 @@ impl Roster {
         Some(info)
     }
 
-    /// Who uses this node: the first `limit` in this order. Sessions are added up when somebody asks, a
-    /// slot at a time, so that nobody waits behind all of them.
+    /// Returns the first `limit` clients of this node in the given order. It yields after each slot
+    /// of sessions, so that it does not block other tasks.
     pub async fn clients(&self, order: ClientOrder, limit: usize) -> ClientsPage {
         let mut all: BTreeMap<PublisherId, ClientRow> = BTreeMap::new();
-        for (who, pace) in self.0.state.publisher.loud() {
+        for (who, pace) in self.0.state.publisher.active() {
             all.entry(who).or_default().published = pace;
         }
         for slot in self.0.shared.slots.iter() {
@@ -124,7 +124,7 @@ impl Roster {
         ClientsPage::first(all.into_iter().map(named).collect(), order, limit)
     }
 
-    /// Ends sessions with `disconnected`; says how many were told.
+    /// Ends the matching sessions with `disconnected`, and returns their number.
     pub fn disconnect(&self, target: &Target) -> u64 {
         let told = match target {
             Target::Session(name) => {
@@ -144,7 +144,7 @@ impl Roster {
 }
 
 impl Row {
-    /// True if it is meant, whatever it follows.
+    /// Returns true if the session matches the filter, ignoring the filter's topic.
     fn is_of(&self, whom: &Whom) -> bool {
         let SessionStats { client, .. } = &*self.stats;
         let subject = self.stats.subject();
@@ -158,19 +158,19 @@ impl Row {
     }
 }
 
-/// False: the session is over already.
+/// Returns false if the session has already ended.
 fn end(row: &Row) -> bool {
     let why = Refusal::new(Code::Disconnected, "an operator ended this session");
     row.actor.send(Msg::End(why))
 }
 
 impl Sessions {
-    /// As `welcome` says it.
+    /// Formats a session's id, as it appears in `welcome`.
     pub(super) fn name(&self, number: u64) -> String {
         format!("s-{}-{number:x}", self.state.deps.node)
     }
 
-    /// The number of a session of this node.
+    /// Parses the id of a session of this node.
     fn number(&self, name: &str) -> Option<u64> {
         let rest = name.strip_prefix(&format!("s-{}-", self.state.deps.node))?;
         u64::from_str_radix(rest, 16).ok()
@@ -180,17 +180,17 @@ impl Sessions {
         self.shared.slots[slot(number)].lock().get(&number).cloned()
     }
 
-    /// The first numbers above `after`, at most `most`.
-    fn numbers(&self, after: Option<u64>, most: usize) -> Vec<u64> {
+    /// Returns the first `max` session numbers above `after`.
+    fn numbers(&self, after: Option<u64>, max: usize) -> Vec<u64> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let first = |rows: &BTreeMap<u64, Row>| -> Vec<u64> {
             let above = rows.range((from, Bound::Unbounded));
-            above.take(most).map(|(number, _)| *number).collect()
+            above.take(max).map(|(number, _)| *number).collect()
         };
         let slots = self.shared.slots.iter();
         let mut numbers: Vec<u64> = slots.flat_map(|slot| first(&slot.lock())).collect();
         numbers.sort_unstable();
-        numbers.truncate(most);
+        numbers.truncate(max);
         numbers
     }
 }

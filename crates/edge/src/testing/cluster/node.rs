@@ -1,39 +1,79 @@
-//! A node of the cluster in memory, as edges call it.
+//! One node of the fake cluster, as an edge calls it.
 
 use super::*;
 
-/// One node, as edges see it.
 pub(super) struct FakeNode {
     pub(super) node: NodeId,
     pub(super) cluster: FakeCluster,
 }
 
+/// The current run of each stream and shard on a publish link, and whether it has been rerouted.
+type Runs = BTreeMap<(u64, ShardId), (u32, bool)>;
+
+impl Inner {
+    fn on_publish(
+        &mut self,
+        node: NodeId,
+        runs: &mut Runs,
+        request: PublishRequest,
+    ) -> Option<Verdict> {
+        self.received += 1;
+        if request.draft.key.is_some() {
+            self.key_age = Duration::from_millis(request.draft.key_age_ms);
+        }
+        let (run, rerouted) = runs.entry((request.stream, request.shard)).or_default();
+        assert!(request.run >= *run, "runs only grow");
+        if request.run > *run {
+            (*run, *rerouted) = (request.run, false);
+        }
+        // After one message of a run was rerouted, the later ones must not overtake it.
+        *rerouted |= self.lead.leader != Some(node);
+        if *rerouted {
+            return Some(Verdict::Reroute(self.lead));
+        }
+        match self.behavior.clone() {
+            LeaderBehavior::Serve => Some(self.place(vec![request.draft])),
+            LeaderBehavior::ApplySilently => {
+                self.place(vec![request.draft]);
+                None
+            }
+            LeaderBehavior::Ignore => None,
+            LeaderBehavior::Refuse(refusal) => Some(Verdict::Refused(refusal)),
+        }
+    }
+}
+
 impl Peer for FakeNode {
+    /// Offers the local fast path for the topics `live.*`.
+    fn place(&self, _shard: ShardId, draft: &Draft) -> Option<Receipt> {
+        let is_live = draft.topic.as_str().starts_with("live.");
+        self.cluster.with(|inner| {
+            let leads = inner.lead.leader == Some(self.node);
+            let serves = matches!(inner.behavior, LeaderBehavior::Serve);
+            match (is_live && leads && serves).then(|| inner.place(vec![draft.clone()]))? {
+                Verdict::Placed(receipt) => Some(receipt),
+                Verdict::Refused(_) | Verdict::Reroute(_) => None,
+            }
+        })
+    }
+
     fn publish(&self, mut drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishAnswer> {
-        let (answers, receiver) = mpsc::channel(64);
+        let (answers, receiver) = mpsc::channel(1_024);
         let (cluster, node) = (self.cluster.clone(), self.node);
+        let (cut, hush) = cluster.with(|inner| (inner.cut.clone(), inner.hush.clone()));
         let tracker = cluster.with(|inner| inner.tracker.clone());
-        tracker.spawn(async move {
-            while let Some(PublishRequest { seq, draft, .. }) = drafts.recv().await {
-                let verdict = cluster.with(|inner| {
-                    if inner.lead.leader != Some(node) {
-                        return Verdict::Reroute(inner.lead);
-                    }
-                    let topic = draft.topic.clone();
-                    Verdict::Placed(Receipt {
-                        topic,
-                        position: Some(inner.place(vec![draft])),
-                        class: Class::Durable,
-                        reached: Reached::Durable,
-                        duplicate: false,
-                        dedup_remaining_ms: None,
-                    })
-                });
-                if answers.send(PublishAnswer { seq, verdict }).await.is_err() {
-                    return;
+        tracker.spawn(cut.run_until_cancelled_owned(async move {
+            let mut runs = Runs::new();
+            while let Some(request) = drafts.recv().await {
+                let seq = request.seq;
+                if !hush.is_cancelled()
+                    && let Some(verdict) =
+                        cluster.with(|inner| inner.on_publish(node, &mut runs, request))
+                {
+                    answers.send(PublishAnswer { seq, verdict }).await.ok();
                 }
             }
-        });
+        }));
         receiver
     }
 
@@ -43,8 +83,10 @@ impl Peer for FakeNode {
         mut messages: mpsc::Receiver<EdgeMessage>,
     ) -> mpsc::Receiver<LeaderMessage> {
         let (to, receiver) = mpsc::channel(8);
-        let (news, cut) = (Arc::new(Notify::new()), CancellationToken::new());
-        let hush = CancellationToken::new();
+        let news = Arc::new(Notify::new());
+        let (cut, hush) = self
+            .cluster
+            .with(|inner| (inner.cut.clone(), inner.hush.clone()));
         let (link, tracker) = self.cluster.with(|inner| {
             inner.next_link += 1;
             let link = LinkId(inner.next_link);
@@ -53,8 +95,6 @@ impl Peer for FakeNode {
                 node: self.node,
                 outbox,
                 news: news.clone(),
-                cut: cut.clone(),
-                hush: hush.clone(),
             };
             inner.links.insert(link, row);
             (link, inner.tracker.clone())
@@ -77,7 +117,7 @@ impl Peer for FakeNode {
                     () = cut.cancelled() => break,
                     () = hush.cancelled() => {}
                     message = messages.recv() => match message {
-                        Some(message) => cluster.with(|inner| inner.hear(link, message)),
+                        Some(message) => cluster.with(|inner| inner.receive(link, message)),
                         None => break,
                     },
                     () = news.notified() => {}
@@ -117,7 +157,7 @@ impl Peer for FakeNode {
             return soon.map(|()| panic!("as the test wants it")).boxed();
         }
         let answers = self.cluster.with(|inner| {
-            inner.stands += requests.len();
+            inner.resumes += requests.len();
             if inner.mute.contains(&self.node) {
                 return None;
             }
@@ -180,24 +220,37 @@ impl Peer for FakeNode {
     }
 
     fn leader(&self, _shard: ShardId) -> BoxFuture<'static, Redirect> {
-        std::future::ready(self.cluster.with(|inner| inner.lead)).boxed()
+        self.cluster
+            .with(|inner| match inner.mute.contains(&self.node) {
+                true => std::future::pending().boxed(),
+                false => std::future::ready(inner.lead).boxed(),
+            })
     }
 
     fn topics(
         &self,
-        _shard: ShardId,
-        _command: TopicCommand,
+        shard: ShardId,
+        command: TopicCommand,
     ) -> BoxFuture<'static, Result<Vec<TopicRow>, ReadError>> {
-        let refusal = Refusal::new(Code::NotReady, "this cluster is for readers");
-        std::future::ready(Err(ReadError::Refused(refusal))).boxed()
+        self.cluster.with(|inner| {
+            let leads = inner.reads(self.node, shard).map(drop);
+            let result = leads.and_then(|()| inner.administer(shard, command));
+            match matches!(inner.behavior, LeaderBehavior::ApplySilently) {
+                true => std::future::pending().boxed(),
+                false => std::future::ready(result).boxed(),
+            }
+        })
     }
 
     fn weigh(
         &self,
-        _shard: ShardId,
-        _change: RuleChange,
+        shard: ShardId,
+        change: RuleChange,
     ) -> BoxFuture<'static, Result<Toll, ReadError>> {
-        let refusal = Refusal::new(Code::NotReady, "this cluster is for readers");
-        std::future::ready(Err(ReadError::Refused(refusal))).boxed()
+        let result = self.cluster.with(|inner| {
+            inner.reads(self.node, shard)?;
+            Ok(inner.weigh(shard, &change))
+        });
+        std::future::ready(result).boxed()
     }
 }

@@ -8,7 +8,7 @@ use fanfare_core::message::{Ack, Content, Meta};
 
 use super::*;
 use fanfare_edge::config::{AuthConfig, EdgeConfig};
-use fanfare_edge::testing::{Mood, World};
+use fanfare_edge::testing::{Fixture, LeaderBehavior};
 
 fn draft(topic: &str, text: &str) -> Draft {
     Draft {
@@ -45,8 +45,7 @@ async fn say(client: &mpsc::Sender<StreamDraft>, seq: u64, draft: Draft) {
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_is_answered_in_order_and_the_end_after_all_is_answered() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
+    let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let (client, mut answers) = opened(&edge).await;
     for seq in 0..40 {
         let topic = if seq % 2 == 0 { "news" } else { "chat" };
@@ -69,13 +68,12 @@ async fn a_topic_is_answered_in_order_and_the_end_after_all_is_answered() {
         assert!(of_topic.is_sorted());
     }
     let even: Vec<String> = (0..40).step_by(2).map(|seq| seq.to_string()).collect();
-    assert_eq!(world.placed("news"), even);
+    assert_eq!(cluster.placed("news"), even);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_refused_draft_spoils_itself_alone_and_keeps_its_turn() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
+    let Fixture { edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let (client, mut answers) = opened(&edge).await;
     let mut bad = draft("news", "{oops");
     bad.content.meta = Arc::new(Meta {
@@ -98,9 +96,13 @@ async fn a_refused_draft_spoils_itself_alone_and_keeps_its_turn() {
 
 #[tokio::test(start_paused = true)]
 async fn a_single_publish_keeps_the_callers_deadline() {
-    let world = World::default();
-    let (edge, deps, _view) = world.edge(EdgeConfig::default()).await;
-    world.mood(Mood::Swallow);
+    let Fixture {
+        cluster,
+        edge,
+        deps,
+        ..
+    } = Fixture::open(EdgeConfig::default()).await;
+    cluster.set_behavior(LeaderBehavior::Ignore);
     let start = deps.clock.now();
     let within = Duration::from_secs(2);
     let call =
@@ -111,8 +113,7 @@ async fn a_single_publish_keeps_the_callers_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn a_credential_that_cannot_be_checked_is_refused() {
-    let world = World::default();
-    let (edge, ..) = world.edge(EdgeConfig::default()).await;
+    let Fixture { edge, .. } = Fixture::open(EdgeConfig::default()).await;
     let caller = || Caller {
         authorization: Some("Bearer eyJ".to_owned()),
         ..Caller::default()
@@ -132,7 +133,6 @@ async fn a_credential_that_cannot_be_checked_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn no_stream_is_held_for_a_stranger_who_may_publish_nothing() {
-    let world = World::default();
     let open = async |publish: &[&str]| {
         let mut auth = AuthConfig {
             open: false,
@@ -144,7 +144,7 @@ async fn no_stream_is_held_for_a_stranger_who_may_publish_nothing() {
             auth,
             ..EdgeConfig::default()
         };
-        let (edge, ..) = world.edge(config).await;
+        let Fixture { edge, .. } = Fixture::open(config).await;
         let (_client, drafts) = mpsc::channel(1);
         let publisher = crate::GrpcApi::new(edge.clone());
         let stream = publisher.publish_stream(Caller::default(), drafts).await;

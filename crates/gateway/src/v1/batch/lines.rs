@@ -1,26 +1,26 @@
-//! Lines out of a body that comes in pieces. Each byte is searched once, however small they are.
+//! Splits a streamed body into lines. Each byte is searched once, however small the pieces are.
 
 use bytes::{Buf as _, BytesMut};
 
-/// A request's text as far as no line was made of it.
+/// Buffers the part of a body that has not been returned as lines yet.
 pub(super) struct Lines {
     buffer: BytesMut,
-    /// So many of these bytes hold no line feed.
+    /// The length of the prefix that is known to contain no line feed.
     searched: usize,
-    /// Most bytes that a line is kept for.
-    most: usize,
-    /// The line was given away for being too long: the rest of it says nothing.
+    /// The maximum length of a line.
+    max_len: usize,
+    /// True while the rest of an overlong line is being discarded.
     skipping: bool,
     #[cfg(test)]
     looked_at: usize,
 }
 
 impl Lines {
-    pub(super) fn new(most: usize) -> Self {
+    pub(super) fn new(max_len: usize) -> Self {
         Self {
             buffer: BytesMut::new(),
             searched: 0,
-            most,
+            max_len,
             skipping: false,
             #[cfg(test)]
             looked_at: 0,
@@ -31,7 +31,7 @@ impl Lines {
         self.buffer.extend_from_slice(piece);
     }
 
-    /// The next line without its line feed, or the beginning of one that is too long.
+    /// Returns the next line without its line feed, or the beginning of one that is too long.
     pub(super) fn next(&mut self) -> Option<BytesMut> {
         loop {
             let new = &self.buffer[self.searched..];
@@ -53,7 +53,7 @@ impl Lines {
 
     fn unfinished(&mut self) -> Option<BytesMut> {
         self.searched = self.buffer.len();
-        let too_long = self.skipping || self.searched > self.most;
+        let too_long = self.skipping || self.searched > self.max_len;
         if !too_long {
             return None;
         }
@@ -62,7 +62,7 @@ impl Lines {
         (!std::mem::replace(&mut self.skipping, true)).then_some(begun)
     }
 
-    /// What stands after the last line feed.
+    /// Returns the text after the last line feed.
     pub(super) fn last(self) -> Option<BytesMut> {
         (!self.skipping).then_some(self.buffer)
     }
@@ -72,8 +72,8 @@ impl Lines {
 mod tests {
     use super::*;
 
-    fn read(text: &str, pieces: usize, most: usize) -> Vec<String> {
-        let mut lines = Lines::new(most);
+    fn read(text: &str, pieces: usize, max_len: usize) -> Vec<String> {
+        let mut lines = Lines::new(max_len);
         let mut read = Vec::new();
         let mut keep = |line: BytesMut| read.push(String::from_utf8(line.to_vec()).unwrap());
         for piece in text.as_bytes().chunks(pieces) {
@@ -113,7 +113,7 @@ mod tests {
         for count in 1..=100_000 {
             lines.push(b"x");
             assert!(lines.next().is_none());
-            // At once: a search from the beginning takes minutes to be found out at the end.
+            // Checked at each step, because a quadratic search would take minutes to reach the end.
             assert_eq!(lines.looked_at, count);
         }
     }

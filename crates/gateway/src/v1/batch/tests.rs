@@ -7,7 +7,7 @@ use serde_json::Value;
 use tower::ServiceExt as _;
 
 use super::*;
-use crate::testing::{Answer, edge};
+use crate::testing::{Answer, Fixture};
 use fanfare_edge::config::EdgeConfig;
 
 fn lines(answer: &Answer) -> Vec<Value> {
@@ -24,7 +24,7 @@ fn batch() -> Builder {
 
 #[tokio::test(start_paused = true)]
 async fn a_bad_line_of_a_batch_spoils_itself_alone() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     let long = format!(r#"{{"topic":"news","data":"{}"}}"#, "x".repeat(130 << 10));
     let body = [
         r#"{"topic":"news","data":{"n": 1},"key":"k1"}"#,
@@ -37,7 +37,7 @@ async fn a_bad_line_of_a_batch_spoils_itself_alone() {
         r#"{"topic":"chat.7","data_base64":"aGk="}"#,
         r#"{"topic":"news","data":"c"}"#,
     ];
-    let answer = edge.send(batch(), body.join("\n")).await;
+    let answer = fixture.send(batch(), body.join("\n")).await;
     assert_eq!(
         (answer.status, answer.header("content-type")),
         (200, "application/x-ndjson")
@@ -72,8 +72,8 @@ async fn a_bad_line_of_a_batch_spoils_itself_alone() {
                 .is_none_or(|error| error["outcome"] == "not_placed")
         );
     }
-    assert_eq!(edge.world.placed("news"), [r#"{"n":1}"#, "b", "c"]);
-    assert_eq!(edge.world.placed("chat.7"), ["hi"]);
+    assert_eq!(fixture.cluster.placed("news"), [r#"{"n":1}"#, "b", "c"]);
+    assert_eq!(fixture.cluster.placed("chat.7"), ["hi"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -81,32 +81,32 @@ async fn a_batch_has_its_limits() {
     let mut config = EdgeConfig::default();
     config.publish.batch_lines = 2;
     config.publish.batch_bytes = 200;
-    let edge = edge(config).await;
+    let fixture = Fixture::open(config).await;
     let line = |n: usize| format!("{{\"topic\":\"news\",\"data\":\"{n}\"}}\n");
-    let answer = edge
+    let answer = fixture
         .send(batch(), (0..4).map(line).collect::<String>())
         .await;
     let ends = lines(&answer);
     assert_eq!(ends.len(), 3);
     assert_eq!(ends[2]["error"]["code"], "payload_too_large");
-    assert_eq!(edge.world.placed("news"), ["0", "1"]);
-    let answer = edge
+    assert_eq!(fixture.cluster.placed("news"), ["0", "1"]);
+    let answer = fixture
         .send(batch().header("Content-Length", 201), Body::empty())
         .await;
     assert_eq!(answer.problem().0, 413);
     let large = format!("{{\"topic\":\"news\",\"data\":\"{}\"}}", "x".repeat(200));
     let parts = futures_util::stream::iter([large]).map(Ok::<_, std::io::Error>);
-    let answer = edge.send(batch(), Body::from_stream(parts)).await;
+    let answer = fixture.send(batch(), Body::from_stream(parts)).await;
     assert_eq!(lines(&answer)[0]["error"]["code"], "payload_too_large");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_line_is_answered_while_the_next_is_not_sent_yet() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     let (client, lines) = mpsc::channel::<Result<String, std::io::Error>>(1);
     let body = Body::from_stream(tokio_stream::wrappers::ReceiverStream::new(lines));
     let request = batch().header("host", "edge.example").body(body).unwrap();
-    let response = edge.router.clone().oneshot(request).await.unwrap();
+    let response = fixture.router.clone().oneshot(request).await.unwrap();
     let mut answers = response.into_body().into_data_stream();
     let mut hear = async || -> Value {
         let line = answers.next().await.unwrap().unwrap();
@@ -118,7 +118,7 @@ async fn a_line_is_answered_while_the_next_is_not_sent_yet() {
         client.send(Ok(text)).await.unwrap();
         let good = hear().await;
         assert_eq!(good["index"], 2 * n);
-        assert_eq!(good["ack"]["position"], format!("1-{}", n + 1));
+        assert_eq!(good["ack"]["position"], format!("101-{}", n + 1));
         client.send(Ok("}\n".to_owned())).await.unwrap();
         assert_eq!(hear().await["error"]["field"], "topic");
     }
@@ -128,7 +128,7 @@ async fn a_line_is_answered_while_the_next_is_not_sent_yet() {
 
 #[tokio::test(start_paused = true)]
 async fn a_batch_that_is_cut_publishes_no_half_line() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     let cut = [
         Ok(
             "{\"topic\":\"news\",\"data\":\"whole\"}\n{\"topic\":\"news\",\"data\":\"cut\"}"
@@ -136,9 +136,9 @@ async fn a_batch_that_is_cut_publishes_no_half_line() {
         ),
         Err(std::io::Error::other("reset")),
     ];
-    let answer = edge
+    let answer = fixture
         .send(batch(), Body::from_stream(futures_util::stream::iter(cut)))
         .await;
     assert_eq!(lines(&answer).len(), 1);
-    assert_eq!(edge.world.placed("news"), ["whole"]);
+    assert_eq!(fixture.cluster.placed("news"), ["whole"]);
 }

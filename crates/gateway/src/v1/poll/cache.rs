@@ -1,5 +1,5 @@
-//! What polls find, and their answers, encoded once for all who ask the same and are told the same: after a message to a topic that many poll,
-//! they come together.
+//! Caches encoded poll responses. After a message to a popular topic, many polls have the same
+//! query and the same result at the same time.
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use fanfare_protocol::query::ReadQuery;
 use http::HeaderValue;
 use parking_lot::Mutex;
 
-/// Answers that are kept: the last one of a topic, of so many topics.
+/// The number of cached responses. Each slot keeps the last one for the topics that hash to it.
 const SLOTS: usize = 64;
-/// Longest body that is kept.
+/// The maximum size of a cached body.
 const MAX_BODY: usize = 64 << 10;
 
-/// What is the same for everybody.
+/// The parts of a response that are the same for every client.
 pub(super) struct Encoded {
     pub(super) content_type: HeaderValue,
     pub(super) body: Bytes,
@@ -31,14 +31,13 @@ pub(super) struct Encoded {
 struct Entry {
     query: ReadQuery,
     topics: Vec<FetchedTopic>,
-    /// A position names a message for ever.
+    /// A position identifies a message permanently, so the contents need not be compared.
     items: Vec<(TopicName, Position, Html)>,
     more: bool,
     cursor: String,
     encoded: Arc<Encoded>,
 }
 
-/// See the module.
 pub(super) struct ResponseCache([Mutex<Option<Entry>>; SLOTS]);
 
 impl Default for ResponseCache {
@@ -48,7 +47,7 @@ impl Default for ResponseCache {
 }
 
 impl ResponseCache {
-    /// The answer to `query` that says what was found.
+    /// Returns the cached response for this query and result, or else calls `encode`.
     pub(super) fn get_or_encode(
         &self,
         query: &ReadQuery,
@@ -73,7 +72,7 @@ impl ResponseCache {
 }
 
 impl Entry {
-    /// `None`: with a gap, which is told to few.
+    /// Returns `None` for a result with a gap, which few clients share.
     fn new(query: &ReadQuery, found: &FetchResult, encoded: &Arc<Encoded>) -> Option<Self> {
         let item = |(item, html): &FetchedItem| match item {
             Item::Message(topic, message) => Some((topic.clone(), message.position, *html)),

@@ -17,10 +17,10 @@ use super::cache::{Encoded, ResponseCache};
 use crate::Gateway;
 use crate::middleware::origin::Shared;
 
-/// Most headers of an answer.
+/// An upper bound on the number of headers in a response.
 const HEADERS: usize = 16;
 
-/// The answer to a poll.
+/// Returns the response to a poll.
 pub(super) fn respond(
     gateway: &Gateway,
     cache: &ResponseCache,
@@ -31,14 +31,14 @@ pub(super) fn respond(
     let html = query.format == BodyFormat::Html;
     let presented = query.cursor.as_ref().filter(|_| html);
     let presented = presented.map(ToString::to_string);
-    // A page that follows comes back with the cursor of its poller: where that moved though nothing
-    // came, of a topic that does not exist yet, the old one would grow too old.
+    // The cursor of a topic that does not exist yet advances without items. A page must get a new
+    // poller then, or its old cursor would expire.
     let moved = query.follow.is_some() && presented.as_ref() != Some(&found.cursor);
     let unchanged =
         html && presented.is_some() && !moved && query.wait.is_zero() && found.items.is_empty();
     let has_it = |if_none_match| etag_matches(if_none_match, &etag(query.format, &found.cursor));
     let status = if unchanged {
-        // htmx swaps nothing and polls on.
+        // htmx swaps nothing and keeps polling.
         Some(StatusCode::NO_CONTENT)
     } else if if_none_match.is_some_and(has_it) {
         Some(StatusCode::NOT_MODIFIED)
@@ -50,9 +50,9 @@ pub(super) fn respond(
         Some(_) => Arc::new(encode()),
         None => cache.get_or_encode(query, found, encode),
     };
-    // Of an answer to HEAD the router keeps the length alone.
+    // For HEAD, the router removes the body and keeps its length.
     let mut response = Response::new(Body::from(answer.body.clone()));
-    // With those that the router adds, and without growing.
+    // This leaves room for the headers that the middleware adds.
     *response.headers_mut() = HeaderMap::with_capacity(HEADERS);
     match status {
         Some(status) => *response.status_mut() = status,
@@ -80,7 +80,7 @@ pub(super) fn respond(
     response
 }
 
-/// `whole`: with its body.
+/// Encodes the headers, and the body if `whole` is true.
 fn encode(gateway: &Gateway, query: &ReadQuery, found: &FetchResult, whole: bool) -> Encoded {
     let base = &gateway.config().base_path;
     let next = next_url(base, query, Some(&found.cursor));
@@ -100,7 +100,7 @@ fn encode(gateway: &Gateway, query: &ReadQuery, found: &FetchResult, whole: bool
     }
 }
 
-/// All that is put into headers here is ASCII.
+/// Converts a header value, which is always ASCII here.
 fn value(text: String) -> HeaderValue {
     HeaderValue::try_from(text).unwrap_or_else(|_| HeaderValue::from_static(""))
 }
@@ -128,15 +128,17 @@ fn page(query: &ReadQuery, found: &FetchResult, next: &str) -> Vec<u8> {
     out
 }
 
-/// `Cache-Control` and `Vary`, which an answer for everybody has not: many caches do not mind it, and
-/// some keep nothing that has it. Public or not depends on the URL alone, never on who asks.
+/// Returns `Cache-Control` and `Vary`. Whether a response is public depends only on its URL.
+///
+/// A public response has no `Vary`, because many caches ignore that header and some refuse to store
+/// a response that has it.
 fn caching(
     gateway: &Gateway,
     query: &ReadQuery,
     found: &FetchResult,
 ) -> (String, Option<&'static str>) {
     const PRIVATE: Option<&str> = Some("Accept, Origin, Authorization, Cookie");
-    // A cache that answers for a node would keep a member from it.
+    // The node must see each of these requests, to renew a membership or to wait for the position.
     if query.min_position.is_some() || !query.joins.joins.is_empty() {
         return ("no-store".to_owned(), PRIVATE);
     }
@@ -145,7 +147,7 @@ fn caching(
     match gateway.config().public_polls {
         Some(seconds) if !query.by_accept && is_public() => {
             if found.items.is_empty() && !query.wait.is_zero() {
-                // Cached, it would spin clients.
+                // A cached empty response would make long polls return at once, in a tight loop.
                 return ("no-store".to_owned(), Some("Accept, Origin"));
             }
             (format!("public, max-age={seconds}"), None)

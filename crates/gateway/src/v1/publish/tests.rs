@@ -8,14 +8,14 @@ use futures_util::{StreamExt as _, stream};
 use http::Request;
 use tower::ServiceExt as _;
 
-use crate::testing::edge;
+use crate::testing::Fixture;
 use fanfare_edge::config::EdgeConfig;
 
 const NEWS: &str = "/v1/publish?topic=news";
 
 #[tokio::test(start_paused = true)]
 async fn bodies_that_do_not_come_keep_no_room_from_others() {
-    let edge = edge(EdgeConfig::default()).await;
+    let fixture = Fixture::open(EdgeConfig::default()).await;
     let mut idle = Vec::new();
     for n in 0..1_100 {
         let mut request = Request::post(NEWS).header("host", "edge.example");
@@ -25,34 +25,34 @@ async fn bodies_that_do_not_come_keep_no_room_from_others() {
         }
         let nothing = stream::pending::<Result<Bytes, Infallible>>();
         let request = request.body(Body::from_stream(nothing)).unwrap();
-        let mut answer = Box::pin(edge.router.clone().oneshot(request));
+        let mut answer = Box::pin(fixture.router.clone().oneshot(request));
         assert!(futures_util::poll!(&mut answer).is_pending());
         idle.push(answer);
     }
-    let held = edge.edge.publisher().bytes_in_flight();
+    let held = fixture.edge.publisher().bytes_in_flight();
     assert!((1_100..1 << 20).contains(&held), "{held} bytes");
-    let honest = edge.send(Request::post(NEWS), "hi").await;
+    let honest = fixture.send(Request::post(NEWS), "hi").await;
     assert_eq!(honest.status, 200, "{}", honest.body);
     drop(idle);
-    assert_eq!(edge.edge.publisher().bytes_in_flight(), 0);
+    assert_eq!(fixture.edge.publisher().bytes_in_flight(), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_body_in_pieces_is_one_payload_and_takes_room_piece_by_piece() {
     let mut config = EdgeConfig::default();
     config.publish.bytes = 4_000;
-    let edge = edge(config).await;
+    let fixture = Fixture::open(config).await;
     let pieces = |count: usize| {
         let piece = |n: usize| Ok::<_, Infallible>(Bytes::from(vec![b'a' + n as u8; 1_000]));
         Body::from_stream(stream::iter(0..count).map(piece))
     };
-    let whole = edge.send(Request::post(NEWS), pieces(3)).await;
+    let whole = fixture.send(Request::post(NEWS), pieces(3)).await;
     assert_eq!(whole.status, 200, "{}", whole.body);
     let letters = ["a", "b", "c"].map(|letter| letter.repeat(1_000));
-    assert_eq!(edge.world.placed("news"), [letters.concat()]);
+    assert_eq!(fixture.cluster.placed("news"), [letters.concat()]);
 
-    let large = edge.send(Request::post(NEWS), pieces(5)).await;
+    let large = fixture.send(Request::post(NEWS), pieces(5)).await;
     assert_eq!(large.status, 503, "{}", large.body);
     assert_eq!(large.json()["code"], "overloaded");
-    assert_eq!(edge.edge.publisher().bytes_in_flight(), 0);
+    assert_eq!(fixture.edge.publisher().bytes_in_flight(), 0);
 }

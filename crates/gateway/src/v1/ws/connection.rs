@@ -39,30 +39,31 @@ use super::wire::WsWire;
 use crate::Gateway;
 use crate::v1::{encode, read};
 
-/// How long the last word and the client's Close may take.
-const PARTING: Duration = Duration::from_secs(2);
+/// How long the client has to receive `disconnect` and to close its side.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a connection that has ended waits for its last publishes to be submitted.
-const LAST_PUBLISHES: Duration = Duration::from_secs(10);
-/// Bytes of reading that a connection keeps.
+const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The size of a connection's read buffer.
 const READ_BUFFER: usize = 512;
 
-/// Says why there is no session, and closes.
+/// Sends the reason why no session was opened, and closes the connection.
 async fn refuse(clock: &Arc<dyn Clock>, mut stream: Stream, why: Refusal) {
     let out = encode::event(Event::Disconnect { why, cursor: None }, Carrier::Ws);
     let event = async {
         stream.write_all(&out).await?;
-        part(&mut stream).await
+        shut_down(&mut stream).await
     };
     tokio::select! {
         biased;
-        // Whatever came of it: the client is told, or gone.
+        // An error only means that the client is gone.
         _ = event => {}
-        () = clock.sleep(PARTING) => {}
+        () = clock.sleep(CLOSE_TIMEOUT) => {}
     }
 }
 
-/// Ends the writing side and reads until the client ends its own, so that nothing said is lost.
-async fn part(stream: &mut Stream) -> io::Result<()> {
+/// Shuts down the write side and reads until the client does the same. Closing with unread data
+/// would reset the connection, and could discard what was sent.
+async fn shut_down(stream: &mut Stream) -> io::Result<()> {
     stream.shutdown().await?;
     let mut rest = [0; 256];
     while stream.read(&mut rest).await? > 0 {}
@@ -78,20 +79,20 @@ pub(super) struct Accepted {
 }
 
 pub(super) struct Connection {
-    socket: WebSocketStream<Shared>,
+    socket: WebSocketStream<FilteredStream>,
     session: Session<WsWire>,
     /// Limits the commands in flight. No frame is read without a permit.
     gate: Arc<Semaphore>,
-    /// Most bytes of the first frame, until it was read.
+    /// The size limit of the first frame, until that has been read.
     first: Option<usize>,
-    /// A publish was read that the actor may not have submitted yet.
+    /// True if a publish was read that the session may not have submitted yet.
     has_published: bool,
     limits: Limits,
     gateway: Gateway,
 }
 
 impl Connection {
-    /// Opens the session of a connection that was upgraded; `None`: it was refused one.
+    /// Opens the session of an upgraded connection. Returns `None` if the client was refused.
     pub(super) async fn open(
         accepted: Accepted,
         stream: Stream,
@@ -127,7 +128,7 @@ impl Connection {
         let mut filter = FrameSizeFilter::new(limits.frame).first(first);
         let mut begun = Vec::new();
         filter.push(&early, &mut begun);
-        let shared = Shared {
+        let shared = FilteredStream {
             stream,
             session: session.handle().clone(),
             clock,
@@ -155,17 +156,17 @@ impl Connection {
         }))
     }
 
-    /// Serves it to its end.
+    /// Serves the connection until it ends.
     pub(super) async fn serve(mut self: Box<Self>) {
         let clock = self.gateway.edge().deps().clock.clone();
         let stop = self.gateway.edge().deps().stop.clone();
         let handle = self.session.handle().clone();
         let mut permit = None;
-        // Set once the last word was said: then the client has a moment to take it.
-        let mut parting: Option<BoxFuture<'static, ()>> = None;
+        // Set once `disconnect` has been queued, to limit how long the client has to read it.
+        let mut closing: Option<BoxFuture<'static, ()>> = None;
         let mut reading = true;
         loop {
-            let clogged = handle.with_wire(|wire| wire.is_clogged());
+            let congested = handle.with_wire(|wire| wire.is_congested());
             let Self {
                 socket,
                 session,
@@ -176,13 +177,13 @@ impl Connection {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                () = handle.disconnected(), if parting.is_none() => {
-                    parting = Some(clock.sleep(PARTING));
+                () = handle.disconnected(), if closing.is_none() => {
+                    closing = Some(clock.sleep(CLOSE_TIMEOUT));
                 }
-                Some(()) = OptionFuture::from(parting.as_mut()) => return,
-                stopped = pump(session, &stream, clogged) => match stopped {
-                    // Reading goes on.
-                    Stopped::Eased => {}
+                Some(()) = OptionFuture::from(closing.as_mut()) => return,
+                stopped = pump(session, &stream, congested) => match stopped {
+                    // The next iteration resumes reading.
+                    Stopped::Decongested => {}
                     Stopped::Gone => {
                         drop(permit);
                         return Box::pin(self.finish(reading)).await;
@@ -190,12 +191,12 @@ impl Connection {
                     Stopped::Ended => {
                         Box::pin(self.finish(false)).await;
                         let mut stream = stream;
-                        let ended = Box::pin(part(&mut stream));
+                        let ended = Box::pin(shut_down(&mut stream));
                         tokio::select! {
                             biased;
-                            // Both ends have said all they had to say, or the client is gone.
+                            // Both sides have closed, or the client is gone.
                             _ = ended => {}
-                            () = clock.sleep(PARTING) => {}
+                            () = clock.sleep(CLOSE_TIMEOUT) => {}
                         }
                         return;
                     }
@@ -203,12 +204,13 @@ impl Connection {
                 free = gate.clone().acquire_owned(), if permit.is_none() && reading => {
                     permit = free.ok();
                 }
-                message = socket.next(), if permit.is_some() && reading && !clogged => {
+                message = socket.next(), if permit.is_some() && reading && !congested => {
                     if let Some(permit) = permit.take() {
                         if matches!(message, Some(Ok(Message::Close(_)))) {
-                            // A client that sees its Close echoed knows that its publishes are on their way.
+                            // The Close is echoed only after the client's publishes have been
+                            // submitted.
                             Box::pin(self.finish(false)).await;
-                            // tungstenite has its answer ready: onto the wire with it.
+                            // This sends the Close that tungstenite has queued.
                             self.socket.flush().await.ok();
                         }
                         reading = self.take(message, permit);
@@ -218,11 +220,11 @@ impl Connection {
         }
     }
 
-    /// Waits until the publishes that the client sent before the end are submitted. `read_rest`: writing has failed, but
-    /// frames that arrived earlier may still be unread.
+    /// Waits until the client's last publishes have been submitted. `read_rest` is true if writing
+    /// has failed, but frames that arrived earlier may still be unread.
     async fn finish(&mut self, read_rest: bool) {
         let deps = self.gateway.edge().deps();
-        let (timeout, stop) = (deps.clock.sleep(LAST_PUBLISHES), deps.stop.clone());
+        let (timeout, stop) = (deps.clock.sleep(SUBMIT_TIMEOUT), deps.stop.clone());
         let submitted = async {
             if read_rest {
                 self.session.handle().close();
@@ -245,14 +247,14 @@ impl Connection {
         }
     }
 
-    /// Hands a frame to the actor. False: nothing more is read.
+    /// Passes a frame to the session. Returns false if reading must stop.
     fn take(
         &mut self,
         message: Option<Result<Message, Error>>,
         permit: OwnedSemaphorePermit,
     ) -> bool {
         let command = match message {
-            // What a client sends as text, the sieve hands on as binary, and the other way round.
+            // The filter swaps the opcodes, so this is a text message.
             Some(Ok(Message::Binary(text))) => {
                 let frame = self.first.take().unwrap_or(self.limits.frame);
                 if text.len() <= frame && std::str::from_utf8(&text).is_err() {
@@ -283,10 +285,10 @@ impl Connection {
             }
             Some(Err(Error::Utf8(_))) => return self.fail(1007, "text that is not UTF-8"),
             Some(Err(Error::Capacity(_))) => return self.fail(1009, "far too large"),
-            Some(Err(error)) if breaks_rules(&error) => {
+            Some(Err(error)) if is_protocol_violation(&error) => {
                 return self.fail(1002, "not a valid WebSocket frame");
             }
-            // The Close was answered on the wire; nothing of ours follows it.
+            // The Close has been echoed, and nothing may be sent after it.
             Some(Ok(Message::Close(_)) | Err(_)) | None => {
                 self.session.handle().close();
                 return false;
@@ -310,7 +312,7 @@ impl Connection {
         }
     }
 
-    /// Ends the connection of a client that breaks the rules of WebSocket itself (RFC 6455, 7.1.7).
+    /// Closes the connection of a client that violates the WebSocket protocol (RFC 6455, 7.1.7).
     fn fail(&self, status: u16, why: &str) -> bool {
         let mut close = Vec::new();
         put_close(&mut close, status, why);
@@ -325,8 +327,8 @@ fn too_many() -> Refusal {
     Refusal::new(Code::RateLimited, why).retry_after(1_000)
 }
 
-/// True if the client is there and sent what is no frame, false if it is gone.
-fn breaks_rules(error: &Error) -> bool {
+/// Returns true if the client has sent an invalid frame, and false if it is gone.
+fn is_protocol_violation(error: &Error) -> bool {
     let gone = ProtocolError::ResetWithoutClosingHandshake;
     if let Error::Protocol(how) = error {
         return *how != gone;
@@ -334,18 +336,18 @@ fn breaks_rules(error: &Error) -> bool {
     false
 }
 
-/// Why a pump stopped.
+/// The reason why [`pump`] has returned.
 enum Stopped {
-    /// The session is over and all was said.
+    /// The session has ended, and everything has been written.
     Ended,
-    /// The other end is gone.
+    /// The client is gone.
     Gone,
-    /// It was clogged, and is not any more.
-    Eased,
+    /// The wire is no longer congested.
+    Decongested,
 }
 
-/// Pumps until the session is over, or until a clogged wire has room again.
-async fn pump(session: &mut Session<WsWire>, stream: &Stream, clogged: bool) -> Stopped {
+/// Pumps until the session ends, or until a congested wire has room again.
+async fn pump(session: &mut Session<WsWire>, stream: &Stream, congested: bool) -> Stopped {
     poll_fn(|cx| {
         loop {
             let pumped = session.poll_pump(cx);
@@ -354,8 +356,8 @@ async fn pump(session: &mut Session<WsWire>, stream: &Stream, clogged: bool) -> 
                 Pumped::Broken => return Poll::Ready(Stopped::Gone),
                 Pumped::Idle | Pumped::Blocked => {}
             }
-            if clogged && !session.handle().with_wire(|wire| wire.is_clogged()) {
-                return Poll::Ready(Stopped::Eased);
+            if congested && !session.handle().with_wire(|wire| wire.is_congested()) {
+                return Poll::Ready(Stopped::Decongested);
             }
             if pumped == Pumped::Idle {
                 return Poll::Pending;
@@ -368,18 +370,18 @@ async fn pump(session: &mut Session<WsWire>, stream: &Stream, clogged: bool) -> 
     .await
 }
 
-/// What tungstenite reads from and writes its own small frames to.
-struct Shared {
+/// The stream that tungstenite reads from, and writes its control frames to.
+struct FilteredStream {
     stream: Stream,
     session: SessionHandle<WsWire>,
     clock: Arc<dyn Clock>,
     filter: FrameSizeFilter,
     pace: Pace,
-    /// What came through the sieve and is not read yet.
+    /// Filtered bytes that tungstenite has not read yet.
     ready: Vec<u8>,
 }
 
-impl AsyncRead for Shared {
+impl AsyncRead for FilteredStream {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -406,15 +408,15 @@ impl AsyncRead for Shared {
         buf.put_slice(&this.ready[..count]);
         this.ready.drain(..count);
         if this.ready.is_empty() {
-            // An idle connection keeps nothing.
+            // An idle connection must not keep a buffer.
             this.ready = Vec::new();
         }
         Poll::Ready(Ok(()))
     }
 }
 
-impl AsyncWrite for Shared {
-    /// tungstenite writes whole frames at once: they join the wire as they are.
+impl AsyncWrite for FilteredStream {
+    /// Queues the bytes on the wire, which is safe because tungstenite writes whole frames.
     fn poll_write(
         self: Pin<&mut Self>,
         _cx: &mut Context<'_>,

@@ -1,52 +1,54 @@
-//! What of a client's bytes reaches the reader of frames. A message above the limit comes as its
-//! beginning, so that it can be refused by its id and the session goes on; the rest is passed over as it
-//! arrives.
+//! Truncates oversized WebSocket messages before tungstenite parses them.
 //!
-//! A beginning may end within a character, and a reader of text takes that for a broken client. So text
-//! comes to it as binary, which it hands on unread, and binary, of which there is none in this protocol,
-//! as empty text.
+//! Only the beginning of such a message is passed on, so that it can be refused by its id and the
+//! session can continue. The rest is discarded as it arrives.
+//!
+//! A truncated message may end within a character, which tungstenite would reject as invalid text.
+//! Text is therefore passed on as binary. Binary messages, which the protocol does not allow, are
+//! passed on as empty text.
 
 use fanfare_protocol::ws::put_length;
 
 const OPCODE: u8 = 0x0f;
 const TEXT: u8 = 0x1;
 const BINARY: u8 = 0x2;
-/// Opcodes from here on are of control frames, which stand between the parts of a message.
+/// Opcodes from here on are control frames, which may appear between the fragments of a message.
 const CONTROL: u8 = 0x8;
 const MASKED: u8 = 0x80;
-/// Of the last part of a message.
-const LAST: u8 = 0x80;
-/// A frame that announces more is no paste: nobody waits for its end.
-const ENDLESS: u64 = 64 << 20;
-/// Most bytes of a header.
-const LONGEST: usize = 14;
+/// Marks the last fragment of a message.
+const FIN: u8 = 0x80;
+/// A larger frame closes the connection, because skipping it would take too long.
+const MAX_SKIPPED: u64 = 64 << 20;
+/// The maximum size of a frame header.
+const MAX_HEADER: usize = 14;
 
-/// Reads headers of frames and lets their payloads through, as far as they fit.
+/// Parses frame headers, and passes on as much of each payload as fits.
 #[derive(Debug)]
 pub(super) struct FrameSizeFilter {
-    /// Most bytes of a message that come through, and of the one that begins next.
-    most: u64,
+    /// The bytes to pass on of each message, and of the next one in particular.
+    max: u64,
     next: u64,
-    /// A frame's header as far as it has come.
-    head: [u8; LONGEST],
+    /// The part of a frame header that has arrived.
+    head: [u8; MAX_HEADER],
     have: usize,
-    /// Bytes of the current frame that come through, and those after them that do not.
+    /// The remaining bytes of the current frame to pass on, and those to discard after them.
     through: u64,
     over: u64,
-    /// What of the current message may still come through.
+    /// The bytes that may still be passed on of the current message.
     room: u64,
-    /// Control frames, and parts of messages that bring nothing, since somebody asked.
+    /// The control frames and empty fragments since the last call of `take_idle`.
     idle: u32,
 }
 
 impl FrameSizeFilter {
-    /// `limit`: most bytes of a message that is read. One byte more tells those that are larger.
+    /// Creates a filter for messages of at most `limit` bytes. It passes on one more byte, which
+    /// shows that a message was larger.
     pub(super) fn new(limit: usize) -> Self {
-        let most = limit as u64 + 1;
+        let max = limit as u64 + 1;
         Self {
-            most,
-            next: most,
-            head: [0; LONGEST],
+            max,
+            next: max,
+            head: [0; MAX_HEADER],
             have: 0,
             through: 0,
             over: 0,
@@ -55,13 +57,13 @@ impl FrameSizeFilter {
         }
     }
 
-    /// The same with another limit for the first message.
+    /// Sets a different limit for the first message.
     pub(super) fn first(mut self, limit: usize) -> Self {
         self.next = limit as u64 + 1;
         self
     }
 
-    /// Takes the next bytes of a client and appends what the reader gets to see.
+    /// Filters the next bytes from the client into `out`.
     pub(super) fn push(&mut self, mut bytes: &[u8], out: &mut Vec<u8>) {
         while !bytes.is_empty() {
             if self.through > 0 {
@@ -80,12 +82,12 @@ impl FrameSizeFilter {
         }
     }
 
-    /// Frames since the last call that the reader has work with and no message from.
+    /// Returns the number of frames since the last call that cost work but carried no message.
     pub(super) fn take_idle(&mut self) -> u32 {
         std::mem::take(&mut self.idle)
     }
 
-    /// A header is whole: decides what of its frame comes through.
+    /// Decides how much of a frame to pass on, once its header is complete.
     fn frame(&mut self, out: &mut Vec<u8>) {
         let head = &self.head[..self.have];
         let (first, second) = (head[0], head[1]);
@@ -97,21 +99,21 @@ impl FrameSizeFilter {
                 .fold(0, |size, byte| size << 8 | u64::from(*byte)),
         };
         let opcode = first & OPCODE;
-        if opcode >= CONTROL || size == 0 && first & LAST == 0 {
+        if opcode >= CONTROL || size == 0 && first & FIN == 0 {
             self.idle = self.idle.saturating_add(1);
         }
-        // The reader of frames has a word for what is no length, or far too much.
-        if opcode >= CONTROL || size > ENDLESS {
+        // An invalid or huge length is passed on unchanged, so that tungstenite reports the error.
+        if opcode >= CONTROL || size > MAX_SKIPPED {
             self.through = size;
             return out.extend_from_slice(head);
         }
         let opcode = match opcode {
             TEXT => {
-                self.room = std::mem::replace(&mut self.next, self.most);
+                self.room = std::mem::replace(&mut self.next, self.max);
                 BINARY
             }
             BINARY => {
-                (self.room, self.next) = (0, self.most);
+                (self.room, self.next) = (0, self.max);
                 TEXT
             }
             other => other,
@@ -125,7 +127,7 @@ impl FrameSizeFilter {
     }
 }
 
-/// Takes as many bytes as are wanted and there.
+/// Takes up to `wanted` bytes, and subtracts them from it.
 fn take<'a>(bytes: &mut &'a [u8], wanted: &mut u64) -> &'a [u8] {
     let count = usize::try_from(*wanted).map_or(bytes.len(), |wanted| wanted.min(bytes.len()));
     let (taken, rest) = bytes.split_at(count);
@@ -134,7 +136,7 @@ fn take<'a>(bytes: &mut &'a [u8], wanted: &mut u64) -> &'a [u8] {
     taken
 }
 
-/// Bytes of a header, as far as its beginning tells.
+/// Returns the length of a header, as far as its first bytes determine it.
 fn length(head: &[u8]) -> usize {
     let Some(second) = head.get(1) else { return 2 };
     let long = match second & !MASKED {
@@ -145,7 +147,7 @@ fn length(head: &[u8]) -> usize {
     2 + long + key(*second)
 }
 
-/// Bytes of the key that a payload is masked with.
+/// Returns the length of the masking key.
 fn key(second: u8) -> usize {
     if second & MASKED == 0 { 0 } else { 4 }
 }
@@ -162,7 +164,7 @@ mod tests {
 
     const LIMIT: usize = 200;
 
-    /// A frame as a client sends it.
+    /// Returns a masked frame, as a client sends it.
     fn frame(data: Data, payload: &[u8], last: bool) -> Vec<u8> {
         masked(Frame::message(payload.to_vec(), OpCode::Data(data), last))
     }
@@ -178,7 +180,7 @@ mod tests {
         frame(Data::Text, payload.as_bytes(), true)
     }
 
-    /// What a reader makes of bytes that come in pieces of `piece`.
+    /// Filters and parses bytes that arrive in pieces of `piece` bytes.
     fn read(bytes: &[u8], piece: usize) -> Vec<Message> {
         let mut filter = FrameSizeFilter::new(LIMIT);
         let mut out = Vec::new();

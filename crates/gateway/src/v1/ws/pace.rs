@@ -1,45 +1,44 @@
-//! How many frames a client may send that are no publishes: those have limits of their own.
+//! Limits the rate of a client's frames. Publishes are exempt, because they have their own limits.
 
 use std::time::Duration;
 
 use fanfare_edge::limits::Rate;
 
-/// Far above what a page does that changes its topics while somebody scrolls.
+/// This is far above the rate of a page that changes its topics while the user scrolls.
 const RATE: Rate = Rate {
     per_second: 200,
     burst: 2_000,
 };
-/// Refused frames that are told together.
-const MANY: u32 = RATE.burst;
-/// Within this the third time is the last.
-const MINUTE: Duration = Duration::from_secs(60);
-const TIMES: u8 = 3;
+/// The number of refused frames that count as one violation.
+const FRAMES_PER_VIOLATION: u32 = RATE.burst;
+/// The session ends at the third violation within this time.
+const WINDOW: Duration = Duration::from_secs(60);
+const MAX_VIOLATIONS: u8 = 3;
 
-/// What is to become of frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PaceVerdict {
     Fine,
-    /// Too many. `again`: it has been said, not long ago.
+    /// The limit is exceeded. `again` is true if the client was notified recently.
     Refused {
         again: bool,
     },
-    /// It did not stop: the session ends.
+    /// The client has kept exceeding the limit, and its session ends.
     Over,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     spent: Duration,
-    /// Frames refused since it was last said, and when that was.
+    /// The frames refused since the last violation, and when that was.
     refused: u32,
-    told: Duration,
-    /// How often it was said, and since when.
-    times: u8,
+    last: Duration,
+    /// The number of violations, and the time of the first.
+    violations: u8,
     first: Duration,
 }
 
 impl Pace {
-    /// So many frames have come.
+    /// Counts `count` frames.
     pub(super) fn count(&mut self, now: Duration, count: u32) -> PaceVerdict {
         if self.is_over() {
             return PaceVerdict::Over;
@@ -48,18 +47,18 @@ impl Pace {
             return PaceVerdict::Fine;
         }
         self.refused = self.refused.saturating_add(count);
-        if now.saturating_sub(self.first) >= MINUTE {
-            self.times = 0;
+        if now.saturating_sub(self.first) >= WINDOW {
+            self.violations = 0;
         }
-        let soon = now.saturating_sub(self.told) < Duration::from_secs(1);
-        if self.times > 0 && soon && self.refused < MANY {
+        let soon = now.saturating_sub(self.last) < Duration::from_secs(1);
+        if self.violations > 0 && soon && self.refused < FRAMES_PER_VIOLATION {
             return PaceVerdict::Refused { again: true };
         }
-        if self.times == 0 {
+        if self.violations == 0 {
             self.first = now;
         }
-        self.times += 1;
-        (self.refused, self.told) = (0, now);
+        self.violations += 1;
+        (self.refused, self.last) = (0, now);
         match self.is_over() {
             true => PaceVerdict::Over,
             false => PaceVerdict::Refused { again: false },
@@ -67,7 +66,7 @@ impl Pace {
     }
 
     pub(super) fn is_over(&self) -> bool {
-        self.times >= TIMES
+        self.violations >= MAX_VIOLATIONS
     }
 }
 

@@ -15,10 +15,10 @@ use fanfare_protocol::run::Carrier;
 use crate::queue::SocketQueue;
 use crate::v1::encode;
 
-/// Bytes that wait beyond which no frame is read: a client that does not read is not answered.
-const CLOGGED: usize = 128 << 10;
+/// The queued bytes at which reading stops, so that a client that does not read cannot cause more
+/// responses.
+const CONGESTED_BYTES: usize = 128 << 10;
 
-/// Frames on their way to one socket.
 pub(super) struct WsWire {
     out: SocketQueue,
 }
@@ -29,14 +29,14 @@ impl WsWire {
         Self { out }
     }
 
-    /// Takes whole frames.
+    /// Queues whole frames.
     pub(super) fn push(&mut self, frames: Bytes) {
         self.out.queue.push(frames);
     }
 
-    /// True while nothing more should be read from the client.
-    pub(super) fn is_clogged(&self) -> bool {
-        self.waiting() > CLOGGED
+    /// Returns true while nothing more should be read from the client.
+    pub(super) fn is_congested(&self) -> bool {
+        self.waiting() > CONGESTED_BYTES
     }
 }
 

@@ -7,13 +7,13 @@ use serde_json::Value;
 
 use super::{Algorithms, BadKey, Key, Keys, bad};
 
-/// Fewest bytes of an RSA modulus.
-const MODULUS: usize = 256;
-/// What an RSA key of that size has at least, with all that stands around the modulus.
-const RSA_DER: usize = MODULUS + 12;
+/// The minimum size of an RSA modulus, in bytes.
+const MIN_MODULUS_BYTES: usize = 256;
+/// The minimum size of such an RSA key in DER.
+const MIN_RSA_DER_BYTES: usize = MIN_MODULUS_BYTES + 12;
 
 const RSA: Algorithms = &["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"];
-/// RFC 9864 gives the same algorithm its second name.
+/// RFC 9864 defines the second name for the same algorithm.
 const ED25519: Algorithms = &["EdDSA", "Ed25519"];
 
 struct Curve {
@@ -40,7 +40,7 @@ const CURVES: [Curve; 3] = [
     },
 ];
 
-/// True if an algorithm is one of those that issuers sign with.
+/// Returns true for the asymmetric algorithms, which issuers sign with.
 pub(super) fn is_public(algorithm: &str) -> bool {
     let curves = CURVES.iter().map(|curve| curve.algorithms);
     let mut families = curves.chain([RSA, ED25519]);
@@ -48,7 +48,7 @@ pub(super) fn is_public(algorithm: &str) -> bool {
 }
 
 impl Keys {
-    /// The public key of an issuer in PEM: RSA, P-256, P-384, P-521 or Ed25519.
+    /// Reads an issuer's public key in PEM: RSA, P-256, P-384, P-521 or Ed25519.
     pub fn public(pem: &str) -> Result<Self, BadKey> {
         if pem.contains("PRIVATE KEY") {
             let why = "it is a private key, which only the issuer should have: `openssl pkey -pubout` \
@@ -63,7 +63,7 @@ impl Keys {
         let pem = pem.as_bytes();
         let size = |key: &DecodingKey| key.try_get_as_bytes().map_or(0, <[u8]>::len);
         let (algorithms, key) = if let Ok(key) = DecodingKey::from_rsa_pem(pem) {
-            if size(&key) < RSA_DER {
+            if size(&key) < MIN_RSA_DER_BYTES {
                 return Err(bad("an RSA key must have at least 2048 bits"));
             }
             (RSA, key)
@@ -82,8 +82,9 @@ impl Keys {
         Ok(vec![Key::new(None, algorithms, key)].into())
     }
 
-    /// A JSON Web Key Set, and the keys that were skipped, each with the reason. A set without a usable key is valid:
-    /// that is how an issuer withdraws its last one.
+    /// Reads a JSON Web Key Set. Also returns a message for each key that was skipped.
+    ///
+    /// A set without a usable key is valid, because that is how an issuer withdraws its last one.
     pub fn set(json: &str) -> Result<(Self, Vec<String>), BadKey> {
         let not_a_set = |why: String| bad(format!("it is not a JSON Web Key Set: {why}"));
         let set: Value = serde_json::from_str(json).map_err(|why| match why.is_eof() {
@@ -92,8 +93,8 @@ impl Keys {
         })?;
         let rows = set.get("keys").and_then(Value::as_array);
         let rows = rows.ok_or_else(|| not_a_set(what_else(&set)))?;
-        if rows.len() > Self::MOST {
-            let (many, most) = (rows.len(), Self::MOST);
+        if rows.len() > Self::MAX_KEYS {
+            let (many, most) = (rows.len(), Self::MAX_KEYS);
             return Err(bad(format!("it has {many} keys; the limit is {most}")));
         }
         let (mut keys, mut skipped) = (Vec::new(), Vec::new());
@@ -153,7 +154,7 @@ impl<'a> Jwk<'a> {
         bytes.map_err(|_| format!("`{name}` is not base64url"))
     }
 
-    /// A big-endian number without the leading zeros that some issuers add.
+    /// Reads a big-endian number, without the leading zeros that some issuers add.
     fn number(&self, name: &str) -> Result<Vec<u8>, String> {
         let bytes = self.bytes(name)?.into_iter();
         Ok(bytes.skip_while(|byte| *byte == 0).collect())
@@ -193,7 +194,7 @@ impl<'a> Jwk<'a> {
         let (family, key) = match (kind, curve) {
             ("RSA", _) => {
                 let (modulus, exponent) = (self.number("n")?, self.number("e")?);
-                if modulus.len() < MODULUS {
+                if modulus.len() < MIN_MODULUS_BYTES {
                     return Err("RSA keys must have at least 2048 bits".to_owned());
                 }
                 let key = DecodingKey::from_rsa_raw_components(&modulus, &exponent);

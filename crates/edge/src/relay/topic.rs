@@ -1,5 +1,6 @@
-//! One relay: the topic as `core::relay` follows it, and who reads it live. Shared by its RelayActor, which alone
-//! changes the tail, and the sessions that read it.
+//! One relay: the state of `core::relay` for a topic, and its live subscriptions.
+//!
+//! The relay is shared by the sessions that read it and by its actor, which alone changes the tail.
 
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -15,37 +16,38 @@ use fanfare_core::receipt::Refusal;
 use fanfare_core::relay::{Follow, Keep, Next, Span};
 use parking_lot::Mutex;
 
-use super::members::{LiveReader, Member, Members, Place};
-use super::on::On;
+use super::attachment::Attachment;
+use super::members::{LiveReader, Member, MemberKey, Members};
 use super::run::EdgeRun;
 
-/// A topic as it is followed here.
-pub(super) type Followed = fanfare_core::relay::FollowedTopic<On, Arc<EdgeRun>>;
-/// What is to be done about it.
-pub(super) type Effect = fanfare_core::relay::Effect<On, Arc<EdgeRun>>;
+/// The state of a topic that this edge follows.
+pub(super) type Followed = fanfare_core::relay::FollowedTopic<Attachment, Arc<EdgeRun>>;
+/// An action that results from a change of that state.
+pub(super) type Effect = fanfare_core::relay::Effect<Attachment, Arc<EdgeRun>>;
 
-/// Room for the tails of all topics.
-pub(super) struct TailRoom {
-    /// Bytes that they take, and most of them.
+/// The memory budget for the tails of all topics.
+pub(super) struct TailBudget {
+    /// The bytes in use.
     pub(super) bytes: AtomicU64,
-    most: u64,
-    /// A tail was cut for want of room since somebody looked.
+    limit: u64,
+    /// True if a tail has been trimmed for lack of memory since the last sweep.
     pub(super) scarce: AtomicBool,
 }
 
-impl TailRoom {
-    /// Most bytes of one topic's tail.
-    const ONE: u64 = 1 << 20;
+impl TailBudget {
+    /// The maximum size of one topic's tail.
+    const MAX_TAIL_BYTES: u64 = 1 << 20;
 
-    pub(super) fn new(most: u64) -> Self {
+    pub(super) fn new(limit: u64) -> Self {
         Self {
             bytes: AtomicU64::new(0),
-            most,
+            limit,
             scarce: AtomicBool::new(false),
         }
     }
 
-    /// A tail had so many bytes. Over the node's budget a topic keeps but its newest run; sessions behind read pages.
+    /// Accounts for a tail whose size was `before`, and trims it. Over the budget, a topic keeps
+    /// only its newest run, and sessions that are behind read history instead.
     fn settle(&self, before: u64, followed: &mut Followed) {
         let after = followed.bytes();
         let Some(more) = after.checked_sub(before).filter(|more| *more > 0) else {
@@ -53,11 +55,11 @@ impl TailRoom {
             return;
         };
         let total = self.bytes.fetch_add(more, Ordering::Relaxed) + more;
-        let scarce = total > self.most;
+        let scarce = total > self.limit;
         if scarce {
             self.scarce.store(true, Ordering::Relaxed);
         }
-        followed.trim(if scarce { 0 } else { Self::ONE });
+        followed.trim(if scarce { 0 } else { Self::MAX_TAIL_BYTES });
         self.bytes
             .fetch_sub(after - followed.bytes(), Ordering::Relaxed);
     }
@@ -67,7 +69,7 @@ impl TailRoom {
 pub(crate) struct Relay {
     topic: TopicName,
     hash: u64,
-    /// The one that takes in what comes, of so many.
+    /// The worker that owns this relay, and the total number of workers.
     worker: usize,
     workers: usize,
     followed: Mutex<Followed>,
@@ -102,8 +104,8 @@ impl Relay {
         self.worker
     }
 
-    /// Does something to the topic, and keeps its tail within the room that there is.
-    pub(super) fn change<T>(&self, room: &TailRoom, act: impl FnOnce(&mut Followed) -> T) -> T {
+    /// Changes the topic's state, and keeps its tail within the budget.
+    pub(super) fn change<T>(&self, room: &TailBudget, act: impl FnOnce(&mut Followed) -> T) -> T {
         let mut followed = self.followed.lock();
         let before = followed.bytes();
         let done = act(&mut followed);
@@ -111,8 +113,8 @@ impl Relay {
         done
     }
 
-    /// A link attaches it, after the position that is returned, if it wants to be attached.
-    pub(super) fn attach(&self, on: On) -> Result<Option<Position>, NotWanted> {
+    /// Records an attachment, and returns the position after which it should start.
+    pub(super) fn attach(&self, on: Attachment) -> Result<Option<Position>, NotWanted> {
         let mut followed = self.followed.lock();
         match followed.attach(on) {
             true => Ok(followed.resume()),
@@ -120,7 +122,8 @@ impl Relay {
         }
     }
 
-    /// The resume answer of a subscriber that has processed `at`, if the tail alone can say.
+    /// Returns where a subscriber that has processed `at` resumes, if the tail alone can decide
+    /// that.
     pub(crate) fn resume_from(&self, at: Position) -> Option<Resumed> {
         self.followed.lock().resume_from(at)
     }
@@ -130,49 +133,49 @@ impl Relay {
         self.followed.lock().resume_latest()
     }
 
-    /// The topic's rules, if the leader tells of every change.
+    /// Returns the topic's rules, if the leader is currently reporting changes to them.
     pub(crate) fn policy(&self) -> Option<Policy> {
         self.followed.lock().policy()
     }
 
-    /// The rules that were told last.
+    /// Returns the last known rules.
     pub(crate) fn rules(&self) -> Policy {
         self.followed.lock().rules()
     }
 
-    /// True if there is no such topic.
+    /// Returns true if the topic does not exist.
     pub(crate) fn is_refused(&self) -> bool {
         self.followed.lock().is_refused()
     }
 
-    /// True if the topic was refused: then it is asked for again.
+    /// Returns true if the topic was refused before, and should now be attached again.
     pub(super) fn revive(&self) -> bool {
         self.followed.lock().revive()
     }
 
-    /// Puts a subscription on a list. From now on it is offered what comes.
-    pub(crate) fn join(&self, sub: u64, reader: Weak<dyn LiveReader>) -> Place {
+    /// Adds a subscription, which is offered every update from now on.
+    pub(crate) fn join(&self, sub: u64, reader: Weak<dyn LiveReader>) -> MemberKey {
         self.members.lock().join(sub, reader, self.workers)
     }
 
-    /// Takes a subscription off its list.
-    pub(crate) fn leave(&self, place: Place) {
+    /// Removes a subscription.
+    pub(crate) fn leave(&self, place: MemberKey) {
         self.members.lock().leave(place);
     }
 
-    /// Those whom a worker tells.
+    /// Returns the subscriptions that a worker serves.
     pub(super) fn members_of(&self, worker: usize) -> Arc<Vec<Member>> {
         let list = (worker + self.workers - self.worker) % self.workers;
         self.members.lock().list(list)
     }
 
-    /// Workers beside the topic's own who tell some of its sessions.
+    /// Returns the other workers that serve some of this topic's sessions.
     pub(super) fn helpers(&self) -> impl Iterator<Item = usize> + use<> {
         let (first, workers) = (self.worker, self.workers);
         (1..self.members.lock().lists()).map(move |list| (first + list) % workers)
     }
 
-    /// Tells all subscriptions that the topic cannot be had.
+    /// Notifies all subscriptions that the topic does not exist.
     pub(super) fn lose_members(&self) {
         let why = not_found().topic(self.topic.clone());
         for worker in self.helpers().chain([self.worker]) {
@@ -182,7 +185,7 @@ impl Relay {
         }
     }
 
-    /// True if nobody has used it for `linger`.
+    /// Returns true if the relay has had no lease for `linger`.
     pub(super) fn is_idle(&self, now: Duration, linger: Duration) -> bool {
         let mut since = self.idle_since.lock();
         if self.leases.load(Ordering::Acquire) > 0 {
@@ -192,15 +195,15 @@ impl Relay {
         now.saturating_sub(*since.get_or_insert(now)) >= linger
     }
 
-    /// Lets go of the topic: off the list already, so nobody finds it.
-    pub(super) fn forget(&self, room: &TailRoom) {
+    /// Frees the tail and detaches. The relay must already have been removed from its worker.
+    pub(super) fn forget(&self, room: &TailBudget) {
         if let Some(on) = self.change(room, Followed::forget) {
             on.link.detach(on.id);
         }
     }
 }
 
-/// It is attached already, there is no such topic, or nobody wants it any more.
+/// The relay is already attached, its topic does not exist, or it is no longer needed.
 pub(super) struct NotWanted;
 
 impl Keep for Relay {
@@ -223,11 +226,12 @@ impl Follow<Arc<EdgeRun>> for Relay {
     }
 }
 
-/// A relay in use: it is kept while anybody holds a lease.
+/// Keeps a relay alive while it is held.
 pub(crate) struct Lease(pub(super) Arc<Relay>);
 
 impl Lease {
-    /// Made under the lock of the rows, so that a sweep sees it.
+    /// Must be called under the lock of the worker's relays, so that a concurrent sweep sees the
+    /// lease.
     pub(super) fn new(relay: Arc<Relay>) -> Self {
         relay.leases.fetch_add(1, Ordering::AcqRel);
         Self(relay)
@@ -248,7 +252,7 @@ impl Drop for Lease {
     }
 }
 
-/// Why a topic cannot be had any more.
+/// Returns the refusal for a topic that does not exist.
 pub(crate) fn not_found() -> Refusal {
     Refusal::new(
         Code::TopicNotFound,

@@ -1,5 +1,5 @@
-//! What of one stream is on its way to leaders, by topic: a message that is placed at once may not overtake those before
-//! it (C3).
+//! Tracks a stream's messages in flight by topic, so that a message on the local fast path cannot
+//! overtake earlier ones (C3).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -7,28 +7,31 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use fanfare_core::name::TopicName;
 use parking_lot::Mutex;
 
-/// Topics are told apart by so many slots.
+/// The number of hash buckets for topics. A collision only disables the fast path.
 const SLOTS: usize = 16;
-/// Most topics whose refusals are remembered.
-const MOST: usize = 16_384;
+/// The maximum number of topics whose refusals are remembered.
+const MAX_REFUSED: usize = 16_384;
 
-/// See the module. Numbers ascend in the order in which the stream's messages are to be placed.
+/// The messages of one stream that are in flight, numbered in the order in which they must be
+/// placed.
 #[derive(Default)]
-pub(super) struct UnderWay {
+pub(super) struct InFlight {
     next: AtomicU64,
-    /// Messages without an answer, by the hash of their topic.
+    /// The number of messages without a result, by the hash of their topic.
     unanswered: [AtomicU32; SLOTS],
-    /// False: `refused` is empty.
+    /// False if `refused` is empty, which avoids its lock.
     any_refused: AtomicBool,
     refused: Mutex<Refused>,
 }
 
-/// Topics whose last message was refused. Leaders may refuse the next ones for its sake, or place it after all if nobody
-/// knows what became of it: only they can judge what comes, until one of them was placed.
+/// The topics whose last message was refused.
+///
+/// The leader may refuse later messages to keep the order, or may still place a message whose
+/// outcome is unknown. So the topic uses the dispatcher until one of its messages has been placed.
 #[derive(Default)]
 struct Refused {
     topics: BTreeMap<TopicName, u64>,
-    /// There were too many: the stream keeps to the long way.
+    /// True if there were too many topics. The stream then never uses the fast path again.
     all: bool,
 }
 
@@ -36,8 +39,8 @@ fn slot(topic: &TopicName) -> usize {
     usize::try_from(topic.hash64() % SLOTS as u64).unwrap_or(0)
 }
 
-impl UnderWay {
-    /// True if a message of the topic that is placed now overtakes none.
+impl InFlight {
+    /// Returns true if a message of the topic can be placed now without overtaking another.
     pub(super) fn is_clear(&self, topic: &TopicName) -> bool {
         self.unanswered[slot(topic)].load(Ordering::Acquire) == 0
             && (!self.any_refused.load(Ordering::Acquire) || {
@@ -46,22 +49,22 @@ impl UnderWay {
             })
     }
 
-    /// A message goes to its leader. Its number.
+    /// Records that a message is being sent to its leader, and returns its number.
     pub(super) fn sent(&self, topic: &TopicName) -> u64 {
         self.unanswered[slot(topic)].fetch_add(1, Ordering::AcqRel);
         self.next.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// It was placed, or not. `told`: its publisher hears of it.
-    pub(super) fn answered(&self, topic: &TopicName, number: u64, placed: bool, told: bool) {
-        // What is refused unheard holds nobody, and is held by nobody (see `Holds`).
-        if told && (!placed || self.any_refused.load(Ordering::Acquire)) {
+    /// Records a message's result. `acked` is true if its publisher receives that result.
+    pub(super) fn answered(&self, topic: &TopicName, number: u64, placed: bool, acked: bool) {
+        // A message without an ack neither blocks later ones nor is blocked (see `Holds`).
+        if acked && (!placed || self.any_refused.load(Ordering::Acquire)) {
             let mut refused = self.refused.lock();
             refused.note(topic, number, !placed);
             let any = refused.all || !refused.topics.is_empty();
             self.any_refused.store(any, Ordering::Release);
         }
-        // Last: whoever sees that it is answered sees that it was refused.
+        // This comes last, so that a thread that sees the count drop also sees the refusal.
         self.unanswered[slot(topic)].fetch_sub(1, Ordering::AcqRel);
     }
 }
@@ -71,10 +74,10 @@ impl Refused {
         if self.all {
             return;
         }
-        let has_room = self.topics.len() < MOST;
+        let has_room = self.topics.len() < MAX_REFUSED;
         match self.topics.get_mut(topic) {
             Some(last) if is_refused => *last = number.max(*last),
-            // One that was sent before it says nothing of those after it.
+            // Only the success of a later message clears a refusal.
             Some(last) if *last < number => drop(self.topics.remove(topic)),
             None if is_refused && has_room => {
                 self.topics.insert(topic.clone(), number);
@@ -98,7 +101,7 @@ mod tests {
 
     #[test]
     fn nothing_overtakes_what_is_on_its_way() {
-        let (stream, news) = (UnderWay::default(), topic("news"));
+        let (stream, news) = (InFlight::default(), topic("news"));
         assert!(stream.is_clear(&news));
         let (first, second) = (stream.sent(&news), stream.sent(&news));
         stream.answered(&news, second, true, true);
@@ -109,7 +112,7 @@ mod tests {
 
     #[test]
     fn after_a_refusal_leaders_judge_until_a_later_one_is_placed() {
-        let (stream, news) = (UnderWay::default(), topic("news"));
+        let (stream, news) = (InFlight::default(), topic("news"));
         let (first, second) = (stream.sent(&news), stream.sent(&news));
         stream.answered(&news, second, false, true);
         stream.answered(&news, first, true, true);
@@ -125,8 +128,8 @@ mod tests {
 
     #[test]
     fn refusals_are_remembered_within_a_bound() {
-        let stream = UnderWay::default();
-        for n in 0..=MOST + 5 {
+        let stream = InFlight::default();
+        for n in 0..=MAX_REFUSED + 5 {
             let topic = topic(&format!("t{n}"));
             let number = stream.sent(&topic);
             stream.answered(&topic, number, false, true);

@@ -1,5 +1,7 @@
-//! How long the readers of a story wait, by its clock. What is there for a reader comes while the
-//! clock stands still; else a timer (a heartbeat, a digest) did the work of somebody who forgot it.
+//! Limits how long a test's clients may wait on the paused clock.
+//!
+//! Available data must arrive without the clock advancing. Otherwise a timer, such as a heartbeat,
+//! would hide a missed wake-up.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,22 +9,22 @@ use std::time::Duration;
 use fanfare_host::Clock;
 use parking_lot::Mutex;
 
-/// Of all waits of a story together, unless it says that its readers wait for the clock.
+/// The total wait of a test, unless it extends that.
 const PROMPT: Duration = Duration::from_secs(1);
 
-/// What a story's readers may still wait.
-pub(crate) struct Patience {
+/// The time that a test's clients may still wait.
+pub(crate) struct WaitBudget {
     clock: Arc<dyn Clock>,
     waits: Mutex<Waits>,
 }
 
 struct Waits {
     left: Duration,
-    /// All before is counted: who waits at the same time waits once.
+    /// Time before this has been counted, so that concurrent waits count once.
     counted: Duration,
 }
 
-impl Patience {
+impl WaitBudget {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
         let waits = Waits {
             left: PROMPT,
@@ -34,12 +36,12 @@ impl Patience {
         })
     }
 
-    /// From here on readers wait for the clock, so long in all.
+    /// Allows waiting for timers for this much longer.
     pub(super) fn extend(&self, by: Duration) {
         self.waits.lock().left += by;
     }
 
-    /// Waits for what is there, or is about to come.
+    /// Waits for `future`, and panics if that exceeds the remaining time.
     pub(crate) async fn soon<T>(&self, what: &str, future: impl Future<Output = T>) -> T {
         let begin = self.clock.now();
         let left = self.waits.lock().left;

@@ -1,6 +1,7 @@
-//! What waits for slow sessions, over all of them, and the bound to it. Beyond that a session that has
-//! something waiting takes no more items, and one that has nothing a few at a time: it reads on from where
-//! it stands, out of the tail or history, as its transport takes them. Nothing is lost by it.
+//! Limits the total bytes that are queued for slow sessions.
+//!
+//! Over the limit, a session with queued data gets no more messages, and one without gets a few at
+//! a time. Nothing is lost: it continues from the tail or from history as its client reads.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,17 +12,17 @@ use super::wire::Wire;
 use crate::metrics::Metrics;
 use crate::relay::EdgeRun;
 
-/// Bytes that a session has waiting without being counted, and takes at a time at the bound. Quick ones
-/// hold little, for a moment: they never touch what all share.
-const LITTLE: usize = 4 << 10;
+/// The bytes that a session may queue without being counted, and that it gets at a time over the
+/// limit. Fast sessions stay below this, and so never touch the shared counter.
+const UNCOUNTED_BYTES: usize = 4 << 10;
 
-/// What one session has waiting, as far as it counts.
-pub(super) struct Held {
+/// One session's contribution to the total.
+pub(super) struct QueuedBytes {
     metrics: Arc<Metrics>,
     counted: usize,
 }
 
-impl Held {
+impl QueuedBytes {
     pub(super) fn new(metrics: Arc<Metrics>) -> Self {
         Self {
             metrics,
@@ -29,9 +30,13 @@ impl Held {
         }
     }
 
-    /// So much waits now.
+    /// Updates the total with the bytes that the session has queued now.
     pub(super) fn note(&mut self, waiting: usize) {
-        let now = if waiting > LITTLE { waiting } else { 0 };
+        let now = if waiting > UNCOUNTED_BYTES {
+            waiting
+        } else {
+            0
+        };
         if now > self.counted {
             self.metrics.waiting.add((now - self.counted) as u64);
         } else if now < self.counted {
@@ -41,14 +46,19 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for QueuedBytes {
     fn drop(&mut self) {
         self.note(0);
     }
 }
 
-/// The messages of a run, of those from `skip` on, that a session is offered at the bound.
-pub(super) fn few<W: Wire>(wire: &W, span: &Span, run: &EdgeRun, skip: u32) -> Range<u32> {
+/// Returns the messages of a run, starting at `skip`, that a session gets while over the limit.
+pub(super) fn throttled_range<W: Wire>(
+    wire: &W,
+    span: &Span,
+    run: &EdgeRun,
+    skip: u32,
+) -> Range<u32> {
     if wire.waiting() > 0 {
         return skip..skip;
     }
@@ -57,7 +67,7 @@ pub(super) fn few<W: Wire>(wire: &W, span: &Span, run: &EdgeRun, skip: u32) -> R
     let fits = messages.take_while(|message| {
         let first = bytes == 0;
         bytes = bytes.saturating_add(message.content.cost().max(1));
-        first || bytes <= LITTLE as u64
+        first || bytes <= UNCOUNTED_BYTES as u64
     });
     let count = u32::try_from(fits.count()).unwrap_or(u32::MAX);
     skip..skip.saturating_add(count).min(span.count)
