@@ -55,7 +55,7 @@ const WRAPPERS: &[(&str, &[&str])] = &[
     ("prost", &["rpc"]),
     ("prost-types", &["rpc"]),
     ("axum", &["http", "gateway", "server"]),
-    ("ractor", &["broker", "edge", "server"]),
+    ("ractor", &["broker", "edge"]),
     ("jsonwebtoken", &["edge"]),
     ("rustls", &["host"]),
 ];
