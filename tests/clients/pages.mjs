@@ -39,5 +39,6 @@ export const ELSEWHERE = {
   "docs/disk-incidents.md": "tests/tests/operations",
   "clients/js/README.md": "clients/js/test/readme.test.js",
   "clients/python/README.md": "clients/python/tests/test_readme.py",
+  "clients/python/recipes.md": "clients/python/tests/test_readme.py",
   "crates/client/README.md": "cargo test --doc",
 };

@@ -1,5 +1,5 @@
-// Keeps what a screen shows in step with the user's permissions. A refused topic is requested again with each new token,
-// and what was loaded for one user is not shown to the next.
+// Keeps displayed data consistent with the user's permissions. A refused topic is requested again with each new token, and data
+// loaded for one user is not shown to the next.
 
 /** @typedef {import("../types/index.js").Fanfare} Fanfare @typedef {import("../types/index.js").Failure} Failure */
 /** @typedef {{ ready: Promise<void>, done: Promise<void>, close(): void }} Handle */
@@ -17,7 +17,10 @@ export const needsNewToken = (client, error) => REFUSALS.includes(error.code) &&
  */
 const logoutsByClient = new WeakMap();
 
-/** Logouts are counted, so that a reader that is not in use holds no listener and still learns of them later. @param {Fanfare} client */
+/**
+ * Returns a client's logout counter. With a counter, an idle reader needs no listener and still detects a logout later.
+ * @param {Fanfare} client
+ */
 function logoutsOf(client) {
   const known = logoutsByClient.get(client);
   if (known) return known;
@@ -39,10 +42,10 @@ function logoutsOf(client) {
 }
 
 /**
- * Reads one topic for a list, a fold or a member list.
+ * Subscribes to one topic for a feed, a fold or a member list.
  *
- * Only a node knows whether a topic is public. So a logout hides what was loaded, until a node has either accepted the topic
- * for the new identity (`ready`) or refused it (`discard`).
+ * Only a node knows whether a topic is public. A logout therefore hides the loaded data until a node has either accepted the
+ * topic for the new identity (`ready`) or refused it (`discard`).
  *
  * @template {Handle} H
  * @param {Fanfare} client

@@ -1,4 +1,4 @@
-// The addresses of the nodes.
+// Normalizes and validates the addresses of the nodes.
 
 import { failure } from "./failure.js";
 
@@ -6,8 +6,8 @@ import { failure } from "./failure.js";
 const invalid = (detail) => failure({ code: "invalid_argument", field: "url", detail });
 
 /**
- * Absolute addresses without a slash at the end. A relative one needs a page. A server that renders pages has none, and may
- * create a client all the same, so that error is returned for the time when a connection is needed.
+ * Returns absolute addresses without a trailing slash. A relative address needs a browser page. Server-side rendering has none
+ * but may still create a client, so that error is returned instead of thrown, and reported when a connection is needed.
  * @param {string | URL | (string | URL)[] | undefined} given @returns {{ urls: string[], error?: import("../types/index.js").Failure }}
  */
 export function addresses(given = "") {

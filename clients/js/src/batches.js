@@ -6,20 +6,23 @@ import { ending, request } from "./request.js";
 
 /** @typedef {{ id: number, topic: string, text: string, size: number }} BatchLine */
 
-/** Many proxies take bodies of up to 1 MB, and a node takes 1,000 lines. */
+/** Many proxies accept bodies of up to 1 MB, and a node accepts 1,000 lines. */
 const MAX_BYTES = 900e3, MAX_LINES = 1000;
 
 /**
- * A function that takes `publish` frames. Each gets a response, unless the connection ends.
+ * Returns a function that sends `publish` frames in batches. Each frame gets a response, unless the connection ends.
  * @param {Parameters<import("../types/index.js").Open>[0]} to @param {() => string | undefined} token @param {AbortSignal} signal
  * @returns {(frame: any) => void}
  */
-export function newBatches({ url, fetch: ask, onFrame, onEnd }, token, signal) {
+export function newBatches({ url, fetch: fetchFn, onFrame, onEnd }, token, signal) {
   /** @type {BatchLine[]} */
   let queue = [];
   let maxBytes = MAX_BYTES, running = false;
 
-  /** Reports an error. If the message may be sent again, the queued ones of its topic must not overtake it. @param {BatchLine} line @param {any} why */
+  /**
+   * Reports an error. If the message may be retried, the queued messages of its topic fail too, so that they do not overtake it.
+   * @param {BatchLine} line @param {any} why
+   */
   function refuse({ id, topic }, why) {
     onFrame({ ...why, type: "error", id });
     if (why.advice === "give_up" && why.code !== "forbidden") return;
@@ -32,10 +35,10 @@ export function newBatches({ url, fetch: ask, onFrame, onEnd }, token, signal) {
   async function post(lines) {
     const unanswered = new Set(lines), used = token();
     const body = new Blob([lines.map(({ text }) => text).join("\n")], { type: "application/x-ndjson" });
-    // A request of at most 64 KiB may outlive its page.
+    // `keepalive` lets a request outlive its page, but only up to 64 KiB.
     const init = { method: "POST", body, keepalive: body.size <= 65536, signal };
     try {
-      const response = await request(ask, `${url}/v1/publish/batch`, used, init);
+      const response = await request(fetchFn, `${url}/v1/publish/batch`, used, init);
       for (const text of (await response.text()).trim().split("\n")) {
         const { index, ack, error } = JSON.parse(text), line = lines[index];
         unanswered.delete(line);
@@ -51,11 +54,11 @@ export function newBatches({ url, fetch: ask, onFrame, onEnd }, token, signal) {
         queue.unshift(...lines);
         return;
       }
-      // A proxy that responds with a client error has not passed the request on.
+      // A proxy that responds with a client error has not forwarded the request.
       const known = !why.advice && why.status < 500 && why.status !== 408 && { outcome: "not_placed" };
-      // If the connection broke, its end says it all.
+      // Without a status the connection broke, and `onEnd` covers these messages.
       if (why.status) for (const line of unanswered) refuse(line, { ...why, ...known });
-      // Subscriptions go on if only publishing needs a token, or if a newer token is in use.
+      // Subscriptions continue if only publishing needs a token, or if a newer token is in use.
       if (what === "give_up" || (what === "reauthenticate" && (!used || used !== token()))) return;
       queue = [];
       onEnd({ ...why, unsent: why.code === "unreachable" });

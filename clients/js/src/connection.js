@@ -1,10 +1,10 @@
-// The client's connection: which node and transport it uses, which token it has, whether it is alive, and when to open the next one.
+// Manages the client's connection: its node, transport and token, liveness checks, and when to reconnect.
 
-import { advice, asked, blockedByProxy, newCourse } from "./course.js";
+import { advice, blockedByProxy, newCourse, retryAfter } from "./course.js";
 import { expiresIn } from "./credentials.js";
 import { failure } from "./failure.js";
 import { http } from "./http.js";
-import { chance, clock } from "./wake.js";
+import { randomInt, clock } from "./wake.js";
 import { ws } from "./ws.js";
 
 /**
@@ -12,20 +12,21 @@ import { ws } from "./ws.js";
  * @typedef {import("../types/index.js").Failure} Failure @typedef {Parameters<import("../types/index.js").Open>[0]} To
  * @typedef {ReturnType<typeof newConnection>} Connection
  *
- * A connection. `subs`: its topics, with the id of the `subscribe` (0 once the node has responded) and the token that it was sent with.
- * `works`: it has delivered something. `asked`: the time of the last ping, which has `grace` milliseconds; until it `heard`
- * something after that, it is in doubt, unless the ping was `routine`. `offer`: a `refresh` without a response.
- * Once no message is in flight, it closes if it is `retiring`, and gets a new token if it is `draining`.
+ * One transport connection. `subs` maps its topics to the id of the `subscribe` (0 once the node has responded) and the token
+ * that it was sent with. `works` is set once it has delivered something. `lastPing` is the time of the last ping, whose timeout
+ * is `grace` milliseconds; until `lastReceived` is later, the status is `checking`, unless the ping was `routine`. `offer` is a
+ * `refresh` that awaits its response. Once no message is in flight, the connection closes if it is `retiring`, and gets a new
+ * token if it is `draining`.
  * @typedef {{ via: To["via"], to: To, wire: import("../types/index.js").Wire, subs: Map<import("./subscriptions.js").Topic, { id: number, token: Token, ended?: End }>,
- *   heard: number, works?: boolean, asked: number, grace: number, routine?: boolean, welcome?: any,
+ *   lastReceived: number, works?: boolean, lastPing: number, grace: number, routine?: boolean, welcome?: any,
  *   token: Token, offer?: { id: number, token: Token, sent: number }, offerAt: number, retiring?: boolean, draining?: boolean }} Line
  */
 
-/** A ping follows so long after a missed heartbeat, and this is the time for its response. */
-const SLACK = 3e3, PING_TIMEOUT = 5e3;
-/** The time for a response after the network has changed, when a broken connection is likely. */
-const QUICK = 1500;
-/** The time for the response to a `publish` or `refresh`, and after which an unused connection closes. */
+/** The delay between a missed heartbeat and a ping, and the timeout of that ping. */
+const PING_DELAY = 3e3, PING_TIMEOUT = 5e3;
+/** The ping timeout after a network change, when the connection is likely to be broken. */
+const FAST_PING_TIMEOUT = 1500;
+/** The timeout of a `publish` or `refresh`, and the time after which an unused connection closes. */
 const REQUEST_TIMEOUT = 10e3, IDLE_TIMEOUT = 10e3;
 
 /**
@@ -36,19 +37,19 @@ const REQUEST_TIMEOUT = 10e3, IDLE_TIMEOUT = 10e3;
  */
 export function newConnection({ transports, share, ...settings }, { due, soon, id }, tokens, client) {
   const { urls, heartbeat, name } = settings, course = newCourse(urls.length);
-  /** How often a transport may fail on first contact. */
+  /** How often a transport may fail before it has ever worked. */
   const allowedMisses = Math.min(2, urls.length);
-  /** The transports that a proxy does not let through. @type {Set<string>} */
+  /** The transports that a proxy blocks. @type {Set<string>} */
   const blocked = new Set();
   /** @type {Line | undefined} */
   let line;
-  /** A connection with a better transport, which replaces the line once it works. @type {Line | undefined} */
-  let rival;
+  /** A connection with a preferred transport, which replaces `line` once it works. @type {Line | undefined} */
+  let candidate;
   /** Why there is no connection. @type {Failure | undefined} */
   let why;
-  let address = 0, rank = 0, misses = 0, attempt = 0, again = 0, upgrade = 0, upgradePause = 0, idleSince = 0;
+  let address = 0, rank = 0, misses = 0, attempt = 0, reconnectAt = 0, upgrade = 0, upgradePause = 0, idleSince = 0;
 
-  const lines = () => /** @type {Line[]} */ ([line, rival].filter(Boolean));
+  const lines = () => /** @type {Line[]} */ ([line, candidate].filter(Boolean));
   const url = () => urls[address % urls.length];
   const hasJoins = () => Boolean(client.joins()?.size());
 
@@ -56,56 +57,59 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
   function open(via, token) {
     /** @type {To} */
     const to = {
-      ...settings, url: url(), via, user: token.text && token.claims.sub, onEnd: (end) => ended(me, end),
+      ...settings, url: url(), via, user: token.text && token.claims.sub, onEnd: (end) => ended(created, end),
       onFrame(frame) {
         try {
-          if (me === line || me === rival) hear(me, frame);
+          if (created === line || created === candidate) handleFrame(created, frame);
         } catch (cause) {
-          ended(me, { code: "bad_response", cause });
+          ended(created, { code: "bad_response", cause });
         }
       },
     };
     /** @type {Line} */
-    const me = { via, to, wire: guarded(() => share(via === "ws" ? ws : http)(to), to), subs: new Map(), heard: clock(), asked: 0, grace: 0, token, offerAt: 0 };
-    me.wire.send({ type: "hello", id: id(), token: token.text || undefined, heartbeat_ms: heartbeat, client: name });
-    return me;
+    const created = {
+      via, to, wire: guarded(() => share(via === "ws" ? ws : http)(to), to),
+      subs: new Map(), lastReceived: clock(), lastPing: 0, grace: 0, token, offerAt: 0,
+    };
+    created.wire.send({ type: "hello", id: id(), token: token.text || undefined, heartbeat_ms: heartbeat, client: name });
+    return created;
   }
 
-  /** Closes a connection. The next one may follow at once. @param {Line} one @param {End} [end] */
-  function drop(one, end = {}) {
-    one.wire.close();
+  /** Closes a connection. The next one may open immediately. @param {Line} conn @param {End} [end] */
+  function drop(conn, end = {}) {
+    conn.wire.close();
     soon();
-    if (one === rival) return void (rival = undefined);
+    if (conn === candidate) return void (candidate = undefined);
     line = undefined;
-    client.onLost(one, end);
+    client.onLost(conn, end);
   }
 
-  /** @param {Line} one @param {End} end */
-  function ended(one, end) {
-    if (one === rival) drop(one);
-    if (one !== line) return;
-    drop(one, end);
+  /** @param {Line} conn @param {End} end */
+  function ended(conn, end) {
+    if (conn === candidate) drop(conn);
+    if (conn !== line) return;
+    drop(conn, end);
     if (end.moved) return;
     why = failure(end);
     const now = clock(), proxied = blockedByProxy(end);
     // A page cannot see why a WebSocket was refused.
-    if (proxied || (one.via === "ws" && !one.works)) blocked.add(one.via);
+    if (proxied || (conn.via === "ws" && !conn.works)) blocked.add(conn.via);
     const untried = proxied && transports.some((via) => !blocked.has(via));
-    const next = course.end(untried ? {} : end, now, chance());
-    if (!next || (next.renew && tokens.refuse(one.token, end))) return client.onEnd(why);
+    const next = course.end(untried ? {} : end, now, randomInt());
+    if (!next || (next.renew && tokens.refuse(conn.token, end))) return client.onEnd(why);
     // A token may expire while it waits for the network.
-    if (!next.renew) one.token.stale = true;
+    if (!next.renew) conn.token.stale = true;
     if (next.elsewhere) address++;
-    again = now + Math.min(next.after, client.joins()?.longest(end) ?? Infinity);
-    const missed = (one.subs.size || hasJoins()) && !one.works && !end.advice && !end.local && !next.renew;
+    reconnectAt = now + Math.min(next.after, client.joins()?.longest(end) ?? Infinity);
+    const missed = (conn.subs.size || hasJoins()) && !conn.works && !end.advice && !end.local && !next.renew;
     if (untried || (missed && ++misses >= allowedMisses)) {
       rank = (rank + 1) % transports.length;
       misses = 0;
     }
   }
 
-  /** The line has delivered something. */
-  function good() {
+  /** Resets the failure counters, because the connection has delivered something. */
+  function markHealthy() {
     course.good(clock());
     // A transport that has worked may fail three times.
     misses = allowedMisses - 3;
@@ -116,65 +120,66 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
     upgrade = clock() + upgradePause;
   }
 
-  /** @param {Line} one @param {any} frame */
-  function hear(one, frame) {
-    const { type, code } = frame, { offer } = one;
+  /** @param {Line} conn @param {any} frame */
+  function handleFrame(conn, frame) {
+    const { type, code } = frame, { offer } = conn;
     soon();
     if (offer && frame.id === offer.id) {
-      one.offer = undefined;
-      if (type !== "error") one.token = offer.token;
-      else if (!/give_up|reauthenticate/.test(advice(frame))) one.offerAt = clock() + 1e3 + asked(frame);
+      conn.offer = undefined;
+      if (type !== "error") conn.token = offer.token;
+      else if (!/give_up|reauthenticate/.test(advice(frame))) conn.offerAt = clock() + 1e3 + retryAfter(frame);
       else if (tokens.refuse(offer.token, frame)) client.onEnd(failure(frame));
     }
-    // Over HTTP this frame does not come from a node.
-    if (type === "refreshed" && one.via !== "ws") return;
-    one.heard = clock();
-    if (type === "welcome") one.welcome = frame;
+    // Over HTTP this frame is generated locally, so it does not show that the node is alive.
+    if (type === "refreshed" && conn.via !== "ws") return;
+    conn.lastReceived = clock();
+    if (type === "welcome") conn.welcome = frame;
     // The refusal of a topic proves that the transport works.
-    const served = type !== "error" || code === "forbidden" || (code === "unauthenticated" && !one.token.text);
-    if (served) tokens.accept(one.token);
-    if (served && type !== "welcome" && !one.works) {
-      one.works = true;
-      if (one === line) good();
+    const served = type !== "error" || code === "forbidden" || (code === "unauthenticated" && !conn.token.text);
+    if (served) tokens.accept(conn.token);
+    if (served && type !== "welcome" && !conn.works) {
+      conn.works = true;
+      if (conn === line) markHealthy();
     }
-    if (frame.expires_in_ms && !tokens.fixed) expiresIn(one.token, frame.expires_in_ms);
-    client.onFrame(one, frame);
+    if (frame.expires_in_ms && !tokens.fixed) expiresIn(conn.token, frame.expires_in_ms);
+    client.onFrame(conn, frame);
   }
 
-  /** Gives the connection the newest token. @param {Line} one @param {Token | undefined} token @param {boolean} inFlight */
-  function refresh(one, token, inFlight) {
-    one.draining = false;
-    if (one.offer) return due(one.offer.sent + REQUEST_TIMEOUT) && ended(one, {});
-    if (!token || token === one.token) return;
-    if (token.text === one.token.text) return void (one.token = token);
-    if (!due(one.offerAt)) return;
+  /** Sends the newest token to the connection. @param {Line} conn @param {Token | undefined} token @param {boolean} inFlight */
+  function refresh(conn, token, inFlight) {
+    conn.draining = false;
+    if (conn.offer) return due(conn.offer.sent + REQUEST_TIMEOUT) && ended(conn, {});
+    if (!token || token === conn.token) return;
+    if (token.text === conn.token.text) return void (conn.token = token);
+    if (!due(conn.offerAt)) return;
     // A node may check messages in flight against either token, and a later one could overtake one that is refused.
-    one.draining = inFlight && one === line && one.via === "ws";
-    if (one.draining) return;
-    one.offer = { id: id(), token, sent: clock() };
-    one.wire.send({ type: "refresh", id: one.offer.id, token: token.text });
+    conn.draining = inFlight && conn === line && conn.via === "ws";
+    if (conn.draining) return;
+    conn.offer = { id: id(), token, sent: clock() };
+    conn.wire.send({ type: "refresh", id: conn.offer.id, token: token.text });
   }
 
-  /** @param {Line} one @param {number} grace @param {boolean} [routine] */
-  function ping(one, grace, routine) {
-    Object.assign(one, { asked: clock(), grace, routine });
-    one.wire.send({ type: "ping", id: id() });
+  /** @param {Line} conn @param {number} grace @param {boolean} [routine] */
+  function ping(conn, grace, routine) {
+    Object.assign(conn, { lastPing: clock(), grace, routine });
+    conn.wire.send({ type: "ping", id: id() });
   }
 
-  /** How long a node may be silent. @param {Line} one @returns {number} */
+  /** Returns how long a healthy node may be silent. @param {Line} conn @returns {number} */
   const silence = ({ via, welcome }) => (via === "poll" ? 25e3 : welcome?.heartbeat_ms ?? heartbeat);
 
-  /** Finds out whether a connection is alive. @param {Line} one @param {number} sent When the oldest message in flight left. */
-  function check(one, sent) {
-    const { works, heard, via } = one;
-    // A member must have left a silent node before its grace is over.
+  /** Checks whether a connection is alive. @param {Line} conn @param {number} sent When the oldest message in flight was sent. */
+  function check(conn, sent) {
+    const { works, lastReceived, via } = conn;
+    // A member must move away from a silent node before its grace period ends.
     const early = via === "ws" && hasJoins();
-    if (works && one.asked <= heard && (due(heard + (early ? 3e3 : silence(one)) + SLACK) || (one.asked < sent && due(sent + SLACK)))) {
-      ping(one, PING_TIMEOUT, early && sent > clock());
+    const isLate = () => due(lastReceived + (early ? 3e3 : silence(conn)) + PING_DELAY) || (conn.lastPing < sent && due(sent + PING_DELAY));
+    if (works && conn.lastPing <= lastReceived && isLate()) {
+      ping(conn, PING_TIMEOUT, early && sent > clock());
     }
-    const limit = !works ? heard + 5e3 + attempt * 500 : one.asked > heard ? one.asked + one.grace : Infinity;
-    // A request that only publishes has the time that a node may take for it.
-    if ((via !== "post" && due(limit)) || due(sent + REQUEST_TIMEOUT)) ended(one, works || sent < Infinity ? {} : { code: "unreachable" });
+    const limit = !works ? lastReceived + 5e3 + attempt * 500 : conn.lastPing > lastReceived ? conn.lastPing + conn.grace : Infinity;
+    // A publish-only request is limited only by the request timeout.
+    if ((via !== "post" && due(limit)) || due(sent + REQUEST_TIMEOUT)) ended(conn, works || sent < Infinity ? {} : { code: "unreachable" });
   }
 
   return {
@@ -187,94 +192,100 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
 
     /**
      * Opens, replaces and closes connections.
-     * @param {{ busy: boolean, held: boolean, inFlight: boolean }} needs `held`: there are subscriptions or joins.
+     * @param {{ busy: boolean, held: boolean, inFlight: boolean }} needs `held` is true if there are subscriptions or joins.
      */
-    tend({ busy, held, inFlight }) {
+    reconcile({ busy, held, inFlight }) {
       const token = busy || line ? tokens.get() : undefined;
       idleSince = busy ? 0 : idleSince || clock();
-      if (!line && token && due(again)) {
+      if (!line && token && due(reconnectAt)) {
         attempt++;
         line = open(held ? transports[rank] : "post", token);
       }
-      if (line?.works && rank && !rival && token && due(upgrade)) {
+      if (line?.works && rank && !candidate && token && due(upgrade)) {
         upgrade = clock() + (upgradePause = Math.min(upgradePause * 10, 36e5));
-        rival = open(transports[0], token);
+        candidate = open(transports[0], token);
       }
-      for (const one of lines()) refresh(one, token, inFlight);
+      for (const conn of lines()) refresh(conn, token, inFlight);
       if (!line) return;
 
-      const able = line.works || line.via === "post", overtaken = rival?.works && ![...rival.subs.values()].some((sub) => sub.id);
-      line.retiring = Boolean(overtaken || (held ? line.via === "post" : !able || (idleSince && due(idleSince + IDLE_TIMEOUT))));
+      const usable = line.works || line.via === "post", overtaken = candidate?.works && ![...candidate.subs.values()].some((sub) => sub.id);
+      line.retiring = Boolean(overtaken || (held ? line.via === "post" : !usable || (idleSince && due(idleSince + IDLE_TIMEOUT))));
       // Messages in flight never use two connections.
       if (!line.retiring || inFlight) return;
       line.wire.close();
-      [line, rival] = [rival, undefined];
+      [line, candidate] = [candidate, undefined];
       if (line) {
         rank = 0;
-        good();
+        markHealthy();
       }
       soon();
     },
 
-    /** The connection on which messages may be published now. */
+    /** Returns the connection on which messages may be published now. */
     writable() {
       if (!line || line.retiring || line.draining) return undefined;
-      // If all topics are paused or wait for a token, nothing will arrive that shows that the line works.
+      // If all topics are paused or wait for a token, nothing will arrive to show that the connection works.
       const empty = !line.subs.size && !hasJoins();
       if (line.via === "ws") return line.works || (empty && line.welcome) ? line : undefined;
       return (line.works || empty) && line.token === tokens.get() ? line : undefined;
     },
 
-    /** @param {number} sent When the oldest message in flight left. */
+    /** @param {number} sent When the oldest message in flight was sent. */
     check(sent) {
-      for (const one of lines()) check(one, one === line ? sent : Infinity);
+      for (const conn of lines()) check(conn, conn === line ? sent : Infinity);
     },
 
-    /** The network, the machine or the user is back. @param {"online" | "retry" | "slept" | "shown"} reason */
+    /**
+     * Reconnects or pings after the network has returned, the machine has woken up, or the page has become visible.
+     * @param {"online" | "retry" | "slept" | "shown"} reason
+     */
     wake(reason) {
-      const now = clock(), silent = now - (line?.heard ?? now);
+      const now = clock(), silent = now - (line?.lastReceived ?? now);
       if (reason !== "shown") course.reset();
       if (reason === "online" || reason === "retry") upgrade = 0;
-      again = reason === "retry" ? 0 : Math.min(again, now + Math.random() * 1e3);
+      reconnectAt = reason === "retry" ? 0 : Math.min(reconnectAt, now + Math.random() * 1e3);
       soon();
       if (!line || line.via === "post") return;
-      if (line.works ? silent > silence(line) + SLACK + PING_TIMEOUT : reason !== "shown" && silent > 2e3) return drop(line);
-      // The timers of a hidden page are late without any sleep.
-      if (!line.works || reason === "retry" || (reason === "slept" && (silent < SLACK || globalThis.document?.hidden))) return;
-      ping(line, reason === "shown" ? PING_TIMEOUT : QUICK);
+      if (line.works ? silent > silence(line) + PING_DELAY + PING_TIMEOUT : reason !== "shown" && silent > 2e3) return drop(line);
+      // A hidden page's timers are throttled, which looks like a sleep.
+      if (!line.works || reason === "retry" || (reason === "slept" && (silent < PING_DELAY || globalThis.document?.hidden))) return;
+      ping(line, reason === "shown" ? PING_TIMEOUT : FAST_PING_TIMEOUT);
     },
 
-    /** Closes all connections, since the next one must be for another user. */
+    /** Closes all connections, because the next one is for another user. */
     restart() {
-      for (const one of lines()) drop(one);
-      again = 0;
+      for (const conn of lines()) drop(conn);
+      reconnectAt = 0;
     },
 
-    /** The page goes, and an open socket would keep it from coming back at once. Returns a connection for its last messages. */
+    /**
+     * Closes all connections when the page is left, because an open socket would keep it out of the back/forward cache. Returns a
+     * connection for its last messages.
+     */
     suspend() {
-      for (const one of lines()) drop(one);
-      again = Infinity;
+      for (const conn of lines()) drop(conn);
+      reconnectAt = Infinity;
       const token = tokens.get();
       return (line = token && open("post", token));
     },
 
     close() {
-      for (const one of lines()) one.wire.close();
-      line = rival = undefined;
+      for (const conn of lines()) conn.wire.close();
+      line = candidate = undefined;
     },
 
-    /** The status without its time. @param {boolean} busy */
+    /** Returns the status without `since`. @param {boolean} busy */
     status(busy) {
       const problem = tokens.problem();
-      if (!line?.works) return busy ? { state: "connecting", attempt, next: line ? undefined : again, why: problem ?? why } : { state: "idle" };
-      if (line.asked > line.heard && !line.routine) return { state: "checking" };
+      if (!line?.works) return busy ? { state: "connecting", attempt, next: line ? undefined : reconnectAt, why: problem ?? why } : { state: "idle" };
+      if (line.lastPing > line.lastReceived && !line.routine) return { state: "checking" };
       return { state: "live", via: line.via === "post" ? "poll" : line.via, node: line.welcome?.node, ...(problem && { why: problem }) };
     },
   };
 }
 
 /**
- * A wire that ends instead of throwing, as a browser's WebSocket does for mixed content.
+ * Wraps a wire so that an exception ends the connection. A browser's WebSocket throws for mixed content, for example.
  * @param {() => import("../types/index.js").Wire} open @param {To} to @returns {import("../types/index.js").Wire}
  */
 function guarded(open, { onEnd }) {

@@ -1,4 +1,4 @@
-// What the application publishes, as the members of a `publish` frame.
+// Validates what the application publishes, and converts it to the fields of a `publish` frame.
 
 import { failure } from "./failure.js";
 
@@ -11,10 +11,10 @@ export const byteLength = (text) => new TextEncoder().encode(text).length;
 /** Unlike `instanceof`, this works for values of another realm, such as an iframe or Jest. @param {unknown} value */
 const kindOf = (value) => Object.prototype.toString.call(value).slice(8, -1);
 
-/** Whether it is published as bytes. @param {unknown} data */
+/** Returns whether the data is published as bytes. @param {unknown} data */
 export const isBinary = (data) => ArrayBuffer.isView(data) || /^((Shared)?ArrayBuffer|Blob|File)$/.test(kindOf(data));
 
-/** A random idempotency key. React Native has no `crypto`. */
+/** Returns a random idempotency key. React Native has no `crypto`, so there is a fallback. */
 export function newKey() {
   const words = globalThis.crypto?.getRandomValues?.(new Uint32Array(4)) ?? [1, 2, 3, 4].map(() => Math.floor(Math.random() * 2 ** 32));
   return Array.from(words, (word) => word.toString(16).padStart(8, "0")).join("");
@@ -26,7 +26,10 @@ function base64(data) {
   return btoa(bytes.reduce((text, byte) => text + String.fromCharCode(byte), ""));
 }
 
-/** A replacer that refuses what JSON would turn into `{}` or a list of numbered members. @param {string} _ @param {unknown} value */
+/**
+ * A JSON replacer that rejects values which would be serialized as `{}` or as an object with numeric keys.
+ * @param {string} _ @param {unknown} value
+ */
 export function refuseLossy(_, value) {
   if (typeof value === "object" && (isBinary(value) || /^((Weak)?(Map|Set)|Promise)$/.test(kindOf(value)))) {
     throw new TypeError(`convert the ${kindOf(value)} first`);
@@ -35,8 +38,8 @@ export function refuseLossy(_, value) {
 }
 
 /**
- * Copies a message, so that later changes by the application are not published. It throws if no node would take it.
- * `size` is that of the frame. The bytes of a `Blob` cannot be read at once: the frame is complete when `loading` resolves.
+ * Copies a message, so that later changes by the application are not published. Throws if no node would accept it. `size` is the
+ * size of the frame. A `Blob` cannot be read synchronously, so its frame is complete only when `loading` resolves.
  * @param {string} topic @param {any} data @param {import("../types/index.js").Draft} [options]
  * @returns {{ frame: any, size: number, loading?: Promise<unknown> }}
  */

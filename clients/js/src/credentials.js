@@ -1,72 +1,75 @@
-// The client's token: when the application's function is called, which refusals a new token may fix, and when to give up.
-// Requests ask at each turn whether they may go out (`allows`). If they may not, that is what causes the next call.
+// Manages the client's token: when the token function is called, which errors a new token may fix, and when to give up. At each
+// turn, requests check whether they may be sent (`allows`). A negative result triggers the next call.
 
 import { advice, backOff, needsToken } from "./course.js";
 import { failure, guard } from "./failure.js";
 import { claimsOf, credential, timeLeft } from "./jwt.js";
-import { chance, clock } from "./wake.js";
+import { randomInt, clock } from "./wake.js";
 
 /**
  * @typedef {import("./course.js").End} End @typedef {import("../types/index.js").Failure} Failure
  * @typedef {ReturnType<typeof newTokens>} Tokens
  *
- * A call of the token function, and the topics that it was told.
+ * A call of the token function, and the topics that were passed to it.
  * @typedef {{ number: number, began: number, named: Set<string> }} Call
  *
- * The result of a call; its text is empty for an anonymous client. `stale`: a refusal says nothing about the issuer.
- * `final`: it was refused, and another one is not worth trying.
+ * The result of a call; its text is empty for an anonymous client. `stale` means that a refusal of this token does not indicate a
+ * faulty issuer, and `final` that it was refused and another one is not worth trying.
  * @typedef {{ text: string, call: Call, claims: import("./jwt.js").Claims, fetched: number, expires: number, renewAt: number,
  *   accepted?: boolean, stale?: boolean, refused?: boolean, final?: boolean }} Token
  *
- * A request's need for a topic. `after`: the number of calls when it began; `denied`: a token did not allow it;
- * `lasting`: it is a subscription or a join.
+ * A request's need for permission on a topic. `after` is the number of calls when the request began, `denied` means that a token
+ * did not allow it, and `lasting` that it is a subscription or a join.
  * @typedef {{ topic: string, after: number, lasting?: boolean, denied?: boolean }} Access
  */
 
 const CALL_TIMEOUT = 15e3;
-/** The pause between calls that refusals cause, and the longest back-off. */
-const PAUSE = 1e3, MAX_PAUSE = 5e3;
-/** So many new tokens in a row may be refused. A token is new for so many milliseconds. */
-const STRIKES = 3, NEW_FOR = 10e3;
-/** How many topics of publishes and pages a call names. */
+/** The minimum interval between calls caused by refusals, and the maximum backoff. */
+const MIN_CALL_INTERVAL = 1e3, MAX_BACKOFF = 5e3;
+/** The number of consecutive refused new tokens that ends the client, and how many milliseconds a token counts as new. */
+const MAX_STRIKES = 3, NEW_TOKEN_AGE = 10e3;
+/** The maximum number of topics from publishes and pages that are passed to a call. */
 const MAX_NAMED = 100;
 
-/** The topic for which a token must have a grant. @param {string} topic */
+/** Returns the topic for which a token must have a grant. @param {string} topic */
 const granted = (topic) => String(topic).replace(/^\$members\./, "");
 
-/** One name that is no topic could make a whole token invalid, and a pattern would ask for too much. @param {string} name */
+/**
+ * Only valid topics are passed on: an invalid name could make a whole token invalid, and a pattern would request too much.
+ * @param {string} name
+ */
 const isTopic = (name) => /^[!-~]{1,255}$/.test(name) && !/[*>]|^\.|\.\.|\.$/.test(name);
 
 /** Sets when a token expires and when it is renewed. @param {Token} token @param {number} left */
 export function expiresIn(token, left) {
   token.expires = clock() + left;
-  token.renewAt = clock() + Math.max(left * (0.75 + Math.random() / 10), PAUSE);
+  token.renewAt = clock() + Math.max(left * (0.75 + Math.random() / 10), MIN_CALL_INTERVAL);
 }
 
 /**
  * @param {import("../types/index.js").Options["token"]} source
  * @param {import("./scheduler.js").Scheduler} scheduler
  * @param {{ held(): string[], waiting(): string[], onLogin(): void, onLogout(): void, onEnd(why: Failure): void }} client
- *   `held`: the topics of subscriptions and joins; `waiting`: those of other requests.
+ *   `held` returns the topics of subscriptions and joins, and `waiting` those of other requests.
  */
 export function newTokens(source, { due, soon }, client) {
   const fixed = typeof source !== "function";
-  /** The topics of requests that were refused, the newest last. @type {Set<string>} */
+  /** The topics of refused requests, newest last. @type {Set<string>} */
   const refusedTopics = new Set();
-  /** Refused topics of hooks, which wait for a token other than `text`. @type {Set<{ topic: string, text?: string, retry(): void }>} */
+  /** The refused topics of hooks, which wait for a token other than `text`. @type {Set<{ topic: string, text?: string, retry(): void }>} */
   const parked = new Set();
   /** @type {Token | undefined} */
   let current;
   /** @type {Call | undefined} */
   let pending;
-  /** Why there is no good token. @type {Failure | undefined} */
+  /** Why there is no usable token. @type {Failure | undefined} */
   let problem;
   /** The `sub` of the last token since the login. @type {string | undefined} */
   let user;
   /** @type {string | undefined} */
   let refusedText;
   let calls = 0, notBefore = 0, failures = 0, refusals = 0, repeats = 0, strikes = 0, nextStrike = 0, lastForDenial = -Infinity;
-  /** `retrying`: hooks subscribe again because of the current token, so a refusal needs no further call. */
+  /** `retrying` is set while hooks resubscribe because of the current token, so that a refusal causes no further call. */
   let required = false, denied = false, retrying = false, ended = false;
 
   if (typeof source === "string") {
@@ -80,8 +83,8 @@ export function newTokens(source, { due, soon }, client) {
     if (pending !== call) return;
     pending = undefined;
     problem = failure({ code: "token_failed", ...end });
-    // After a timeout it has waited long enough.
-    notBefore = Math.min(clock() + Math.min(100 + backOff(failures++, chance()), MAX_PAUSE), call.began + CALL_TIMEOUT);
+    // A call that timed out needs no further delay.
+    notBefore = Math.min(clock() + Math.min(100 + backOff(failures++, randomInt()), MAX_BACKOFF), call.began + CALL_TIMEOUT);
   }
 
   async function fetchToken() {
@@ -98,7 +101,7 @@ export function newTokens(source, { due, soon }, client) {
     soon();
   }
 
-  /** Takes the result of a call, which may have been abandoned. @param {unknown} result @param {Call} call */
+  /** Handles the result of a call, even of one that was abandoned. @param {unknown} result @param {Call} call */
   function deliver(result, call) {
     if (ended || (current && current.call.number > call.number)) return;
     if (result === null || result === undefined) return client.onEnd(failure({ code: "signed_out" }));
@@ -125,17 +128,20 @@ export function newTokens(source, { due, soon }, client) {
     retrying = false;
   }
 
-  /** The token to use now. If there is none, one is fetched. */
+  /** Returns the token to use now. If there is none, one is fetched. */
   function get() {
     if (current && !current.refused && !due(current.expires)) return current;
     required = true;
     return undefined;
   }
 
-  /** Whether the application had the chance to grant the topic in this token. @param {Access} access @param {Token | undefined} token */
+  /**
+   * Returns whether the application had the opportunity to grant the topic in this token.
+   * @param {Access} access @param {Token | undefined} token
+   */
   const covers = ({ topic, after }, token) => token && token.text === current?.text && token.call.number > after && token.call.named.has(topic);
 
-  /** A node has refused the token itself. Returns whether to give up. @param {Token} token @param {End} end */
+  /** Records that a node has refused the token itself. Returns whether to give up. @param {Token} token @param {End} end */
   function refuse(token, end) {
     if (fixed) return true;
     if (token.refused) return Boolean(token.final);
@@ -143,22 +149,22 @@ export function newTokens(source, { due, soon }, client) {
     if (token !== current) return false;
     const now = clock(), repeated = token.text === refusedText;
     if (!repeated) repeats = 0;
-    const pause = repeated ? Math.min(PAUSE * 2 ** repeats++, MAX_PAUSE) : refusals++ ? PAUSE : 0;
-    notBefore = Math.max(now + pause, token.accepted ? token.call.began + PAUSE : 0);
+    const pause = repeated ? Math.min(MIN_CALL_INTERVAL * 2 ** repeats++, MAX_BACKOFF) : refusals++ ? MIN_CALL_INTERVAL : 0;
+    notBefore = Math.max(now + pause, token.accepted ? token.call.began + MIN_CALL_INTERVAL : 0);
     refusedText = token.text;
     problem = failure(end);
-    // A short token may expire while a slow node holds the request.
-    const { iat = -Infinity, exp = Infinity } = token.claims, newFor = Math.min(NEW_FOR, Math.max((exp - iat) / 2, PAUSE));
+    // A short-lived token may expire while a slow node holds the request.
+    const { iat = -Infinity, exp = Infinity } = token.claims, newFor = Math.min(NEW_TOKEN_AGE, Math.max((exp - iat) / 2, MIN_CALL_INTERVAL));
     const isNew = token.text && !repeated && !token.accepted && !token.stale && now - token.fetched < newFor;
-    // A revocation covers all tokens of its second, so those that `retry()` fetched during the pause do not count.
+    // A revocation covers all tokens issued in the same second, so those that `retry()` fetched during the pause do not count.
     if (isNew && token.call.began >= nextStrike) {
       nextStrike = notBefore;
-      token.final = ++strikes >= STRIKES;
+      token.final = ++strikes >= MAX_STRIKES;
     }
     return Boolean(token.final);
   }
 
-  /** The number of calls that are too old for a request that begins now. */
+  /** Returns the number of calls that are too old for a request that begins now. */
   const mark = () => (retrying && current ? current.call.number - 1 : calls);
 
   return {
@@ -169,16 +175,19 @@ export function newTokens(source, { due, soon }, client) {
     problem: () => problem,
     user: () => current?.text && current.claims.sub,
 
-    /** For a request that begins now. @param {string} topic @param {boolean} [lasting] @returns {Access} */
+    /** Creates the `Access` of a request that begins now. @param {string} topic @param {boolean} [lasting] @returns {Access} */
     access: (topic, lasting) => ({ topic: granted(topic), after: mark(), lasting }),
 
-    /** The token to use now, if it is from a call after the mark. If not, one is fetched. @param {number} after */
+    /** Returns the token to use now, if it is from a call after the mark. Otherwise one is fetched. @param {number} after */
     newerThan(after) {
       required ||= !current || current.call.number <= after;
       return current && current.call.number > after ? get() : undefined;
     },
 
-    /** Whether a request may be sent with this token. If it needs a newer one, that is fetched. @param {Access} access @param {Token} token */
+    /**
+     * Returns whether a request may be sent with this token. If it needs a newer one, that is fetched.
+     * @param {Access} access @param {Token} token
+     */
     allows(access, token) {
       if (token.refused) return false;
       if (!access.denied || covers(access, token)) return true;
@@ -192,7 +201,10 @@ export function newTokens(source, { due, soon }, client) {
       return false;
     },
 
-    /** Whether an error ends a request that was sent with this token. @param {Access} access @param {Token} token @param {End} end */
+    /**
+     * Returns whether an error is permanent for a request that was sent with this token.
+     * @param {Access} access @param {Token} token @param {End} end
+     */
     isFinal(access, token, end) {
       const what = advice(end);
       if (what === "reauthenticate" && token.text) return refuse(token, end);
@@ -201,16 +213,19 @@ export function newTokens(source, { due, soon }, client) {
       return fixed || Boolean(covers(access, token));
     },
 
-    /** Why a request timed out, if it was waiting for a token. Otherwise its last error. @param {End} [last] @returns {End | undefined} */
+    /**
+     * Returns why a request timed out if it was waiting for a token, and otherwise its last error.
+     * @param {End} [last] @returns {End | undefined}
+     */
     explain(last) {
       const unusable = !current || current.refused || current.expires <= clock();
       if (!(last ? needsToken(last) : unusable)) return last;
       if (problem || pending) return problem ?? { code: "token_failed", detail: "the token function did not return in time" };
-      // The refusal was not final, and its code would say that it was.
+      // The refusal was not permanent, but its code would suggest that it was.
       return last && { code: "unreachable", detail: "it could not be repeated with a new token in time", cause: failure(last) };
     },
 
-    /** A node has accepted the token. @param {Token} token */
+    /** Records that a node has accepted the token. @param {Token} token */
     accept(token) {
       if (token.accepted || token.refused) return;
       token.accepted = true;
@@ -218,8 +233,8 @@ export function newTokens(source, { due, soon }, client) {
       if (problem?.code !== "token_failed") problem = undefined;
     },
 
-    /** Ends the wait for a pending call, and for the time of the next one. */
-    hurry() {
+    /** Abandons a pending call and resets the backoff, so that the next call starts immediately. */
+    resetBackoff() {
       pending = undefined;
       notBefore = failures = 0;
     },
@@ -231,12 +246,12 @@ export function newTokens(source, { due, soon }, client) {
       return () => void parked.delete(entry);
     },
 
-    /** Calls the function if anything in this turn needed that. @param {boolean} connected */
-    tend(connected) {
+    /** Calls the token function if anything in this turn needed a token. @param {boolean} connected */
+    reconcile(connected) {
       const urgent = required || (connected && current && due(current.renewAt));
       if (pending && due(pending.began + CALL_TIMEOUT)) fail(pending, { detail: "the token function did not return within 15 s" });
       if (!urgent && !denied && !pending && problem?.code === "token_failed") problem = undefined;
-      if (!ended && !pending && (urgent || (denied && due(lastForDenial + PAUSE))) && due(notBefore)) {
+      if (!ended && !pending && (urgent || (denied && due(lastForDenial + MIN_CALL_INTERVAL))) && due(notBefore)) {
         fetchToken();
         due(clock() + CALL_TIMEOUT);
       }
@@ -246,7 +261,7 @@ export function newTokens(source, { due, soon }, client) {
       retrying = false;
     },
 
-    /** The client has ended. After an error its token must not be used any more. @param {Failure} [why] */
+    /** Stops fetching tokens. After an error, the current token must not be used any more. @param {Failure} [why] */
     end(why) {
       ended = true;
       parked.clear();

@@ -1,9 +1,9 @@
-// A panel in the page for development: it stands between a client and its connections, shows each frame, and can cut
-// them, silence them, block WebSockets and fake a gap.
+// A development panel that sits between a client and its connections. It shows each frame, and can drop or stall connections,
+// block WebSockets and simulate a gap.
 
 /** @typedef {import("../types/index.js").Open} Open @typedef {Parameters<Open>[0]} To @typedef {Record<string, any>} Json */
 
-const MOST = 200;
+const MAX_FRAMES = 200;
 const STYLE = `
 :host { position: fixed; inset: auto 12px 12px auto; z-index: 2147483647; font: 12px/1.5 system-ui, sans-serif; color-scheme: light dark; }
 details { width: min(30rem, calc(100vw - 24px)); color: CanvasText; background: Canvas; border: 1px solid GrayText; border-radius: 8px; }
@@ -18,14 +18,14 @@ li { white-space: nowrap; overflow: hidden; text-overflow: ellipsis; cursor: poi
 li[data-open] { white-space: pre-wrap; overflow-wrap: anywhere; }
 `;
 
-/** An item in a few words. @param {Json} item */
+/** Returns a one-line summary of an item. @param {Json} item */
 const line = ({ type, topic, position, missed, data }) => (type === "gap" ? `${topic}: gap, ${missed ?? "some"} missed` : `${topic} ${position} ${JSON.stringify(data) ?? "(bytes)"}`);
 
 /** @param {string} name @param {Json} [members] @param {(Node | string)[]} children */
 const element = (name, members = {}, ...children) => {
-  const made = Object.assign(document.createElement(name), members);
-  made.append(...children);
-  return made;
+  const created = Object.assign(document.createElement(name), members);
+  created.append(...children);
+  return created;
 };
 
 /** @type {typeof import("../types/devtools.js").inspect} */
@@ -40,12 +40,12 @@ export function inspect() {
   const table = element("table");
   const frames = element("ol");
   const button = (/** @type {string} */ text, /** @type {(on: boolean) => void} */ act, toggles = false) => {
-    const made = element("button", { type: "button", textContent: text, onclick: () => {
-      const on = toggles && made.ariaPressed !== "true";
-      if (toggles) made.ariaPressed = String(on);
+    const created = element("button", { type: "button", textContent: text, onclick: () => {
+      const on = toggles && created.ariaPressed !== "true";
+      if (toggles) created.ariaPressed = String(on);
       act(on);
     } });
-    return made;
+    return created;
   };
   const buttons = element("div", {},
     button("Cut", () => cut()),
@@ -62,40 +62,40 @@ export function inspect() {
   else document.addEventListener("DOMContentLoaded", add);
 
   const cut = () => lines.forEach((line) => line.end({ code: "cut", detail: "by the panel" }));
-  /** One that leaves nothing out, so that nothing is lost. */
+  /** Injects a gap that skips no position, so that no message is lost. */
   function gap() {
     for (const [topic, position] of topics) {
       const item = { type: "gap", topic, reason: "trimmed", by: "count", from: position, to: position, missed: 5 };
-      for (const line of lines) line.hear({ type: "items", items: [item] });
+      for (const line of lines) line.handleFrame({ type: "items", items: [item] });
     }
   }
 
   /** @param {string} sign @param {Json} frame */
   function show(sign, frame) {
-    const whole = JSON.stringify(frame, (name, value) => (name === "token" ? "…" : value), 2);
+    const full = JSON.stringify(frame, (name, value) => (name === "token" ? "…" : value), 2);
     const { type, code, topic, position, from, data, items = [] } = frame;
     const brief = [type, code, topic, position ?? from, JSON.stringify(data), ...items.map(line)].filter(Boolean).join(" ");
     const when = `${new Date().toTimeString().slice(0, 8)} ${sign} `;
     const row = element("li", { textContent: when + brief });
-    row.onclick = () => (row.textContent = when + (row.toggleAttribute("data-open") ? whole : brief));
+    row.onclick = () => (row.textContent = when + (row.toggleAttribute("data-open") ? full : brief));
     frames.prepend(row);
-    while (frames.children.length > MOST) frames.lastChild?.remove();
+    while (frames.children.length > MAX_FRAMES) frames.lastChild?.remove();
   }
 
   /** @param {Json} frame */
   function note(frame) {
     if (frame.type === "subscribed") topics.set(frame.topic, frame.from ?? frame.head);
-    // Streams give their items one by one.
+    // Event streams deliver their items one by one.
     for (const { topic, position, to } of frame.items ?? [frame]) if (position ?? to) topics.set(topic, position ?? to);
     if (frame.type === "unsubscribe" || frame.type === "unsubscribed") topics.delete(frame.topic);
     title.textContent = `fanfare: ${[...lines].map(({ via }) => via).join(", ") || "not connected"}`;
     table.replaceChildren(...[...topics].map((row) => element("tr", {}, ...row.map((text) => element("td", {}, text)))));
   }
 
-  /** @typedef {{ via: string, hear(frame: Json): void, end(why: { code: string, detail: string }): void }} Line */
+  /** @typedef {{ via: string, handleFrame(frame: Json): void, end(why: { code: string, detail: string }): void }} Line */
   return (open) => (to) => {
     let over = false;
-    const hear = (/** @type {Json} */ frame) => {
+    const handleFrame = (/** @type {Json} */ frame) => {
       if (silent || over) return;
       show("←", frame);
       to.onFrame(frame);
@@ -114,9 +114,9 @@ export function inspect() {
       to.onEnd(why);
     };
     /** @type {Line} */
-    const me = { via: to.via, hear, end };
+    const me = { via: to.via, handleFrame, end };
     lines.add(me);
-    const wire = blocked && to.via === "ws" ? undefined : open({ ...to, onFrame: hear, onEnd: end });
+    const wire = blocked && to.via === "ws" ? undefined : open({ ...to, onFrame: handleFrame, onEnd: end });
     if (!wire) setTimeout(() => end({ code: "unreachable", detail: "blocked by the panel" }));
     return {
       ...wire,

@@ -1,10 +1,10 @@
-// The one type of error, and how errors of handlers are reported.
+// The library's error type, and how errors in the application's handlers are reported.
 
 /** @typedef {import("./course.js").End} End */
 
 const DETAILS = /** @type {Record<string, string>} */ ({
   cut: "the connection broke",
-  unreachable: "no node answers",
+  unreachable: "no node could be reached",
   outcome_unknown: "it may have been sent",
   too_many: "too many messages are waiting: await publish(), or use stream() or publishMany()",
   earlier_failed: "it was not sent, because an earlier message failed",
@@ -25,7 +25,7 @@ export class Failure extends Error {
   }
 }
 
-/** An error and its chain of causes, since `fetch` wraps the reason. @param {any} error @returns {any[]} */
+/** Returns an error and its chain of causes, because `fetch` wraps the actual reason. @param {any} error @returns {any[]} */
 export function causes(error, depth = 4) {
   return error && depth ? [error, ...causes(error.cause ?? error.errors?.[0], depth - 1)] : [];
 }
@@ -37,7 +37,7 @@ function describe(cause) {
 }
 
 /**
- * The error for the application. Given a `Failure`, it makes a copy with this outcome.
+ * Creates the error for the application. Given a `Failure`, it returns a copy with this outcome.
  * @param {End} end @param {"not_placed" | "unknown" | "none"} [outcome]
  */
 export function failure(end, outcome = "none") {
@@ -50,7 +50,7 @@ export function failure(end, outcome = "none") {
 /** Reports an error that no caller can catch. @param {unknown} error */
 export const report = (error) => (globalThis.reportError ?? console.error)(error);
 
-/** Calls a function of the application: what it throws is reported, and stops nothing. @param {() => unknown} call */
+/** Calls a function of the application. An exception is reported and does not stop the client. @param {() => unknown} call */
 export async function guard(call) {
   try {
     await call();
@@ -59,11 +59,11 @@ export async function guard(call) {
   }
 }
 
-/** @returns {{ promise: Promise<any>, yes(value?: any): void, no(why: unknown): void }} Nobody has to catch it. */
+/** @returns {{ promise: Promise<any>, resolve(value?: any): void, reject(why: unknown): void }} A rejection need not be caught. */
 export function defer() {
   /** @type {any} */
   const it = {};
-  it.promise = new Promise((yes, no) => Object.assign(it, { yes, no }));
+  it.promise = new Promise((resolve, reject) => Object.assign(it, { resolve, reject }));
   it.promise.catch(() => {});
   return it;
 }

@@ -1,6 +1,5 @@
-// A topic as a list for a screen: its last messages, older ones on request, an unread count, and messages that show
-// before they are sent. A message carries the id of its row in the tag `echo`: so it takes the row's place, whether it
-// or its ack comes first.
+// A topic as a list for a user interface: its latest messages, older ones on request, an unread count, and optimistic sending. A
+// message carries the id of its row in the tag `echo`, so it replaces that row whether the message or its ack arrives first.
 
 import { newReader } from "./access.js";
 import { isBinary, newKey } from "./content.js";
@@ -12,30 +11,33 @@ import { above, distance } from "./position.js";
 /** @typedef {import("../types/feed.js").Row} Row */
 /** @typedef {import("../types/feed.js").View} View */
 
-/** How long a list that nobody listens to stays subscribed: a change of pages closes and opens it within that. */
+/** How long a feed without listeners stays subscribed, so that it survives a route change. */
 export const LINGER = 1000;
 
-/** @param {Row} row The last position that a row of the topic stands for. */
+/** Returns the last position that a row covers. @param {Row} row */
 const end = (row) => /** @type {Position} */ (row.type === "gap" ? row.to : row.position);
 
 /** @param {unknown} data */
 const typeOf = (data) => (typeof data === "string" ? "text/plain; charset=utf-8" : isBinary(data) ? "application/octet-stream" : "application/json");
 
-/** A copy of bytes in the form that subscribers receive. A `Blob` cannot be read at once, so it stays as it is. @param {any} data */
+/** Copies bytes into the form that subscribers receive. A `Blob` cannot be read synchronously, so it is left as it is. @param {any} data */
 function asReceived(data) {
   if (ArrayBuffer.isView(data)) return new Uint8Array(data.buffer, data.byteOffset, data.byteLength).slice();
   return isBinary(data) && "byteLength" in data ? new Uint8Array(/** @type {ArrayBuffer} */ (data)).slice() : data;
 }
 
-/** A timer that does not keep a Node process alive. @param {() => void} fn @param {number} ms */
+/** Starts a timer that does not keep a Node process alive. @param {() => void} fn @param {number} ms */
 export function later(fn, ms) {
   const timer = setTimeout(fn, ms);
   /** @type {any} */ (timer).unref?.();
   return timer;
 }
 
-/** Calls `fn` once after several changes: the messages of a frame are handled one by one. @param {() => void} fn */
-export function gathered(fn) {
+/**
+ * Returns a function that calls `fn` once after a burst of changes, because the messages of a frame are handled one by one.
+ * @param {() => void} fn
+ */
+export function coalesced(fn) {
   let [changes, waiting] = [0, false];
   return async () => {
     changes += 1;
@@ -54,17 +56,17 @@ export function gathered(fn) {
 export const feed = (client, topic, options) => new Feed(client, topic, options);
 
 class Feed {
-  /** What has a place in the topic, in its order. @type {Row[]} */
+  /** The rows that have a position, in topic order. @type {Row[]} */
   #rows = [];
-  /** What has none yet. @type {Row[]} */
+  /** The rows that have no position yet. @type {Row[]} */
   #unsent = [];
-  /** Whether older messages exist, once a node has said so. @type {boolean | undefined} */
+  /** Whether older messages exist, once a node has reported that. @type {boolean | undefined} */
   #more;
-  /** The last position received: from there it continues. @type {Position | undefined} */
+  /** The last position received, from which the feed resumes. @type {Position | undefined} */
   #received;
   /** @type {Position | undefined} */
   #head;
-  /** The head when the list began. @type {Position | undefined} */
+  /** The head when the feed started. @type {Position | undefined} */
   #firstHead;
   /** @type {View["state"]} */
   #state = "loading";
@@ -73,7 +75,7 @@ class Feed {
   #reader;
   /** After a logout the rows are hidden until a node accepts the topic again. */
   #hidden = false;
-  /** Counts logouts, so that nothing that one user began is continued for the next. */
+  /** Counts logouts, so that an operation started for one user does not continue for the next. */
   #logouts = 0;
   #ready = false;
   /** @type {Set<{ fn: (view: any) => void }>} */
@@ -82,7 +84,7 @@ class Feed {
   #closing;
   /** @type {Promise<void> | undefined} */
   #loading;
-  #changed = gathered(() => this.#tell());
+  #changed = coalesced(() => this.#notify());
   /** @type {View} */
   #view;
 
@@ -91,11 +93,11 @@ class Feed {
    * @param {string} topic
    * @param {import("../types/feed.js").FeedOptions} [options]
    */
-  constructor(client, topic, { last = 50, most = 1000, initial } = {}) {
+  constructor(client, topic, { last = 50, most = 1000, maxRows = most, initial } = {}) {
     this.client = client;
     this.topic = topic;
     this.last = last;
-    this.most = Math.max(most, last);
+    this.maxRows = Math.max(maxRows, last);
     this.older = () => (this.#loading ??= this.#load().finally(() => (this.#loading = undefined)));
     this.send = this.send.bind(this);
     this.#reader = newReader(client, topic, {
@@ -109,7 +111,7 @@ class Feed {
       this.#received = this.#head = this.#firstHead = initial.head;
       this.#prepend(initial);
     }
-    this.#view = this.#look();
+    this.#view = this.#snapshot();
   }
 
   get() {
@@ -140,7 +142,7 @@ class Feed {
     this.#attempt(/** @type {Row} */ ({ ...row, state: "sending" }), key, draft);
   }
 
-  /** Sends a row that shows meanwhile. @param {Row} row @param {string} key @param {Draft} draft */
+  /** Publishes a row, which is shown as `sending` meanwhile. @param {Row} row @param {string} key @param {Draft} draft */
   async #attempt(row, key, draft) {
     const logouts = this.#logouts;
     const sameUser = () => {
@@ -151,14 +153,14 @@ class Feed {
     const replace = (/** @type {Row[]} */ ...rows) => {
       const at = this.#unsent.findIndex((one) => one.id === row.id);
       this.#unsent.splice(at < 0 ? this.#unsent.length : at, at < 0 ? 0 : 1, ...rows);
-      if (this.#unsent.length > this.most) this.#unsent.shift();
-      this.#tell();
+      if (this.#unsent.length > this.maxRows) this.#unsent.shift();
+      this.#notify();
     };
     replace(row);
     try {
       const { position } = await this.client.publish(this.topic, row.data, { ...draft, key });
       const sending = current();
-      // Without a position it was not saved when it was answered: the message itself will tell.
+      // An ack without a position was sent before the message was stored, so the row waits for the message itself.
       if (sending && position) this.#insert(/** @type {Row} */ ({ ...sending, position, state: "sent" }), sending);
     } catch (error) {
       if (!current()) return;
@@ -175,14 +177,14 @@ class Feed {
     if (this.#state !== "refused") return;
     this.#state = "loading";
     this.#why = undefined;
-    this.#view = this.#look();
+    this.#view = this.#snapshot();
   }
 
   #open() {
     this.#ready = false;
-    return this.client.subscribe(this.topic, (message) => this.#take(message), {
+    return this.client.subscribe(this.topic, (message) => this.#onMessage(message), {
       from: this.#received ?? `last:${this.last}`,
-      gap: (gap) => this.#skip(gap),
+      gap: (gap) => this.#onGap(gap),
     });
   }
 
@@ -194,10 +196,10 @@ class Feed {
       this.#state = "loading";
       this.#why = undefined;
     }
-    // If nothing is left of what came before, no item says how far the list has come.
+    // If no earlier message is retained, no item will provide the feed's position.
     this.#received ??= subscription.start;
     this.#firstHead ??= subscription.head;
-    this.#raise(subscription.head);
+    this.#raiseHead(subscription.head);
     this.#changed();
   }
 
@@ -214,7 +216,7 @@ class Feed {
     this.#ready = false;
     this.#unsent = [];
     if (this.#state === "live") this.#state = "loading";
-    this.#view = this.#look();
+    this.#view = this.#snapshot();
     this.#changed();
   }
 
@@ -225,41 +227,41 @@ class Feed {
   }
 
   /** @param {Position} [position] */
-  #raise(position) {
+  #raiseHead(position) {
     if (position && (!this.#head || above(position, this.#head))) this.#head = position;
   }
 
   /** @param {import("../types/index.js").Message} message */
-  #take(message) {
+  #onMessage(message) {
     const { position, tags } = message;
     this.#received = position;
-    const last = this.#rows[this.#spot(position) - 1];
+    const last = this.#rows[this.#indexAfter(position) - 1];
     const acked = last?.state === "sent" && last.position === position;
     const mine = acked ? last : this.#unsent.find((row) => row.id === tags?.echo);
     this.#insert({ ...message, id: mine?.id ?? position, state: "sent" }, mine);
   }
 
-  /** Where a row with this position belongs: after all that are not above it. @param {Position} position */
-  #spot(position) {
+  /** Returns the index for a row with this position, which is after all rows that are not later. @param {Position} position */
+  #indexAfter(position) {
     let at = this.#rows.length;
     while (at > 0 && above(end(this.#rows[at - 1]), position)) at -= 1;
     return at;
   }
 
-  /** Puts a row where it belongs, in place of the one that stood for it. @param {Row} row @param {Row} [old] */
+  /** Inserts a row in order, and removes its placeholder. @param {Row} row @param {Row} [old] */
   #insert(row, old) {
     this.#rows = this.#rows.filter((one) => one !== old);
     this.#unsent = this.#unsent.filter((one) => one !== old);
-    this.#rows.splice(this.#spot(end(row)), 0, row);
-    this.#raise(end(row));
+    this.#rows.splice(this.#indexAfter(end(row)), 0, row);
+    this.#raiseHead(end(row));
     this.#changed();
   }
 
   /** @param {import("../types/index.js").Gap} gap */
-  #skip(gap) {
+  #onGap(gap) {
     this.#received = gap.to;
     if (gap.reason === "position_ahead") {
-      // The nodes have lost what came after `to`.
+      // The nodes have lost the messages after `to`.
       this.#rows = this.#rows.filter((row) => !above(end(row), gap.to));
       this.#head = gap.to;
     }
@@ -278,30 +280,30 @@ class Feed {
     } catch (why) {
       this.#why = /** @type {Failure} */ (why);
     }
-    this.#tell();
+    this.#notify();
   }
 
   /** @param {import("../types/index.js").Page} page */
   #prepend({ items, more }) {
     const rows = items.map((item) => /** @type {Row} */ (item.type === "gap" ? { ...item, id: `${item.from} to ${item.to}` } : { ...item, id: item.position, state: "sent" }));
-    const room = Math.max(0, this.most - this.#rows.length);
+    const room = Math.max(0, this.maxRows - this.#rows.length);
     this.#more = more || rows.length > room;
     this.#rows.unshift(...rows.slice(Math.max(0, rows.length - room)));
   }
 
-  /** Drops what is too much at the beginning, and gaps there that are older than the list: they only mean that nothing older exists. */
+  /** Drops excess rows at the start, and leading gaps that predate the feed, which only mean that nothing older exists. */
   #trim() {
-    const isNews = (/** @type {Row} */ row) => row.type === "message" || (this.#firstHead !== undefined && above(end(row), this.#firstHead));
-    const first = this.#rows.findIndex((row, index) => isNews(row) && this.#rows.length - index <= this.most);
+    const isRelevant = (/** @type {Row} */ row) => row.type === "message" || (this.#firstHead !== undefined && above(end(row), this.#firstHead));
+    const first = this.#rows.findIndex((row, index) => isRelevant(row) && this.#rows.length - index <= this.maxRows);
     if (first > 0 && this.#rows[0].type === "message") this.#more = true;
     this.#rows.splice(0, first < 0 ? this.#rows.length : first);
   }
 
-  #tell() {
+  #notify() {
     this.#trim();
-    const whole = this.#head?.endsWith("-0") || this.#received === this.#head;
-    if (this.#ready && this.#state === "loading" && whole) this.#state = "live";
-    this.#view = this.#look();
+    const caughtUp = this.#head?.endsWith("-0") || this.#received === this.#head;
+    if (this.#ready && this.#state === "loading" && caughtUp) this.#state = "live";
+    this.#view = this.#snapshot();
     for (const { fn } of this.#listeners) {
       try {
         fn(this.#view);
@@ -312,7 +314,7 @@ class Feed {
   }
 
   /** @returns {View} */
-  #look() {
+  #snapshot() {
     const [placed, head] = this.#hidden ? [[], undefined] : [this.#rows, this.#head];
     const [rows, first] = [[...placed, ...this.#unsent], placed[0]];
     const sent = placed.filter((row) => row.state === "sent");
@@ -324,7 +326,7 @@ class Feed {
       state: this.#state,
       why: this.#why,
       unread: (seen) => Math.max(0, (seen && head && distance(seen, head)) ?? count(seen)),
-      more: this.#rows.length < this.most && first?.type === "message" && (this.#more ?? (sent.length >= this.last && !end(first).endsWith("-1"))),
+      more: this.#rows.length < this.maxRows && first?.type === "message" && (this.#more ?? (sent.length >= this.last && !end(first).endsWith("-1"))),
       older: this.older,
       send: this.send,
     };

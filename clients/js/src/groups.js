@@ -1,33 +1,36 @@
-// Which topics share an event stream or a poll. A browser has six connections to a host, so there must be few requests,
+// Decides which topics share an event stream or a poll. A browser has six connections to a host, so there must be few requests,
 // but their URLs must fit through proxies, and one refused topic must not stop the others.
 
 /** @typedef {import("./course.js").End} End */
 
-/** The length of a URL: nginx takes 8 KiB by default, and a node takes 32 KiB with the token. */
-const USUAL = 7500, LONGEST = 15e3, SHORTEST = 500;
-/** Rather than open more requests than this, longer URLs are tried. */
-const REQUESTS = 4;
+/** URL length limits. nginx accepts 8 KiB by default, and a node accepts 32 KiB including the token. */
+const USUAL_URL_LENGTH = 7500, MAX_URL_LENGTH = 15e3, MIN_URL_LENGTH = 500;
+/** Longer URLs are tried before more than this many requests are opened. */
+const PREFERRED_MAX_REQUESTS = 4;
 /** No request for one valid topic is longer, even with the data of a join. */
-const LONGEST_SINGLE = 4500;
+const MAX_SINGLE_TOPIC_URL_LENGTH = 4500;
 
 /** @param {End} why */
 export const tooLong = ({ status }) => status === 414 || status === 431;
 
-/** Makes the refusal of a URL final if it has one topic that cannot be valid. @template {End} T @param {T} why @param {string} url @returns {T} */
-export const finalIfOversized = (why, url) => (tooLong(why) && url.length > LONGEST_SINGLE ? { ...why, advice: "give_up" } : why);
+/**
+ * Makes a "URL too long" error permanent if the URL is too long for its one topic to be valid.
+ * @template {End} T @param {T} why @param {string} url @returns {T}
+ */
+export const finalIfOversized = (why, url) => (tooLong(why) && url.length > MAX_SINGLE_TOPIC_URL_LENGTH ? { ...why, advice: "give_up" } : why);
 
 export function newGroups() {
   /** Topics that a node has served with the current token. @type {Set<string>} */
   const accepted = new Set();
-  /** Topics that are left out while a refused one is searched for. @type {Set<string>} */
+  /** Topics that are left out during the search for a refused one. @type {Set<string>} */
   const postponed = new Set();
-  let limit = LONGEST;
+  let limit = MAX_URL_LENGTH;
 
   /** @param {Iterable<string>} topics */
   const searchIsOver = (topics) => [...topics].every((topic) => accepted.has(topic) || postponed.has(topic));
 
   return {
-    /** The topics to ask for now. @param {string[]} topics */
+    /** Returns the topics to request now. @param {string[]} topics */
     select(topics) {
       if (searchIsOver(topics)) postponed.clear();
       return topics.filter((topic) => !postponed.has(topic));
@@ -39,7 +42,7 @@ export function newGroups() {
      */
     split(items, length, base) {
       const lengths = items.map(length), total = lengths.reduce((sum, one) => sum + one, 0);
-      const room = Math.min(limit, Math.max(USUAL, base + total / REQUESTS + Math.max(...lengths))) - base;
+      const room = Math.min(limit, Math.max(USUAL_URL_LENGTH, base + total / PREFERRED_MAX_REQUESTS + Math.max(...lengths))) - base;
       /** @type {T[][]} */
       const groups = [];
       let used = Infinity;
@@ -53,20 +56,26 @@ export function newGroups() {
       return groups;
     },
 
-    /** Whether the refusal is about the length of the URL, and shorter ones will be used. @param {End} why @param {string} url @param {number} count */
+    /**
+     * Lowers the limit if the error is about the length of the URL. Returns whether shorter URLs will be used.
+     * @param {End} why @param {string} url @param {number} count
+     */
     shorten(why, url, count) {
-      if (!tooLong(why) || count < 2 || url.length < 2 * SHORTEST) return false;
-      limit = Math.min(limit, url.length > USUAL * 1.1 ? USUAL : url.length / 2);
+      if (!tooLong(why) || count < 2 || url.length < 2 * MIN_URL_LENGTH) return false;
+      limit = Math.min(limit, url.length > USUAL_URL_LENGTH * 1.1 ? USUAL_URL_LENGTH : url.length / 2);
       return true;
     },
 
-    /** A node has served a topic. Returns whether it is time to ask for those that were left out. @param {string} topic @param {Iterable<string>} topics */
+    /**
+     * Records that a node has served a topic. Returns whether the postponed topics should be requested now.
+     * @param {string} topic @param {Iterable<string>} topics
+     */
     accept(topic, topics) {
       accepted.add(topic);
       return postponed.size > 0 && searchIsOver(topics);
     },
 
-    /** The request for a topic has changed; without a topic, the token has. @param {string} [topic] */
+    /** Forgets what is known about a topic whose request has changed, or about all topics after a token change. @param {string} [topic] */
     forget(topic) {
       if (topic === undefined) return accepted.clear();
       accepted.delete(topic);
@@ -74,8 +83,8 @@ export function newGroups() {
     },
 
     /**
-     * The topics of a request that a refusal is about. An older node may not name the topic: then half of the candidates are
-     * left out of the next request, and the result is empty.
+     * Returns the topics of a request that caused an error. An older node may not name the topic. In that case half of the
+     * candidates are left out of the next request, and the result is empty.
      * @param {string[]} topics @param {End} why
      */
     blame(topics, { topic, code = "", field = "" }) {

@@ -1,5 +1,5 @@
-// The adapter for event streams, long polls and publishing over HTTP (docs/protocol.md, sections 3, 5 and 6). It
-// takes and gives the frames of a WebSocket.
+// The transport for event streams, long polls and publishing over HTTP (docs/protocol.md, sections 3, 5 and 6). It exchanges the
+// same frames with the client as a WebSocket does.
 
 import { newBatches } from "./batches.js";
 import { finalIfOversized, newGroups } from "./groups.js";
@@ -12,28 +12,28 @@ const KNOWN_FROM = /^(latest|earliest|last:([1-9]\d{0,2}|1000)|(0|[1-9]\d{0,18})
 
 /** @type {import("../types/index.js").Open} */
 export function http(to) {
-  const { url, via, fetch: ask, heartbeat, name, onFrame, onEnd } = to;
-  /** The `subscribe` of each topic. @type {Map<string, any>} */
+  const { url, via, fetch: fetchFn, heartbeat, name, onFrame, onEnd } = to;
+  /** The `subscribe` frame of each topic. @type {Map<string, any>} */
   const topics = new Map();
   /** @type {string | undefined} */
   let token;
   const closed = new AbortController(), groups = newGroups(), publish = newBatches(to, () => token, closed.signal);
-  let streams = new AbortController(), onePerStream = false, planned = false;
+  let streams = new AbortController(), onePerStream = false, scheduled = false;
 
   /** @param {string} topic */
   const parameters = (topic) => `${new URLSearchParams({ topic })}&from=${encodeURIComponent(topics.get(topic).from).replace("%3A", ":")}`;
 
-  /** Opens new streams from the positions reached. Changes in one tick are combined. */
+  /** Opens new streams from the current positions. Changes in one tick are combined. */
   function restart() {
     streams.abort();
-    if (planned) return;
-    planned = true;
+    if (scheduled) return;
+    scheduled = true;
     queueMicrotask(() => {
-      planned = false;
+      scheduled = false;
       if (closed.signal.aborted) return;
       streams = new AbortController();
       const names = groups.select([...topics.keys()]), base = url.length + nameParameter(name).length + 40;
-      // Positions get longer while a poll repeats its URL.
+      // The extra 8 characters allow for positions that grow while a poll repeats.
       const requests = onePerStream ? names.map((topic) => [topic]) : groups.split(names, (topic) => parameters(topic).length + 8, base);
       for (const some of requests) read(some, streams.signal);
     });
@@ -42,7 +42,7 @@ export function http(to) {
   /** @param {string[]} names @param {AbortSignal} signal */
   async function read(names, signal) {
     /** @param {any} frame */
-    const say = (frame) => {
+    const emit = (frame) => {
       if (frame.type === "disconnect") throw frame;
       if (signal.aborted) return;
       if (frame.type !== "subscribed") return onFrame(frame);
@@ -50,21 +50,21 @@ export function http(to) {
       if (groups.accept(frame.topic, topics.keys())) restart();
     };
     /** @param {string} line */
-    const sayLine = (line) => {
-      if (line[0] === ":") say({ type: "heartbeat" });
-      if (line.startsWith("data: {")) say(JSON.parse(line.slice(6)));
+    const emitLine = (line) => {
+      if (line[0] === ":") emit({ type: "heartbeat" });
+      if (line.startsWith("data: {")) emit(JSON.parse(line.slice(6)));
     };
     let target = "";
     try {
       for (let wait = 0; !signal.aborted; ) {
         const how = via === "sse" ? `heartbeat=${heartbeat / 1e3}${nameParameter(name)}` : `limit=1000&wait=${wait}`;
         target = `${url}/v1/${via}?${names.map(parameters).join("&")}&${how}`;
-        const response = await request(ask, target, token, { signal });
-        if (via === "sse") await readLines(response, (lines) => lines.forEach(sayLine));
+        const response = await request(fetchFn, target, token, { signal });
+        if (via === "sse") await readLines(response, (lines) => lines.forEach(emitLine));
         const { topics: all, items, more } = await response.json();
         if (!all || !items) throw { code: "bad_response" };
-        for (const topic in all) say({ ...all[topic], type: "subscribed", topic });
-        say({ type: "items", items });
+        for (const topic in all) emit({ ...all[topic], type: "subscribed", topic });
+        emit({ type: "items", items });
         wait = more ? 0 : 25;
       }
     } catch (error) {
@@ -80,7 +80,7 @@ export function http(to) {
     const isPrivate = why.code === "unauthenticated" && !token && (why.topic !== undefined || topics.size > 1);
     if (why.type === "disconnect" || (why.advice !== "give_up" && !isPrivate)) return onEnd(why);
     if (why.field === "from" && why.topic === undefined && names.length > 1 && names.every((topic) => KNOWN_FROM.test(topics.get(topic).from))) {
-      // The first releases take only one position in a request.
+      // The earliest releases accept only one position in a request.
       onePerStream = true;
     } else {
       for (const topic of groups.blame(names, why)) {

@@ -1,5 +1,5 @@
-// The client: its parts, its status and its end. Everything that may have to happen now is decided in one place, `turn`,
-// which runs after each event and at the next time that matters.
+// Assembles the client, and manages its status and shutdown. All pending work is decided in one function, `turn`, which runs
+// after each event and at the next deadline.
 
 import { addresses } from "./addresses.js";
 import { newConnection } from "./connection.js";
@@ -17,12 +17,14 @@ export { above, distance, Failure };
 
 /** @typedef {import("../types/index.js").Status} Status @typedef {import("../types/index.js").Failure} Failed */
 
-/** How long a message waits for the subscriptions before it, and `close` for the last ack. */
+/** How long a publish waits for earlier subscriptions to be ready, and how long `close` waits for the last ack. */
 const SUBSCRIBE_WAIT = 5e3, CLOSE_WAIT = 5e3;
 
 /** @type {typeof import("../types/index.js").connect} */
 export function connect(url, options = {}) {
   const { patience = 30e3, heartbeat = 15e3, token = "", name, share = (open) => open, WebSocket = globalThis.WebSocket, fetch = globalThis.fetch } = options;
+  // `patience` is the deprecated name of `timeout`.
+  const timeout = options.timeout ?? patience;
   const { urls, error: addressError } = addresses(url);
   const transports = (options.transports ?? ["ws", "sse", "poll"]).filter((via) => via !== "ws" || WebSocket);
 
@@ -30,21 +32,21 @@ export function connect(url, options = {}) {
   const watchers = new Set();
   /** @type {Set<() => void>} */
   const signOutWatchers = new Set();
-  const gone = defer();
-  /** Where this client is a member, once `fanfare-client/presence` is used. @type {import("./presence/joins.js").Joins | undefined} */
+  const finished = defer();
+  /** The client's joins, once `fanfare-client/presence` is used. @type {import("./presence/joins.js").Joins | undefined} */
   let joins;
   /** The error that ended the client. @type {Failed | undefined} */
   let fatal;
   /** @type {Status} */
   let status = { state: "idle", since: Date.now() };
-  /** `closing`: when `close` was called. */
+  /** `closing` is the time when `close` was called. */
   let closed = false, closing = 0;
 
   const scheduler = newScheduler({
     turn,
     after() {
-      tokens.tend(connection.lines().length > 0);
-      tell();
+      tokens.reconcile(connection.lines().length > 0);
+      notifyStatus();
     },
     onError: (cause) => finish(failure({ code: "internal", detail: "an unexpected error in the client", cause })),
   });
@@ -59,7 +61,7 @@ export function connect(url, options = {}) {
   /** @type {import("./connection.js").Connection} */
   const connection = newConnection({ urls, transports, share, heartbeat, name, fetch, WebSocket }, scheduler, tokens, {
     joins: () => joins,
-    onFrame: (line, frame) => void (publishing.hear(frame) || joins?.hear(line, frame) || subscriptions.hear(line, frame)),
+    onFrame: (line, frame) => void (publishing.handleFrame(frame) || joins?.handleFrame(line, frame) || subscriptions.handleFrame(line, frame)),
     onLost(line, end) {
       publishing.broken(end);
       // Nodes without public topics refuse an anonymous connection as a whole.
@@ -69,17 +71,17 @@ export function connect(url, options = {}) {
     },
     onEnd: finish,
   });
-  const reading = newReading({ fetch, patience }, scheduler, tokens, connection, () => addressError ?? endReason());
+  const reading = newReading({ fetch, timeout }, scheduler, tokens, connection, () => addressError ?? endReason());
   const subscriptions = newSubscriptions(scheduler, tokens, connection, reading);
-  const publishing = newPublishing(patience, scheduler, tokens, { connectionError: connection.why, onAck: subscriptions.acked });
+  const publishing = newPublishing(timeout, scheduler, tokens, { connectionError: connection.why, onAck: subscriptions.acked });
   const stopListening = onWake(wake, suspend);
 
-  /** Whether something needs a connection that stays. */
+  /** Returns whether a subscription or join needs a persistent connection. */
   const held = () => Boolean(subscriptions.size() || joins?.size());
   const busy = () => held() || publishing.size() > 0;
   const endReason = () => fatal ?? (closed ? failure({ code: "closed" }) : undefined);
 
-  /** Returns whether the client is busy. @param {boolean} slept */
+  /** Performs all pending work. Returns whether the client is busy. @param {boolean} slept */
   function turn(slept) {
     if (busy() && addressError) finish(addressError);
     if (held() && !transports.length) {
@@ -88,11 +90,11 @@ export function connect(url, options = {}) {
     if (closed) return false;
     if (slept) wake("slept");
     publishing.expire();
-    connection.tend({ busy: busy(), held: held(), inFlight: publishing.oldestSent() < Infinity });
-    subscriptions.tend();
-    joins?.tend(connection.lines());
+    connection.reconcile({ busy: busy(), held: held(), inFlight: publishing.oldestSent() < Infinity });
+    subscriptions.reconcile();
+    joins?.reconcile(connection.lines());
     const line = publishing.size() && connection.writable();
-    if (line) publishing.send(line, subscriptions.unreadySince(Math.min(SUBSCRIBE_WAIT, patience / 2)));
+    if (line) publishing.send(line, subscriptions.unreadySince(Math.min(SUBSCRIBE_WAIT, timeout / 2)));
     connection.check(publishing.oldestSent());
     if (closing && (!publishing.size() || scheduler.due(closing + CLOSE_WAIT))) finish();
     return busy();
@@ -100,15 +102,15 @@ export function connect(url, options = {}) {
 
   /** @param {"online" | "retry" | "slept" | "shown"} reason */
   function wake(reason) {
-    // In a hidden page every late timer looks like a sleep.
+    // In a hidden page, every throttled timer looks like a sleep.
     if (reason !== "shown" && !(reason === "slept" && globalThis.document?.hidden)) {
-      tokens.hurry();
-      reading.hurry();
+      tokens.resetBackoff();
+      reading.resetBackoff();
     }
     connection.wake(reason);
   }
 
-  /** The page goes. */
+  /** Saves positions and sends the last messages when the page is left. */
   function suspend() {
     subscriptions.save();
     if (!busy() && !connection.lines().length) return;
@@ -116,7 +118,7 @@ export function connect(url, options = {}) {
     if (line) publishing.sendLast(line);
   }
 
-  /** Nothing of this user may go out with a later token. */
+  /** Fails the user's pending messages and joins, so that none is sent with a later token. */
   function onLogout() {
     const why = failure({ code: "signed_out" });
     for (const watcher of [...signOutWatchers]) guard(watcher);
@@ -126,7 +128,7 @@ export function connect(url, options = {}) {
   }
 
   /** Reports the status if it has changed. */
-  function tell() {
+  function notifyStatus() {
     /** @type {any} */
     const next = { ...(closed ? { state: "closed", why: fatal } : connection.status(busy())), since: status.since };
     if (JSON.stringify(next) === JSON.stringify(status)) return;
@@ -134,7 +136,7 @@ export function connect(url, options = {}) {
     for (const watcher of watchers) guard(() => watcher(status));
   }
 
-  /** Nothing more will happen. @param {Failed} [reason] */
+  /** Ends the client permanently. @param {Failed} [reason] */
   function finish(reason) {
     if (closed) return;
     closed = true;
@@ -148,35 +150,35 @@ export function connect(url, options = {}) {
     publishing.failAll(reason ?? { code: "closed" });
     connection.close();
     scheduler.stop();
-    tell();
-    gone.yes();
+    notifyStatus();
+    finished.resolve();
   }
 
   /** @param {string} topic @param {import("../types/index.js").Start} start */
   function listen(topic, start) {
-    const me = subscriptions.listen(topic, start);
-    if (closing) me.end(failure({ code: "closed" }));
-    else if (typeof topic !== "string") me.end(failure({ code: "invalid_topic", field: "topic", detail: `a topic is a string, not ${typeof topic}` }));
-    return me;
+    const listener = subscriptions.listen(topic, start);
+    if (closing) listener.end(failure({ code: "closed" }));
+    else if (typeof topic !== "string") listener.end(failure({ code: "invalid_topic", field: "topic", detail: `a topic is a string, not ${typeof topic}` }));
+    return listener;
   }
 
   return {
     subscribe(topic, on, options = {}) {
-      const me = listen(topic, options), done = defer();
+      const listener = listen(topic, options), done = defer();
       const { gap = console.warn } = options;
       (async () => {
-        for await (const item of me.items) await guard(() => (item.type === "gap" ? gap(item) : on(item)));
-      })().then(done.yes, done.no);
+        for await (const item of listener.items) await guard(() => (item.type === "gap" ? gap(item) : on(item)));
+      })().then(done.resolve, done.reject);
       return {
-        ready: me.ready.promise,
+        ready: listener.ready.promise,
         done: done.promise,
         get start() {
-          return me.start;
+          return listener.start;
         },
         get head() {
-          return me.topic?.head;
+          return listener.topic?.head;
         },
-        close: () => me.end(),
+        close: () => listener.end(),
       };
     },
     items: (topic, options = {}) => /** @type {any} */ (listen(topic, options).items),
@@ -185,7 +187,7 @@ export function connect(url, options = {}) {
     stream: (topic) => newWriter(publishing, scheduler, topic),
     page: reading.page,
     get status() {
-      tell();
+      notifyStatus();
       return status;
     },
     watch(watcher) {
@@ -197,9 +199,9 @@ export function connect(url, options = {}) {
       if (closed) throw endReason();
       if (tokens.fixed) return;
       const after = tokens.mark();
-      tokens.hurry();
+      tokens.resetBackoff();
       const applied = () => tokens.newerThan(after) && connection.lines().every((line) => line.token.call.number > after);
-      if (await scheduler.until(applied, clock() + patience)) return;
+      if (await scheduler.until(applied, clock() + timeout)) return;
       throw endReason() ?? tokens.problem() ?? failure({ code: "token_failed", detail: "no new token was in use within the timeout" });
     },
     retry: () => wake("retry"),
@@ -209,7 +211,7 @@ export function connect(url, options = {}) {
       subscriptions.end();
       joins?.end();
       scheduler.soon();
-      return gone.promise;
+      return finished.promise;
     },
     _user: tokens.user,
     _onNewToken: tokens.onNewToken,

@@ -1,4 +1,4 @@
-// Where `keep` stores a position. There are three keys, and each holds a position, so that a store which ignores keys works, too:
+// Stores positions for the option `keep`. Each of the three keys holds a position, so that a store that ignores keys works too:
 //   NAME@TOPIC  the position in that topic
 //   NAME@       exists once positions are stored for each topic
 //   NAME        the last position stored, which is all that earlier releases read and write
@@ -12,12 +12,12 @@ export function keeper(name, topic, given) {
   if (!store) throw failure({ code: "invalid_argument", field: "store", detail: "outside a page, `keep` needs a `store`" });
   const own = `${name}@${encodeURIComponent(topic)}`, marker = `${name}@`;
   let marked = false;
-  /** The writes of an asynchronous store that are under way. @type {Promise<void> | undefined} */
+  /** The pending write of an asynchronous store. @type {Promise<void> | undefined} */
   let writing;
   /** @type {string | undefined} */
   let next;
 
-  /** A synchronous store is written before this returns, since the page may be about to go. */
+  /** Writes the newest position. A synchronous store is written before this returns, because the page may be about to close. */
   async function write() {
     while (next !== undefined) {
       const position = next;

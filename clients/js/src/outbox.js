@@ -1,43 +1,47 @@
-// Drafts and what becomes of them: which is sent next and how old its key is, which is sent again, when it is given
-// up (docs/protocol.md, section 11, rule 4). Time and chance are arguments; times are in milliseconds.
+// The outbox of unacknowledged messages: which is sent next and how old its key is, which is retried, and when it fails
+// (docs/protocol.md, section 11, rule 4). The time and random numbers are arguments, and times are in milliseconds.
 
-import { advice, asked, backOff, needsToken } from "./course.js";
+import { advice, backOff, needsToken, retryAfter } from "./course.js";
 
 /**
  * @typedef {import("./course.js").End} End
  *
- * The drafts of one topic. After a refusal the first goes alone, then one more with each ack.
- * `moved`: when one was acked last; `asked`: how long nodes asked to wait since then.
- * @typedef {{ drafts: number, out: number, window: number, held?: boolean, moved: number, asked: number }} Lane
+ * The messages of one topic. After a refusal only the first is sent, and the window grows by one with each ack. `lastAck` is the
+ * time of the last ack, and `throttled` the total delay that rate limits have requested since then.
+ * @typedef {{ drafts: number, out: number, window: number, held?: boolean, lastAck: number, throttled: number }} Lane
  *
- * `at`: when it is due, or was sent; `first`: since when it may be placed; `hole`: why it failed, if not through its own fault, so
- * that later messages would leave a hole; `behind`: the failed row because of which it must not be sent; `message`: the caller's.
- * @typedef {{ id: number, frame: any, lane: Lane, taken: number, at: number, first?: number, out?: boolean, unknown?: boolean,
+ * One message. `at` is when it is due or was sent, and `first` the earliest time at which it may have been stored. `hole` is why
+ * it failed if the message itself was not at fault, in which case later messages would leave a hole in the topic. `behind` is the
+ * failed row that blocks it, and `message` belongs to the caller.
+ * @typedef {{ id: number, frame: any, lane: Lane, queuedAt: number, at: number, first?: number, out?: boolean, unknown?: boolean,
  *   tries: number, message: any, why?: End, hole?: "timeout" | "other", behind?: Row }} Row
  */
 
-/** From so many at a time on there is no limit. */
-const OPEN = 256;
+/** A window of this size or more counts as unlimited. */
+const UNLIMITED_WINDOW = 256;
 
-/** @param {number} patience */
-export function newOutbox(patience) {
-  /** In the order they were taken. @type {Map<number, Row>} */
+/** @param {number} timeout */
+export function newOutbox(timeout) {
+  /** In the order in which they were added. @type {Map<number, Row>} */
   const rows = new Map();
   /** @type {Map<string, Lane>} */
   const lanes = new Map();
 
-  /** When trying ends. @param {Row} row */
-  const limit = ({ unknown, first, taken, lane }) =>
-    unknown ? /** @type {number} */ (first) + 60e3 : Math.max(taken, lane.moved) + lane.asked + patience;
+  /** Returns the time after which a row is no longer retried. @param {Row} row */
+  const deadline = ({ unknown, first, queuedAt, lane }) =>
+    unknown ? /** @type {number} */ (first) + 60e3 : Math.max(queuedAt, lane.lastAck) + lane.throttled + timeout;
 
-  /** There will be no other sending. @param {Row} row */
+  /** Removes a row that will not be sent again. @param {Row} row */
   const end = (row) => {
     rows.delete(row.id);
     if (!--row.lane.drafts) lanes.delete(row.frame.topic);
     return row;
   };
 
-  /** The connection is gone, and drafts without an answer are due at once. Those given up. @param {number} now @param {End} [why] */
+  /**
+   * Handles a lost connection, after which the messages in flight are due immediately. Returns the rows that failed.
+   * @param {number} now @param {End} [why]
+   */
   const broken = (now, why) => {
     for (const row of rows.values()) {
       if (!row.out) continue;
@@ -52,14 +56,14 @@ export function newOutbox(patience) {
     return expire(now);
   };
 
-  /** What has waited too long, and what is queued behind a row that failed. @param {number} now */
+  /** Removes and returns the rows that have timed out or are queued behind a failed row. @param {number} now */
   const expire = (now) => {
     /** @type {Map<Lane, Row>} */
     const failed = new Map();
     const ended = [];
     for (const row of rows.values()) {
       row.behind ??= failed.get(row.lane);
-      const late = now > limit(row);
+      const late = now > deadline(row);
       if (row.out || !(late || row.behind)) continue;
       if (!late) row.why = { code: "earlier_failed" };
       else if (!failed.has(row.lane)) failed.set(row.lane, row);
@@ -80,22 +84,22 @@ export function newOutbox(patience) {
     expire,
     cancelBehind,
     topics: () => [...lanes.keys()],
-    /** The longest wait that a rate limit has added to the timeout of a topic. */
-    longestAsked: () => Math.max(0, ...[...lanes.values()].map((lane) => lane.asked)),
+    /** Returns the longest delay that a rate limit has added to the timeout of a topic. */
+    longestThrottle: () => Math.max(0, ...[...lanes.values()].map((lane) => lane.throttled)),
 
     /** @param {number} id Ascending. @param {any} frame @param {number} now @param {any} [message] */
     push(id, frame, now, message) {
-      const lane = lanes.get(frame.topic) ?? { drafts: 0, out: 0, window: OPEN, moved: 0, asked: 0 };
+      const lane = lanes.get(frame.topic) ?? { drafts: 0, out: 0, window: UNLIMITED_WINDOW, lastAck: 0, throttled: 0 };
       lanes.set(frame.topic, lane);
       lane.drafts++;
-      rows.set(id, { id, frame, message, lane, taken: now, at: now, tries: 0 });
+      rows.set(id, { id, frame, message, lane, queuedAt: now, at: now, tries: 0 });
     },
 
     /** Removes a row that will not be sent again. */
     end,
 
     /**
-     * The next draft to send now, as a frame: of each topic only the first that waits may leave.
+     * Returns the frame of the next message to send. Only the first waiting message of each topic is eligible.
      * @param {number} now @param {(row: Row) => boolean} [ready]
      */
     next(now, ready = () => true) {
@@ -104,7 +108,7 @@ export function newOutbox(patience) {
         const { id, lane, out, at, frame } = row;
         if (out || seen.has(lane)) continue;
         seen.add(lane);
-        if (at > now || row.behind || (lane.window < OPEN && lane.out >= lane.window) || !ready(row)) continue;
+        if (at > now || row.behind || (lane.window < UNLIMITED_WINDOW && lane.out >= lane.window) || !ready(row)) continue;
         row.first ??= now;
         row.at = now;
         row.out = true;
@@ -114,11 +118,11 @@ export function newOutbox(patience) {
     },
 
     /**
-     * A sending was acked, or came to this end. The draft, if there will be no other sending.
-     * @param {number} id @param {End | undefined} why @param {number} now @param {number} chance
-     * @param {(why: End) => boolean} [isFinal] Decides about a refusal, which a new token may fix.
+     * Handles the ack or error of an attempt. Returns the row if it will not be sent again.
+     * @param {number} id @param {End | undefined} why @param {number} now @param {number} random
+     * @param {(why: End) => boolean} [isFinal] Decides whether a refusal is permanent, since a new token may fix it.
      */
-    answer(id, why, now, chance, isFinal = (why) => advice(why) === "give_up") {
+    answer(id, why, now, random, isFinal = (why) => advice(why) === "give_up") {
       const row = rows.get(id);
       if (!row?.out) return undefined;
       const { lane } = row;
@@ -126,14 +130,14 @@ export function newOutbox(patience) {
       row.out = false;
       row.why = why;
       if (!why) {
-        lane.moved = now;
-        lane.asked = 0;
+        lane.lastAck = now;
+        lane.throttled = 0;
         if (!lane.held) lane.window++;
         return end(row);
       }
       const unknown = why.code !== "unreachable" && why.outcome !== "not_placed";
       row.unknown ||= unknown || why.code === "idempotency_expired";
-      // What is placed nowhere does not make its key older.
+      // An attempt that certainly stored nothing does not age the key.
       if (!row.unknown) row.first = undefined;
       if (!unknown && isFinal(why)) {
         if (row.unknown || (why.advice !== "give_up" && why.status !== 413)) row.hole = "other";
@@ -141,17 +145,17 @@ export function newOutbox(patience) {
         return end(row);
       }
       row.at = now;
-      // Behind another one it fails for that one's sake.
+      // A row behind another waiting row was refused because of that one, so it needs no backoff of its own.
       if ((unknown || !needsToken(why)) && ![...rows.values()].some((other) => other.lane === lane && !other.out && other.id < id)) {
-        row.at += backOff(row.tries++, chance) + asked(why);
-        if (why.code === "rate_limited") lane.asked += asked(why);
+        row.at += backOff(row.tries++, random) + retryAfter(why);
+        if (why.code === "rate_limited") lane.throttled += retryAfter(why);
       }
       lane.window = 1;
       lane.held = true;
       return undefined;
     },
 
-    /** What is in flight. */
+    /** Returns the rows in flight. */
     sent: () => [...rows.values()].filter((row) => row.out),
   };
 }

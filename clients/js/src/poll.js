@@ -1,15 +1,15 @@
-// Short polls of one topic, on their own: no client, no open connection. Each answer names the URL of the next request,
-// which is the same for all who have read as far. Browsers add `If-None-Match` by themselves.
+// Standalone short polling of one topic, without a client or an open connection. Each response determines the URL of the next
+// request, which is the same for all readers at that position. Browsers add `If-None-Match` automatically.
 
 import { refuseLossy } from "./content.js";
 
-const LONGEST = 60_000;
-/** After a failure a member asks again so soon, or as soon as it would have. */
-const SOON = 4000;
-/** A request without a response is given up after this time. */
+const MAX_DELAY = 60_000;
+/** A member's maximum delay after a failure, unless its normal interval is longer. */
+const MEMBER_RETRY_DELAY = 4000;
+/** The request timeout. */
 const TIMEOUT = 15_000;
 
-/** A proxy's page has no members. @param {string} text */
+/** Parses a body. A proxy's error page is not JSON and becomes an empty object. @param {string} text */
 function parse(text) {
   try {
     return JSON.parse(text) ?? {};
@@ -18,7 +18,10 @@ function parse(text) {
   }
 }
 
-/** The parameters by which each poll joins. @param {string} topic @param {number} every @param {import("../types/poll.js").PollOptions["join"]} join */
+/**
+ * Returns the query parameters with which each poll joins.
+ * @param {string} topic @param {number} every @param {import("../types/poll.js").PollOptions["join"]} join
+ */
 function joining(topic, every, join) {
   if (!join) return "";
   // The timers of hidden pages may be a minute late.
@@ -32,21 +35,24 @@ function joining(topic, every, join) {
 export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refused = console.error, fetch = globalThis.fetch } = {}) {
   const end = new AbortController();
   const joins = joining(topic, every, join);
-  // A list follows each gap in the members, so nothing is missing.
+  // In a members topic a full list follows each gap, so nothing is missing.
   gap ??= topic.startsWith("$members.") ? () => {} : undefined;
   const first = { topic, from: `last:${last}` };
   /** @type {Record<string, string>} */
   let query = first;
   let failures = 0;
   let begun = false;
-  /** When the member's data was first sent. Later polls tell its age, so that they do not override another device's data. @type {number | undefined} */
+  /**
+   * When the member's data was first sent. Later polls report its age, so that they do not override another device's data.
+   * @type {number | undefined}
+   */
   let joinedAt;
   let sendsAge = join?.data !== undefined;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   let timer;
 
   /** @param {any} item */
-  async function hand({ data_base64: raw, ...item }) {
+  async function deliver({ data_base64: raw, ...item }) {
     try {
       if (item.type === "gap") await (gap ?? console.warn)(item);
       else await on({ ...item, ...(raw !== undefined && { data: Uint8Array.from(atob(raw), (one) => one.charCodeAt(0)) }), backlog: !begun });
@@ -55,10 +61,10 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refus
     }
   }
 
-  /** How long to wait after a failure. `asked`: what the node wants. */
-  function failed(asked = 0) {
+  /** Counts a failure and returns the next delay, which is at least the node's `Retry-After`. */
+  function failed(retryAfter = 0) {
     failures += 1;
-    return Math.max(Math.min(every * 2 ** failures, join ? Math.max(every, SOON) : LONGEST), asked);
+    return Math.max(Math.min(every * 2 ** failures, join ? Math.max(every, MEMBER_RETRY_DELAY) : MAX_DELAY), retryAfter);
   }
 
   async function request() {
@@ -67,50 +73,50 @@ export function poll(url, topic, on, { every = 5000, last = 20, gap, join, refus
     const attempt = new AbortController(), abort = () => attempt.abort(), timeout = setTimeout(abort, TIMEOUT);
     end.signal.addEventListener("abort", abort);
     try {
-      const answer = await fetch(`${url.replace(/\/$/, "")}/v1/poll?${new URLSearchParams(query)}${joins}${age}`, { signal: attempt.signal });
-      return { answer, body: parse(await answer.text()) };
+      const response = await fetch(`${url.replace(/\/$/, "")}/v1/poll?${new URLSearchParams(query)}${joins}${age}`, { signal: attempt.signal });
+      return { response, body: parse(await response.text()) };
     } finally {
       clearTimeout(timeout);
       end.signal.removeEventListener("abort", abort);
     }
   }
 
-  /** Asks once, and says how long to wait. */
-  async function ask() {
-    const { answer, body } = await request();
-    const { status, ok } = answer;
+  /** Polls once, and returns the delay until the next poll. */
+  async function pollOnce() {
+    const { response, body } = await request();
+    const { status, ok } = response;
     if (ok && body.cursor) {
-      for (const item of body.items) if (!end.signal.aborted) await hand(item);
+      for (const item of body.items) if (!end.signal.aborted) await deliver(item);
       query = { topic, cursor: body.cursor };
       begun ||= !body.more;
       failures = 0;
       return body.more ? 0 : every;
     }
     if (body.code === "bad_cursor" && query !== first) {
-      // Another cluster answers now: its messages are new.
+      // The cursor is from another cluster, so the topic is read from the start again.
       query = first;
       return every;
     }
     if (body.field === "data_age_ms" && sendsAge) {
-      // This node is older than the parameter.
+      // This node predates the parameter.
       sendsAge = false;
       return 0;
     }
     if (status >= 400 && status < 500 && ![408, 425, 429].includes(status)) {
       end.abort();
-      refused(Object.assign(new Error(body.detail ?? `the answer was ${status}`), { code: body.code ?? `http_${status}`, outcome: /** @type {const} */ ("none"), topic }));
+      refused(Object.assign(new Error(body.detail ?? `the response had status ${status}`), { code: body.code ?? `http_${status}`, outcome: /** @type {const} */ ("none"), topic }));
     }
-    return failed(Number(answer.headers.get("Retry-After")) * 1000 || 0);
+    return failed(Number(response.headers.get("Retry-After")) * 1000 || 0);
   }
 
   async function next() {
     timer = undefined;
-    const wait = await ask().catch(() => failed());
-    // Not all visitors at once.
+    const wait = await pollOnce().catch(() => failed());
+    // The jitter keeps visitors from polling at the same moment.
     if (!end.signal.aborted) timer = setTimeout(next, wait * (0.9 + Math.random() / 5));
   }
 
-  // Timers of hidden pages are slow.
+  // The timers of hidden pages are throttled, so a page polls as soon as it is shown.
   const shown = () => {
     if (document.hidden || !timer) return;
     clearTimeout(timer);

@@ -1,4 +1,4 @@
-// Positions such as "7-42": epoch and offset, numbers below 2^64. A number of JavaScript does not hold all of them.
+// Positions such as "7-42": an epoch and an offset below 2^64, which need `BigInt`.
 
 /** @typedef {import("../types/index.js").Position} Position */
 
@@ -18,18 +18,18 @@ export function distance(from, to) {
 }
 
 /**
- * The `min_position` that makes a read reach a position. None is needed before the first message, and none would work:
+ * Returns the `min_position` that makes a read reach a position. None is needed before the first message, and none would work:
  * for a topic that does not exist, a poll may report a lower epoch than a stream.
  * @param {Position | undefined} position
  */
 export const minPosition = (position) => (position?.endsWith("-0") ? undefined : position);
 
-/** Whether something is a position. What was stored may be anything. @param {any} text */
+/** Returns whether a value is a position. A value from storage may be anything. @param {any} text */
 export const valid = (text) => /^(0|[1-9]\d*)-(0|[1-9]\d*)$/.test(text) && !parts(text).some((part) => part >> 64n);
 
 /**
- * The position after an item; `undefined` if the item came before. Gaps are always new, and only one with the
- * reason `position_ahead` leads back.
+ * Returns the position after an item, or `undefined` if the item is a duplicate. Gaps are never duplicates, and only one with the
+ * reason `position_ahead` moves the position back.
  * @param {Position} position @param {any} item @returns {Position | undefined}
  */
 export function receive(position, { type, position: at, to, reason }) {
@@ -37,5 +37,5 @@ export function receive(position, { type, position: at, to, reason }) {
   return above(at, position) ? at : undefined;
 }
 
-/** Where the reader of an item is after it. @param {any} item @returns {Position} */
-export const place = (item) => item.position ?? item.to;
+/** Returns the position of a reader that has processed the item. @param {any} item @returns {Position} */
+export const positionAfter = (item) => item.position ?? item.to;

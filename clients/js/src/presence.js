@@ -1,4 +1,4 @@
-// Who is here: to join a topic, to follow its members, and to ask for them (docs/presence.md).
+// Presence: joining a topic, watching its members, and fetching them once (docs/presence.md).
 
 import { defer, failure } from "./failure.js";
 import { newGroups } from "./groups.js";
@@ -8,13 +8,13 @@ import { newRoster } from "./presence/roster.js";
 
 /** @typedef {import("../types/index.js").Fanfare} Fanfare */
 
-/** The room in a URL for the address, the topic and the options of `who`. */
+/** The space that a URL of `who` reserves for the address, the topic and the options. */
 const URL_BASE = 1000;
 
 /** @param {Fanfare} client @returns {import("./presence/joins.js").Joins} */
 const joinsOf = (client) => /** @type {any} */ (client)._presence(newJoins);
 
-/** Whether a list or a change is a JSON object. @param {import("../types/index.js").Message} message */
+/** Returns false for a list or change whose data is not a JSON object. @param {import("../types/index.js").Message} message */
 const readable = ({ event, data }) => (event !== "$members" && event !== "$change") || (typeof data === "object" && data !== null && !ArrayBuffer.isView(data));
 
 /** @param {import("../types/index.js").Message} message */
@@ -22,10 +22,10 @@ const unreadable = ({ topic }) => failure({ code: "bad_response", topic, detail:
 
 /** @type {typeof import("../types/presence.js").join} */
 export function join(client, topic, me = {}) {
-  // Else it would be a guest, and nobody would know why.
-  if (typeof me !== "object" || ("id" in me && !me.member)) throw new TypeError('say who joins like this: join(client, topic, { member: "anna" })');
+  // Otherwise the client would silently join as a guest.
+  if (typeof me !== "object" || ("id" in me && !me.member)) throw new TypeError('pass the id as `member`: join(client, topic, { member: "anna" })');
   const joins = joinsOf(client), { status } = client;
-  // A wait that was chosen without joins may be half a minute long.
+  // A backoff that was chosen without joins may last half a minute.
   if (!joins.size() && status.state === "connecting" && status.next) client.retry();
   return joins.add(topic, me);
 }
@@ -34,25 +34,25 @@ export function join(client, topic, me = {}) {
 export function members(client, topic, on) {
   const joins = joinsOf(client), roster = newRoster(), ready = defer(), done = defer();
   let live = false;
-  // `earliest` is the last list, also where another listener or tab has the topic and is past that list already.
+  // `earliest` starts at the last full list, even if another listener or tab has the topic and is already past that list.
   /** @type {import("../types/index.js").Subscription} */
   const subscription = client.subscribe(`$members.${topic}`, (message) => {
     if (!readable(message)) {
       const error = unreadable(message);
       console.error(error);
-      for (const { no } of [ready, done]) no(error);
+      for (const { reject } of [ready, done]) reject(error);
       return subscription.close();
     }
     const here = roster(message, !live);
-    // What the list was on its way to the head is not shown.
+    // The intermediate states of the list before the head are not reported.
     if (!here || (!live && message.backlog && above(subscription.head ?? "0-0", message.position))) return;
     live = true;
-    ready.yes();
+    ready.resolve();
     return on(here);
   }, { from: "earliest", gap() {} });
-  subscription.done.then(() => [ready, done].forEach(({ yes }) => yes()), (error) => {
+  subscription.done.then(() => [ready, done].forEach(({ resolve }) => resolve()), (error) => {
     const why = error.topic && joins.lacking() ? unsupported(topic) : error;
-    [ready, done].forEach(({ no }) => no(why));
+    [ready, done].forEach(({ reject }) => reject(why));
   });
   return { ready: ready.promise, done: done.promise, close: subscription.close };
 }
@@ -69,15 +69,15 @@ export function foldMembers(on) {
 
 /** @type {typeof import("../types/presence.js").who} */
 export async function who(client, topic, { limit = 100, after, members: ids } = {}) {
-  // Without `member` a node would list everybody.
+  // Without `member`, a node would list all members.
   const none = ids?.length === 0;
   const query = new URLSearchParams({ format: "json", limit: String(none ? 0 : limit), ...(after !== undefined && { after }) });
   const named = [...new Set(ids)].map((member) => `&${new URLSearchParams({ member })}`);
   const parts = newGroups().split(named, (one) => one.length, URL_BASE).map((part) => part.join(""));
   try {
-    const answers = await Promise.all((parts.length ? parts : [""]).map((part) => joinsOf(client).get("members", topic, () => query + part)));
-    const found = answers.flatMap((one) => one.members), more = !none && (found.length > limit || answers.some((one) => one.more));
-    return { ...Object.assign({}, ...answers), members: found.slice(0, limit), more };
+    const responses = await Promise.all((parts.length ? parts : [""]).map((part) => joinsOf(client).get("members", topic, () => query + part)));
+    const found = responses.flatMap((one) => one.members), more = !none && (found.length > limit || responses.some((one) => one.more));
+    return { ...Object.assign({}, ...responses), members: found.slice(0, limit), more };
   } catch (/** @type {any} */ error) {
     throw error.code === "no_route" ? unsupported(topic) : error;
   }

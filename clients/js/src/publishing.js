@@ -1,23 +1,23 @@
-// Publishing: the queue in front of the outbox, what is sent when, and what the application learns of each message.
+// Publishing: the queue in front of the outbox, when each message is sent, and how its result reaches the application.
 
 import { toFrame } from "./content.js";
 import { failure } from "./failure.js";
 import { newOutbox } from "./outbox.js";
-import { chance, clock } from "./wake.js";
+import { randomInt, clock } from "./wake.js";
 
 /**
  * @typedef {import("./course.js").End} End @typedef {import("./outbox.js").Row} Row @typedef {import("./connection.js").Line} Line
  * @typedef {import("../types/index.js").Ack} Ack @typedef {import("../types/index.js").Failure} Failure
  * @typedef {import("../types/index.js").Draft} Draft @typedef {ReturnType<typeof newPublishing>} Publishing
  *
- * The messages of one writer or `publishMany`. `login`: the user's session in which it began; `sticky`: any failure stops
- * the later messages; `stopped`: the failure because of which no more messages may go to a topic.
+ * The messages of one writer or `publishMany` call. `login` identifies the login under which it began, and `sticky` means that
+ * any failure stops the later messages. `stopped` returns the failure that blocks further messages to a topic.
  * @typedef {{ login: number, sticky?: boolean, stopped(topic: string): Failure | undefined }} Group
  *
- * Takes the result of a message. `hole`: why it failed, if not through its own fault.
+ * Receives the result of a message. `hole` is why it failed if the message itself was not at fault.
  * @typedef {(result: Ack | Failure, hole?: Row["hole"]) => void} Done
  *
- * `token`: the one that it was last sent with; `queued`: called when it stops waiting for room.
+ * `token` is the token that the message was last sent with, and `queued` is called when it stops waiting for space.
  * @typedef {ReturnType<typeof toFrame> & { access: import("./credentials.js").Access, since: number, done: Done, group?: Group,
  *   queued?(): void, token?: import("./credentials.js").Token, error?: Failure }} Message
  *
@@ -27,12 +27,12 @@ import { chance, clock } from "./wake.js";
 
 /** How many messages the outbox holds, and how many it may hold before writers and `publishMany` wait. */
 const MAX_QUEUED = 1000, MAX_BULK = 500;
-/** How many messages may wait for room. There are that many only if `write` is not awaited. */
+/** How many messages may wait for space. The limit is reached only if `write` is not awaited. */
 const MAX_WAITING = 10e3;
-/** The limits for what is in flight. */
+/** The limits on messages and bytes in flight. */
 const WINDOW_WS = 64, WINDOW_HTTP = 256, WINDOW_BYTES = 512e3;
-/** How long a failure that nobody has looked at blocks its topic, and for how many topics that is remembered. */
-const HOLE_TIME = 60e3, MAX_HOLES = 1000;
+/** How long an unobserved failure blocks its topic, and for how many topics such failures are remembered. */
+const HOLE_TTL = 60e3, MAX_HOLES = 1000;
 
 /** A promise that knows whether it was awaited or handled. @template T @extends {Promise<T>} */
 class Observed extends Promise {
@@ -53,18 +53,18 @@ class Observed extends Promise {
 }
 
 /**
- * @param {number} patience @param {import("./scheduler.js").Scheduler} scheduler @param {import("./credentials.js").Tokens} tokens
+ * @param {number} timeout @param {import("./scheduler.js").Scheduler} scheduler @param {import("./credentials.js").Tokens} tokens
  * @param {{ connectionError(): Failure | undefined, onAck(ack: Ack): void }} client
  */
-export function newPublishing(patience, { due, soon, id }, tokens, client) {
-  const outbox = newOutbox(patience);
-  /** The messages of groups that wait for room, in order. @type {Set<Message>} */
+export function newPublishing(timeout, { due, soon, id }, tokens, client) {
+  const outbox = newOutbox(timeout);
+  /** The messages of groups that wait for space, in order. @type {Set<Message>} */
   const waiting = new Set();
   /** @type {Map<string, Hole>} */
   const holes = new Map();
   let login = 0, lastAck = 0, closed = false;
 
-  /** Why a message ran out of time. @param {End} [last] The last error of the message itself. @returns {End} */
+  /** Returns why a message timed out. @param {End} [last] The last error of the message itself. @returns {End} */
   function timeoutReason(last) {
     const lost = client.connectionError();
     return tokens.explain(last) ?? { code: "unreachable", cause: lost?.code === "unreachable" ? lost.cause : lost };
@@ -93,7 +93,7 @@ export function newPublishing(patience, { due, soon, id }, tokens, client) {
     soon();
   }
 
-  /** The hole in a topic that the application has not seen yet. @param {string} topic */
+  /** Returns the hole in a topic, if the application has not seen it yet. @param {string} topic */
   function unseenHole(topic) {
     const hole = holes.get(topic);
     if (hole && !hole.seen && clock() < hole.until) return hole;
@@ -108,21 +108,21 @@ export function newPublishing(patience, { due, soon, id }, tokens, client) {
   function prepare(topic, data, options, done, group) {
     if (closed || (group && group.login !== login)) throw failure({ code: closed ? "closed" : "signed_out", topic }, "not_placed");
     const message = { ...toFrame(topic, data, options), access: tokens.access(topic), since: clock(), done, group };
-    // It may be refused before `push` handles this.
+    // The message may be refused before `push` attaches a handler.
     message.loading?.catch(() => {});
     return message;
   }
 
-  /** Moves waiting messages to the outbox, and fails those that have no chance any more. */
+  /** Moves waiting messages to the outbox, and fails those that are blocked or have timed out. */
   function admit() {
     for (const message of waiting) {
       const { topic } = message.frame, hole = unseenHole(topic), cause = hole?.error ?? message.group?.stopped(topic);
-      // The wait for room counts as time without a node only while nothing is acked.
+      // The wait for space counts toward the timeout only while nothing is acked.
       const since = Math.max(message.since, lastAck);
       if (hole) hole.seen = true;
       if (cause) message.done(earlierFailed(topic, cause), "other");
       else if (outbox.rows.size < MAX_BULK) push(message, since);
-      else if (due(since + patience) && due(since + patience + outbox.longestAsked())) message.done(failure(timeoutReason(), "not_placed"), "timeout");
+      else if (due(since + timeout) && due(since + timeout + outbox.longestThrottle())) message.done(failure(timeoutReason(), "not_placed"), "timeout");
       else return;
       waiting.delete(message);
       message.queued?.();
@@ -149,10 +149,10 @@ export function newPublishing(patience, { due, soon, id }, tokens, client) {
   return {
     size: () => outbox.rows.size + waiting.size,
     topics: outbox.topics,
-    /** When the oldest message in flight left. */
+    /** Returns when the oldest message in flight was sent. */
     oldestSent: () => outbox.sent()[0]?.at ?? Infinity,
-    /** Whether nothing has been acked for half the timeout. */
-    stalled: () => clock() - lastAck >= patience / 2,
+    /** Returns whether nothing has been acked for half the timeout. */
+    stalled: () => clock() - lastAck >= timeout / 2,
     login: () => login,
 
     /** @param {string} topic @param {unknown} data @param {Draft} [options] @returns {Promise<Ack>} */
@@ -164,7 +164,7 @@ export function newPublishing(patience, { due, soon, id }, tokens, client) {
       const done = (result, hole) => {
         if (!(result instanceof Error)) return settle.resolve(result);
         if (hole) {
-          promise.hole = holes.get(topic) ?? { error: result, until: clock() + HOLE_TIME };
+          promise.hole = holes.get(topic) ?? { error: result, until: clock() + HOLE_TTL };
           promise.hole.seen ||= promise.observed;
           holes.set(topic, promise.hole);
           if (holes.size > MAX_HOLES) holes.delete(/** @type {string} */ (holes.keys().next().value));
@@ -183,7 +183,7 @@ export function newPublishing(patience, { due, soon, id }, tokens, client) {
     },
 
     /**
-     * Queues a message of a group. It resolves once the message has found room or has failed.
+     * Queues a message of a group. Resolves once the message has entered the outbox or has failed.
      * @param {Group} group @param {string} topic @param {unknown} data @param {Draft | undefined} options @param {Done} done @returns {Promise<void>}
      */
     enqueue: (group, topic, data, options, done) => new Promise((queued) => {
@@ -198,26 +198,26 @@ export function newPublishing(patience, { due, soon, id }, tokens, client) {
       }
     }),
 
-    /** Fails what has timed out, and fills the room. */
+    /** Fails the messages that have timed out, and admits waiting ones. */
     expire() {
       for (const row of outbox.expire(clock())) fail(row);
       admit();
-      // Ten looks a second cost less than knowing which message is next.
+      // Checking ten times a second is cheaper than computing the next deadline.
       if (outbox.rows.size) due(clock() + 100);
     },
 
     /** @param {Line} line @param {number} before Messages from this time on wait. */
     send: (line, before) => send(line, before, WINDOW_BYTES),
-    /** Sends as much as a request may have that outlives its page. @param {Line} line */
+    /** Sends as much as fits in a `keepalive` request, which outlives its page. @param {Line} line */
     sendLast: (line) => send(line, Infinity, 55e3),
 
-    /** Takes a frame if it is the response to a message. @param {any} frame */
-    hear(frame) {
+    /** Handles a frame if it is the response to a message, and returns whether it was. @param {any} frame */
+    handleFrame(frame) {
       /** @type {Message | undefined} */
       const message = outbox.rows.get(frame.id)?.message;
       if (!message) return false;
       const isFinal = (/** @type {End} */ why) => tokens.isFinal(message.access, /** @type {any} */ (message.token), why);
-      const row = outbox.answer(frame.id, frame.type === "ack" ? undefined : frame, clock(), chance(), isFinal);
+      const row = outbox.answer(frame.id, frame.type === "ack" ? undefined : frame, clock(), randomInt(), isFinal);
       if (row?.why) fail(row);
       else if (row) {
         const { topic, position, reached, duplicate } = frame, ack = { topic, position, reached, duplicate };
@@ -228,7 +228,7 @@ export function newPublishing(patience, { due, soon, id }, tokens, client) {
       return true;
     },
 
-    /** The connection is gone. @param {End} end */
+    /** Handles the loss of the connection. @param {End} end */
     broken(end) {
       for (const row of outbox.broken(clock(), end)) fail(row);
     },
@@ -238,7 +238,10 @@ export function newPublishing(patience, { due, soon, id }, tokens, client) {
       closed = true;
     },
 
-    /** Fails all messages, and the later ones of existing groups: the client has ended, or the user has logged out. @param {End} why */
+    /**
+     * Fails all messages, including later ones of existing groups, because the client has ended or the user has logged out.
+     * @param {End} why
+     */
     failAll(why) {
       login++;
       for (const row of [...outbox.rows.values()]) fail({ ...outbox.end(row), unknown: row.unknown || row.out, hole: undefined }, why);

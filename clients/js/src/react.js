@@ -1,18 +1,18 @@
 "use client";
-// Topics in React. Rendering only reads: what connects, subscribes or is shared begins in effects, so nothing happens on
-// a server, and what is rendered and thrown away leaves nothing behind.
+// React hooks. Rendering only reads: connecting, subscribing and sharing start in effects, so nothing happens during server-side
+// rendering, and a discarded render leaks nothing.
 
 import { createContext, createElement, useCallback, useContext, useEffect, useInsertionEffect, useMemo, useRef, useSyncExternalStore } from "react";
 import { feed, later, LINGER } from "./feed.js";
-import { foldStore, presenceStore, NOBODY } from "./stores.js";
+import { foldStore, presenceStore, NO_MEMBERS } from "./stores.js";
 
 /** @typedef {import("../types/index.js").Fanfare} Fanfare */
 /** @typedef {import("../types/index.js").Status} Status */
 /** @typedef {import("../types/feed.js").Feed} Feed */
 /** @typedef {import("../types/feed.js").View} View */
 
-/** How long trouble lasts before it shows. */
-const PATIENCE = 3000;
+/** How long a connection problem must last before `useStatus` reports it. */
+const PROBLEM_DELAY = 3000;
 
 const Client = createContext(/** @type {Fanfare | null} */ (null));
 
@@ -26,11 +26,11 @@ export function useFanfare() {
   return client;
 }
 
-/** The lists that components use now, of each client. @type {WeakMap<Fanfare, Map<string, { list: Feed, users: number }>>} */
+/** The feeds that components currently use, by client. @type {WeakMap<Fanfare, Map<string, { list: Feed, users: number }>>} */
 const shared = new WeakMap();
 
 /** @type {View} */
-const NOTHING = {
+const EMPTY_VIEW = {
   rows: [],
   state: "loading",
   more: false,
@@ -41,18 +41,21 @@ const NOTHING = {
   },
 };
 
-/** A store for one component. @param {Fanfare} client @param {string} topic @param {import("../types/feed.js").FeedOptions} [options] */
+/**
+ * Creates the store of one component.
+ * @param {Fanfare} client @param {string} topic @param {import("../types/feed.js").FeedOptions} [options]
+ */
 function listOf(client, topic, options) {
   const lists = shared.get(client) ?? new Map();
   shared.set(client, lists);
-  const name = `${options?.last ?? ""} ${options?.most ?? ""} ${topic}`;
+  const name = `${options?.last ?? ""} ${options?.maxRows ?? options?.most ?? ""} ${topic}`;
   const fresh = feed(client, topic, options);
   const start = fresh.get();
   /** @type {Feed} */
   let list = lists.get(name)?.list ?? fresh;
   return {
     get: () => list.get(),
-    /** What the server rendered, too. */
+    /** The initial view, which matches what the server rendered. */
     start: () => start,
     /** @param {() => void} fn */
     subscribe(fn) {
@@ -70,13 +73,13 @@ function listOf(client, topic, options) {
   };
 }
 
-const none = { get: () => NOTHING, start: () => NOTHING, subscribe: () => () => {} };
+const none = { get: () => EMPTY_VIEW, start: () => EMPTY_VIEW, subscribe: () => () => {} };
 
 /** @type {typeof import("../types/react.js").useTopic} */
 export function useTopic(topic, options) {
   const client = useFanfare();
-  // A new `initial` is only another way to say the same.
-  const list = useMemo(() => (topic ? listOf(client, topic, options) : none), [client, topic, options?.last, options?.most]);
+  // A new `initial` describes the same topic, so it is not a dependency.
+  const list = useMemo(() => (topic ? listOf(client, topic, options) : none), [client, topic, options?.last, options?.maxRows ?? options?.most]);
   return useSyncExternalStore(list.subscribe, list.get, list.start);
 }
 
@@ -98,21 +101,21 @@ export function useFold(topic, fold, start, { from = "first", onError } = {}) {
   return useSyncExternalStore(result.subscribe, result.get, result.start);
 }
 
-const nobody = () => NOBODY;
+const noMembers = () => NO_MEMBERS;
 
 /** @type {typeof import("../types/react.js").usePresence} */
 export function usePresence(topic, { join: me = false } = {}) {
   const client = useFanfare();
   const list = useMemo(() => (topic ? presenceStore(client, topic) : undefined), [client, topic]);
-  const { member, guest, data } = typeof me === "object" ? me : /** @type {import("../types/presence.js").Me} */ ({});
+  const { member, guest, data } = typeof me === "object" ? me : /** @type {import("../types/presence.js").JoinOptions} */ ({});
   const who = me ? JSON.stringify([member, Boolean(guest)]) : "";
-  // A new object with the same content is no news.
+  // Comparing the JSON ignores a new object with the same content.
   const text = JSON.stringify(data);
 
   useEffect(() => (who ? list?.join(who, { member, guest, data }) : undefined), [list, who]);
   useEffect(() => list?.update(data), [text]);
 
-  return useSyncExternalStore(list?.subscribe ?? none.subscribe, list?.get ?? nobody, nobody);
+  return useSyncExternalStore(list?.subscribe ?? none.subscribe, list?.get ?? noMembers, noMembers);
 }
 
 /** @type {typeof import("../types/react.js").usePublish} */
@@ -125,7 +128,7 @@ export function usePublish() {
 const IDLE = { state: "idle", since: 0 };
 
 /** @param {Fanfare} client */
-function calmStatus(client) {
+function debouncedStatus(client) {
   let shown = IDLE;
   return {
     get: () => shown,
@@ -141,7 +144,7 @@ function calmStatus(client) {
       const stop = client.watch(({ state }) => {
         const trouble = state === "connecting" || state === "checking";
         if (trouble && !["connecting", "checking"].includes(shown.state)) {
-          timer ??= later(show, PATIENCE);
+          timer ??= later(show, PROBLEM_DELAY);
           return;
         }
         clearTimeout(timer);
@@ -158,6 +161,6 @@ function calmStatus(client) {
 /** @type {typeof import("../types/react.js").useStatus} */
 export function useStatus() {
   const client = useFanfare();
-  const status = useMemo(() => calmStatus(client), [client]);
+  const status = useMemo(() => debouncedStatus(client), [client]);
   return useSyncExternalStore(status.subscribe, status.get, () => IDLE);
 }

@@ -1,43 +1,43 @@
-// Requests that read once, from any node: pages of messages, and member lists.
+// One-off read requests to any node: pages of messages, and member lists.
 
-import { asked, backOff, needsToken } from "./course.js";
+import { backOff, needsToken, retryAfter } from "./course.js";
 import { failure } from "./failure.js";
 import { tooLong } from "./groups.js";
-import { above, minPosition, place } from "./position.js";
+import { above, minPosition, positionAfter } from "./position.js";
 import { ending, request } from "./request.js";
-import { show } from "./topic.js";
-import { chance, clock } from "./wake.js";
+import { toPublicItem } from "./topic.js";
+import { randomInt, clock } from "./wake.js";
 
 /**
  * @typedef {import("./course.js").End} End @typedef {ReturnType<typeof newReading>} Reading
  *
- * `deadline`: when to give up; `wanted`: whether the result is still needed.
+ * `deadline` is when to give up, and `wanted` returns whether the result is still needed.
  * @typedef {{ deadline?: number, wanted?(): boolean }} Limits
  */
 
-/** The bounds for the time of one attempt. */
-const MIN_ATTEMPT = 1e3, MAX_ATTEMPT = 15e3;
+/** The bounds of the timeout of one attempt. */
+const MIN_ATTEMPT_TIMEOUT = 1e3, MAX_ATTEMPT_TIMEOUT = 15e3;
 
 /**
- * @param {{ fetch: typeof fetch, patience: number }} settings
+ * @param {{ fetch: typeof fetch, timeout: number }} settings
  * @param {import("./scheduler.js").Scheduler} scheduler @param {import("./credentials.js").Tokens} tokens
  * @param {{ url(): string, rotate(): void }} nodes @param {() => End | undefined} ended Why the client cannot make requests.
  */
-export function newReading({ fetch: ask, patience }, { due, until }, tokens, nodes, ended) {
-  /** The requests under way, and when each makes its next attempt. @type {Set<{ topic: string, at: number }>} */
+export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, nodes, ended) {
+  /** The pending requests, and the time of each one's next attempt. @type {Set<{ topic: string, at: number }>} */
   const pending = new Set();
 
-  /** One attempt, which includes reading the body. @param {string} path @param {string} token @param {number} deadline */
+  /** Makes one attempt, including reading the body. @param {string} path @param {string} token @param {number} deadline */
   async function attempt(path, token, deadline) {
     const abort = new AbortController();
     /** @type {any} */
     let timer;
     // A replacement of `fetch` may ignore the signal.
-    const timeout = new Promise((_, reject) => {
-      timer = setTimeout(reject, Math.min(Math.max(deadline - clock(), MIN_ATTEMPT), MAX_ATTEMPT), { code: "unreachable", detail: "no node responded in time" });
+    const timedOut = new Promise((_, reject) => {
+      timer = setTimeout(reject, Math.min(Math.max(deadline - clock(), MIN_ATTEMPT_TIMEOUT), MAX_ATTEMPT_TIMEOUT), { code: "unreachable", detail: "no node responded in time" });
     });
     try {
-      return await Promise.race([timeout, request(ask, `${nodes.url()}/v1/${path}`, token, { signal: abort.signal }).then((response) => response.json())]);
+      return await Promise.race([timedOut, request(fetchFn, `${nodes.url()}/v1/${path}`, token, { signal: abort.signal }).then((response) => response.json())]);
     } catch (error) {
       abort.abort();
       throw ending(error);
@@ -47,17 +47,17 @@ export function newReading({ fetch: ask, patience }, { due, until }, tokens, nod
   }
 
   /**
-   * Asks about a topic until a node responds.
-   * @param {string} route @param {string} topic @param {(last?: End) => string} query It is given the last error. @param {Limits} [limits]
+   * Repeats a request about a topic until a node responds.
+   * @param {string} route @param {string} topic @param {(last?: End) => string} query Receives the last error. @param {Limits} [limits]
    */
-  async function get(route, topic, query, { deadline = clock() + patience, wanted = () => true } = {}) {
-    const me = { topic, at: 0 }, access = tokens.access(topic);
+  async function get(route, topic, query, { deadline = clock() + timeout, wanted = () => true } = {}) {
+    const entry = { topic, at: 0 }, access = tokens.access(topic);
     /** @type {import("./credentials.js").Token | undefined} */
     let token;
     /** @type {End | undefined} */
     let last;
-    const ready = () => (token = tokens.get()) && tokens.allows(access, token) && due(me.at);
-    pending.add(me);
+    const ready = () => (token = tokens.get()) && tokens.allows(access, token) && due(entry.at);
+    pending.add(entry);
     try {
       if (!nodes.url()) throw failure(ended() ?? {});
       for (let tries = 0; (await until(() => !wanted() || ready(), deadline)) && wanted() && token; ) {
@@ -70,7 +70,7 @@ export function newReading({ fetch: ask, patience }, { due, until }, tokens, nod
           last = error;
           if (tooLong(error) || tokens.isFinal(access, used, error)) throw failure({ ...error, topic });
           if (!needsToken(error)) {
-            me.at = clock() + (error.local ? 1e3 : backOff(tries++, chance()) + asked(error));
+            entry.at = clock() + (error.local ? 1e3 : backOff(tries++, randomInt()) + retryAfter(error));
             nodes.rotate();
           }
           if (clock() >= deadline) break;
@@ -79,19 +79,19 @@ export function newReading({ fetch: ask, patience }, { due, until }, tokens, nod
       const error = failure(ended() ?? tokens.explain(last) ?? { code: "token_failed" });
       throw Object.assign(error, { topic });
     } finally {
-      pending.delete(me);
+      pending.delete(entry);
     }
   }
 
   /**
-   * Reads messages that exist.
-   * @param {string} topic @param {string} from @param {number} limit @param {() => string | undefined} least The head must be at least here. @param {Limits} limits
+   * Reads a page of history.
+   * @param {string} topic @param {string} from @param {number} limit @param {() => string | undefined} minHead Returns the minimum head. @param {Limits} limits
    */
-  async function read(topic, from, limit, least, limits) {
+  async function read(topic, from, limit, minHead, limits) {
     /** @param {End} [last] */
     const query = (last) => {
-      const position = minPosition(least()), wait = last?.code === "not_ready" ? "&wait=1" : "";
-      // `wait` also holds back a page that is empty, so it is used only for a node that is behind.
+      const position = minPosition(minHead()), wait = last?.code === "not_ready" ? "&wait=1" : "";
+      // `wait` also delays an empty page, so it is used only for a node that is behind.
       return `from=${encodeURIComponent(from).replace("%3A", ":")}&limit=${limit}${position ? `&min_position=${position}${wait}` : ""}`;
     };
     const body = await get("poll", topic, query, limits);
@@ -104,14 +104,14 @@ export function newReading({ fetch: ask, patience }, { due, until }, tokens, nod
     read,
     topics: () => [...pending].map(({ topic }) => topic),
 
-    /** Ends the back-off. */
-    hurry() {
+    /** Skips the remaining backoff. */
+    resetBackoff() {
       for (const one of pending) one.at = 0;
     },
 
     /** @type {import("../types/index.js").Fanfare["page"]} */
     async page(topic, { last = 50, before, atLeast } = {}) {
-      // Before 7-300 are 50 from 7-249 on; before 7-30 only 29.
+      // For example, the 50 messages before 7-300 follow 7-249, but there are only 29 before 7-30.
       const [epoch, offset] = (before ?? "0-0").split("-"), start = Number(offset) - last - 1;
       const limit = before && start < 0 ? last + start || 1 : last;
       let from = before ? `${epoch}-${Math.max(start, 0)}` : `last:${last}`, response;
@@ -120,10 +120,10 @@ export function newReading({ fetch: ask, patience }, { due, until }, tokens, nod
       do {
         response = await read(topic, from, limit - items.length, () => atLeast, {});
         items.push(...response.items);
-        from = place(items.at(-1) ?? {});
+        from = positionAfter(items.at(-1) ?? {});
       } while (response.more && items.length < limit);
       return {
-        items: items.filter((item) => !before || above(before, place(item))).map((item) => show(item, true)),
+        items: items.filter((item) => !before || above(before, positionAfter(item))).map((item) => toPublicItem(item, true)),
         head: response.head,
         more: items.length >= last && !/-1$/.test(items[0].position) && !items.some(({ reason }) => /trimmed|epoch_changed/.test(reason)),
       };

@@ -1,13 +1,13 @@
-// Runs the client's `turn` after each event, and at the next time that matters.
+// Runs the client's `turn` after each event, and at the next deadline.
 
 import { clock } from "./wake.js";
 
 /** @typedef {ReturnType<typeof newScheduler>} Scheduler */
 
-/** A busy client looks at the clock this often, because timers may stand still while the machine sleeps. */
-const TICK = 1e3;
-/** A timer that is later than this means that the machine has slept. */
-const SLEEP = 3e3;
+/** A busy client checks the clock at this interval, because timers may stop while the machine sleeps. */
+const TICK_INTERVAL = 1e3;
+/** A timer that fires this late means that the machine has slept. */
+const SLEEP_THRESHOLD = 3e3;
 
 /**
  * @param {{ turn(slept: boolean): boolean, after(): void, onError(error: unknown): void }} client
@@ -18,9 +18,9 @@ export function newScheduler({ turn, after, onError }) {
   const waiters = new Set();
   /** @type {any} */
   let timer;
-  let planned = false, stopped = false, next = Infinity, expected = Infinity, ids = 0;
+  let scheduled = false, stopped = false, next = Infinity, expected = Infinity, ids = 0;
 
-  /** Whether the time has come. If not, there will be a turn when it has. @param {number} time */
+  /** Returns whether the time has come. If not, it schedules a turn for that time. @param {number} time */
   function due(time) {
     if (time <= clock()) return true;
     next = Math.min(next, time);
@@ -28,17 +28,17 @@ export function newScheduler({ turn, after, onError }) {
   }
 
   function soon() {
-    if (!planned) queueMicrotask(run);
-    planned = true;
+    if (!scheduled) queueMicrotask(run);
+    scheduled = true;
   }
 
   function run() {
-    planned = false;
+    scheduled = false;
     clearTimeout(timer);
     if (stopped) return;
     next = Infinity;
     try {
-      const busy = turn(clock() - expected > SLEEP);
+      const busy = turn(clock() - expected > SLEEP_THRESHOLD);
       for (const waiter of waiters) {
         const passed = Boolean(waiter.test());
         if (!passed && !due(waiter.deadline)) continue;
@@ -47,11 +47,11 @@ export function newScheduler({ turn, after, onError }) {
       }
       after();
       const active = busy || waiters.size > 0, now = clock();
-      expected = active ? Math.min(next, now + TICK) : Infinity;
+      expected = active ? Math.min(next, now + TICK_INTERVAL) : Infinity;
       next = Math.min(next, expected);
       if (stopped || next === Infinity) return;
       timer = setTimeout(run, Math.min(Math.ceil(next - now), 1e9));
-      // A Node process does not wait for an idle client.
+      // An idle client must not keep a Node process alive.
       if (!active) timer.unref?.();
     } catch (error) {
       onError(error);
@@ -61,11 +61,12 @@ export function newScheduler({ turn, after, onError }) {
   return {
     due,
     soon,
-    /** A new id for a frame. */
+    /** Returns a new frame id. */
     id: () => ++ids,
 
     /**
-     * Waits until `test` passes, which is checked now and at each turn. False after the deadline, or once the client has ended.
+     * Waits until `test` passes, which is checked now and at each turn. Resolves to false after the deadline, or once the client
+     * has ended.
      * @param {() => unknown} test @returns {Promise<boolean>}
      */
     until: (test, deadline = Infinity) => new Promise((resolve) => {

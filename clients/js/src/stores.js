@@ -1,13 +1,13 @@
-// The stores behind `useFold` and `usePresence`. They know nothing of React, and do nothing until they have a listener.
+// The stores behind `useFold` and `usePresence`. They do not depend on React, and do nothing until they have a listener.
 
 import { needsNewToken, newReader } from "./access.js";
 import { guard } from "./failure.js";
-import { gathered, later, LINGER } from "./feed.js";
+import { coalesced, later, LINGER } from "./feed.js";
 import { join, members } from "./presence.js";
 
 /**
  * @typedef {import("../types/index.js").Fanfare} Fanfare @typedef {import("../types/index.js").Failure} Failure
- * @typedef {import("../types/presence.js").Me} Me @typedef {import("../types/react.js").PresenceView} PresenceView
+ * @typedef {import("../types/presence.js").JoinOptions} JoinOptions @typedef {import("../types/react.js").PresenceView} PresenceView
  */
 
 /** Runs a reader while a store has its one listener, and for a moment after that. @param {{ start(): void, stop(): void }} reader */
@@ -20,7 +20,7 @@ function listening(reader) {
     /** @param {() => void} fn */
     subscribe(fn) {
       clearTimeout(closing);
-      notify = gathered(fn);
+      notify = coalesced(fn);
       reader.start();
       return () => {
         notify = () => {};
@@ -62,7 +62,7 @@ export function foldStore(client, topic, from, fold, start, onError) {
         refused = true;
         return void guard(() => onError?.(error));
       }
-      // The node is of a release that does not know `first`.
+      // The node is from a release that does not support `first`.
       from = "earliest";
       reader.start();
     },
@@ -84,21 +84,21 @@ export function foldStore(client, topic, from, fold, start, onError) {
 }
 
 /** @type {PresenceView} */
-export const NOBODY = { members: [], count: 0, guests: 0, settling: false, partial: false, state: "loading" };
+export const NO_MEMBERS = { members: [], count: 0, guests: 0, settling: false, partial: false, state: "loading" };
 
-/** Joins whose component is gone, of each client. @type {WeakMap<Fanfare, Set<{ topic: string, who: string, leave(): void }>>} */
+/** The joins of unmounted components, by client. @type {WeakMap<Fanfare, Set<{ topic: string, who: string, leave(): void }>>} */
 const lingering = new WeakMap();
 
 /**
- * A join that is repeated with each new token after a refusal or a logout.
- * @param {Fanfare} client @param {string} topic @param {Me} me @param {(error?: Failure) => void} report
+ * Creates a join that is retried with each new token after a refusal or a logout.
+ * @param {Fanfare} client @param {string} topic @param {JoinOptions} me @param {(error?: Failure) => void} report
  */
 function membership(client, topic, { member, guest, data }, report) {
   /** @type {import("../types/presence.js").Membership | undefined} */
   let current;
   /** @type {(() => void) | undefined} */
   let cancelRetry;
-  /** The user who has logged out, for as long as `member` or `data` is theirs. @type {{ user?: string } | undefined} */
+  /** The user who has logged out, for as long as `member` or `data` belongs to that user. @type {{ user?: string } | undefined} */
   let previous;
   let user = client._user?.();
   const stopWatching = client._onSignOut?.(() => (previous ??= { user }));
@@ -141,7 +141,7 @@ function membership(client, topic, { member, guest, data }, report) {
       const handle = current;
       handle?.update(data).then(() => current === handle && report(), (error) => current === handle && report(error));
     },
-    /** Stops reporting and retrying. The result leaves the topic. */
+    /** Stops reporting and retrying. Returns a function that leaves the topic. */
     release() {
       const handle = current;
       current = undefined;
@@ -152,9 +152,9 @@ function membership(client, topic, { member, guest, data }, report) {
   };
 }
 
-/** The members of a topic, and this client's join. @param {Fanfare} client @param {string} topic */
+/** Creates the store for the members of a topic and this client's join. @param {Fanfare} client @param {string} topic */
 export function presenceStore(client, topic) {
-  let [list, view] = [NOBODY, NOBODY];
+  let [list, view] = [NO_MEMBERS, NO_MEMBERS];
   /** @type {Failure | undefined} */
   let joinError;
   /** @type {ReturnType<typeof membership> | undefined} */
@@ -176,8 +176,8 @@ export function presenceStore(client, topic) {
   const reader = newReader(client, topic, {
     open: () => members(client, topic, ({ joined, updated, left, ...here }) => show({ ...here, state: "live" })),
     ready: () => {},
-    failed: (error) => show({ ...NOBODY, state: "failed", error }),
-    hide: () => list.state === "live" && show(NOBODY),
+    failed: (error) => show({ ...NO_MEMBERS, state: "failed", error }),
+    hide: () => list.state === "live" && show(NO_MEMBERS),
     discard: () => {},
   });
   const { changed, subscribe } = listening(reader);
@@ -188,11 +188,11 @@ export function presenceStore(client, topic) {
       return view;
     },
     subscribe,
-    /** Joins until the result is called, and for a moment after that. @param {string} who @param {Me} me */
+    /** Joins until the returned function is called, and for a moment after that. @param {string} who @param {JoinOptions} me */
     join(who, me) {
       const gone = lingering.get(client) ?? new Set();
       lingering.set(client, gone);
-      // A connection is in a topic as one member only.
+      // A connection can be in a topic under only one member id.
       for (const old of gone) if (old.topic === topic && old.who !== who) old.leave();
       report();
       const joined = membership(client, topic, me, report);

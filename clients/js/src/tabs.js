@@ -1,6 +1,6 @@
-// One connection for all tabs of a browser. The tab that holds a Web Lock has it, and hands frames to and fro over a
-// BroadcastChannel. To each client this is a connection like any other: if the tab with the lock goes, the others are
-// cut, come back, and one of them connects. Nothing here repeats or resumes; that is the client's work.
+// One connection for all tabs of a browser. The tab that holds a Web Lock is the leader: it owns the connection and relays frames
+// over a BroadcastChannel. To each client this is an ordinary connection. If the leader closes, the others are disconnected and
+// reconnect, and one of them becomes the leader. Retrying and resuming are left to the client.
 //
 // A connection has one token, so tabs share it only if they have the same cluster, user and permissions.
 
@@ -13,15 +13,18 @@ import { ending, request } from "./request.js";
 
 /** @typedef {import("../types/index.js").Open} Open @typedef {Parameters<Open>[0]} To @typedef {Record<string, any>} Json */
 
-/** How long a tab with the lock may take to say that it is there. Then it hangs, and another one takes the lock. */
-const PATIENCE = 2000;
+/** How long the leader may take to respond. After that it counts as frozen, and another tab steals the lock. */
+const LEADER_TIMEOUT = 2000;
 /** How long a tab keeps the lock when no client is left. */
 const LINGER = 5000;
 /** How long a request for older messages may take. */
 const READ_TIMEOUT = 15_000;
 const RIGHTS = ["subscribe", "publish", "history", "presence", "admin", "member_data"];
 
-/** The permissions in a token, as text to compare. The name of their claim is a setting of the nodes. @param {string} [token] */
+/**
+ * Returns the permissions in a token as a comparable string. The name of their claim is configurable, so all claims are searched.
+ * @param {string} [token]
+ */
 function permissions(token = "") {
   /** @type {unknown[]} */
   const found = [];
@@ -36,7 +39,10 @@ function permissions(token = "") {
   return found.sort().join();
 }
 
-/** A frame or an end that can be sent to another tab, which the cause of an error may not be. @param {Json} frame @returns {Json} */
+/**
+ * Makes a frame or an `End` safe to post to another tab. The cause of an error may not be cloneable.
+ * @param {Json} frame @returns {Json}
+ */
 const cloneable = (frame) => (frame.cause ? { ...frame, cause: String(frame.cause.message ?? frame.cause) } : frame);
 
 /** @type {typeof import("../types/tabs.js").tabs} */
@@ -64,25 +70,28 @@ export function tabs(user) {
 }
 
 /**
- * The connection as one client sees it.
+ * Creates one client's view of the shared connection.
  * @param {Open} open @param {To} to @param {string} name @param {() => void} stopSharing From then on the client connects by itself.
  */
 function member(open, to, name, stopSharing) {
   const [me, channel, gone] = [newKey(), new BroadcastChannel(name), new AbortController()];
-  /** Frames that wait for the tab with the connection. @type {Json[] | undefined} */
+  /** Frames that wait for a leader. @type {Json[] | undefined} */
   let waiting = [];
-  /** Topics asked for, and what comes while older messages are read. @type {Map<string, { id: number, late?: Json[] }>} */
+  /**
+   * The subscribed topics, and the items that arrive while older messages are being read.
+   * @type {Map<string, { id: number, late?: Json[] }>}
+   */
   const topics = new Map();
-  /** Who has the connection. @type {string | undefined} */
+  /** The id of the leader. @type {string | undefined} */
   let leader;
   /** @type {string | undefined} */
   let token;
   let moving = false;
-  const tell = (/** @type {Json} */ said) => gone.signal.aborted || channel.postMessage({ from: me, hub: leader, ...said });
+  const post = (/** @type {Json} */ message) => gone.signal.aborted || channel.postMessage({ from: me, hub: leader, ...message });
 
   const close = () => {
     if (gone.signal.aborted) return;
-    tell({ leaves: true });
+    post({ leaves: true });
     gone.abort();
     channel.close();
   };
@@ -91,21 +100,21 @@ function member(open, to, name, stopSharing) {
     close();
     to.onEnd(why);
   };
-  /** Makes the client connect again. It may be sending right now, so it is told afterwards. @param {string} detail */
+  /** Makes the client reconnect. It may be sending right now, so it is notified in a microtask. @param {string} detail */
   const move = (detail) => {
     moving = true;
     queueMicrotask(() => end({ code: "cut", moved: true, detail }));
   };
 
-  /** Hands over what is for this client. @param {Json} frame */
-  function hear(frame) {
+  /** Passes on the parts of a frame that concern this client. @param {Json} frame */
+  function handleFrame(frame) {
     if (frame.code === "limit_exceeded") {
       // The topics of all tabs count toward the limits of the connection.
       stopSharing();
       return move("the shared connection is full");
     }
     if (frame.type !== "items") {
-      // The error of a draft names its topic, too, which goes on.
+      // A publish error also names its topic, but does not end the subscription.
       for (const [topic, { id }] of topics) {
         if (frame.type === "unsubscribed" ? frame.topic === topic : frame.type === "error" && frame.id === id) topics.delete(topic);
       }
@@ -116,7 +125,7 @@ function member(open, to, name, stopSharing) {
       topic?.late?.push(item);
       return topic && !topic.late;
     });
-    // Even if nothing is left, the line lives.
+    // Even if no item is left, the frame shows that the connection is alive.
     to.onFrame(items.length ? { type: "items", items } : { type: "heartbeat" });
   }
 
@@ -137,7 +146,10 @@ function member(open, to, name, stopSharing) {
     }
   }
 
-  /** Others have this topic already: what is older than their position is read apart. @param {Json} asked @param {string} position */
+  /**
+   * Subscribes to a topic that other tabs already have. Messages before their position are read separately.
+   * @param {Json} asked @param {string} position
+   */
   async function join({ id, topic, from }, position) {
     const mine = /** @type {{ id: number, late?: Json[] }} */ ({ id, late: [] });
     topics.set(topic, mine);
@@ -158,37 +170,37 @@ function member(open, to, name, stopSharing) {
     } catch (error) {
       if (gone.signal.aborted || topics.get(topic) !== mine) return;
       topics.delete(topic);
-      tell({ frame: { type: "unsubscribe", topic } });
+      post({ frame: { type: "unsubscribe", topic } });
       to.onFrame({ advice: "retry_later", ...ending(error), type: "error", id });
     }
   }
 
-  channel.onmessage = ({ data: { hub, to: whom, here, over, refused, join: asked, position, frame } }) => {
-    if (whom && whom !== me) return;
+  channel.onmessage = ({ data: { hub, to: recipient, here, over, refused, join: asked, position, frame } }) => {
+    if (recipient && recipient !== me) return;
     if (here && waiting) {
       leader = hub;
-      for (const one of waiting) tell({ frame: { ...one } });
+      for (const one of waiting) post({ frame: { ...one } });
       waiting = undefined;
       clearTimeout(timer);
     } else if (here && hub !== leader) end({ code: "cut", detail: "another tab has the connection now" });
     else if (hub !== leader || waiting) return;
-    // That another tab's token was refused says nothing about this one's.
+    // The refusal of another tab's token does not mean that this tab's token is invalid.
     else if (over) end(refused !== undefined && refused !== (token ?? "") ? { code: "cut", detail: "the token of another tab was refused" } : over);
     else if (asked) join(asked, position);
-    else if (frame) hear(frame);
+    else if (frame) handleFrame(frame);
   };
 
-  // As long as this lock is held, the tab lives.
+  // The leader detects that this tab has closed when this lock is released.
   navigator.locks.request(`${name} ${me}`, () => {
     if (gone.signal.aborted) return;
-    tell({ asks: true });
+    post({ asks: true });
     return new Promise((done) => gone.signal.addEventListener("abort", done));
   }).catch(() => {
     stopSharing();
     move("this page may not use Web Locks");
   });
   lead(open, to, name, { signal: gone.signal });
-  const timer = setTimeout(() => lead(open, to, name, { steal: true }), PATIENCE);
+  const timer = setTimeout(() => lead(open, to, name, { steal: true }), LEADER_TIMEOUT);
   gone.signal.addEventListener("abort", () => clearTimeout(timer));
 
   return {
@@ -199,57 +211,60 @@ function member(open, to, name, stopSharing) {
       if (frame.type === "subscribe") topics.set(frame.topic, { id: frame.id });
       if (frame.type === "unsubscribe") topics.delete(frame.topic);
       if (waiting) waiting.push(frame);
-      else tell({ frame: { ...frame } });
+      else post({ frame: { ...frame } });
     },
     close,
     move,
   };
 }
 
-/** Connects for all tabs once this one has the lock. @param {Open} open @param {To} to @param {string} name @param {LockOptions} how */
+/** Connects for all tabs once this one holds the lock. @param {Open} open @param {To} to @param {string} name @param {LockOptions} how */
 function lead(open, to, name, how) {
   /** @type {ReturnType<typeof hub> | undefined} */
   let mine;
   const held = navigator.locks.request(name, how, () => (mine = hub(open, to, name)).done);
-  // It was not needed any more, or another tab has taken it.
+  // The lock was no longer needed, or another tab has stolen it.
   held.catch(() => mine?.finish({ code: "cut" }));
 }
 
 /**
- * The connection of all tabs. Requests of several clients share it, so it gives them numbers of its own.
+ * Runs the leader's shared connection. It carries the requests of several clients, so it assigns its own frame ids.
  * @param {Open} open @param {To} to @param {string} name
  */
 function hub(open, to, name) {
   const [me, channel, over] = [newKey(), new BroadcastChannel(name), new AbortController()];
   /** @type {Set<string>} */
   const members = new Set();
-  /** Who waits for an answer, and under which number. @type {Map<number, { from: string, id: number }>} */
+  /** The tab and the original id of each request that awaits a response. @type {Map<number, { from: string, id: number }>} */
   const asked = new Map();
-  /** Of each topic: its `subscribe`, what each member asked, the position reached, and the head. @type {Map<string, { id: number, start: string, asked: Map<string, Json>, live: boolean, position?: string, head?: string }>} */
+  /**
+   * For each topic: the id of its `subscribe`, each member's request, the current position, and the head.
+   * @type {Map<string, { id: number, start: string, asked: Map<string, Json>, live: boolean, position?: string, head?: string }>}
+   */
   const topics = new Map();
   /** @type {ReturnType<Open> | undefined} */
   let wire;
   /** @type {Json | undefined} */
   let welcome;
   /** The token of the connection, until a node has accepted it. @type {string | undefined} */
-  let unproven;
-  /** Members that greeted before the node answered the first one. @type {[string, Json][]} */
+  let unverifiedToken;
+  /** Members that sent `hello` before the node responded to the first one. @type {[string, Json][]} */
   const early = [];
-  let [ids, met] = [0, 0];
+  let [ids, welcomedAt] = [0, 0];
   /** @type {any} */
   let timer;
   /** @type {(value?: unknown) => void} */
   let release = () => {};
   const done = new Promise((free) => (release = free));
-  // Outside a page, the clients are what a process waits for.
+  // Outside a page, only the clients should keep the process alive.
   /** @type {any} */ (channel).unref?.();
-  const tell = (/** @type {Json} */ said) => over.signal.aborted || channel.postMessage({ hub: me, ...said });
+  const post = (/** @type {Json} */ message) => over.signal.aborted || channel.postMessage({ hub: me, ...message });
 
-  const joins = sharedJoins({ id: () => (ids += 1), send: (frame) => wire?.send(frame), tell: (to, frame) => tell({ to, frame }) });
+  const joins = sharedJoins({ id: () => (ids += 1), send: (frame) => wire?.send(frame), post: (to, frame) => post({ to, frame }) });
 
   const finish = (/** @type {Json} */ why) => {
     if (over.signal.aborted) return;
-    tell({ over: cloneable(why), refused: advice(why) === "reauthenticate" ? unproven : undefined });
+    post({ over: cloneable(why), refused: advice(why) === "reauthenticate" ? unverifiedToken : undefined });
     over.abort();
     joins.close();
     wire?.close();
@@ -279,22 +294,22 @@ function hub(open, to, name) {
     linger();
   }
 
-  /** Answers a member whose topic is there already. @param {string} from @param {Json} frame */
+  /** Responds to a member whose topic is already subscribed. @param {string} from @param {Json} frame */
   function attach(from, frame) {
     const { id, topic, from: start = "latest" } = frame;
     const { position, head } = /** @type {{ position: string, head: string }} */ (topics.get(topic));
-    if (start !== "latest" && start !== position) return tell({ to: from, join: { id, topic, from: start }, position });
-    tell({ to: from, frame: { type: "subscribed", id, topic, answer: start === "latest" ? start : "recovered", ...(start === position && { from: start }), head } });
+    if (start !== "latest" && start !== position) return post({ to: from, join: { id, topic, from: start }, position });
+    post({ to: from, frame: { type: "subscribed", id, topic, answer: start === "latest" ? start : "recovered", ...(start === position && { from: start }), head } });
   }
 
   /** @param {string} from @param {Json} frame */
-  function hear(from, frame) {
+  function handleFrame(from, frame) {
     const { type, id, topic: name } = frame;
     const topic = topics.get(name);
     if (type === "hello" && wire) {
       if (!welcome) return early.push([from, frame]);
-      const left = welcome.expires_in_ms && { expires_in_ms: Math.max(0, welcome.expires_in_ms - (Date.now() - met)) };
-      return tell({ to: from, frame: { ...welcome, ...left, id } });
+      const left = welcome.expires_in_ms && { expires_in_ms: Math.max(0, welcome.expires_in_ms - (Date.now() - welcomedAt)) };
+      return post({ to: from, frame: { ...welcome, ...left, id } });
     }
     if (type === "join" || type === "leave") return joins.take(from, frame);
     if (type === "unsubscribe") return unsubscribe(from, name);
@@ -306,69 +321,69 @@ function hub(open, to, name) {
     if (type === "subscribe") {
       const mine = { id: ids, start: frame.from, asked: new Map([[from, frame]]), live: false, position: undefined };
       topics.set(name, mine);
-      // Whoever resumes reads `from` again.
+      // A transport reads `from` again when it resumes.
       return wire?.send({ ...frame, id: ids, get from() { return mine.position ?? frame.from; } });
     }
     asked.set(ids, { from, id });
-    const mine = { ...to, onFrame: spread, onEnd: finish };
+    const mine = { ...to, onFrame: distribute, onEnd: finish };
     // Over HTTP no node responds to a `refresh`: the next request shows whether the token is good.
-    if (!wire || (type === "refresh" && to.via !== "ws")) unproven = frame.token ?? "";
+    if (!wire || (type === "refresh" && to.via !== "ws")) unverifiedToken = frame.token ?? "";
     wire ??= withJoins(open(mine), mine, () => !topics.size);
     wire.send({ ...frame, id: ids });
   }
 
-  /** Hands on what the node says. @param {Json} said */
-  function spread(said) {
-    // Streams give their items one by one.
-    const frame = said.type === "message" || said.type === "gap" ? { type: "items", items: [said] } : cloneable(said);
+  /** Distributes a frame from the node to the tabs. @param {Json} message */
+  function distribute(message) {
+    // Event streams deliver their items one by one.
+    const frame = message.type === "message" || message.type === "gap" ? { type: "items", items: [message] } : cloneable(message);
     const { type, id, items = [] } = frame;
-    if (type !== "error" && type !== "refreshed") unproven = undefined;
+    if (type !== "error" && type !== "refreshed") unverifiedToken = undefined;
     if (type === "welcome") {
-      [welcome, met] = [frame, Date.now()];
-      for (const [from, hello] of early.splice(0)) hear(from, hello);
+      [welcome, welcomedAt] = [frame, Date.now()];
+      for (const [from, hello] of early.splice(0)) handleFrame(from, hello);
     }
-    if (joins.hear(frame)) return;
+    if (joins.handleFrame(frame)) return;
     const one = asked.get(id);
     asked.delete(id);
-    if (one) return tell({ to: one.from, frame: { ...frame, id: one.id } });
+    if (one) return post({ to: one.from, frame: { ...frame, id: one.id } });
     const [name, topic] = [...topics].find(([name, topic]) => (id ? topic.id === id : name === frame.topic)) ?? [];
     if (topic && name && type === "subscribed" && !topic.live) {
       topic.live = true;
       topic.position = frame.from ?? frame.head;
       topic.head = frame.head;
       for (const [from, wanted] of topic.asked) {
-        if (wanted.from === topic.start) tell({ to: from, frame: { ...frame, id: wanted.id } });
+        if (wanted.from === topic.start) post({ to: from, frame: { ...frame, id: wanted.id } });
         else attach(from, wanted);
       }
     } else if (topic && name && (type === "error" || type === "unsubscribed")) {
       topics.delete(name);
-      for (const [from, wanted] of topic.asked) tell({ to: from, frame: { ...frame, ...(type === "error" && { id: wanted.id }) } });
+      for (const [from, wanted] of topic.asked) post({ to: from, frame: { ...frame, ...(type === "error" && { id: wanted.id }) } });
     } else if (type === "subscribed") {
-      // A stream that began anew. Whoever asked whether the connection lives has an answer.
-      tell({ frame: { type: "heartbeat" } });
+      // A stream was reopened. The heartbeat serves as the response to any pending ping.
+      post({ frame: { type: "heartbeat" } });
     } else if (type === "items" || !id) {
       for (const item of items) {
         const topic = topics.get(item.topic);
-        // Else they belong to a subscription that was given up just before.
+        // Otherwise the items belong to a subscription that has just been cancelled.
         if (!topic?.live) continue;
         topic.position = item.position ?? item.to;
         if (item.reason === "position_ahead" || above(item.position ?? item.to, /** @type {string} */ (topic.head))) topic.head = topic.position;
       }
-      tell({ frame });
+      post({ frame });
     }
   }
 
   channel.onmessage = ({ data: { from, hub, asks, leaves, frame } }) => {
     if (asks) {
       members.add(from);
-      tell({ to: from, here: true });
+      post({ to: from, here: true });
       navigator.locks.request(`${name} ${from}`, { signal: over.signal }, () => leave(from)).catch(() => {});
     } else if (hub !== me) return;
     else if (leaves) leave(from);
-    else if (frame) hear(from, frame);
+    else if (frame) handleFrame(from, frame);
   };
   globalThis.addEventListener?.("pagehide", () => finish({ code: "cut" }), { signal: over.signal });
-  tell({ here: true });
+  post({ here: true });
   linger();
   return { done, finish };
 }

@@ -1,15 +1,15 @@
-// A node in memory for the tests of applications. It speaks the protocol (docs/protocol.md), with real positions,
-// keys and gaps, and refuses what a real node refuses.
+// An in-memory node for application tests. It implements the protocol (docs/protocol.md) with real positions, idempotency keys
+// and gaps, and refuses what a real node refuses.
 
 import { isBinary } from "./content.js";
 import { fetchFrom } from "./testing/http.js";
 import { Node } from "./testing/node.js";
-import { Seats } from "./testing/room.js";
+import { Memberships } from "./testing/room.js";
 import { socketTo } from "./testing/socket.js";
 
 /** @typedef {Record<string, any>} Json */
 
-/** A message as an application receives it. @param {Json} message @returns {any} */
+/** Converts a message to the form that an application receives. @param {Json} message @returns {any} */
 function sent({ data_base64: raw, ...message }) {
   return raw === undefined ? structuredClone(message) : { ...message, data: Uint8Array.from(atob(raw), (one) => one.charCodeAt(0)) };
 }
@@ -32,9 +32,9 @@ export function fakeServer({ keep = 1000, auth } = {}) {
     },
     messages: (topic) => node.log(topic).kept.map(sent),
     join(topic, me = {}) {
-      const seats = new Seats(node);
-      seats.join({ ...me, topic });
-      return { update: (data) => void seats.join({ ...me, topic, data }), leave: () => seats.leave(topic) };
+      const memberships = new Memberships(node);
+      memberships.join({ ...me, topic });
+      return { update: (data) => void memberships.join({ ...me, topic, data }), leave: () => memberships.leave(topic) };
     },
     members: (topic) => structuredClone(node.room(topic).list()),
     expire: () => node.rooms.forEach((room) => room.expire()),

@@ -1,5 +1,5 @@
-// Tokens for the users of an application, signed by its backend (docs/security.md). They are JSON Web Tokens with
-// HS256, made with Web Crypto, so this runs in Node, Deno, Bun and on edge platforms.
+// Signs tokens for an application's users in its backend (docs/security.md). They are JSON Web Tokens with HS256, signed with Web
+// Crypto, so this runs in Node, Deno, Bun and on edge platforms.
 
 /** @typedef {import("../types/token.js").Rights} Rights */
 
@@ -32,19 +32,19 @@ export function segment(text) {
 /** @param {unknown} secret */
 function secretText(secret) {
   if (typeof secret !== "string") throw new TypeError("the secret is missing: pass the text of the nodes' FANFARE_AUTH__SECRET");
-  // Nodes drop white space around a secret, such as the line feed at the end of a file.
+  // Nodes trim white space around a secret, such as the line feed at the end of a file.
   const text = secret.trim();
-  if (utf8.encode(text).length < 32) throw new RangeError("a secret has 32 bytes at least: `openssl rand -hex 32` makes one");
+  if (utf8.encode(text).length < 32) throw new RangeError("the secret must have at least 32 bytes: `openssl rand -hex 32` generates one");
   return text;
 }
 
 /**
- * The id of a user. Of `undefined` a token would be made that all users share.
+ * Validates the id of a user. `undefined` would otherwise produce a token that all users share.
  * @param {unknown} user
  */
 function named(user) {
-  if (!["string", "number", "bigint"].includes(typeof user) || user === "" || Number.isNaN(user)) throw new TypeError(`a user has an id that is a text or a number, not ${String(user) || '""'}`);
-  // Encoding would replace it, so different ids would become the same.
+  if (!["string", "number", "bigint"].includes(typeof user) || user === "" || Number.isNaN(user)) throw new TypeError(`a user has an id that is a string or a number, not ${String(user) || '""'}`);
+  // Encoding would replace a lone surrogate, so different ids would become the same.
   if (/\p{Cs}/u.test(String(user))) throw new RangeError("the id of a user is not valid Unicode: it has half of a surrogate pair");
   return String(user);
 }
@@ -58,7 +58,7 @@ function subject(user) {
 }
 
 /**
- * A text instead of a list is the usual mistake, and nodes would refuse the whole token for it.
+ * Validates the rights. A string instead of a list is the usual mistake, and nodes would refuse the whole token for it.
  * @param {Rights} rights
  */
 function checked(rights) {

@@ -1,22 +1,22 @@
-// A listener of a topic: its queue, and what it has processed.
+// A listener of a topic: its queue, and the position that it has processed.
 
 import { backOff } from "./course.js";
 import { defer, report } from "./failure.js";
 import { keeper } from "./keep.js";
-import { above, distance, place, receive, valid } from "./position.js";
-import { chance, clock, sleep } from "./wake.js";
+import { above, distance, positionAfter, receive, valid } from "./position.js";
+import { randomInt, clock, sleep } from "./wake.js";
 
 /**
  * @typedef {import("../types/index.js").Position} Position @typedef {import("../types/index.js").Start} Start
  * @typedef {ReturnType<typeof newListener>} Listener
  */
 
-/** An item as the application sees it. @param {any} item @param {boolean} backlog */
-export const show = ({ data_base64: raw, ...item }, backlog) =>
+/** Converts an item to the form that the application receives. @param {any} item @param {boolean} backlog */
+export const toPublicItem = ({ data_base64: raw, ...item }, backlog) =>
   item.type === "gap" ? item : { ...item, ...(raw !== undefined && { data: Uint8Array.from(atob(raw), (byte) => byte.charCodeAt(0)) }), backlog };
 
 /**
- * The part of a gap that concerns a listener, since the stream that it shares may be behind it.
+ * Returns the part of a gap that concerns a listener, because the shared stream may be behind that listener.
  * @param {{ base: Position, seen: Position }} listener @param {any} gap
  */
 function partOf({ base, seen }, gap) {
@@ -27,7 +27,7 @@ function partOf({ base, seen }, gap) {
 
 /**
  * @param {string} name @param {Start} start
- * @param {{ attach(me: any, from: string): void, leave(me: any): void, soon(): void }} client
+ * @param {{ attach(listener: any, from: string): void, leave(listener: any): void, soon(): void }} client
  */
 export function newListener(name, { from = "latest", keep, store }, { attach, leave, soon }) {
   const ready = defer();
@@ -36,7 +36,7 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
   let wake = () => {};
   /** Why it ended. @type {unknown} */
   let why;
-  /** The head when it began. @type {any} */
+  /** The head when the listener started. @type {any} */
   let firstHead;
   /** @type {Position | undefined} */
   let processed;
@@ -48,17 +48,17 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
   /** @param {Position} position */
   const mark = (position) => {
     processed = position;
-    if (kept) timer ||= setTimeout(me.save, 1e3);
+    if (kept) timer ||= setTimeout(listener.save, 1e3);
   };
 
   /** Calls the application's function until it returns a position, or the listener ends. @param {() => Promise<Position>} get */
   async function load(get) {
-    for (let tries = 0; !me.over; tries++) {
+    for (let tries = 0; !listener.over; tries++) {
       try {
         return await get();
       } catch (error) {
         report(error);
-        await sleep(backOff(tries, chance()));
+        await sleep(backOff(tries, randomInt()));
       }
     }
     return undefined;
@@ -70,84 +70,87 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
         const item = queue.shift();
         if (!item) {
           if (why) throw why;
-          if (me.over) return;
+          if (listener.over) return;
           await new Promise((go) => (wake = /** @type {any} */ (go)));
           continue;
         }
         soon();
-        yield show(item, !above(place(item), firstHead));
-        mark(place(item));
+        yield toPublicItem(item, !above(positionAfter(item), firstHead));
+        mark(positionAfter(item));
         if (item.type !== "gap" || typeof from !== "function") continue;
-        // A function that hangs must not keep a closed subscription from ending.
+        // A function that never returns must not keep a closed subscription from ending.
         const loaded = await Promise.race([load(from), ended.promise]);
         if (!valid(loaded)) continue;
-        const { seen } = me;
-        me.base = me.seen = loaded;
-        me.push(queue.splice(0));
-        if (above(seen, me.seen)) me.seen = seen;
+        const { seen } = listener;
+        listener.base = listener.seen = loaded;
+        listener.push(queue.splice(0));
+        if (above(seen, listener.seen)) listener.seen = seen;
       }
     } finally {
-      me.end();
+      listener.end();
     }
   }
   const items = read(), back = items.return.bind(items), ended = defer();
-  // While the next item is awaited, a generator would put off its end.
-  items.return = (value) => (me.end(), back(value));
+  // A generator would defer `return` until the awaited item arrives, so the listener is ended first.
+  items.return = (value) => (listener.end(), back(value));
 
-  const me = {
+  const listener = {
     name, items, ready,
-    /** Where it wants to begin, once that is known. */
+    /** The requested start, once it is known. */
     from: "",
-    /** Where it began. @type {Position | undefined} */
+    /** The actual start position. @type {Position | undefined} */
     start: undefined,
     /** The last position that was queued, or is part of what the application loaded. @type {Position} */
     seen: "0-0",
-    /** Up to here it does not depend on the shared stream: it began, loaded its data or caught up there. @type {Position} */
+    /**
+     * The position at which it started, loaded its data or caught up. Up to there, it does not depend on the shared stream.
+     * @type {Position}
+     */
     base: "0-0",
-    /** While it reads older messages: what the shared stream has brought meanwhile. @type {any[] | undefined} */
+    /** The items that the shared stream has delivered while this listener reads older messages. @type {any[] | undefined} */
     late: undefined,
     /** @type {import("./subscriptions.js").Topic | undefined} */
     topic: undefined,
-    /** When the application subscribed, and the number of token calls until then. */
-    asked: clock(),
+    /** When the application subscribed, and the number of calls of the token function until then. */
+    subscribedAt: clock(),
     after: 0,
     over: false,
-    /** How many items wait. */
+    /** Returns the number of queued items. */
     size: () => queue.length,
     save() {
       clearTimeout(timer);
       timer = 0;
       if (processed) kept?.save(processed);
     },
-    /** @param {any[]} items What was seen is left out. */
+    /** Queues items, and skips duplicates. @param {any[]} items */
     push(items) {
-      for (const given of me.over && !why ? [] : items) {
-        const item = given.type === "gap" ? partOf(me, given) : given, position = item && receive(me.seen, item);
+      for (const given of listener.over && !why ? [] : items) {
+        const item = given.type === "gap" ? partOf(listener, given) : given, position = item && receive(listener.seen, item);
         if (position) queue.push(item);
-        me.seen = position ?? me.seen;
-        if (item?.reason === "position_ahead") me.base = me.seen;
+        listener.seen = position ?? listener.seen;
+        if (item?.reason === "position_ahead") listener.base = listener.seen;
       }
       wake();
     },
-    /** A node has responded. @param {Position} start @param {Position} head */
+    /** Starts the listener once a node has responded. @param {Position} start @param {Position} head */
     begin(start, head) {
-      if (me.start || me.over) return;
-      me.start = me.base = me.seen = start;
+      if (listener.start || listener.over) return;
+      listener.start = listener.base = listener.seen = start;
       firstHead = head;
       mark(start);
-      ready.yes();
+      ready.resolve();
     },
     /** @param {unknown} [reason] */
     end(reason) {
-      if (me.over) return;
-      me.over = true;
+      if (listener.over) return;
+      listener.over = true;
       why = reason;
       if (!why) queue = [];
-      me.save();
-      leave(me);
-      if (why) ready.no(why);
-      ready.yes();
-      ended.yes();
+      listener.save();
+      leave(listener);
+      if (why) ready.reject(why);
+      ready.resolve();
+      ended.resolve();
       wake();
     },
   };
@@ -155,7 +158,7 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
   (async () => {
     if (keep) kept = keeper(keep, name, store);
     const start = (await kept?.load()) ?? (typeof from === "function" ? await load(from) : from);
-    if (!me.over) attach(me, start ?? "latest");
-  })().catch((error) => queueMicrotask(() => me.end(error)));
-  return me;
+    if (!listener.over) attach(listener, start ?? "latest");
+  })().catch((error) => queueMicrotask(() => listener.end(error)));
+  return listener;
 }

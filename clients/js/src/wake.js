@@ -1,22 +1,23 @@
-// Time, and what tells that the machine slept, the page was away, or the network changed.
+// The clock, and the events that signal a network change or a page that is shown or left.
 
 let skew = -Infinity;
 
-/** Milliseconds that never go back. One of the two clocks may stop while the machine sleeps. */
+/** Returns monotonic milliseconds that include sleep. It combines both clocks, because one may stop while the machine sleeps. */
 export function clock() {
   const steady = performance.now();
   skew = Math.max(skew, Date.now() - steady);
   return steady + skew;
 }
 
-/** An integer for `backOff`. */
-export const chance = () => Math.floor(Math.random() * 2 ** 53);
+/** Returns a random integer for `backOff`. */
+export const randomInt = () => Math.floor(Math.random() * 2 ** 53);
 
 /** @param {number} time */
 export const sleep = (time) => new Promise((done) => setTimeout(done, time));
 
 /**
- * Calls `back` when the network or the user returns, and `away` when the page goes. The result removes the listeners.
+ * Calls `back` when the network or the user returns, and `away` when the page is left. Returns a function that removes the
+ * listeners.
  * @param {(reason: "online" | "shown") => void} back @param {() => void} away
  */
 export function onWake(back, away) {

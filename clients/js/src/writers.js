@@ -1,4 +1,4 @@
-// Publishing with back-pressure: a writer for the messages of one stream, and `publishMany`.
+// Publishing with backpressure: a writer for the messages of one stream, and `publishMany`.
 
 import { Failure, failure } from "./failure.js";
 
@@ -57,7 +57,7 @@ export function newWriter(publishing, { until }, topic) {
 export async function publishMany(publishing, { until }, messages) {
   /** @type {(Ack | Failed)[]} */
   const results = [];
-  /** The first failure of each topic that later messages must not follow. @type {Map<string, Failed>} */
+  /** The first failure of each topic that blocks its later messages. @type {Map<string, Failed>} */
   const holes = new Map();
   /** A timeout while nothing at all was acked. Without this, each further chunk would wait for its own timeout. @type {Failed | undefined} */
   let outage;

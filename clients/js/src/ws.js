@@ -1,4 +1,4 @@
-// The adapter for WebSockets. Its frames are those of docs/protocol.md, section 4.
+// The WebSocket transport. Its frames are those of docs/protocol.md, section 4.
 
 import { unreachable } from "./request.js";
 

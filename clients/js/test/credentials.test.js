@@ -125,7 +125,7 @@ test("a function that throws shows in the status, and is no uncaught error", asy
 });
 
 test("the timeout of every call includes the wait for a token", async () => {
-  const { client } = scripted({ token: never, patience: 2000 });
+  const { client } = scripted({ token: never, timeout: 2000 });
   const codes = [];
   for (const call of [client.publish("news", 1), client.page("news"), who(client, "news"), client.refreshToken()]) call.catch(({ code }) => codes.push(code));
   await settle();
@@ -212,7 +212,7 @@ test("forbidden messages are sent again with a new token, in order, and the next
 });
 
 test("a message that times out after a refusal that was not final is not reported as forbidden", async () => {
-  const { client, socket } = await subscribed(undefined, { patience: 2000 });
+  const { client, socket } = await subscribed(undefined, { timeout: 2000 });
   const failed = client.publish("chat.1", 1).catch((error) => error);
   await settle();
   await socket.refuse("publish", FORBIDDEN);

@@ -142,7 +142,7 @@ test("a list that was empty shows a gap for the messages that it missed", async 
 });
 
 test("it keeps so many rows, and says whether there are older ones", async (t) => {
-  const { server, list, rows } = await open(t, { last: 5, most: 8 });
+  const { server, list, rows } = await open(t, { last: 5, maxRows: 8 });
   fill(server, 30);
   await server.settled();
   assert.deepEqual([rows(), list.get().more], [["23", "24", "25", "26", "27", "28", "29", "30"], false]);
@@ -199,3 +199,12 @@ test("leaving for a moment sends nothing, and one that left for good unsubscribe
   await server.settled();
   assert.deepEqual(asked.mock.calls.map(({ arguments: [text] }) => JSON.parse(text).type), ["unsubscribe"]);
 });
+
+for (const [options, count] of [[{ most: 3 }, 3], [{ most: 3, maxRows: 4 }, 4]]) {
+  test(`\`most\` is an alias of \`maxRows\`, which takes precedence: ${JSON.stringify(options)}`, async (t) => {
+    const { server, rows } = await open(t, { last: 1, ...options });
+    fill(server, 10);
+    await server.settled();
+    assert.equal(rows().length, count);
+  });
+}

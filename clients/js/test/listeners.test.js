@@ -96,7 +96,7 @@ test("a handler that hangs does not stop the topic's other listener, and catches
 });
 
 test("a listener that reads older messages outlasts an outage", async () => {
-  const { client, sockets, requests } = scripted({ patience: 1000 });
+  const { client, sockets, requests } = scripted({ timeout: 1000 });
   listen(client);
   await settle();
   await sockets[0].accept("7-1");

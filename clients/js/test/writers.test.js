@@ -20,7 +20,7 @@ const codeOf = (promise) => promise.then(() => "acked", ({ code }) => code);
 const count = (length, make) => Array.from({ length }, (_, n) => make(n));
 
 test("messages behind one that timed out fail, too, and other topics go on", async () => {
-  const { client, socket, sockets } = await connected({ patience: 2000 });
+  const { client, socket, sockets } = await connected({ timeout: 2000 });
   await socket.drop();
   const codes = [codeOf(client.publish("run", "To "))];
   await pass(1500);
@@ -32,7 +32,7 @@ test("messages behind one that timed out fail, too, and other topics go on", asy
 });
 
 test("a failure that nobody has seen blocks its topic until one is seen, or for a minute", async () => {
-  const { client, socket, sockets } = await connected({ patience: 1000, heartbeat: 100_000 });
+  const { client, socket, sockets } = await connected({ timeout: 1000, heartbeat: 100_000 });
   await socket.drop();
   for (const topic of ["run", "metrics"]) ignore(client.publish(topic, "lost"));
   await pass(1200);
@@ -108,7 +108,7 @@ test("publishMany reports the result of every message", async () => {
 });
 
 test("in an outage publishMany ends after one timeout", async () => {
-  const { client, socket } = await connected({ patience: 2000 });
+  const { client, socket } = await connected({ timeout: 2000 });
   await socket.drop();
   let error;
   client.publishMany(count(3000, (n) => ({ topic: `user.${n}`, data: n }))).catch((given) => (error = given));
@@ -181,7 +181,7 @@ test("a message in flight may have been sent, even if a poll then finds no node"
 
 test("a failed handshake is not_placed, and the error names its cause", async () => {
   const cause = new TypeError("fetch failed", { cause: Object.assign(new Error("self-signed certificate"), { code: "DEPTH_ZERO_SELF_SIGNED_CERT" }) });
-  const { client } = scripted({ patience: 1000, fetch: () => Promise.reject(cause) });
+  const { client } = scripted({ timeout: 1000, fetch: () => Promise.reject(cause) });
   const errors = [];
   for (const call of [client.publish("news", 1), client.page("news")]) call.catch((error) => errors.push(error));
   await settle();
@@ -198,3 +198,14 @@ test("it publishes and reads without `crypto` and `AbortSignal.timeout`", async 
   await settle();
   assert.deepEqual(requests.map(({ url }) => url.pathname).sort(), ["/v1/poll", "/v1/publish/batch"]);
 });
+
+for (const options of [{ patience: 1000 }, { timeout: 1000, patience: 60_000 }]) {
+  test(`\`patience\` is an alias of \`timeout\`, which takes precedence: ${JSON.stringify(options)}`, async () => {
+    const { client } = scripted({ ...options, fetch: () => Promise.reject(new TypeError("connect ECONNREFUSED")) });
+    const codes = [];
+    for (const call of [client.publish("news", 1), client.page("news")]) call.catch((error) => codes.push(error.code));
+    await settle();
+    await pass(1200);
+    assert.deepEqual(codes, ["unreachable", "unreachable"]);
+  });
+}

@@ -1,9 +1,10 @@
-// A panel that shows what a client says and hears, and makes trouble on request. For development.
+// A development panel that shows the frames that a client sends and receives, and simulates network faults.
 
 import type { Open } from "./index.js";
 
 /**
- * For `connect(url, { share: inspect() })`. Adds a panel to the page: the topics with their positions, the last 200
- * frames, and buttons that cut the connection, let it fall silent, block WebSockets and fake a gap. Tokens are hidden.
+ * Returns the `share` option for `connect(url, { share: inspect() })`. It adds a panel to the page with the topics and their
+ * positions, the last 200 frames, and buttons that drop the connection, stall it, block WebSockets and simulate a gap. Tokens are
+ * hidden.
  */
 export function inspect(): (open: Open) => Open;

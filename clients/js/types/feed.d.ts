@@ -1,45 +1,50 @@
-// A topic as a list for a screen: the last messages, older ones on request, an unread count, and sending without waiting.
+// A topic as a list for a user interface: the latest messages, older ones on request, an unread count, and optimistic sending.
 
 import type { Draft, Failure, Fanfare, Gap, Message, Page, Position } from "./index.js";
 
-/** Makes a list of a topic. It subscribes while somebody listens to it. */
+/** Creates a feed for a topic. The feed is subscribed while it has a listener. */
 export function feed<T = any>(client: Fanfare, topic: string, options?: FeedOptions<T>): Feed<T>;
 
 export interface FeedOptions<T = any> {
-  /** How many messages to begin with, and how many `older()` adds. Default: 50. */
+  /** The number of messages to load at first, and with each call of `older()`. Default: 50. */
   last?: number;
-  /** Most rows. Beyond that the oldest leave. Default: 1,000. */
+  /** The maximum number of rows. Beyond it, the oldest rows are dropped. Default: 1,000. */
+  maxRows?: number;
+  /** @deprecated Use `maxRows`, which takes precedence. */
   most?: number;
-  /** What `page()` gave, for example on a server: the list begins with it and continues after it. */
+  /** A result of `page()`, for example from server-side rendering. The feed starts with it and continues after it. */
   initial?: Page<T>;
 }
 
-/** Also a Svelte store. */
+/** A feed is also a Svelte store. */
 export interface Feed<T = any> {
-  /** The present view: the same object until something changes. */
+  /** Returns the current view, which stays the same object until something changes. */
   get(): View<T>;
   /** Calls `fn` now and after every change, until the returned function is called. */
   subscribe(fn: (view: View<T>) => void): () => void;
 }
 
 export interface View<T = any> {
-  /** In the order of the topic. What is not sent yet comes last. */
+  /** The rows in topic order. Messages that have not been acknowledged yet come last. */
   rows: Row<T>[];
-  /** The data of the last message, also while it is being sent. */
+  /** The data of the last message, even while that message is being sent. */
   latest?: T;
-  /** The topic's last position, as far as it is known. */
+  /** The topic's last known position. */
   head?: Position;
-  /** `refused`: the list tries again with each new token, and continues where it was. A logout removes the rows of a private topic. */
+  /**
+   * In the state `refused`, the feed retries with each new token and resumes from its position. A logout removes the rows of a
+   * private topic.
+   */
   state: "loading" | "live" | "refused";
   /** Why the topic was refused, or why older messages could not be loaded. */
   why?: Failure;
-  /** How many messages came after a position, those not loaded too. Without one: how many are loaded. */
+  /** Returns the number of messages after `seen`, loaded or not. Without `seen`, it returns the number of loaded messages. */
   unread(seen?: Position): number;
-  /** Whether `older()` can add some. */
+  /** Whether `older()` can load more messages. */
   more: boolean;
-  /** Loads older messages. Never rejects: see `why`. */
+  /** Loads older messages. It never rejects: an error appears in `why`. */
   older(): Promise<void>;
-  /** Shows a message at once and sends it. Its row says what became of it. `undefined` sends nothing. */
+  /** Shows a message immediately and publishes it. The row's `state` reports the outcome. `undefined` sends nothing. */
   send(data: T | undefined, options?: Draft): void;
 }
 
@@ -48,6 +53,6 @@ export type Row<T = any> = { id: string } & (
   | (Gap & { state?: undefined; why?: undefined; retry?: undefined; discard?: undefined })
   | (Message<T> & { state: "sent"; why?: undefined; retry?: undefined; discard?: undefined })
   | (Omit<Message<T>, "position"> & { position?: undefined; state: "sending"; why?: undefined; retry?: undefined; discard?: undefined })
-  /** `failed`: it was not sent. `unknown`: it may have been, and then `retry` can send it twice. */
+  /** `failed`: the message was not published. `unknown`: it may have been, so `retry` can publish it twice. */
   | (Omit<Message<T>, "position"> & { position?: undefined; state: "failed" | "unknown"; why: Failure; retry(): void; discard(): void })
 );

@@ -1,47 +1,47 @@
-// Who is here (docs/presence.md). To join and to look are separate: who only follows the members is not one of them.
+// Presence (docs/presence.md). Joining and watching are separate: a client that only watches the members is not a member.
 
 import type { Fanfare, Message } from "./index.js";
 
 /**
- * Makes this client a member of a topic, until `leave()` or the client's `close()`. It joins again after each reconnect,
- * and nobody sees it leave if it is back within 15 s. Several joins of one topic are one member, who leaves with the last.
+ * Makes this client a member of a topic, until `leave()` or the client's `close()`. It rejoins after each reconnect, and others
+ * do not see it leave if it is back within 15 s. Several joins of one topic count as one member, which leaves with the last join.
  */
-export function join<D = any>(client: Fanfare, topic: string, me?: Me<D>): Membership<D>;
+export function join<D = any>(client: Fanfare, topic: string, me?: JoinOptions<D>): Membership<D>;
 
-/** Calls `on` with who is in a topic: once the list is there, and after each change. */
-export function members<D = any>(client: Fanfare, topic: string, on: (here: Here<D>) => unknown): Following;
+/** Calls `on` with the members of a topic: once the list has arrived, and after each change. */
+export function members<D = any>(client: Fanfare, topic: string, on: (here: MembersUpdate<D>) => unknown): MembersSubscription;
 
-/** Asks once who is in a topic. */
-export function who<D = any>(client: Fanfare, topic: string, query?: Query): Promise<Answer<D>>;
+/** Fetches the members of a topic once. */
+export function who<D = any>(client: Fanfare, topic: string, query?: Query): Promise<WhoResult<D>>;
 
-/** What `members` does, as a handler for the messages of `$members.TOPIC`: for `fanfare-client/poll`. */
-export function foldMembers<D = any>(on: (here: Here<D>) => unknown): (message: Message) => unknown;
+/** Returns a handler for the messages of `$members.TOPIC` that calls `on` as `members` does. Use it with `fanfare-client/poll`. */
+export function foldMembers<D = any>(on: (here: MembersUpdate<D>) => unknown): (message: Message) => unknown;
 
-export interface Me<D = any> {
-  /** The id, on an open node or with an API key. With a token it is its `sub`. Without an id this is a guest. */
+export interface JoinOptions<D = any> {
+  /** The member id, on an open node or with an API key. With a token, the id is its `sub`. Without an id, the client is a guest. */
   member?: string | number;
-  /** Only be counted. */
+  /** Join as a guest, which is counted but not listed. */
   guest?: boolean;
-  /** What others see beside the id: JSON of up to 1 KiB. */
+  /** JSON of up to 1 KiB that others see with the id. */
   data?: D;
 }
 
 export interface Membership<D = any> {
-  /** Resolves once a node has answered. */
+  /** Resolves once a node has accepted the join. */
   ready: Promise<void>;
   /** Resolves after `leave()`, and rejects if the join is refused. The code is `unsupported` if the cluster has no presence. */
   done: Promise<void>;
   /**
-   * Changes `data`. Call it as often as you like: only the newest is sent, in the long run twice a second. Resolves once a
-   * node has this or newer data. If it is refused it rejects, and the member stays with the data of before.
+   * Changes `data`. Call it as often as you like: only the newest value is sent, at a sustained rate of twice a second. Resolves
+   * once a node has this or newer data. If the data is refused, it rejects and the member keeps its previous data.
    */
   update(data: D): Promise<void>;
-  /** Others see it at once if the connection is a WebSocket, and else after 15 s. */
+  /** Leaves the topic. Others see that immediately if the connection is a WebSocket, and otherwise after 15 s. */
   leave(): void;
 }
 
-export interface Following {
-  /** Resolves once `on` has had the first list. */
+export interface MembersSubscription {
+  /** Resolves once `on` has received the first list. */
   ready: Promise<void>;
   /** Resolves after `close()`, and rejects if the topic is refused. */
   done: Promise<void>;
@@ -54,43 +54,55 @@ export interface Member<D = any> {
 }
 
 export interface List<D = any> {
-  /** In the order in which they became known here. A member stays the same object until its `data` changes. */
+  /** In the order in which this client learned of them. A member stays the same object until its `data` changes. */
   members: Member<D>[];
-  /** Members and guests. */
+  /** The number of members and guests. */
   count: number;
   guests: number;
-  /** A new leader is finding out who is here. For up to 15 s nobody is removed, and `count` and `guests` stand still. */
+  /** A new leader is rebuilding the list. For up to 15 s no member is removed, and `count` and `guests` do not change. */
   settling: boolean;
-  /** There are too many: `members` is a sample, and `count` says how many there are. */
+  /** The list is too large: `members` is a sample, and `count` is the total. */
   partial: boolean;
 }
 
-/** The list, and how it differs from the one before. Nobody is `joined` or `left` in the first list, or in a sample. */
-export interface Here<D = any> extends List<D> {
+/** The list, and how it differs from the previous one. `joined` and `left` are empty for the first list and for a sample. */
+export interface MembersUpdate<D = any> extends List<D> {
   joined: Member<D>[];
-  /** Those whose `data` has changed. */
+  /** The members whose `data` has changed. */
   updated: Member<D>[];
-  /** With the `data` that they had. */
+  /** The members that left, with their last `data`. */
   left: Member<D>[];
 }
 
 export interface Query {
-  /** How many members, 0 to 1,000. Default: 100. */
+  /** The maximum number of members to return, 0 to 1,000. Default: 100. */
   limit?: number;
-  /** The last id of the page before. */
+  /** The last id of the previous page. */
   after?: string;
-  /** Up to 100 ids: which of these are here. */
+  /** Up to 100 ids to look up. Only those that are present are returned. */
   members?: string[];
 }
 
-export interface Answer<D = any> {
+export interface WhoResult<D = any> {
   topic: string;
   members: Member<D>[];
-  /** There is another page. */
+  /** Whether there is another page. */
   more: boolean;
-  /** Members and guests. Both numbers are missing while the list is settling. */
+  /** The number of members and guests. `count` and `guests` are absent while the list is settling. */
   count?: number;
   guests?: number;
   settling?: boolean;
   partial?: boolean;
 }
+
+/** @deprecated Use `JoinOptions`. */
+export type Me<D = any> = JoinOptions<D>;
+
+/** @deprecated Use `MembersSubscription`. */
+export type Following = MembersSubscription;
+
+/** @deprecated Use `MembersUpdate`. */
+export type Here<D = any> = MembersUpdate<D>;
+
+/** @deprecated Use `WhoResult`. */
+export type Answer<D = any> = WhoResult<D>;

@@ -1,29 +1,30 @@
-// Topics in React, 18 or later. Components may mount twice, move and unmount as they like: a topic stays subscribed for a
-// second after its last component left. A hook that is refused tries again with each new token, and continues from its
-// position. After a logout it shows nothing until a node has accepted the topic for the new identity.
+// Hooks for React 18 or later. Components may mount twice, move and unmount freely, because a topic stays subscribed for a second
+// after its last component unmounts. A hook whose topic is refused retries with each new token and resumes from its position.
+// After a logout it shows nothing until a node has accepted the topic for the new identity.
 
 import type { ReactElement, ReactNode } from "react";
 import type { Ack, Draft, Failure, Fanfare, Gap, Message, Status } from "./index.js";
 import type { FeedOptions, View } from "./feed.js";
-import type { List, Me } from "./presence.js";
+import type { List, JoinOptions } from "./presence.js";
 
-/** Gives all components inside it the client. Make the client outside of any component. */
+/** Provides the client to all components inside it. Create the client outside of any component. */
 export function FanfareProvider(props: { client: Fanfare; children?: ReactNode }): ReactElement;
 
-/** The client of the nearest provider. */
+/** Returns the client of the nearest provider. */
 export function useFanfare(): Fanfare;
 
 /**
- * A topic as a list (see `fanfare-client/feed`). `null`: none yet, for example until the user is known.
- * Components with the same topic and `last` share one list.
+ * Returns a topic as a list (see `fanfare-client/feed`). Pass `null` while there is no topic, for example until the user is
+ * known. Components with the same topic and `last` share one list.
  */
 export function useTopic<T = any>(topic: string | null | undefined, options?: FeedOptions<T>): View<T>;
 
 /**
- * What `fold` makes of all messages and gaps of a topic, beginning with `start`. If the topic's first messages are gone, the
- * first item is a gap. With `from: "earliest"` it begins with the oldest message retained, without that gap.
- * `fold` must not change what it is given. `onError` gets the error if the topic is refused, and `undefined` when a later token
- * is accepted, so it can be the setter of a state.
+ * Reduces all messages and gaps of a topic with `fold`, starting from `start`. If the topic's first messages are no longer
+ * retained, the first item is a gap. With `from: "earliest"` it starts at the oldest retained message, without that gap.
+ *
+ * `fold` must not mutate its arguments. `onError` receives the error if the topic is refused, and `undefined` when a later token
+ * is accepted, so it can be a state setter.
  */
 export function useFold<A, T = any>(
   topic: string | null | undefined,
@@ -33,11 +34,12 @@ export function useFold<A, T = any>(
 ): A;
 
 /**
- * Who is in a topic (see `fanfare-client/presence`). With `join` this client is too, while the component is mounted:
- * `true` joins as the `sub` of the token. A change of `join.data` is sent. `null`: no topic yet.
+ * Returns the members of a topic (see `fanfare-client/presence`). Pass `null` while there is no topic. With `join`, this client
+ * is a member while the component is mounted; `true` joins as the `sub` of the token. Changes of `join.data` are sent.
+ *
  * A logout ends the join. It resumes with the next token, but another user does not get the previous user's `member` or `data`.
  */
-export function usePresence<D = any>(topic: string | null | undefined, options?: { join?: boolean | Me<D> }): PresenceView<D>;
+export function usePresence<D = any>(topic: string | null | undefined, options?: { join?: boolean | JoinOptions<D> }): PresenceView<D>;
 
 export interface PresenceView<D = any> extends List<D> {
   /** `failed`: the list was refused. */
@@ -46,8 +48,8 @@ export interface PresenceView<D = any> extends List<D> {
   error?: Failure;
 }
 
-/** The client's `publish`. */
+/** Returns the client's `publish` function. */
 export function usePublish(): (topic: string, data: unknown, options?: Draft) => Promise<Ack>;
 
-/** The client's status, but trouble only once it has lasted 3 s: most is over sooner. */
+/** Returns the client's status. A connection problem shows only after 3 s, because most are resolved sooner. */
 export function useStatus(): Status;

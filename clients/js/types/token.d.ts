@@ -1,32 +1,32 @@
-// Tokens for the users of your application. For backends: whoever has the secret can be anybody.
+// Signs tokens for your application's users. Use it only in a backend, because the secret can impersonate any user.
 
-/** What a token allows: lists of patterns, up to 100 each. */
+/** The permissions of a token, as lists of up to 100 topic patterns each. */
 export interface Rights {
   /** Subscribe, poll and read history. */
   subscribe?: string[];
   publish?: string[];
   /** Only poll and read history. */
   history?: string[];
-  /** Join, and see who has joined. */
+  /** Join, and read the member list. */
   presence?: string[];
-  /** What others see of this user as a member: JSON of up to 1 KiB. The client can then say nothing else. */
+  /** The member data that others see for this user: JSON of up to 1 KiB. The client cannot override it. */
   member_data?: unknown;
   /** Administer the cluster and its topics. */
   admin?: boolean;
 }
 
 /**
- * Signs a token for one user. Nodes verify it by themselves.
+ * Signs a token for one user. Nodes verify it without contacting your backend.
  *
- * @param secret  The nodes' `auth.secret`, as text: 32 bytes at least.
- * @param user    Who it is: the id in your application. Readers see it in `by` of what this user publishes.
- * @param rights  What this user may do. Without it, the nodes' configuration (`auth.user`) says so.
- * @param seconds How long the token is valid. Default: 900. A stolen one works for as long.
+ * @param secret  The nodes' `auth.secret`, as a string of at least 32 bytes.
+ * @param user    The user's id in your application. Subscribers see it in `by` of this user's messages.
+ * @param rights  The user's permissions. Default: those in the nodes' configuration (`auth.user`).
+ * @param seconds How long the token is valid. Default: 900. A stolen token works for just as long.
  */
 export function grant(secret: string, user: string | number | bigint, rights?: Rights, seconds?: number): Promise<string>;
 
 /**
- * A text as one segment of a topic, the way nodes fill in `{sub}`. Use it wherever users choose their ids:
- * with a user called `*`, `user.*.inbox` would be everybody's inbox.
+ * Escapes a string as one topic segment, the way nodes expand `{sub}`. Use it wherever users choose their ids: for a user named
+ * `*`, `user.*.inbox` would match every inbox.
  */
 export function segment(text: string | number | bigint): string;

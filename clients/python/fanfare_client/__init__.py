@@ -6,7 +6,7 @@
             async for item in news:
                 print(item.position, item.data)
 
-`Publisher` is the blocking one.
+For code without asyncio, use the blocking `Publisher`.
 """
 
 from ._pending import Pending

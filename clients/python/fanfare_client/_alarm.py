@@ -1,4 +1,4 @@
-"""A timer that notices when its machine has slept."""
+"""A timer that detects when its machine has slept."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from collections.abc import Callable
 
 from ._clock import now
 
-# The timers of an event loop stand still during sleep, so the real clock is read this often, in ms.
-_CHECK = 1_000
-# A timer that is this late was asleep with its machine.
-_SLEPT = 5_000
+# The timers of an event loop stop during sleep, so the real clock is checked at this interval, in ms.
+_CHECK_INTERVAL = 1_000
+# A timer that fires this late means that the machine has slept.
+_SLEEP_THRESHOLD = 5_000
 
 
 class Alarm:
@@ -27,7 +27,7 @@ class Alarm:
         self.cancel()
         if due is not None:
             at = now()
-            self._check_at = min(due, at + _CHECK)
+            self._check_at = min(due, at + _CHECK_INTERVAL)
             self._timer = asyncio.get_running_loop().call_later((self._check_at - at) / 1000, self._ring, due)
 
     def cancel(self) -> None:
@@ -36,7 +36,7 @@ class Alarm:
         self._timer = self._check_at = None
 
     def check_sleep(self) -> None:
-        if self._check_at is not None and now() - self._check_at > _SLEPT:
+        if self._check_at is not None and now() - self._check_at > _SLEEP_THRESHOLD:
             self._check_at = None
             self._on_wake()
 

@@ -23,7 +23,7 @@ _inherited: list[object] = []
 
 
 class Binding:
-    """See the module."""
+    """Holds a client's current engine, and replaces it when the event loop or process changes."""
 
     def __init__(self, settings: Settings, state: State) -> None:
         self.current = Engine(settings, state)
@@ -48,7 +48,7 @@ class Binding:
         if self._process != os.getpid():
             _inherited.append((old, old.state.results))
             # The parent sends the messages that were waiting.
-            old.state.results = Results(old.settings.patience)
+            old.state.results = Results(old.settings.timeout)
         elif self._loop is not None and self._loop is not loop and self._loop.is_running():
             raise RuntimeError(
                 "this client is in use by another event loop: give each loop its own client, "

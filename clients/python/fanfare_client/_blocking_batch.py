@@ -12,14 +12,14 @@ from ._credentials import Credential
 from ._http import NOT_A_NODE, BlockingHttp, Ended
 from .bulk import Bulk, Outgoing
 from .course import LAST_ATTEMPT
-from .failure import Ending, Failure, Json, Verdict, cut, not_connected, told
+from .failure import Ending, Failure, Json, Verdict, cut, not_connected, server_error
 from .message import Ack, read_ack
-from .outbox import BatchLimit, Draft, Due, Outbox, Patience, leaves_hole
+from .outbox import BatchLimit, Draft, Due, Outbox, Timeouts, leaves_hole
 
-# What a request may take beyond the time that the server has for it, in s.
+# How long a request may take beyond the server's timeout, in seconds.
 _GRACE = 0.5
-# So many messages are taken from the application's iterable ahead of their acks.
-_AHEAD = 500
+# How many messages are taken from the application's iterable ahead of their acks.
+_MAX_QUEUED = 500
 _NEVER = 1 << 53
 # The last argument says whether a failure leaves a hole in its topic.
 OnResult = Callable[[Ack | Failure, bool], None]
@@ -39,31 +39,31 @@ class Nodes:
     def url(self) -> str:
         return self.urls[self._at]
 
-    def note(self, ending: Ending) -> Ending:
-        """What a refusal means for the requests after it."""
+    def fail_over(self, ending: Ending) -> Ending:
+        """Switches to the next node if the error calls for that, and returns the error."""
         if ending.kind != "told" or ending.advice == "reroute":
             self._at = (self._at + 1) % len(self.urls)
         return ending
 
 
 class Batch:
-    """See the module. It gives up when it has had no ack for `patience` milliseconds."""
+    """The messages of one call. It gives up after `timeout` milliseconds without an ack."""
 
-    def __init__(self, nodes: Nodes, patience: int) -> None:
+    def __init__(self, nodes: Nodes, timeout: int) -> None:
         self._nodes = nodes
         self._credentials = nodes.tokens.credentials
         self._since, self._identity = self._credentials.calls, self._credentials.identity
-        self._patience = patience
-        self._deadline = now() + patience
-        # Two sendings fit into the time: the second reaches another node if the first one hangs.
-        sending = min(30_000, max(1_000, patience // 2 - 500))
-        # The deadline takes the place of the timeout for each message, since it moves with every ack.
+        self._timeout = timeout
+        self._deadline = now() + timeout
+        # Two attempts fit into the timeout, so the second reaches another node if the first one hangs.
+        sending = min(30_000, max(1_000, timeout // 2 - 500))
+        # The deadline replaces the timeout of each message, since it is extended by every ack.
         self._outbox = Outbox(
-            Patience(unknown=max(patience, Patience.unknown), refused=_NEVER, sending=sending)
+            Timeouts(unknown=max(timeout, Timeouts.unknown), refused=_NEVER, sending=sending)
         )
-        # The deadline before which the back-off was cut short for a last attempt.
+        # The deadline for which the backoff has already been shortened for a last attempt.
         self._hurried_for = 0
-        # The longest wait that a rate limit has asked for in the current request.
+        # The longest delay that a rate limit has requested in the current request.
         self._asked = 0
         self._callbacks: dict[int, OnResult] = {}
 
@@ -85,7 +85,7 @@ class Batch:
             if added is not None:
                 index, draft, _ = added
                 self._callbacks[self._outbox.push(draft, now())] = partial(bulk.on_result, index, draft.topic)
-            self._send_until(bulk, _AHEAD - 1)
+            self._send_until(bulk, _MAX_QUEUED - 1)
             paused_at = now()
         self._deadline += now() - paused_at
         self._send_until(bulk, 0)
@@ -102,8 +102,8 @@ class Batch:
         is_over = now() >= self._deadline
         self._fail(outbox.expire(2 * _NEVER if is_over else now()), True)
         if not outbox:
-            # Messages that are added later have the whole time again.
-            self._deadline = now() + self._patience
+            # Messages that are added later get the full timeout again.
+            self._deadline = now() + self._timeout
             return
         used = self._nodes.tokens.get(outbox.topics(), self._identity, self._deadline)
         if credentials.identity != self._identity:
@@ -139,25 +139,25 @@ class Batch:
             return
         for due in waiting.values():
             self._on_answer(due, ending, used)
-        # Waiting as a node asks is not a failure, so it does not count toward the timeout.
+        # A delay that a node has requested does not count toward the timeout.
         self._deadline += self._asked
 
     def _try_nodes(self, waiting: dict[int, Due], used: Credential) -> Ending:
         """Removes the drafts that get a response from `waiting`, and returns why the others got none."""
-        nodes, sending = self._nodes, self._outbox.patience.sending
+        nodes, sending = self._nodes, self._outbox.timeouts.sending
         lines = [due.line for due in waiting.values()]
-        # One that cannot be reached is skipped at once.
+        # An unreachable node is skipped immediately.
         for _ in nodes.urls:
             url = f"{nodes.url}/v1/publish/batch?timeout={max(1, sending // 1000)}"
-            within = min(sending, max(_GRACE * 1000, self._deadline - now())) / 1000 + _GRACE
+            request_timeout = min(sending, max(_GRACE * 1000, self._deadline - now())) / 1000 + _GRACE
             try:
-                for line in nodes.http.post_lines(url, lines, used.text, within):
-                    answer = line["ack"] if "ack" in line else nodes.note(told(line["error"]))
+                for line in nodes.http.post_lines(url, lines, used.text, request_timeout):
+                    answer = line["ack"] if "ack" in line else nodes.fail_over(server_error(line["error"]))
                     self._on_answer(waiting[line["index"]], answer, used)
                     del waiting[line["index"]]
-                return cut("the node did not answer every message")
+                return cut("the node did not respond to every message")
             except Ended as ended:
-                ending = nodes.note(ended.ending)
+                ending = nodes.fail_over(ended.ending)
             if ending.kind != "not_connected" or now() >= self._deadline:
                 break
         return ending
@@ -168,7 +168,7 @@ class Batch:
             with self._nodes.tokens.lock:
                 self._credentials.on_accepted(used)
             self._outbox.on_answer(due.id, answer, now(), 0)
-            self._deadline = now() + self._patience
+            self._deadline = now() + self._timeout
             self._callbacks.pop(due.id)(ack, False)
             return
         if answer.code == "rate_limited":

@@ -1,16 +1,16 @@
-"""Time and chance, as the values of this package want them."""
+"""The clocks and random numbers that are passed to the parts of this package that do no I/O."""
 
 from __future__ import annotations
 
 import random
 import time
 
-# Elsewhere the monotonic clock also runs while the machine sleeps; on Linux only this one does.
+# On Linux, only this clock counts the time during sleep. Elsewhere the monotonic clock does too.
 _BOOTTIME = getattr(time, "CLOCK_BOOTTIME", None)
 
 
 def now() -> int:
-    """Milliseconds of a clock that never steps and runs while the machine sleeps."""
+    """Returns the milliseconds of a monotonic clock that keeps running while the machine sleeps."""
     seconds = time.monotonic() if _BOOTTIME is None else time.clock_gettime(_BOOTTIME)
     return int(seconds * 1000)
 
@@ -20,5 +20,5 @@ def chance() -> int:
 
 
 def wall() -> int:
-    """Milliseconds since 1970, by a clock that may be wrong."""
+    """Returns the milliseconds since 1970, from a clock that may be wrong."""
     return int(time.time() * 1000)

@@ -1,4 +1,4 @@
-"""Keeps one connection while topics are read or joined, and hands on what a node says."""
+"""Maintains one connection while there are subscriptions or joins, and dispatches the node's frames."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from ._ladder import Ladder
 from ._poll import PollLink
 from ._session import Session
 from ._ws import Link, WsLink
-from .course import Course
-from .failure import Ending, Failure, Json, cut, no_presence, told
+from .course import ReconnectPolicy
+from .failure import Ending, Failure, Json, cut, no_presence, server_error
 from .member import MEMBERS
 from .message import Status, Via
 
@@ -21,18 +21,18 @@ if TYPE_CHECKING:
     from ._engine import Engine
 
 _log = logging.getLogger("fanfare_client")
-# Without topics, joins and drafts a connection is kept so long.
-_IDLE = 10_000
-# Drafts wait for a connection that is about to be opened again.
-_SOON = 1_000
-# A client moves to another node for the sake of a message or a topic once in so long.
-_STAYS = 30_000
+# How long a connection without topics, joins and drafts is kept open.
+_IDLE_TIMEOUT = 10_000
+# Drafts wait for a reconnect that is due within this time.
+_RECONNECT_WAIT = 1_000
+# The minimum interval between moves to another node because of one message or topic.
+_MOVE_INTERVAL = 30_000
 # The delay before a token is sent again that a node could not verify yet.
-_REFRESH_AGAIN = 1_000
+_REFRESH_RETRY_DELAY = 1_000
 
 
 class Connection:
-    """See the module. Times are milliseconds."""
+    """The current session, and the state for reconnects and upgrades. Times are milliseconds."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -40,18 +40,18 @@ class Connection:
         self._topics, self._joins, self._sender = engine.topics, engine.joins, engine.sender
         self.session: Session | None = None
         self._candidate: Session | None = None
-        self._course = Course(len(engine.settings.urls))
+        self._policy = ReconnectPolicy(len(engine.settings.urls))
         self._ladder = Ladder(engine.settings.transports, len(engine.settings.urls))
         self._url = 0
         self._connect_at = 0
         self._connect_time = 0.0
-        self._left_at = -_STAYS
+        self._left_at = -_MOVE_INTERVAL
         self._idle_since: int | None = None
         self._why: Failure | None = None
-        # The last connection ended for another reason than its token, and none has worked since.
+        # The last connection ended for a reason other than its token, and none has worked since.
         self._is_offline = False
-        # The log has a warning about this outage.
-        self._told = False
+        # A warning about this outage has been logged.
+        self._has_warned = False
 
     @property
     def _is_wanted(self) -> bool:
@@ -61,12 +61,12 @@ class Connection:
     def is_about_to_open_ws(self, at: int) -> bool:
         if self._ladder.current != "ws" or not self._is_wanted or self.session is not None:
             return False
-        return self._connect_at - at < _SOON
+        return self._connect_at - at < _RECONNECT_WAIT
 
-    def keep(self, at: int) -> None:
+    def maintain(self, at: int) -> None:
         """Opens, checks and closes sessions."""
         if self._candidate is not None:
-            ending = self._candidate.look(at, 0)
+            ending = self._candidate.check_timeouts(at, 0)
             if ending is not None:
                 self.on_end(self._candidate, ending)
         self.apply_token(at)
@@ -76,7 +76,7 @@ class Connection:
             if credential is not None and self._is_wanted and at >= self._connect_at:
                 self.session = self._open(self._ladder.current, credential)
             return
-        ending = session.look(at, self._sender.unanswered_for() if session.drafts else 0)
+        ending = session.check_timeouts(at, self._sender.unanswered_for() if session.drafts else 0)
         if ending is None and session.leaves is not None and not session.drafts:
             ending = session.leaves
         if ending is not None:
@@ -86,7 +86,7 @@ class Connection:
             self._idle_since = None
         elif self._idle_since is None:
             self._idle_since = at
-        elif at - self._idle_since >= _IDLE:
+        elif at - self._idle_since >= _IDLE_TIMEOUT:
             self._idle_since = None
             self._drop(session)
             return
@@ -94,24 +94,24 @@ class Connection:
         if upgrade_at is not None and at >= upgrade_at:
             self.upgrade()
 
-    def look_at(self, at: int) -> list[int | None]:
-        """When `keep` may have something to do."""
-        times = [None if self._idle_since is None else self._idle_since + _IDLE]
+    def next_deadline(self, at: int) -> list[int | None]:
+        """Returns the times at which `maintain` may have work to do."""
+        times = [None if self._idle_since is None else self._idle_since + _IDLE_TIMEOUT]
         if self.session is None:
             times.append(self._connect_at)
         else:
-            times += [self.session.look_at(at), self._ladder.upgrade_at()]
-        return times if self._candidate is None else [*times, self._candidate.look_at(at)]
+            times += [self.session.next_deadline(at), self._ladder.upgrade_at()]
+        return times if self._candidate is None else [*times, self._candidate.next_deadline(at)]
 
     def hurry(self) -> None:
-        """Forgets the back-off. The present connection may be dead, and nobody knows it yet."""
+        """Resets the backoff, and pings the current connection, which may have died unnoticed."""
         self._connect_at = 0
-        self._course.hurry()
+        self._policy.hurry()
         if self.session is not None:
             self.session.check(now())
 
     def upgrade(self) -> None:
-        """Tries the best transport beside the present one. It takes over once every topic is answered."""
+        """Opens the preferred transport in parallel. It takes over once every topic has a response."""
         if self.session is None or self._candidate is not None or self._ladder.upgrade_at() is None:
             return
         via, credential = self._ladder.on_upgrade(), self._credentials.usable(now())
@@ -145,11 +145,11 @@ class Connection:
         hello: Json = {"heartbeat_ms": settings.heartbeat, "client": settings.name}
         if credential.fits_frame:
             hello["token"] = credential.text
-        session.ask("hello", **hello)
+        session.request("hello", **hello)
         return session
 
     def _drop(self, session: Session) -> None:
-        """Closes a connection. What was in flight on it may be placed."""
+        """Closes a connection. Messages that were in flight on it may have been stored."""
         is_current = session is self.session
         if is_current:
             self.session = None
@@ -166,7 +166,7 @@ class Connection:
                 self._sender.on_broken(cut("the connection was cut"))
 
     def on_end(self, session: Session, ending: Ending) -> None:
-        """A connection is over."""
+        """Handles the end of a connection, and decides when to reconnect."""
         if session is self._candidate:
             self._drop(session)
             return
@@ -174,31 +174,33 @@ class Connection:
             return
         self._drop(session)
         self._why, self._is_offline = ending.failure(), ending.advice != "reauthenticate"
-        self._course.has_joins = bool(self._joins)
-        again = self._course.on_end(ending, now(), chance())
-        if again is None and self._ladder.takes_refusal(session.via, ending):
+        self._policy.has_joins = bool(self._joins)
+        retry = self._policy.on_end(ending, now(), chance())
+        if retry is None and self._ladder.takes_refusal(session.via, ending):
             self._connect_at = now()
-        elif again is None or (again.renew and not self._survives_refusal(session, ending)):
+        elif retry is None or (retry.renew and not self._survives_refusal(session, ending)):
             self._engine.end(ending)
             return
         else:
             if ending.kind != "told":
                 self._credentials.on_offline()
-            if not session.works and not again.renew:
+            if not session.works and not retry.renew:
                 self._ladder.on_failed(ending)
-            self._url += again.elsewhere
-            self._connect_at, self._connect_time = now() + again.after, time() + again.after / 1000
-            # Once for each outage: whoever waits for a node that is not there should know it.
-            level = logging.WARNING if not (session.works or self._told) and again.after else logging.INFO
-            self._told |= level == logging.WARNING
-            _log.log(level, "%s; connecting again in %.1f s", ending, again.after / 1000)
+            self._url += retry.elsewhere
+            self._connect_at, self._connect_time = now() + retry.after, time() + retry.after / 1000
+            # One warning per outage shows why the application waits, without flooding the log.
+            level = (
+                logging.WARNING if not (session.works or self._has_warned) and retry.after else logging.INFO
+            )
+            self._has_warned |= level == logging.WARNING
+            _log.log(level, "%s; connecting again in %.1f s", ending, retry.after / 1000)
         self._sender.on_unreachable(ending)
-        self._engine.poke()
+        self._engine.schedule_step()
 
     # Tokens.
 
     def _survives_refusal(self, session: Session, ending: Ending) -> bool:
-        """A node has refused the credential of a whole connection."""
+        """Handles the refusal of a connection's credential. Returns whether the client stays open."""
         credential = session.credential
         if credential.text is not None or not self._credentials.is_renewable:
             return self._credentials.on_refused(credential, ending, now())
@@ -209,7 +211,7 @@ class Connection:
         return True
 
     def apply_token(self, at: int) -> None:
-        """Gives the current token to the session, or closes a session that cannot take it."""
+        """Sends the current token to the session, or closes a session that cannot switch to it."""
         new, session = self._credentials.usable(at), self.session
         if new is None:
             return
@@ -224,7 +226,7 @@ class Connection:
             self._connect_at, self._connect_time = at, time()
 
     def has_applied(self, credential: Credential) -> bool:
-        """Whether no connection uses an older credential, or is being opened with this one."""
+        """Returns whether no connection uses an older credential, or is still being opened with this one."""
         session = self.session
         if session is None:
             return self._is_offline or not self._is_wanted
@@ -238,13 +240,13 @@ class Connection:
             session.credential.set_lifetime(frame["expires_in_ms"], now(), chance())
 
     def _on_refresh_refused(self, session: Session, new: Credential, ending: Ending) -> None:
-        """The session continues with its old token."""
+        """Handles a refused `refresh`. The session continues with its old token."""
         if ending.advice not in ("reauthenticate", "give_up"):
-            session.refresh_at = now() + max(_REFRESH_AGAIN, ending.retry_after)
+            session.refresh_at = now() + max(_REFRESH_RETRY_DELAY, ending.retry_after)
         elif not self._credentials.on_refused(new, ending, now()):
             self._engine.end(ending)
 
-    # What a node says.
+    # Frames from the node.
 
     def _on_frame(self, session: Session, frame: Json) -> None:
         if session is not self.session and session is not self._candidate:
@@ -257,16 +259,16 @@ class Connection:
                 return
             if session.works and not worked:
                 self._ladder.on_works(session.via, now())
-                self._course.on_good(now())
+                self._policy.on_good(now())
                 self._sender.hurry()
                 self._credentials.on_accepted(session.credential)
-                self._why, self._told, self._is_offline = None, False, False
-            self._take(session, frame)
+                self._why, self._has_warned, self._is_offline = None, False, False
+            self._dispatch(session, frame)
         except Exception as error:
             self.on_end(session, cut(f"a frame that this client cannot read: {error!r}", error))
-        self._engine.poke()
+        self._engine.schedule_step()
 
-    def _take(self, session: Session, frame: Json) -> None:
+    def _dispatch(self, session: Session, frame: Json) -> None:
         match frame["type"]:
             case "items":
                 self._topics.on_items(session, frame["items"])
@@ -275,7 +277,7 @@ class Connection:
                 self._sender.on_answer(due.id, due.draft.topic, frame, session.credential_of(frame))
             case "subscribed":
                 self._topics.on_subscribed(session, frame)
-            # Unless it was asked for again meanwhile: requests are answered in their order.
+            # Requests are handled in order, so this is outdated if the topic was subscribed again meanwhile.
             case "unsubscribed" if session.topics.get(frame["topic"]) != "asked":
                 session.topics.pop(frame["topic"], None)
                 if "code" in frame:
@@ -291,11 +293,11 @@ class Connection:
             case "refreshed" if session.end_refresh(frame) is not None:
                 self._on_token_accepted(session, frame)
             case "disconnect":
-                self.on_end(session, told(frame))
+                self.on_end(session, server_error(frame))
 
     def _on_error(self, session: Session, frame: Json) -> None:
-        """A request was refused."""
-        ending, request = told(frame), frame.get("id", 0)
+        """Dispatches an `error` frame to the request that caused it."""
+        ending, request = server_error(frame), frame.get("id", 0)
         if request in session.subscribes:
             topic = session.subscribes.pop(request)
             del session.topics[topic]
@@ -312,32 +314,36 @@ class Connection:
             _log.warning("a node refused a request: %s", ending)
 
     def _on_refused(self, session: Session, topic: str, frame: Json) -> None:
-        """A node refused a topic, or ended it."""
-        ending = told(frame)
+        """Handles a subscription that a node has refused or ended."""
+        ending = server_error(frame)
         if session.lacks_presence and topic.startswith(MEMBERS) and ending.advice == "give_up":
-            ending = no_presence(again=self._topics.was_answered(topic))
+            ending = no_presence(again=self._topics.was_accepted(topic))
         self._topics.on_refused(topic, ending, session.credential_of(frame))
         if "on" not in session.topics.values():
             self._may_leave(session, ending)
 
     def _on_join_refused(self, session: Session, frame: Json) -> None:
-        """A node refused a join, or ended it."""
+        """Handles a join that a node has refused or ended."""
         ending = self._joins.on_refused(session, frame)
         if ending is not None:
             self._may_leave(session, ending)
 
     def _may_leave(self, session: Session, ending: Ending) -> None:
-        """Another node may do what this one cannot. The rest in flight is still answered here."""
-        # Not all the time: the other topics would suffer for one that no node can serve.
-        if ending.advice == "reroute" and len(self._settings.urls) > 1 and now() - self._left_at > _STAYS:
+        """Moves to another node if advised to, once the messages in flight have their responses."""
+        # This is rate-limited, or one topic that no node can serve would disrupt all others.
+        if (
+            ending.advice == "reroute"
+            and len(self._settings.urls) > 1
+            and now() - self._left_at > _MOVE_INTERVAL
+        ):
             session.leaves, self._left_at = ending, now()
 
     def _on_held(self, session: Session, frame: Json) -> None:
-        """A better connection takes over once it has answered every topic, each from its position."""
+        """Buffers a candidate's frame. The candidate takes over once every topic has a response."""
         assert session.held is not None
         session.held.append(frame)
         if frame["type"] == "disconnect":
-            self.on_end(session, told(frame))
+            self.on_end(session, server_error(frame))
             return
         if not session.subscribes.keys() <= {one.get("id") for one in session.held}:
             return
@@ -351,7 +357,7 @@ class Connection:
             self._on_frame(session, one)
 
     def status(self) -> Status:
-        """The status of a client that is not closed, without its time."""
+        """Returns the status of a client that is not closed, without `since`."""
         session, token_failure = self.session, self._credentials.failure
         if session is not None and session.works:
             state: Literal["checking", "live"] = "checking" if session.is_checked else "live"
@@ -361,5 +367,5 @@ class Connection:
         is_waiting = session is None and self._connect_at > now()
         next_at = self._connect_time if is_waiting else None
         return Status(
-            "connecting", 0.0, attempt=self._course.tries, next=next_at, why=token_failure or self._why
+            "connecting", 0.0, attempt=self._policy.tries, next=next_at, why=token_failure or self._why
         )

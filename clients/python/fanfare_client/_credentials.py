@@ -20,18 +20,18 @@ Purpose = Literal["subscribe", "join", "publish", "read"]
 # What a token is needed for, and in which topic.
 Need = tuple[Purpose, str]
 Reason = Literal["first", "expiring", "refused"]
-# What a result of the token function means for the client's identity.
+# How a result of the token function affects the client's identity.
 Effect = Literal["none", "logout", "signed_out", "user_changed"]
 
 _CALL_TIMEOUT = 15_000
 _CALL_INTERVAL = 1_000
-_LONGEST_BACK_OFF = 5_000
-# The refusal of an older token says nothing about the tokens that the function returns now.
-_FRESH = 10_000
-_STRIKES = 3
+_MAX_BACKOFF = 5_000
+# The refusal of a token older than this does not indicate a faulty token function.
+_NEW_TOKEN_AGE = 10_000
+_MAX_STRIKES = 3
 # The number of patterns that fit into one list of a token.
-_MOST_TOPICS = 100
-_MOST_REQUESTS = 2_000
+_MAX_TOPICS = 100
+_MAX_REQUESTS = 2_000
 _VISIBLE = re.compile(r"[!-~]*")
 _TOPIC = re.compile(r"(?=[!-~]{1,255}\Z)([^*>.]+\.)*[^*>.]+")
 
@@ -103,11 +103,11 @@ class Credential:
         return self.text is not None and not self.text.startswith("ffk_")
 
     def is_newer(self, since: int) -> bool:
-        """Whether it came from a call that began after `Credentials.calls` was `since`."""
+        """Returns whether it came from a call that began after `Credentials.calls` was `since`."""
         return self.call is None or self.call.number > since
 
     def was_fetched_for(self, topic: str, since: int) -> bool:
-        """Whether the application had the chance to grant the topic, so that a refusal is final."""
+        """Returns whether the application had the opportunity to grant the topic, so a refusal is final."""
         name = _named(topic)
         return self.call is None or (self.is_newer(since) and (name is None or name in self.call.topics))
 
@@ -115,12 +115,12 @@ class Credential:
         return self.expires_at is not None and now >= self.expires_at
 
     def set_lifetime(self, left: int, now: int, chance: int) -> None:
-        """Takes the remaining lifetime that a node has reported."""
+        """Sets the remaining lifetime that a node has reported."""
         self.expires_at = now + left
-        self.renew_at = now + _most_of(left, chance)
+        self.renew_at = now + _renewal_delay(left, chance)
 
     def read_lifetime(self, now: int, wall: int, chance: int) -> None:
-        """Takes the lifetime from the claims. The wall clock counts only if it agrees with them."""
+        """Reads the lifetime from the claims. The wall clock is trusted only if it agrees with them."""
         claims = _claims(self.text)
         expiry, issued = _milliseconds(claims.get("exp")), _milliseconds(claims.get("iat"))
         if expiry is None:
@@ -129,17 +129,17 @@ class Credential:
         if issued is not None and expiry > issued:
             lifetime = expiry - issued
             self.expires_at = now + lifetime
-            # A short token may expire while a slow node holds its request, and that is no strike.
+            # A short-lived token may expire while a slow node holds its request, which is not a strike.
             self.fresh_until = min(self.fresh_until, now + lifetime // 2)
             # The minimum keeps a clock that is almost one lifetime ahead from causing a call each second.
             left = max(left, lifetime // 20) if 0 < left <= lifetime else lifetime
         if left > 0:
-            self.renew_at = now + _most_of(left, chance)
+            self.renew_at = now + _renewal_delay(left, chance)
 
     def postpone_renewal(self, now: int, wall: int) -> None:
-        """The function has returned this token again, as a cache does until shortly before the expiry."""
+        """Handles a token that was returned again, as a cache does until shortly before its expiry."""
         if self.is_expired(now):
-            # Only a node can tell whether it still works.
+            # Only a node can determine whether it still works.
             self.expires_at = self.renew_at = None
         elif self.renew_at is not None and self.renew_at <= now:
             by_clock = (_milliseconds(_claims(self.text).get("exp")) or 0) - wall
@@ -147,13 +147,13 @@ class Credential:
             self.renew_at = now + max(_CALL_INTERVAL, min(left) // 2) if left else None
 
 
-def _most_of(lifetime: int, chance: int) -> int:
+def _renewal_delay(lifetime: int, chance: int) -> int:
     """Returns 75 to 85 percent, so that clients that connected together do not renew together."""
     return lifetime * (750 + chance % 101) // 1000
 
 
 class Credentials:
-    """The token of a client. Its owner calls the token function when `call_at` says so."""
+    """The token of a client. Its owner calls the token function at the time that `call_at` returns."""
 
     def __init__(self, token: object) -> None:
         self.is_renewable = callable(token)
@@ -191,7 +191,7 @@ class Credentials:
         return None if current.refusal is not None or current.is_expired(now) else current
 
     def is_waiting(self, need: Need) -> bool:
-        """Whether this was refused, and must not be tried again until there is a new token."""
+        """Returns whether an operation was refused, and must not be retried until there is a new token."""
         return need in self._requests
 
     @property
@@ -218,18 +218,21 @@ class Credentials:
         return max(min(times), self._retry_at, self._abandon_at or 0) if times else None
 
     def begin_call(self, now: int, in_use: Iterable[str], waiting: Iterable[str]) -> Call:
-        """`in_use`: the topics of subscriptions and joins. `waiting`: those of pending requests."""
+        """Starts a call.
+
+        `in_use` has the topics of subscriptions and joins, and `waiting` those of pending requests.
+        """
         if self._abandon_at is not None and now - self._called_at >= _CALL_TIMEOUT:
             self._set_problem(token_failed("the token function has not returned for 15 s"))
         topics = dict.fromkeys(filter(None, map(_named, in_use)))
-        # Refused requests must make progress even if the subscriptions alone fill the list.
-        # That includes those that have a token by now, or each renewal would take it away again.
+        # Refused requests must make progress even if the subscriptions alone fill the list. That includes
+        # those that have a token by now, or each renewal would take their grant away again.
         waiting = list(waiting)
         urgent = [topic for _, topic in self._requests] + [t for t in waiting if t in self._refused_topics]
-        most = max(_MOST_TOPICS, len(topics) + min(len(urgent), 10))
+        limit = max(_MAX_TOPICS, len(topics) + min(len(urgent), 10))
         for topic in (*urgent, *waiting, *reversed(self._refused_topics)):
             name = _named(topic)
-            if len(topics) >= most:
+            if len(topics) >= limit:
                 break
             if name is not None:
                 topics[name] = None
@@ -243,7 +246,7 @@ class Credentials:
         return Call(self.calls, why, tuple(topics))
 
     def on_result(self, call: Call, result: object, now: int, wall: int, chance: int) -> Effect:
-        """Takes what a call has returned. `wall` is the time in milliseconds since 1970."""
+        """Handles the result of a call. `wall` is the time in milliseconds since 1970."""
         if call.number <= self._delivered:
             return "none"
         try:
@@ -254,7 +257,7 @@ class Credentials:
         self._delivered = call.number
         if call.number == self.calls:
             self._abandon_at = None
-        new = Credential(text or None, call, now + _FRESH)
+        new = Credential(text or None, call, now + _NEW_TOKEN_AGE)
         subject = new.subject
         if text is None or (subject is not None and self._user not in (None, subject)):
             self.current = None
@@ -273,21 +276,21 @@ class Credentials:
         return "none"
 
     def on_error(self, call: Call, error: BaseException, now: int, chance: int) -> None:
-        """A call has raised an exception, or has not returned a credential."""
+        """Handles a call that has raised an exception, or has not returned a credential."""
         if call.number != self.calls:
             return
         problem = token_failed(f"the token function failed: {type(error).__name__}: {error}", error)
         self._abandon_at = None
         self._set_problem(problem)
-        self._back_off(now, chance, _CALL_INTERVAL if problem.is_local else _LONGEST_BACK_OFF)
+        self._back_off(now, chance, _CALL_INTERVAL if problem.is_local else _MAX_BACKOFF)
 
     def refresh(self) -> int:
-        """Asks for a call at once, even if one is running. Returns the `since` for `is_newer`."""
+        """Requests an immediate call, even if one is running. Returns the `since` for `is_newer`."""
         self._refresh_since = self.calls
         return self.calls
 
     def hurry(self) -> None:
-        """Ends the back-off, and repeats a call that is running."""
+        """Resets the backoff, and repeats a call that is running."""
         if self._tries:
             self._retry_at = self._tries = 0
         if self._abandon_at is not None:
@@ -295,7 +298,7 @@ class Credentials:
             self._abandon_at = self._called_at + _CALL_INTERVAL
 
     def forget_calls(self) -> None:
-        """The running calls will never return, because their event loop or thread is gone."""
+        """Forgets the running calls, which will never return because their event loop or thread is gone."""
         self._abandon_at, self._retry_at = None, 0
 
     def _use(self, credential: Credential) -> None:
@@ -314,9 +317,9 @@ class Credentials:
         token.call = call
         if token.refusal is not None:
             # A node may accept it later: it may not be valid yet, or the node may not know its key yet.
-            if token.refusal.code == "token_expired" or now - token.refused_at < _LONGEST_BACK_OFF:
+            if token.refusal.code == "token_expired" or now - token.refused_at < _MAX_BACKOFF:
                 self._set_problem(token.refusal)
-                self._back_off(now, chance, _LONGEST_BACK_OFF)
+                self._back_off(now, chance, _MAX_BACKOFF)
                 return
             token.refusal, token.is_last_strike, token.fresh_until = None, False, 0
         token.postpone_renewal(now, wall)
@@ -336,7 +339,7 @@ class Credentials:
         self._user = None
         self._refused_topics.clear()
 
-    # What nodes say about a token.
+    # Responses from nodes.
 
     def on_accepted(self, used: Credential) -> None:
         if not used.is_accepted and used.refusal is None:
@@ -344,12 +347,12 @@ class Credentials:
             self._strikes = self._refusals = 0
 
     def on_offline(self) -> None:
-        """No node can be reached, so the token may expire or be revoked before one has seen it."""
+        """Records an outage, during which the token may expire or be revoked before a node has seen it."""
         if self.current is not None:
             self.current.fresh_until = 0
 
     def on_refused(self, used: Credential, ending: Ending, now: int) -> bool:
-        """A node has refused the token itself. Returns whether to try again with a new one."""
+        """Records that a node has refused the token itself. Returns whether to retry with a new one."""
         if not self.is_renewable:
             return False
         if used.refusal is None:
@@ -369,11 +372,11 @@ class Credentials:
             self._first_strike_at = now
         self._strikes += 1
         # A revocation also covers the tokens that are issued later in the same second.
-        if self._strikes >= _STRIKES and now - self._first_strike_at >= _CALL_INTERVAL:
+        if self._strikes >= _MAX_STRIKES and now - self._first_strike_at >= _CALL_INTERVAL:
             used.is_last_strike, self._strikes = True, 0
 
     def on_error_for(self, need: Need, since: int, used: Credential, ending: Ending, now: int) -> Verdict:
-        """An operation has failed. Returns what to do, or `None` if the token is not the reason."""
+        """Classifies the error of an operation. Returns `None` if the token is not the reason."""
         is_about_token = ending.advice == "reauthenticate"
         if not is_about_token and ending.code != "forbidden":
             return None
@@ -387,11 +390,11 @@ class Credentials:
             # Later tokens should grant it, too, or each renewal would cause another refusal.
             self._refused_topics.pop(topic, None)
             self._refused_topics[topic] = None
-            if len(self._refused_topics) > _MOST_TOPICS:
+            if len(self._refused_topics) > _MAX_TOPICS:
                 del self._refused_topics[next(iter(self._refused_topics))]
         if used.was_fetched_for(topic, since):
             return "fail"
         is_needed = self.current is None or not self.current.was_fetched_for(topic, since)
-        if is_needed and len(self._requests) < _MOST_REQUESTS:
+        if is_needed and len(self._requests) < _MAX_REQUESTS:
             self._requests[need] = max(since, self._requests.get(need, 0))
         return "retry"

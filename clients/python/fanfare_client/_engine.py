@@ -1,6 +1,6 @@
-"""The client at work in one event loop: decides when to connect, to fetch a token and to send.
+"""The client's state machine in one event loop. It decides when to connect, to fetch a token and to send.
 
-Everything here runs between two `await`s, so nothing is half done when it is looked at.
+Each step runs without an `await`, so other tasks never see a partial update.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from ._alarm import Alarm
 from ._clock import chance, now
 from ._connection import Connection
 from ._credentials import Effect
-from ._http import AsyncHttp, Ended, Params, trusted
+from ._http import AsyncHttp, Ended, Params, ssl_context
 from ._joining import Joins
 from ._paging import Request
 from ._pending import Group, Pending
@@ -25,42 +25,42 @@ from ._sender import Sender
 from ._signal import Signal
 from ._state import Settings, State
 from ._tokens import Tokens
-from .failure import CLOSED, SIGNED_OUT, Ending, Json, cut, own, unexpected
+from .failure import CLOSED, SIGNED_OUT, Ending, Json, client_error, cut, unexpected
 from .message import Status, size_failure
 from .outbox import Draft
 
 _log = logging.getLogger("fanfare_client")
-_LOOP_ENDED = own("closed", "its event loop has ended: subscribe or join again in the new one")
-# Even a client with less patience gives a token and a request this long, in ms.
-_SHORTEST_WAIT = 1_000
+_LOOP_ENDED = client_error("closed", "its event loop has ended: subscribe or join again in the new one")
+# The minimum timeout of a token refresh or a request, in ms.
+_MIN_TIMEOUT = 1_000
 
 
 class Engine:
-    """See the module."""
+    """Connects the parts of a client, and runs a step after each event and at each deadline."""
 
     def __init__(self, settings: Settings, state: State) -> None:
         self.settings, self.state = settings, state
         credentials = self._credentials = state.credentials
-        self.http = AsyncHttp(trusted(settings.urls, settings.context))
-        self.topics = Topics(credentials, self._read_until_done, self.run, self.poke)
-        self.joins = Joins(credentials, self.poke)
+        self.http = AsyncHttp(ssl_context(settings.urls, settings.context))
+        self.topics = Topics(credentials, self._read_until_done, self.run, self.schedule_step)
+        self.joins = Joins(credentials, self.schedule_step)
         self.sender = Sender(
-            settings.urls, self.http, credentials, state.results, self.topics.on_ack, self.poke
+            settings.urls, self.http, credentials, state.results, self.topics.on_ack, self.schedule_step
         )
         self._connection = Connection(self)
         self._tokens = Tokens(credentials, state.function, self._on_token)
-        self._alarm = Alarm(self.poke, self._on_wake)
+        self._alarm = Alarm(self.schedule_step, self._on_wake)
         # Its event loop has ended, or the client has moved to another one.
         self.is_retired = False
         self.loop_watcher: AsyncGenerator[None, None] | None = None
-        self._poked = False
+        self._is_step_scheduled = False
         self._stepped = Signal()
         # The topics of the pages and member lists that are being read, and the calls of `refresh_token`.
         self._reading: Counter[str] = Counter()
         self._refreshes = 0
         self._tasks: set[asyncio.Task[None]] = set()
 
-    # What the application asks for.
+    # Calls from the application.
 
     def publish(self, draft: Draft, key: str, group: Group | None = None) -> Pending:
         results, ending = self.state.results, self.state.ending
@@ -70,19 +70,19 @@ class Engine:
             results.fail(pending, failure, False)
         else:
             self.sender.take(pending, draft, self.topics.unready())
-            self.poke()
+            self.schedule_step()
         return pending
 
     async def read(self, params: Params, path: str = "/v1/poll") -> Json:
-        """The answer to a poll, or to another GET."""
-        return await self._read(params, path, max(_SHORTEST_WAIT, self.settings.patience))
+        """Returns the response to a poll or to another GET request."""
+        return await self._read(params, path, max(_MIN_TIMEOUT, self.settings.timeout))
 
     async def _read_until_done(self, params: Params) -> Json:
         return await self._read(params, "/v1/poll", None)
 
-    async def _read(self, params: Params, path: str, patience: int | None) -> Json:
+    async def _read(self, params: Params, path: str, timeout: int | None) -> Json:
         credentials, urls = self._credentials, self.settings.urls
-        request, url = Request(credentials, params, len(urls), patience, now()), 0
+        request, url = Request(credentials, params, len(urls), timeout, now()), 0
         self._reading[request.topic] += 1
         try:
             while True:
@@ -112,7 +112,7 @@ class Engine:
         credentials = self._credentials
         if not credentials.is_renewable:
             return
-        since, deadline = credentials.refresh(), now() + max(_SHORTEST_WAIT, self.settings.patience)
+        since, deadline = credentials.refresh(), now() + max(_MIN_TIMEOUT, self.settings.timeout)
 
         def is_done() -> bool:
             new = credentials.usable(now())
@@ -131,14 +131,14 @@ class Engine:
 
     async def _until(self, condition: Callable[[], object], deadline: int | None) -> bool:
         """Returns whether the condition became true in time. Raises if the client ends first."""
-        self.poke()
+        self.schedule_step()
         is_met = await self._stepped.until(lambda: self._is_stopped or condition(), deadline)
         if self._is_stopped:
             raise (self.state.ending or _LOOP_ENDED).failure()
         return is_met
 
     def retry(self) -> None:
-        """Connects now, and tries the best transport."""
+        """Reconnects now, and tries the preferred transport."""
         if not self._is_stopped:
             self._on_wake()
             self._connection.upgrade()
@@ -147,7 +147,7 @@ class Engine:
         self._credentials.hurry()
         self.sender.hurry()
         self._connection.hurry()
-        self.poke()
+        self.schedule_step()
 
     async def close(self) -> None:
         results = self.state.results
@@ -165,19 +165,19 @@ class Engine:
     def _is_stopped(self) -> bool:
         return self.is_retired or self.state.ending is not None
 
-    def poke(self) -> None:
-        """Looks at everything soon, once for all that happens now."""
-        if not self._poked and not self._is_stopped:
-            self._poked = True
+    def schedule_step(self) -> None:
+        """Schedules a step. All events of one loop iteration share it."""
+        if not self._is_step_scheduled and not self._is_stopped:
+            self._is_step_scheduled = True
             asyncio.get_running_loop().call_soon(self._guarded_step)
 
     def _guarded_step(self) -> None:
-        self._poked = False
+        self._is_step_scheduled = False
         try:
             if not self._is_stopped:
                 self._step(now())
         except Exception as error:
-            # The state may be inconsistent, and a client that has ended is better than one that hangs.
+            # The state may be inconsistent, and it is better to close the client than to let it hang.
             _log.exception("the client ends because of an unexpected error")
             self.end(unexpected(error))
 
@@ -189,11 +189,11 @@ class Engine:
             in_use = chain(self.topics.names(), self.joins.names())
             self._tokens.fetch(at, in_use, chain(self._reading, outbox.topics()))
         was_connected = connection.session is not None
-        connection.keep(at)
+        connection.maintain(at)
         session = connection.session
         if session is not None and not was_connected:
             # Subscriptions that were discarded at once are removed in this iteration of the loop.
-            self.poke()
+            self.schedule_step()
             return
         self.joins.sync(session, at)
         self.topics.sync(session, at)
@@ -204,17 +204,17 @@ class Engine:
             return
         times = [
             self._credentials.call_at(at) if is_in_use else None,
-            self.sender.look_at(at),
-            self.topics.look_at(at),
-            self.joins.look_at(connection.session, at),
-            *connection.look_at(at),
+            self.sender.next_deadline(at),
+            self.topics.next_deadline(at),
+            self.joins.next_deadline(connection.session, at),
+            *connection.next_deadline(at),
         ]
         self._alarm.set(min((time for time in times if time is not None and time > at), default=None))
         self._stepped.notify()
         self.show()
 
     def _on_token(self, effect: Effect) -> None:
-        """A call of the token function is over."""
+        """Applies the result of a call of the token function."""
         if effect in ("signed_out", "user_changed"):
             self.end(self._credentials.identity_end)
             return
@@ -223,7 +223,7 @@ class Engine:
             self.state.results.end(SIGNED_OUT)
             self.joins.end(SIGNED_OUT.failure())
         self._connection.apply_token(now())
-        self.poke()
+        self.schedule_step()
 
     def run(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
         task = asyncio.get_running_loop().create_task(work)
@@ -231,22 +231,22 @@ class Engine:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    # The end, and what is shown.
+    # Shutdown and status.
 
     def end(self, ending: Ending) -> None:
-        """Nothing is sent or received any more."""
+        """Closes the client, so that nothing more is sent or received."""
         if self._is_stopped:
             return
         failure = None if ending is CLOSED else ending.failure()
         self.state.ending, self.state.failure = ending, failure
         self._stop()
-        self.state.results.end(own(ending.code, ending.why, ending.cause))
+        self.state.results.end(client_error(ending.code, ending.why, ending.cause))
         self.topics.end(failure)
         self.joins.end(failure)
         self.show()
 
     def retire(self) -> None:
-        """Gives up what belongs to this engine's event loop. Waiting messages stay for the next engine."""
+        """Releases what belongs to this engine's event loop. Waiting messages stay for the next engine."""
         if self.is_retired:
             return
         self.is_retired = True
@@ -258,11 +258,11 @@ class Engine:
             self.joins.end(_LOOP_ENDED.failure())
 
     def take_over(self) -> None:
-        """Continues with what an earlier engine has left."""
+        """Resumes the work that an earlier engine has left."""
         results = self.state.results
         self._credentials.forget_calls()
         results.settle_all(results.outbox.on_broken(cut("its event loop has ended"), now()), True)
-        self.poke()
+        self.schedule_step()
 
     def _stop(self) -> None:
         self._alarm.cancel()
@@ -274,7 +274,7 @@ class Engine:
         self.sender.stop()
 
     def show(self) -> Status:
-        """The present status, told to those who watch it if it is new."""
+        """Returns the current status, and notifies the watchers if it has changed."""
         if self.state.ending is not None:
             return self.state.show(Status("closed", 0.0, why=self.state.failure))
         return self.state.show(self._connection.status())

@@ -14,26 +14,26 @@ from urllib.parse import urlencode, urlsplit
 
 import httpx
 
-from .failure import Ending, Json, causes, cut, not_connected, told
+from .failure import Ending, Json, causes, cut, not_connected, server_error
 
 AGENT = "fanfare-python/0.1.0"
-_CONNECT = 5.0
-_UNREACHED = (
+_CONNECT_TIMEOUT = 5.0
+_CONNECT_ERRORS = (
     httpx.ConnectError,
     httpx.ConnectTimeout,
     httpx.PoolTimeout,
     httpx.ProxyError,
     httpx.UnsupportedProtocol,
 )
-NOT_A_NODE = "the answer is not that of a fanfare node"
+NOT_A_NODE = "the response is not from a fanfare node"
 # Proxies commonly refuse a request line above 8 KiB. The rest is for the path and the fixed parameters.
-LONGEST_QUERY = 7_000
+MAX_QUERY_LENGTH = 7_000
 Params = Sequence[tuple[str, str]]
 _T = TypeVar("_T")
 
 
 class Ended(Exception):
-    """A request or a connection came to its end."""
+    """Raised when a request fails or a connection ends."""
 
     def __init__(self, ending: Ending) -> None:
         super().__init__(str(ending))
@@ -41,8 +41,8 @@ class Ended(Exception):
 
 
 def read_urls(url: str | Sequence[str]) -> list[str]:
-    """The addresses of nodes, or an error that says what to write."""
-    # Of a variable that is not set comes None, whatever its type says.
+    """Returns the normalized addresses of nodes, or raises an error that shows the expected form."""
+    # An unset environment variable gives `None`, despite the type annotation.
     urls = [url] if isinstance(url, str) else list(url or ())
     if not urls:
         raise ValueError("give the address of a node, such as 'http://127.0.0.1:8080'")
@@ -71,12 +71,14 @@ def query_length(params: Params) -> int:
     return len(urlencode(params)) + 1
 
 
-def split(items: Iterable[_T], length: Callable[[_T], int], most: int, longest: int) -> list[list[_T]]:
+def split(
+    items: Iterable[_T], length: Callable[[_T], int], max_items: int, max_length: int
+) -> list[list[_T]]:
     """Divides items among requests, by their number and by their length in the URL."""
     groups: list[list[_T]] = []
     used = 0
     for item in items:
-        if not groups or len(groups[-1]) >= most or used + length(item) > longest:
+        if not groups or len(groups[-1]) >= max_items or used + length(item) > max_length:
             groups.append([])
             used = 0
         groups[-1].append(item)
@@ -89,16 +91,16 @@ def authorization(token: str | None) -> dict[str, str]:
 
 
 def refusal(url: str, status: int, headers: Mapping[str, str], body: bytes) -> Ending:
-    """What an answer that is no success says: a node's problem, or only a status."""
+    """Converts an error response, with a node's problem document or only a status, to an `Ending`."""
     problem = _problem(body)
     asked = _retry_after(headers)
     if asked is not None and "retry_after_ms" not in (problem or {}):
         problem = {**(problem or {}), "retry_after_ms": asked}
-    return told(problem, http=status, by=_origin(url))
+    return server_error(problem, http=status, by=_origin(url))
 
 
-def unreached(url: str, error: BaseException) -> Ending:
-    """No connection was made."""
+def connect_error(url: str, error: BaseException) -> Ending:
+    """Returns the `Ending` of an attempt that made no connection."""
     why = _reason(error)
     if "WRONG_VERSION_NUMBER" in why:
         why = "it does not speak TLS; write 'http://'"
@@ -111,7 +113,7 @@ def _origin(url: str) -> str:
 
 
 def _reason(error: BaseException) -> str:
-    """What the system said, which other errors may hide."""
+    """Returns the operating system's error message, which wrapping errors may hide."""
     for cause in causes(error):
         if isinstance(cause, OSError) and not isinstance(cause, ssl.SSLError) and (cause.errno or 0) > 0:
             return os.strerror(cause.errno or 0)
@@ -127,12 +129,12 @@ def _problem(body: bytes) -> Json | None:
 
 
 def _retry_after(headers: Mapping[str, str]) -> int | None:
-    """`Retry-After` in ms: whole seconds, or a date, by the clock of who says it if that is told."""
-    said = headers.get("retry-after", "").strip()
-    if said.isdecimal() and said.isascii():
-        return int(said) * 1000
+    """Returns `Retry-After` in ms. A date is compared with the server's `Date` header, if there is one."""
+    value = headers.get("retry-after", "").strip()
+    if value.isdecimal() and value.isascii():
+        return int(value) * 1000
     try:
-        until = parsedate_to_datetime(said).timestamp()
+        until = parsedate_to_datetime(value).timestamp()
         date = headers.get("date")
         since = parsedate_to_datetime(date).timestamp() if date else time.time()
     except ValueError:
@@ -141,7 +143,7 @@ def _retry_after(headers: Mapping[str, str]) -> int | None:
 
 
 class _Progress:
-    """Notes whether httpx has begun to send a request. Until then no error can have placed a message."""
+    """Tracks whether httpx has begun to send a request. Until then, no message can have been stored."""
 
     def __init__(self) -> None:
         self.has_begun = False
@@ -157,35 +159,35 @@ class _Progress:
         if isinstance(error, httpx.InvalidURL) and "too long" in str(error):
             # Repeating the request cannot help, so it is treated like one that a server has refused.
             why = "the request does not fit into a URL: is a topic or a member's id far too long?"
-            return Ended(told({"detail": why}, http=414))
-        if isinstance(error, _UNREACHED) or not self.has_begun:
-            return Ended(unreached(url, error))
-        why = "no answer in time" if isinstance(error, httpx.TimeoutException) else str(error)
+            return Ended(server_error({"detail": why}, http=414))
+        if isinstance(error, _CONNECT_ERRORS) or not self.has_begun:
+            return Ended(connect_error(url, error))
+        why = "no response in time" if isinstance(error, httpx.TimeoutException) else str(error)
         return Ended(cut(f"{_origin(url)}: {why or type(error).__name__}", error))
 
 
-def trusted(urls: Sequence[str], context: ssl.SSLContext | None) -> ssl.SSLContext | None:
-    """The authorities to trust; `None`: the usual ones. Reading those takes a while; `http://` needs none."""
+def ssl_context(urls: Sequence[str], context: ssl.SSLContext | None) -> ssl.SSLContext | None:
+    """Returns the SSL context, or `None` for the default CAs. These load slowly, so `http://` skips them."""
     if context is None and not any(url.startswith("https:") for url in urls):
         return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     return context
 
 
 def _options(context: ssl.SSLContext | None) -> dict[str, Any]:
-    # Redirects are not followed: a node sends none, and a login page is no answer.
+    # Redirects are not followed, because a node sends none and a login page is not a valid response.
     return {"verify": True if context is None else context, "headers": {"User-Agent": AGENT}}
 
 
 def _request(
     token: str | None,
-    within: float,
-    connect_within: float,
+    timeout: float,
+    connect_timeout: float,
     trace: Callable[[str, object], object],
     lines: Sequence[str] | None = None,
 ) -> dict[str, Any]:
     request: dict[str, Any] = {
         "headers": authorization(token),
-        "timeout": httpx.Timeout(within, connect=min(within, connect_within, _CONNECT)),
+        "timeout": httpx.Timeout(timeout, connect=min(timeout, connect_timeout, _CONNECT_TIMEOUT)),
         "extensions": {"trace": trace},
     }
     if lines is not None:
@@ -222,7 +224,7 @@ class _Lines:
 
 
 class AsyncHttp:
-    """Requests of an event loop. They raise only `Ended`."""
+    """Asynchronous requests, which raise only `Ended`."""
 
     def __init__(self, context: ssl.SSLContext | None) -> None:
         self._context = context
@@ -230,14 +232,14 @@ class AsyncHttp:
 
     def _open(self) -> httpx.AsyncClient:
         if self._client is None:
-            # Made when it is first needed: reading the certificates takes a while.
+            # The client is created on first use, because loading the certificates is slow.
             limits = httpx.Limits(max_connections=None, max_keepalive_connections=20)
             self._client = httpx.AsyncClient(limits=limits, **_options(self._context))
         return self._client
 
-    async def get(self, url: str, params: Params, token: str | None, within: float) -> Json:
+    async def get(self, url: str, params: Params, token: str | None, timeout: float) -> Json:
         progress = _Progress()
-        request = _request(token, within, within, progress.note_async)
+        request = _request(token, timeout, timeout, progress.note_async)
         try:
             response = await self._open().get(url, params=list(params), **request)
         except Exception as error:
@@ -245,11 +247,11 @@ class AsyncHttp:
         return _read_response(url, response)
 
     async def post_lines(
-        self, url: str, lines: Sequence[str], token: str | None, within: float, connect_within: float
+        self, url: str, lines: Sequence[str], token: str | None, timeout: float, connect_timeout: float
     ) -> AsyncIterator[Json]:
-        """The answers to a batch, as they come."""
+        """Sends a batch, and yields the response lines as they arrive."""
         progress, body = _Progress(), _Lines()
-        request = _request(token, within, connect_within, progress.note_async, lines)
+        request = _request(token, timeout, connect_timeout, progress.note_async, lines)
         try:
             async with self._open().stream("POST", url, **request) as response:
                 if response.status_code != 200:
@@ -270,7 +272,7 @@ class AsyncHttp:
 
 
 class BlockingHttp:
-    """The same for threads; those of one process share its connections."""
+    """Blocking requests, which raise only `Ended`. The threads of one process share the connections."""
 
     def __init__(self, context: ssl.SSLContext | None) -> None:
         self._context = context
@@ -284,18 +286,18 @@ class BlockingHttp:
                 self._client = httpx.Client(limits=limits, **_options(self._context))
             return self._client
 
-    def get(self, url: str, params: Params, token: str | None, within: float) -> Json:
+    def get(self, url: str, params: Params, token: str | None, timeout: float) -> Json:
         progress = _Progress()
-        request = _request(token, within, within, progress.note)
+        request = _request(token, timeout, timeout, progress.note)
         try:
             response = self._open().get(url, params=list(params), **request)
         except Exception as error:
             raise progress.ended(url, error) from error
         return _read_response(url, response)
 
-    def post_lines(self, url: str, lines: Sequence[str], token: str | None, within: float) -> Iterator[Json]:
+    def post_lines(self, url: str, lines: Sequence[str], token: str | None, timeout: float) -> Iterator[Json]:
         progress, body = _Progress(), _Lines()
-        request = _request(token, within, within, progress.note, lines)
+        request = _request(token, timeout, timeout, progress.note, lines)
         try:
             with self._open().stream("POST", url, **request) as response:
                 if response.status_code != 200:

@@ -1,5 +1,7 @@
-"""Where the client wants to be: tells each connection so, one request for each topic at a time, and no faster
-than a node takes them. Times are milliseconds."""
+"""The client's joins, which are sent to each connection.
+
+Each topic has one request at a time, within the node's rate limit. Times are milliseconds.
+"""
 
 from __future__ import annotations
 
@@ -15,23 +17,23 @@ from ._clock import now as present
 from ._credentials import Credentials, Need
 from ._session import Session
 from .course import WHILE_JOINED, back_off
-from .failure import Ending, Failure, Json, no_presence, told
+from .failure import Ending, Failure, Json, no_presence, server_error
 from .message import Encoder, to_json
 
 _log = logging.getLogger("fanfare_client")
-# A node takes 100 `join` and `leave` frames at once, and one more every 500 ms. The rest is for jitter.
+# A node accepts a burst of 100 `join` and `leave` frames, and one more every 500 ms. 50 ms allow for jitter.
 _BURST = 100
-_EVERY = 550
-_LONGEST_DATA = 1 << 10
-_LONGEST_ID = 128
-# Done when a node has answered: with its refusal, if it was one.
-Answer = asyncio.Future[Failure | None]
+_FRAME_INTERVAL = 550
+_MAX_DATA_BYTES = 1 << 10
+_MAX_ID_BYTES = 128
+# Completes when a node has responded, with the failure if the request was refused.
+Response = asyncio.Future[Failure | None]
 
 
 def checked_data(topic: str, data: Any, encoder: Encoder) -> str:
-    """Data, written down now. Too much of it in the URL of a poll would end the whole client."""
+    """Serializes and validates member data. Oversized data in a poll's URL would close the whole client."""
     text = to_json(data, encoder)
-    if len(text.encode()) > _LONGEST_DATA:
+    if len(text.encode()) > _MAX_DATA_BYTES:
         raise Failure("invalid_argument", "a member has at most 1 KiB of data", field="data", topic=topic)
     return text
 
@@ -39,67 +41,73 @@ def checked_data(topic: str, data: Any, encoder: Encoder) -> str:
 def checked_member(topic: str, member: str | int | None) -> str | None:
     if member is None:
         return None
-    if not 1 <= len(str(member).encode()) <= _LONGEST_ID:
+    if not 1 <= len(str(member).encode()) <= _MAX_ID_BYTES:
         raise Failure("invalid_argument", "a member's id has 1 to 128 bytes", field="member", topic=topic)
     return str(member)
 
 
 class Pace:
-    """When one connection may send its next `join` or `leave`."""
+    """The rate limiter for the `join` and `leave` frames of one connection."""
 
     def __init__(self) -> None:
-        # When all that was sent is paid for.
-        self._paid_at: int | None = None
+        # When the rate limit will be fully replenished.
+        self._replenished_at: int | None = None
 
     def next_at(self, now: int) -> int:
-        return now if self._paid_at is None else max(now, self._paid_at - (_BURST - 1) * _EVERY)
+        return (
+            now
+            if self._replenished_at is None
+            else max(now, self._replenished_at - (_BURST - 1) * _FRAME_INTERVAL)
+        )
 
     def on_sent(self, now: int) -> None:
-        self._paid_at = (now if self._paid_at is None else max(now, self._paid_at)) + _EVERY
+        self._replenished_at = (
+            now if self._replenished_at is None else max(now, self._replenished_at)
+        ) + _FRAME_INTERVAL
 
 
-class Place:
-    """The client's place in one topic, shared by all its joins of that topic."""
+class Membership:
+    """The client's membership of one topic, shared by all its joins of that topic."""
 
     def __init__(self, topic: str, member: str | None, guest: bool) -> None:
         self.topic = topic
         self.member = member
         self.guest = guest
-        # The data that is wanted, as JSON, and a number that grows with each change.
+        # The wanted data as JSON, and a version that grows with each change.
         self.data: str | None = None
         self.version = 0
         # When the application set it, so that a rejoin does not override newer data from another device.
         self.data_at = 0
-        # What a node has taken last.
-        self.was_taken = False
-        self.taken_data: str | None = None
-        self.taken_data_at = 0
+        # The last state that a node has accepted.
+        self.was_accepted = False
+        self.accepted_data: str | None = None
+        self.accepted_data_at = 0
         self.id: str | None = None
         self.is_over = False
         self.failure: Failure | None = None
-        # It is over, and no connection has it any more.
+        # Set once the membership has ended and no connection holds it any more.
         self.released = asyncio.Event()
-        # One for each join, set at its end.
+        # One event per join, which is set when that join ends.
         self.holders: set[asyncio.Event] = set()
-        # Refusals in a row, and when to ask again.
+        # The number of consecutive refusals, and the time of the next attempt.
         self.tries = 0
         self.retry_at = 0
         # The number of calls of the token function when the latest join began.
         self.since = 0
-        self.asked_at = 0
-        self._waiting: list[tuple[int, Answer]] = []
+        self.sent_at = 0
+        self._waiting: list[tuple[int, Response]] = []
 
     def hold(self, over: asyncio.Event) -> None:
         self.holders.add(over)
         if self.is_over:
             over.set()
 
-    def request(self, data: str | None) -> Answer:
-        """Asks to be here with this data; `None`: with what it has."""
-        answer: Answer = asyncio.get_running_loop().create_future()
+    def request(self, data: str | None) -> Response:
+        """Requests membership with this data, or with the current data for `None`."""
+        answer: Response = asyncio.get_running_loop().create_future()
         if self.is_over:
             answer.set_result(self._why_over())
-        elif data is None and self.was_taken:
+        elif data is None and self.was_accepted:
             answer.set_result(None)
         else:
             if data is not None:
@@ -108,7 +116,7 @@ class Place:
         return answer
 
     def answer(self, version: int, failure: Failure | None) -> None:
-        """Answers the requests up to this one."""
+        """Completes the requests up to this version."""
         for wanted, answer in self._waiting:
             if wanted <= version:
                 answer.set_result(failure)
@@ -125,10 +133,10 @@ class Place:
 
 
 @dataclass(frozen=True)
-class _Said:
-    """A request about a place. Without a version it is a `leave`."""
+class _SentRequest:
+    """A sent `join`, or a `leave` if it has no version."""
 
-    place: Place
+    membership: Membership
     version: int | None = None
     data: str | None = None
     data_at: int = 0
@@ -137,190 +145,200 @@ class _Said:
 class Joins:
     """The joins of a client."""
 
-    def __init__(self, credentials: Credentials, poke: Callable[[], None]) -> None:
+    def __init__(self, credentials: Credentials, schedule_step: Callable[[], None]) -> None:
         self._credentials = credentials
-        self._poke = poke
-        self._places: dict[str, Place] = {}
-        # Of the present connection: the joins that it has, by topic, and unanswered requests, by number.
-        self._held: dict[str, _Said] = {}
-        self._asked: dict[int, _Said] = {}
+        self._schedule_step = schedule_step
+        self._memberships: dict[str, Membership] = {}
+        # The current connection's accepted joins, by topic, and its pending requests, by id.
+        self._held: dict[str, _SentRequest] = {}
+        self._pending: dict[int, _SentRequest] = {}
         self._pace = Pace()
 
     def __len__(self) -> int:
-        return len(self._places)
+        return len(self._memberships)
 
     def names(self) -> Iterable[str]:
-        return self._places.keys()
+        return self._memberships.keys()
 
     @property
     def is_wanted(self) -> bool:
         """Whether a connection is needed."""
-        return not all(map(self._waits_for_token, self._places.values()))
+        return not all(map(self._waits_for_token, self._memberships.values()))
 
-    def _waits_for_token(self, place: Place) -> bool:
-        return not place.is_over and self._credentials.is_waiting(("join", place.topic))
+    def _waits_for_token(self, membership: Membership) -> bool:
+        return not membership.is_over and self._credentials.is_waiting(("join", membership.topic))
 
-    def enter(self, wanted: Place) -> Place:
-        """The place in its topic: this one, unless there is one already."""
-        place = self._places.setdefault(wanted.topic, wanted)
-        if (place.member, place.guest) != (wanted.member, wanted.guest):
+    def enter(self, wanted: Membership) -> Membership:
+        """Registers a membership, or returns the existing one of its topic."""
+        membership = self._memberships.setdefault(wanted.topic, wanted)
+        if (membership.member, membership.guest) != (wanted.member, wanted.guest):
             why = "this client has joined the topic as somebody else: leave first, or use another client"
             raise Failure("invalid_argument", why, field="member", topic=wanted.topic)
-        place.since = self._credentials.calls
-        return place
+        membership.since = self._credentials.calls
+        return membership
 
-    def say(self, place: Place, data: str | None) -> Answer:
-        self._poke()
-        return place.request(data)
+    def request(self, membership: Membership, data: str | None) -> Response:
+        self._schedule_step()
+        return membership.request(data)
 
-    def leave(self, place: Place, over: asyncio.Event) -> bool:
-        """One join ends. True: a node is about to be told."""
-        place.holders.discard(over)
+    def leave(self, membership: Membership, over: asyncio.Event) -> bool:
+        """Ends one join. Returns whether a `leave` will be sent to a node."""
+        membership.holders.discard(over)
         over.set()
-        if place.holders or place.is_over:
+        if membership.holders or membership.is_over:
             return False
-        self._end(place, None)
-        place.retry_at = 0
-        self._poke()
-        return any(said.place is place for said in (*self._held.values(), *self._asked.values()))
+        self._end(membership, None)
+        membership.retry_at = 0
+        self._schedule_step()
+        return any(sent.membership is membership for sent in (*self._held.values(), *self._pending.values()))
 
     def end(self, failure: Failure | None) -> None:
-        for place in [*self._places.values()]:
-            self._end(place, failure)
+        for membership in [*self._memberships.values()]:
+            self._end(membership, failure)
 
-    def _end(self, place: Place, failure: Failure | None) -> None:
-        del self._places[place.topic]
-        place.end(failure)
+    def _end(self, membership: Membership, failure: Failure | None) -> None:
+        del self._memberships[membership.topic]
+        membership.end(failure)
 
     def on_dropped(self) -> None:
-        """The connection is over. The next one knows nothing."""
-        for said in (*self._held.values(), *self._asked.values()):
-            if said.place.is_over:
-                said.place.released.set()
-        self._held, self._asked, self._pace = {}, {}, Pace()
-        for place in self._places.values():
-            place.retry_at = 0
+        """Forgets the state of a connection that has ended, so that the next one joins everything again."""
+        for sent in (*self._held.values(), *self._pending.values()):
+            if sent.membership.is_over:
+                sent.membership.released.set()
+        self._held, self._pending, self._pace = {}, {}, Pace()
+        for membership in self._memberships.values():
+            membership.retry_at = 0
 
     def sync(self, session: Session | None, now: int) -> None:
-        """Sends what the connection does not know yet, as far as its pace allows."""
+        """Sends the pending joins, updates and leaves that the rate limit allows."""
         if session is None:
             return
-        session.has_joins = bool(self._places)
-        for place in self._due(session):
-            if now < max(place.retry_at, self._pace.next_at(now)):
+        session.has_joins = bool(self._memberships)
+        for membership in self._due(session):
+            if now < max(membership.retry_at, self._pace.next_at(now)):
                 continue
             self._pace.on_sent(now)
-            place.asked_at = now
-            if place.is_over:
-                self._asked[session.ask("leave", topic=place.topic)] = _Said(place)
+            membership.sent_at = now
+            if membership.is_over:
+                self._pending[session.request("leave", topic=membership.topic)] = _SentRequest(membership)
             else:
-                request = _request(place)
-                if place.data is not None and session.takes_data_age:
-                    request["data_age_ms"] = max(0, now - place.data_at)
-                said = _Said(place, place.version, place.data, place.data_at)
-                self._asked[session.ask("join", **request)] = said
+                request = _request(membership)
+                if membership.data is not None and session.takes_data_age:
+                    request["data_age_ms"] = max(0, now - membership.data_at)
+                sent = _SentRequest(membership, membership.version, membership.data, membership.data_at)
+                self._pending[session.request("join", **request)] = sent
 
-    def look_at(self, session: Session | None, now: int) -> int | None:
-        """When the next request that waits may be sent."""
+    def next_deadline(self, session: Session | None, now: int) -> int | None:
+        """Returns when the next pending request may be sent."""
         due = [] if session is None else self._due(session)
-        return min((max(place.retry_at, self._pace.next_at(now)) for place in due), default=None)
+        return min((max(membership.retry_at, self._pace.next_at(now)) for membership in due), default=None)
 
-    def _due(self, session: Session) -> list[Place]:
-        """The places about which something is to be said, the most urgent first."""
+    def _due(self, session: Session) -> list[Membership]:
+        """Returns the memberships that need a request, the most urgent first."""
         if not session.takes_requests or (session.via == "ws" and not session.is_welcome):
             return []
-        # Leaves come first, since a session has room for only so many joins.
-        leaves = [said.place for said in self._held.values() if said.place.is_over]
+        # Leaves come first, since a session has a limit on joins.
+        leaves = [sent.membership for sent in self._held.values() if sent.membership.is_over]
         joins, updates = [], []
-        for place in self._places.values():
-            held = self._held.get(place.topic)
-            # Polls cannot carry a guest: one that was here waits for the next WebSocket.
-            if held is None and (session.via == "ws" or not place.was_taken or place.id is not None):
-                joins.append(place)
-            elif held is not None and held.place is place and held.version != place.version:
-                updates.append(place)
-        updates.sort(key=lambda place: place.asked_at)
-        busy = {said.place.topic for said in self._asked.values()}
-        due = (place for place in (*leaves, *joins, *updates) if place.topic not in busy)
-        return [place for place in due if not self._waits_for_token(place)]
+        for membership in self._memberships.values():
+            held = self._held.get(membership.topic)
+            # Polls cannot carry a guest, so an accepted guest waits for the next WebSocket.
+            if held is None and (
+                session.via == "ws" or not membership.was_accepted or membership.id is not None
+            ):
+                joins.append(membership)
+            elif held is not None and held.membership is membership and held.version != membership.version:
+                updates.append(membership)
+        updates.sort(key=lambda membership: membership.sent_at)
+        busy = {sent.membership.topic for sent in self._pending.values()}
+        due = (membership for membership in (*leaves, *joins, *updates) if membership.topic not in busy)
+        return [membership for membership in due if not self._waits_for_token(membership)]
 
     def on_answer(self, frame: Json) -> None:
-        """`joined`, or a `left` that was asked for."""
-        said = self._asked.pop(frame["id"], None)
-        if said is None:
+        """Handles `joined`, or the `left` that responds to a `leave`."""
+        sent = self._pending.pop(frame["id"], None)
+        if sent is None:
             return
-        place = said.place
-        if said.version is None:
-            self._release(place)
+        membership = sent.membership
+        if sent.version is None:
+            self._release(membership)
             return
-        self._held[place.topic] = said
-        place.was_taken, place.taken_data, place.id = True, said.data, frame.get("member")
-        place.tries, place.taken_data_at = 0, said.data_at
-        place.answer(said.version, None)
+        self._held[membership.topic] = sent
+        membership.was_accepted, membership.accepted_data, membership.id = (
+            True,
+            sent.data,
+            frame.get("member"),
+        )
+        membership.tries, membership.accepted_data_at = 0, sent.data_at
+        membership.answer(sent.version, None)
 
     def is_about(self, frame: Json) -> bool:
-        """Whether an `error` answers a `join` or a `leave`."""
-        return frame.get("id") in self._asked
+        """Returns whether an `error` is the response to a `join` or a `leave`."""
+        return frame.get("id") in self._pending
 
     def on_refused(self, session: Session, frame: Json) -> Ending | None:
-        """A node refused a request, or ended a join by `left`. Why, if it will be asked again."""
+        """Handles a refused request, or a join that a node has ended. Returns the error if it is retried."""
         is_error = frame["type"] == "error"
-        said = self._asked.pop(frame["id"]) if is_error else self._held.pop(frame["topic"], None)
-        if said is None:
+        sent = self._pending.pop(frame["id"]) if is_error else self._held.pop(frame["topic"], None)
+        if sent is None:
             return None
-        place, ending = said.place, told(frame)
-        # A poll has no `welcome`: a node without presence does not know its parameter.
+        membership, ending = sent.membership, server_error(frame)
+        # A poll has no `welcome`, so a node without presence is recognized by the unknown parameter.
         is_unknown = frame.get("field") == "join" and ending.why.startswith("unknown parameter")
         if ending.advice == "give_up" and (session.lacks_presence or is_unknown):
-            ending = no_presence(again=place.was_taken)
+            ending = no_presence(again=membership.was_accepted)
         elif ending.code == "overloaded":
-            # Each node has its own room for members.
-            ending = told({**frame, "advice": "reroute"})
+            # The limit on members is per node, so another node may have space.
+            ending = server_error({**frame, "advice": "reroute"})
         used = session.credential_of(frame)
-        verdict = self._credentials.on_error_for(("join", place.topic), place.since, used, ending, present())
+        verdict = self._credentials.on_error_for(
+            ("join", membership.topic), membership.since, used, ending, present()
+        )
         is_final = ending.advice == "give_up" if verdict is None else verdict != "retry"
-        if place.is_over and (is_final or place.topic not in self._held):
-            self._release(place)
+        if membership.is_over and (is_final or membership.topic not in self._held):
+            self._release(membership)
         elif not is_final:
-            place.retry_at = present() + back_off(place.tries, chance(), WHILE_JOINED) + ending.retry_after
-            place.tries += 1
+            membership.retry_at = (
+                present() + back_off(membership.tries, chance(), WHILE_JOINED) + ending.retry_after
+            )
+            membership.tries += 1
             return ending
-        elif said.version is not None and place.was_taken and said.data != place.taken_data:
-            # Only the new data may be at fault: the member goes on with what it had.
-            place.answer(said.version, ending.failure(topic=place.topic))
-            if place.version == said.version:
-                place.data, place.data_at = place.taken_data, place.taken_data_at
-                place.version += 1
+        elif sent.version is not None and membership.was_accepted and sent.data != membership.accepted_data:
+            # Only the new data may be at fault, so the member continues with its previous data.
+            membership.answer(sent.version, ending.failure(topic=membership.topic))
+            if membership.version == sent.version:
+                membership.data, membership.data_at = membership.accepted_data, membership.accepted_data_at
+                membership.version += 1
         else:
-            self._fail(place, ending)
+            self._fail(membership, ending)
         return None
 
     def on_all_refused(self, session: Session, ending: Ending) -> None:
-        """A node has refused an anonymous connection, which is a refusal of each join."""
-        for place in [*self._places.values()]:
-            need: Need = ("join", place.topic)
+        """Applies the refusal of an anonymous connection to each join."""
+        for membership in [*self._memberships.values()]:
+            need: Need = ("join", membership.topic)
             if (
-                self._credentials.on_error_for(need, place.since, session.credential, ending, present())
+                self._credentials.on_error_for(need, membership.since, session.credential, ending, present())
                 != "retry"
             ):
-                self._fail(place, ending)
+                self._fail(membership, ending)
 
-    def _fail(self, place: Place, ending: Ending) -> None:
-        failure = ending.failure(topic=place.topic)
-        _log.error("the join of %s has ended: %s", place.topic, failure)
-        self._end(place, failure)
+    def _fail(self, membership: Membership, ending: Ending) -> None:
+        failure = ending.failure(topic=membership.topic)
+        _log.error("the join of %s has ended: %s", membership.topic, failure)
+        self._end(membership, failure)
 
-    def _release(self, place: Place) -> None:
-        self._held.pop(place.topic, None)
-        place.released.set()
+    def _release(self, membership: Membership) -> None:
+        self._held.pop(membership.topic, None)
+        membership.released.set()
 
 
-def _request(place: Place) -> Json:
-    request: Json = {"topic": place.topic}
-    if place.member is not None:
-        request["member"] = place.member
-    if place.guest:
+def _request(membership: Membership) -> Json:
+    request: Json = {"topic": membership.topic}
+    if membership.member is not None:
+        request["member"] = membership.member
+    if membership.guest:
         request["guest"] = True
-    if place.data is not None:
-        request["data"] = json.loads(place.data)
+    if membership.data is not None:
+        request["data"] = json.loads(membership.data)
     return request

@@ -1,4 +1,4 @@
-"""Which transport comes next. A value: times are milliseconds, and an argument."""
+"""Transport fallback: which transport to try next. Times are milliseconds, and are passed as arguments."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from collections.abc import Sequence
 from .failure import Ending
 from .message import Via
 
-# When the best transport is tried again beside a lesser one.
-_AGAIN = (60_000, 600_000, 3_600_000)
-_FAILURES = 3
+# When the preferred transport is retried while a fallback is in use.
+_UPGRADE_DELAYS = (60_000, 600_000, 3_600_000)
+_MAX_FAILURES = 3
 
 
 class Ladder:
-    """The transports, best first, and how they fare.
+    """The transports in order of preference, and their recent failures.
 
-    Until one has worked, each failure leads to the next, once two addresses (or the only one) were tried.
-    Later the one that works is kept, and dropped after three failures in a row.
+    Until one has worked, the next is tried after failures at two addresses (or at the only one). After that,
+    the working transport is kept until it fails three times in a row.
     """
 
     def __init__(self, transports: Sequence[Via], addresses: int) -> None:
@@ -39,16 +39,16 @@ class Ladder:
         self._refused.clear()
 
     def on_failed(self, ending: Ending) -> None:
-        """An attempt ended before it worked. One that reached nobody says nothing of its transport."""
+        """Counts an attempt that ended before it worked, unless the transport was not at fault."""
         if ending.kind == "not_connected" or ending.is_from_node:
             return
         self._failures += 1
-        if self._failures >= (_FAILURES if self._worked else self._first_tries):
+        if self._failures >= (_MAX_FAILURES if self._worked else self._first_tries):
             self._failures = 0
             self._at = (self._at + 1) % len(self._transports)
 
     def takes_refusal(self, via: Via, ending: Ending) -> bool:
-        """Whether a final refusal is a proxy's, of this transport only, and another one is untried."""
+        """Switches to an untried transport if a proxy has refused this one. Returns whether it did."""
         if ending.is_from_node:
             return False
         self._refused.add(via)
@@ -58,12 +58,12 @@ class Ladder:
         return bool(untried)
 
     def upgrade_at(self) -> int | None:
-        """When to try the best transport again, beside the present one."""
-        if self._at == 0 or not self._worked or self._upgrades >= len(_AGAIN):
+        """Returns when to retry the preferred transport in parallel with the current one."""
+        if self._at == 0 or not self._worked or self._upgrades >= len(_UPGRADE_DELAYS):
             return None
-        return self._since + _AGAIN[self._upgrades]
+        return self._since + _UPGRADE_DELAYS[self._upgrades]
 
     def on_upgrade(self) -> Via:
-        """It is tried now."""
+        """Records an attempt to upgrade, and returns the preferred transport."""
         self._upgrades += 1
         return self._transports[0]

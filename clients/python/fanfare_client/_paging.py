@@ -1,4 +1,4 @@
-"""Reading messages that exist: which polls make a page, and how a poll is repeated."""
+"""Reading history: which polls make up a page, and how a request is retried."""
 
 from __future__ import annotations
 
@@ -7,21 +7,21 @@ from dataclasses import replace
 
 from ._credentials import Credential, Credentials, Need
 from ._http import Params
-from .course import LAST_ATTEMPT, Again, Course
+from .course import LAST_ATTEMPT, ReconnectPolicy, Retry
 from .failure import Ending, Failure, Json, awaiting_token
 from .message import Gap, Message, Page, read_item
 from .position import above, before, follows_a_message
 
-# For a message that `at_least` names and that a node has not received yet, in s.
-_WAIT = 5
-# Beyond the time that the server has, an answer may take so long, in s.
+# How long a node may wait for the position in `at_least`, in seconds.
+_MIN_POSITION_WAIT = 5
+# How long a response may take beyond that wait, in seconds.
 _GRACE = 10
 
 
 def page_of(
     topic: str, last: int, before_: str | None, at_least: str | None
 ) -> Generator[Params, Json, Page]:
-    """The polls for a page: yields their parameters, takes their answers, and returns the page."""
+    """Yields the parameters of each poll, receives its response, and returns the page."""
     if not 1 <= last <= 1000:
         raise ValueError("last: a page has 1 to 1000 messages")
     start, left = f"last:{last}", last
@@ -33,7 +33,7 @@ def page_of(
     while True:
         params = [("topic", topic), ("from", start), ("limit", str(max(1, left)))]
         if at_least is not None and follows_a_message(at_least):
-            params += [("min_position", at_least), ("wait", str(_WAIT))]
+            params += [("min_position", at_least), ("wait", str(_MIN_POSITION_WAIT))]
         body = yield params
         head = body["topics"][topic]["head"]
         for raw in body["items"]:
@@ -61,31 +61,31 @@ def page_of(
 
 
 class Request:
-    """The attempts of one GET. Times are milliseconds; without `patience` it is repeated until it works."""
+    """The attempts of one GET. Times are milliseconds. Without a `timeout`, it is retried until it works."""
 
     def __init__(
-        self, credentials: Credentials, params: Params, addresses: int, patience: int | None, now: int
+        self, credentials: Credentials, params: Params, addresses: int, timeout: int | None, now: int
     ) -> None:
         self.topic = dict(params)["topic"]
         self.need: Need = ("read", self.topic)
-        self.deadline = None if patience is None else now + patience
+        self.deadline = None if timeout is None else now + timeout
         self._credentials = credentials
         self._since = credentials.calls
-        self._course = Course(addresses)
+        self._policy = ReconnectPolicy(addresses)
         self._params = params
         self._is_node_behind = False
 
     @property
     def params(self) -> Params:
-        """`wait` also holds back a page that is empty, so it is sent only after a node was behind."""
+        """The query. `wait` also delays an empty page, so it is sent only after a node was behind."""
         return [param for param in self._params if param[0] != "wait" or self._is_node_behind]
 
     def timeout(self, now: int) -> float:
         """Returns the seconds that the next attempt may take."""
-        longest = _WAIT + _GRACE
-        return longest if self.deadline is None else min(longest, max(1, (self.deadline - now) / 1000))
+        limit = _MIN_POSITION_WAIT + _GRACE
+        return limit if self.deadline is None else min(limit, max(1, (self.deadline - now) / 1000))
 
-    def on_end(self, used: Credential, ending: Ending, now: int, chance: int) -> Again:
+    def on_end(self, used: Credential, ending: Ending, now: int, chance: int) -> Retry:
         """Returns when and where to try again, or raises the failure."""
         verdict = self._credentials.on_error_for(self.need, self._since, used, ending, now)
         if ending.kind != "told":
@@ -94,10 +94,10 @@ class Request:
         again = None
         # The same URL would be too long again.
         if verdict is None and not ending.is_url_too_long:
-            again = self._course.on_end(ending, now, chance)
+            again = self._policy.on_end(ending, now, chance)
         elif verdict == "retry":
             # The next attempt waits for a new token.
-            again, ending = Again(0), awaiting_token(ending)
+            again, ending = Retry(0), awaiting_token(ending)
         left = None if self.deadline is None else self.deadline - LAST_ATTEMPT - now
         if again is None or (left is not None and left <= ending.retry_after):
             raise ending.failure(topic=self.topic)

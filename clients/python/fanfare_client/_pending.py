@@ -13,17 +13,17 @@ from dataclasses import dataclass
 from ._signal import Signal
 from .failure import Ending, Failure, earlier_failed
 from .message import Ack
-from .outbox import Draft, Outbox, Patience
+from .outbox import Draft, Outbox, Timeouts
 
 _log = logging.getLogger("fanfare_client")
-# So many messages may wait for their acks.
-_MOST = 1_000
-# Writers and `publish_many` wait for room at this number, which leaves the rest to `publish`.
-_MOST_BULK = 500
+# The maximum number of messages that wait for their acks.
+_MAX_QUEUED = 1_000
+# Writers and `publish_many` wait at this number, which leaves the remaining space to `publish`.
+_MAX_BULK = 500
 # A writer without queued messages may exceed that share, so that one stalled topic does not stop all.
-_MOST_FIRST = 900
-_MOST_UNSEEN = 1_000
-_MOST_HOLES = 20_000
+_MAX_WITH_IDLE_WRITER = 900
+_MAX_UNSEEN = 1_000
+_MAX_HOLES = 20_000
 
 
 @dataclass(eq=False)
@@ -31,12 +31,12 @@ class _Hole:
     """A message is missing from a topic, so later ones fail until the application has seen an error."""
 
     first: Failure
-    # The application had its chance to await the failure, and did not take it.
+    # The application had the opportunity to await the failure, and did not.
     is_ignored: bool = False
 
 
 class Pending:
-    """A message on its way. Await it for its ack, any number of times, or do not: it is sent anyway."""
+    """A queued message. Await it for its ack, any number of times. It is sent even if it is not awaited."""
 
     def __init__(self, topic: str, key: str) -> None:
         self.topic = topic
@@ -54,14 +54,14 @@ class Pending:
         yield from self._settled.until(self.done).__await__()
         assert self._result is not None
         if isinstance(self._result, Failure):
-            # Only now has it been seen: a waiter that was cancelled has not.
+            # The failure counts as seen only here, because a cancelled waiter never receives it.
             if self._results is not None:
                 self._results.mark_seen([self])
             raise self._result
         return self._result
 
     def done(self) -> bool:
-        """Whether its outcome is known."""
+        """Returns whether its outcome is known."""
         return self._result is not None
 
     @property
@@ -75,7 +75,7 @@ class Group:
     def __init__(self, on_result: Callable[[Pending, Ack | Failure, bool], None], is_watched: bool) -> None:
         # The last argument says whether the failure leaves a hole in its topic.
         self.on_result = on_result
-        # Somebody waits for the results, and will report the failures.
+        # A caller waits for the results, and will report the failures.
         self.is_watched = is_watched
         # The application has seen a failure, which explains the later ones, too.
         self.is_acknowledged = False
@@ -86,8 +86,8 @@ class Group:
 class Results:
     """The outbox of a client, and the `Pending` of each message in it."""
 
-    def __init__(self, patience: int) -> None:
-        self.outbox = Outbox(Patience(refused=patience))
+    def __init__(self, timeout: int) -> None:
+        self.outbox = Outbox(Timeouts(refused=timeout))
         self.changed = Signal()
         self._pending: dict[int, Pending] = {}
         self._grouped = 0
@@ -98,7 +98,7 @@ class Results:
         return len(self._pending)
 
     def has_room(self, group: Group) -> bool:
-        return len(self) < _MOST_FIRST and (self._grouped < _MOST_BULK or not group.waiting)
+        return len(self) < _MAX_WITH_IDLE_WRITER and (self._grouped < _MAX_BULK or not group.waiting)
 
     def create(self, topic: str, key: str, group: Group | None) -> Pending:
         pending = Pending(topic, key)
@@ -114,8 +114,8 @@ class Results:
         if hole is not None and hole.is_ignored and pending._group is None:
             del self._holes[draft.topic]
             raise earlier_failed(hole.first).failure("not_placed", draft.topic)
-        if len(self) >= _MOST:
-            why = f"{_MOST} messages wait for their acks: await some, or use `stream` or `publish_many`"
+        if len(self) >= _MAX_QUEUED:
+            why = f"{_MAX_QUEUED} messages wait for their acks: await some, or use `stream` or `publish_many`"
             self.fail(pending, Failure("too_many", why, outcome="not_placed", topic=draft.topic), True)
             return None
         if hole is not None:
@@ -154,9 +154,9 @@ class Results:
         """Reports the failure of a message that is not in the outbox."""
         if is_hole:
             pending._hole = self._holes.setdefault(pending.topic, _Hole(failure))
-            if len(self._holes) > _MOST_HOLES:
+            if len(self._holes) > _MAX_HOLES:
                 del self._holes[next(iter(self._holes))]
-        if len(self._unseen) < _MOST_UNSEEN:
+        if len(self._unseen) < _MAX_UNSEEN:
             self._unseen[pending] = None
         if pending._group is not None:
             pending._group.failed.append(pending)
@@ -175,7 +175,7 @@ class Results:
             self.outbox.cancel((number for number in group.waiting if number > first), ending)
 
     def end(self, ending: Ending) -> None:
-        """Fails all messages. Later ones belong to another user, so no hole affects them."""
+        """Fails all messages. Later ones belong to another user, so the holes are cleared."""
         self.settle_all(self.outbox.end(ending), False)
         self._holes.clear()
 
@@ -187,18 +187,18 @@ class Results:
                 del self._holes[pending.topic]
 
     def acknowledge(self, group: Group) -> None:
-        """The application is being told that the group has failed."""
+        """Records that the group's failure is being reported to the application."""
         group.is_acknowledged = True
         self.mark_seen(group.failed)
 
     def abandon(self, group: Group) -> None:
-        """Nobody waits for the group any more, so its failures are reported like those of `publish`."""
+        """Reports the group's failures like those of `publish`, because its caller no longer waits."""
         group.is_watched = False
         for pending in group.failed:
             self._review(pending)
 
     async def flush(self) -> None:
-        """Waits until no message is on its way. Raises the first failure that nobody has seen."""
+        """Waits until every message has a result. Raises the first failure that has not been seen."""
         await self.changed.until(lambda: not self._pending)
         first = next((pending for pending in self._unseen if not pending._is_watched), None)
         if first is not None:

@@ -1,4 +1,4 @@
-"""What is read: asks a node for the topics that are wanted, and hands on what comes to their readers."""
+"""Subscribes to the wanted topics, and delivers the received items to their readers."""
 
 from __future__ import annotations
 
@@ -25,11 +25,13 @@ Run = Callable[[Coroutine[None, None, None]], asyncio.Task[None]]
 class Topics:
     """The topics of a client."""
 
-    def __init__(self, credentials: Credentials, read: Read, run: Run, poke: Callable[[], None]) -> None:
+    def __init__(
+        self, credentials: Credentials, read: Read, run: Run, schedule_step: Callable[[], None]
+    ) -> None:
         self._credentials = credentials
         self._read = read
         self._run = run
-        self._poke = poke
+        self._schedule_step = schedule_step
         self._topics: dict[str, Topic] = {}
         self._catching: dict[Reader, asyncio.Task[None]] = {}
 
@@ -51,7 +53,7 @@ class Topics:
         topic = self._topics.setdefault(reader.topic, Topic(reader.topic, reader.start))
         topic.since = self._credentials.calls
         topic.join(reader)
-        self._poke()
+        self._schedule_step()
 
     def leave(self, reader: Reader) -> None:
         reader.end(None)
@@ -63,21 +65,21 @@ class Topics:
             topic.readers.remove(reader)
             if not topic.readers:
                 del self._topics[reader.topic]
-            self._poke()
+            self._schedule_step()
 
     def on_room(self, reader: Reader) -> None:
-        """A reader that was full takes more."""
+        """Resumes a reader whose queue has space again."""
         topic = self._topics.get(reader.topic)
         if topic is not None:
             topic.resume(reader)
-            self._poke()
+            self._schedule_step()
 
     def unready(self) -> list[Reader]:
-        """Readers that no node has answered yet."""
+        """Returns the readers that no node has accepted yet."""
         topics = self._topics.values()
         return [reader for topic in topics for reader in topic.readers if not reader.ready.is_set()]
 
-    def was_answered(self, name: str) -> bool:
+    def was_accepted(self, name: str) -> bool:
         return name in self._topics and self._topics[name].at is not None
 
     def end(self, failure: Failure | None) -> None:
@@ -86,10 +88,10 @@ class Topics:
         self._topics.clear()
 
     def sync(self, session: Session | None, now: int) -> None:
-        """Asks for what is wanted and not there yet, one request for each topic at a time."""
+        """Subscribes and unsubscribes until the session has the wanted topics, one request per topic."""
         for topic in self._topics.values():
             for reader in topic.readers:
-                # Until the stream has a place there is nothing to read up to.
+                # Until the stream has a position, there is nothing to catch up with.
                 if (
                     reader.state == "behind"
                     and reader not in self._catching
@@ -98,7 +100,7 @@ class Topics:
                     self._catching[reader] = self._run(self._catch_up(topic, reader))
         if session is None or not session.takes_requests:
             return
-        # Topics are left first, because a session has room for only so many.
+        # Unsubscribes come first, because a session has a limit on topics.
         for name, state in list(session.topics.items()):
             known = self._topics.get(name)
             if state == "on" and (known is None or known.is_stale or not known.is_wanted):
@@ -110,13 +112,13 @@ class Topics:
                 session.subscribe(topic.name, topic.from_)
 
     def subscribe_all(self, session: Session) -> None:
-        """Asks for everything over a connection that may take over from the present one."""
+        """Subscribes to all topics on a connection that may take over from the current one."""
         for topic in self._topics.values():
             if topic.is_wanted:
                 session.subscribe(topic.name, topic.from_)
 
-    def look_at(self, now: int) -> int | None:
-        """When to ask again for a topic that was refused."""
+    def next_deadline(self, now: int) -> int | None:
+        """Returns when to retry a refused topic."""
         return min((topic.retry_at for topic in self._topics.values() if topic.retry_at > now), default=None)
 
     def on_subscribed(self, session: Session, frame: Json) -> None:
@@ -127,12 +129,12 @@ class Topics:
             topic.on_subscribed(frame)
 
     def on_dropped(self) -> None:
-        """The connection is gone, so the heads are no longer known."""
+        """Forgets the heads, which are unknown without a connection."""
         for topic in self._topics.values():
             topic.head = None
 
     def on_ack(self, name: str, position: str | None) -> None:
-        """The client's own message shows how far a topic has come."""
+        """Advances a topic's head to the position of the client's own message."""
         topic = self._topics.get(name)
         if topic is not None and topic.head is not None and position and above(position, topic.head):
             topic.head = position
@@ -144,7 +146,7 @@ class Topics:
                 topic.on_item(item)
 
     def on_refused(self, name: str, ending: Ending, used: Credential) -> None:
-        """A node refused a topic, or ended it."""
+        """Handles a subscription that a node has refused or ended."""
         topic = self._topics.get(name)
         if topic is None:
             return
@@ -162,25 +164,25 @@ class Topics:
         topic.end(failure)
 
     def on_takeover(self, frame: Json) -> None:
-        """A frame that came while another connection still delivered."""
+        """Reconciles a frame that arrived while the previous connection was still delivering."""
         if frame["type"] == "subscribed" and frame["topic"] in self._topics:
             self._topics[frame["topic"]].on_takeover(frame)
         elif frame["type"] == "items":
             frame["items"] = [item for item in frame["items"] if not self._is_known_gap(item)]
 
     def _is_known_gap(self, item: Json) -> bool:
-        """Whether the other connection has told this gap, or delivered what it names."""
+        """Returns whether the previous connection has reported this gap, or delivered its messages."""
         topic = self._topics.get(item["topic"])
         if item["type"] != "gap" or item["reason"] == "position_ahead" or topic is None or topic.at is None:
             return False
         return not above(item["to"], topic.at)
 
     async def _catch_up(self, topic: Topic, reader: Reader) -> None:
-        """Reads what a reader missed, up to where the topic's stream is."""
+        """Reads the messages that a reader has missed, up to the position of the topic's stream."""
         try:
             while reader.state == "behind":
-                # What the stream brings from here on is kept, so nothing is missing in between.
-                reader.aside, least, more = [], topic.at, True
+                # What the stream delivers from here on is buffered, so that nothing is lost in between.
+                reader.buffered, least, more = [], topic.at, True
                 while more and not reader.is_full and reader.state == "behind":
                     params = [
                         ("topic", topic.name),
@@ -198,7 +200,7 @@ class Topics:
                             reader.put(item)
                     more = body["more"]
                 if least is None and topic.is_wanted:
-                    # A stream has begun meanwhile, perhaps beyond this reader. `sync` starts this again.
+                    # A stream has started meanwhile, perhaps ahead of this reader. `sync` restarts this task.
                     return
                 if reader.state == "behind":
                     topic.catch_up(reader)
@@ -208,4 +210,4 @@ class Topics:
             self.leave(reader)
         finally:
             self._catching.pop(reader, None)
-            self._poke()
+            self._schedule_step()

@@ -1,7 +1,7 @@
-"""Folds the lists and changes of a `$members` topic into who is here, and says what is new.
+"""Folds the lists and changes of a `$members` topic into the current members, and computes changes.
 
-A value without a clock. News is the difference between two states and never a message passed on: so a list
-after a gap makes nobody leave and join, and nothing piles up for an application that does not look.
+A change is the difference between two states, never a forwarded message. A full list after a gap therefore
+causes no false leaves and joins, and nothing accumulates if the application does not read the changes.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from .member import Change, Member, read_members
 
 
 class Roster:
-    """See the module."""
+    """The current members of a topic, and the state that the application saw last."""
 
     def __init__(self) -> None:
         self.here: dict[str, Member] = {}
@@ -20,24 +20,24 @@ class Roster:
         self.settling = False
         self.partial = False
         self.has_list = False
-        # `here` goes back to a whole list: who appears has come, and who disappears has gone.
+        # `here` is based on a complete list, so differences are actual joins and leaves.
         self._is_exact = False
-        # What news is measured against, and all that the application saw at its last look.
+        # The baseline for the next change, and the whole state that the application saw last.
         self._known: dict[str, Member] = {}
         self._seen = self._state()
 
     def fold(self, event: str | None, data: Json) -> None:
-        """Takes the next message. Events that only newer clients know change nothing."""
+        """Applies the next message. Events that only newer clients know are ignored."""
         if event not in ("$members", "$change"):
             return
         self.settling = bool(data.get("settling"))
-        # What only adds to a sample leaves a sample.
+        # A sample that a settling list has extended is still a sample.
         self.partial = bool(data.get("partial")) or (self.settling and self.partial)
-        # While it is settling the last counts stand.
+        # While the list is settling, the previous counts stay.
         self.count, self.guests = data.get("count", self.count), data.get("guests", self.guests)
         is_whole = event == "$members" and not self.settling
         self.has_list |= event == "$members"
-        # A new dictionary each time: the application may await while it iterates over the old one.
+        # The dictionary is replaced, because the application may await while it iterates over the old one.
         self.here = {} if is_whole else dict(self.here)
         for name in ("members", "joined", "updated"):
             self.here.update((member.id, member) for member in read_members(data, name))
@@ -51,7 +51,7 @@ class Roster:
             self._known = {id_: self._known.get(id_, member) for id_, member in self.here.items()}
 
     def take_news(self) -> Change | None:
-        """What has changed since the last call, if anything."""
+        """Returns what has changed since the last call, if anything."""
         known, seen = self._known, self._seen
         self._known, self._seen = self.here, self._state()
         if self._seen == seen and known == self.here:

@@ -1,4 +1,4 @@
-"""One connection to a node: what was asked over it, what is unanswered, and whether it is still alive."""
+"""One connection to a node: its pending requests, its token, and whether it is still alive."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from ._ws import Link
 from .failure import Ending, Json, cut
 from .outbox import Due
 
-# What a first answer may take, and that to a `ping`.
-_ANSWER = 5_000
-_REFRESH = 15_000
-# Beyond a heartbeat, or after a draft, so much silence is worth a question.
-_PROMPT = 3_000
-# And so much to a client that has joined: it must find a dead node out, and reach another, within 15 s.
-_QUIET_JOINED = 6_000
+# The timeout of the first response, and of a `ping`.
+_RESPONSE_TIMEOUT = 5_000
+_REFRESH_TIMEOUT = 15_000
+# A ping is sent if a heartbeat or the response to a draft is this late.
+_PING_DELAY = 3_000
+# The ping interval of a member, which must detect a dead node and reach another within 15 s.
+_MEMBER_PING_INTERVAL = 6_000
 
 
 @dataclass(frozen=True)
 class _Refresh:
-    """A `refresh` request without a response."""
+    """A `refresh` request that awaits its response."""
 
     id: int
     credential: Credential
@@ -32,13 +32,13 @@ class _Refresh:
 
 
 class Session:
-    """See the module. Times are milliseconds."""
+    """The state of one connection. Times are milliseconds."""
 
     def __init__(self, link: Link, credential: Credential, heartbeat: int, now: int) -> None:
         self.link = link
         self.credential = credential
         self.refreshing: _Refresh | None = None
-        # When to send a `refresh` again that the node could not verify yet.
+        # When to resend a `refresh` that the node could not verify yet.
         self.refresh_at = 0
         # The credentials before recent refreshes, each with the id of that `refresh`.
         self._replaced: deque[tuple[int, Credential]] = deque(maxlen=8)
@@ -46,44 +46,44 @@ class Session:
         self.via = link.via
         self.node: str | None = None
         self.in_order = False
-        # A poll finds out by itself whether its node takes `data_age_ms`.
+        # A `PollLink` detects by itself whether its node accepts `data_age_ms`.
         self.takes_data_age = link.via == "poll"
-        # Its `welcome` does not list presence. A request is sent anyway, since the cluster may have been
-        # upgraded after that; this explains a refusal.
+        # Its `welcome` does not list presence. Requests are sent anyway, since the cluster may have been
+        # upgraded since then. This flag only explains a refusal.
         self.lacks_presence = False
         self.has_joins = False
-        # It has delivered an answer to a request, items or a heartbeat: opening is not enough.
+        # It has delivered a response, items or a heartbeat. Merely opening is not enough.
         self.works = False
         self.is_welcome = False
-        # Drafts are to go elsewhere: it ends when those in flight are answered.
+        # Why the client is moving to another node. The session ends once no draft is in flight.
         self.leaves: Ending | None = None
         self.topics: dict[str, Literal["asked", "on", "leaving"]] = {}
-        # Topics whose `subscribe` is unanswered, by their requests.
+        # The topics of pending `subscribe` requests, by request id.
         self.subscribes: dict[int, str] = {}
-        # Drafts in flight, by their requests.
+        # The drafts in flight, by request id.
         self.drafts: dict[int, Due] = {}
         # Frames that wait until this connection takes over from another.
         self.held: list[Json] | None = None
         self._heartbeat = heartbeat
         self._ids = itertools.count(1)
-        self._began = self._heard_at = now
+        self._began = self._received_at = now
         self._pinged_at: int | None = None
-        # An answer to a `ping` is awaited, and there was a reason to doubt.
+        # A `ping` is pending because the connection is suspected to be dead.
         self.is_checked = False
 
-    def ask(self, type_: str, **members: object) -> int:
-        """Sends a request; its number."""
+    def request(self, type_: str, **members: object) -> int:
+        """Sends a request and returns its id."""
         number = next(self._ids)
         self.link.send({"type": type_, "id": number, **members})
         return number
 
     def subscribe(self, topic: str, from_: str) -> None:
         self.topics[topic] = "asked"
-        self.subscribes[self.ask("subscribe", topic=topic, **{"from": from_})] = topic
+        self.subscribes[self.request("subscribe", topic=topic, **{"from": from_})] = topic
 
     def unsubscribe(self, topic: str) -> None:
         self.topics[topic] = "leaving"
-        self.ask("unsubscribe", topic=topic)
+        self.request("unsubscribe", topic=topic)
 
     def publish(self, due: Due) -> None:
         number = next(self._ids)
@@ -105,7 +105,7 @@ class Session:
         return self.is_welcome and self.takes_requests and not is_mixed
 
     def can_change_to(self, new: Credential) -> bool:
-        """Whether `refresh` works for this credential. A login or logout needs a new connection."""
+        """Returns whether `refresh` works for this credential. A login or logout needs a new connection."""
         old = self.credential
         return old.fits_frame and new.fits_frame and old.subject == new.subject
 
@@ -115,7 +115,7 @@ class Session:
             self.credential = new
         elif self.refreshing is not None or not self.is_welcome or now < self.refresh_at:
             return
-        self.refreshing = _Refresh(self.ask("refresh", token=new.text), new, now)
+        self.refreshing = _Refresh(self.request("refresh", token=new.text), new, now)
 
     def end_refresh(self, frame: Json) -> Credential | None:
         """Returns the new credential if the frame is the response to the pending `refresh`."""
@@ -136,8 +136,8 @@ class Session:
         return next((old for number, old in self._replaced if frame["id"] < number), self.credential)
 
     def on_frame(self, frame: Json, now: int) -> None:
-        """Something was heard."""
-        self._heard_at, self._pinged_at, self.is_checked = now, None, False
+        """Records that a frame was received."""
+        self._received_at, self._pinged_at, self.is_checked = now, None, False
         self.has_responded = True
         match frame["type"]:
             case "welcome":
@@ -151,62 +151,69 @@ class Session:
                 self.works = True
 
     def check(self, now: int) -> None:
-        """Asks whether anybody is there."""
+        """Pings the node, because the connection may be dead."""
         self.is_checked = True
         self._ping(now)
 
     def _ping(self, now: int) -> None:
         if self._pinged_at is None:
             self._pinged_at = now
-            self.ask("ping")
+            self.request("ping")
 
-    def look(self, now: int, unanswered_for: int) -> Ending | None:
-        """The end of a connection that is open and dead. `unanswered_for`: the oldest draft in flight."""
-        if self._is_mute and now - self._began > _ANSWER:
-            return cut("the node did not answer in time")
-        if self._pinged_at is not None and now - self._pinged_at > _ANSWER:
-            return cut("the connection is open, and nothing answers")
-        if self.refreshing is not None and self.via == "ws" and now - self.refreshing.sent_at > _REFRESH:
+    def check_timeouts(self, now: int, unanswered_for: int) -> Ending | None:
+        """Pings if necessary, and returns an error if the connection is dead.
+
+        `unanswered_for` is how long the oldest draft in flight has waited.
+        """
+        if self._awaits_welcome and now - self._began > _RESPONSE_TIMEOUT:
+            return cut("the node did not respond in time")
+        if self._pinged_at is not None and now - self._pinged_at > _RESPONSE_TIMEOUT:
+            return cut("the connection is open, but the node does not respond to a ping")
+        if (
+            self.refreshing is not None
+            and self.via == "ws"
+            and now - self.refreshing.sent_at > _REFRESH_TIMEOUT
+        ):
             return cut("the node did not respond to a new token")
-        silent = now - self._heard_at
-        if silent > self._silence:
-            return cut(f"nothing was heard for {silent // 1000} s")
-        if self.works and (silent > self._quiet or min(silent, unanswered_for) > _PROMPT):
+        silent = now - self._received_at
+        if silent > self._silence_timeout:
+            return cut(f"nothing was received for {silent // 1000} s")
+        if self.works and (silent > self._ping_after or min(silent, unanswered_for) > _PING_DELAY):
             self.check(now)
-        elif self._is_urgent and silent > _QUIET_JOINED:
+        elif self._is_urgent and silent > _MEMBER_PING_INTERVAL:
             self._ping(now)
         return None
 
     @property
     def _is_urgent(self) -> bool:
-        # Joins over polls ask often enough by themselves.
+        # Joins over polls already send requests often enough.
         return self.has_joins and self.works and self.via == "ws"
 
     @property
-    def _quiet(self) -> int:
-        return (self._heartbeat if self.via == "ws" else WAIT * 1000) + _PROMPT
+    def _ping_after(self) -> int:
+        return (self._heartbeat if self.via == "ws" else WAIT * 1000) + _PING_DELAY
 
     @property
-    def _silence(self) -> int:
+    def _silence_timeout(self) -> int:
         return 2 * self._heartbeat + 5_000 if self.via == "ws" else (WAIT + GRACE) * 1000
 
     @property
-    def _is_mute(self) -> bool:
-        # Of polls, the first request has a limit of its own.
-        return self.via == "ws" and self._heard_at == self._began and not self.is_welcome
+    def _awaits_welcome(self) -> bool:
+        # With polls, the first request has its own timeout.
+        return self.via == "ws" and self._received_at == self._began and not self.is_welcome
 
-    def look_at(self, now: int) -> int:
-        """When to look again."""
-        times = [self._heard_at + self._quiet, self._heard_at + self._silence]
-        if self._is_mute:
-            times.append(self._began + _ANSWER)
+    def next_deadline(self, now: int) -> int:
+        """Returns when to call `check_timeouts` again."""
+        times = [self._received_at + self._ping_after, self._received_at + self._silence_timeout]
+        if self._awaits_welcome:
+            times.append(self._began + _RESPONSE_TIMEOUT)
         if self._pinged_at is not None:
-            times.append(self._pinged_at + _ANSWER)
+            times.append(self._pinged_at + _RESPONSE_TIMEOUT)
         if self.refreshing is not None:
-            times.append(self.refreshing.sent_at + _REFRESH)
+            times.append(self.refreshing.sent_at + _REFRESH_TIMEOUT)
         times.append(self.refresh_at)
         if self._is_urgent:
-            times.append(self._heard_at + _QUIET_JOINED)
+            times.append(self._received_at + _MEMBER_PING_INTERVAL)
         if self.drafts:
             times.append(now + 500)
         return min((at for at in times if at >= now), default=now) + 1

@@ -23,7 +23,7 @@ class Settings:
 
     urls: list[str]
     transports: tuple[Via, ...]
-    patience: int
+    timeout: int
     heartbeat: int
     name: str
     context: ssl.SSLContext | None
@@ -31,12 +31,12 @@ class Settings:
 
 
 class State:
-    """See the module."""
+    """The state of a client that does not depend on an event loop."""
 
-    def __init__(self, token: Token, patience: int) -> None:
+    def __init__(self, token: Token, timeout: int) -> None:
         self.credentials = Credentials(token)
         self.function = TokenFunction(token) if callable(token) else None
-        self.results = Results(patience)
+        self.results = Results(timeout)
         # Why the client is closed, and the same as an error unless the application closed it.
         self.ending: Ending | None = None
         self.failure: Failure | None = None
@@ -44,7 +44,7 @@ class State:
         self.watchers: list[Callable[[Status], None]] = []
 
     def show(self, status: Status) -> Status:
-        """Takes a status without its time, and tells the watchers if it is new."""
+        """Stores a status and notifies the watchers, if it has changed. `since` is set here."""
         if status != replace(self.status, since=0.0):
             self.status = replace(status, since=time())
             for watcher in [*self.watchers]:

@@ -13,7 +13,7 @@ from ._credentials import Call
 
 Token = str | Callable[..., str | None] | Callable[..., Awaitable[str | None]] | None
 # A thread cannot be stopped, so a function that never returns would use up the threads of the process.
-_MOST_THREADS = 64
+_MAX_THREADS = 64
 
 
 class TokenFunction:
@@ -50,8 +50,8 @@ class TokenFunction:
             target=contextvars.copy_context().run, args=(run,), name="fanfare-token", daemon=True
         )
         try:
-            if list(self._threads.values()).count(os.getpid()) >= _MOST_THREADS:
-                raise TimeoutError(f"{_MOST_THREADS} earlier calls have not returned")
+            if list(self._threads.values()).count(os.getpid()) >= _MAX_THREADS:
+                raise TimeoutError(f"{_MAX_THREADS} earlier calls have not returned")
             self._threads[thread] = os.getpid()
             thread.start()
         except (RuntimeError, TimeoutError) as error:
@@ -60,7 +60,7 @@ class TokenFunction:
         return result
 
     def falls_back(self, error: BaseException) -> bool:
-        """Whether an error means that the function works only in its caller's thread, where it then runs.
+        """Returns whether an error shows that the function needs its caller's thread, where it then runs.
 
         That holds for a function that uses the event loop, a thread-local value or a SQLite connection.
         """
@@ -77,7 +77,7 @@ def _keywords(function: Callable[..., object]) -> list[str]:
     except (TypeError, ValueError):
         return []
     kinds = {parameter.kind for parameter in parameters.values()}
-    # `*args, **kwargs` is the signature of a wrapper, and says nothing about the function inside.
+    # `*args, **kwargs` is the signature of a wrapper, and reveals nothing about the wrapped function.
     takes_any = inspect.Parameter.VAR_KEYWORD in kinds and inspect.Parameter.VAR_POSITIONAL not in kinds
 
     def takes(name: str) -> bool:

@@ -1,4 +1,4 @@
-"""Runs the token function for the asyncio client, whenever `Credentials` asks for a call."""
+"""Runs the token function for the asyncio client, whenever `Credentials` requests a call."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ._token_function import TokenFunction
 
 _log = logging.getLogger("fanfare_client")
 # Abandoned calls keep running, because a late result is better than none. The oldest one is cancelled.
-_MOST_CALLS = 8
+_MAX_CALLS = 8
 
 
 class Tokens:
@@ -32,7 +32,7 @@ class Tokens:
         due = self._credentials.call_at(at)
         if self._function is None or due is None or due > at:
             return
-        if len(self._calls) >= _MOST_CALLS:
+        if len(self._calls) >= _MAX_CALLS:
             self._cancel(next(iter(self._calls)))
         call = self._credentials.begin_call(at, in_use, waiting)
         task = asyncio.create_task(_run(self._function, call))

@@ -1,7 +1,8 @@
-"""The topics that are read: where each stands, who reads it, and how many items wait for each reader.
+"""The subscribed topics: the position of each, its readers, and their queues.
 
-A topic is subscribed to once, however many read it. Readers that fall behind leave the shared stream and
-come back to it: alone from their own position, else by reading what they missed.
+A topic is subscribed once, however many readers it has. A reader that falls behind leaves the shared stream
+and returns later. If it is the only reader, the stream restarts from its position; otherwise it first reads
+what it missed.
 """
 
 from __future__ import annotations
@@ -15,19 +16,19 @@ from .failure import Failure, Json
 from .message import Gap, Message, after, read_item
 from .position import above, after_gap, distance, received
 
-# So many items may wait for a reader, and at so many it takes more.
-_FULL = 1_000
-_RESUME = 500
+# The watermarks of a reader's queue: delivery pauses at the first and resumes at the second.
+_HIGH_WATERMARK = 1_000
+_LOW_WATERMARK = 500
 Item = Message | Gap
 
 
 class Reader:
-    """One subscription of the application, and the items that wait for it."""
+    """One subscription of the application, and its queue of items."""
 
     def __init__(self, topic: str, start: str) -> None:
         self.topic = topic
         self.start = start
-        # `joined`: gets what the stream brings. `behind`: reads what it missed. `full`: waits for room.
+        # `joined` receives from the stream, `behind` reads what it missed, and `full` waits for space.
         self.state: Literal["joined", "behind", "full", "ended"] = "joined"
         # Everything up to here is in the queue or was taken.
         self.position: str | None = None
@@ -36,19 +37,19 @@ class Reader:
         self.head: str | None = None
         self.failure: BaseException | None = None
         self.ready = asyncio.Event()
-        # What the stream brings while it is `behind`; `None`: that was too much to keep.
-        self.aside: list[Item] | None = None
+        # What the stream delivers while the reader is `behind`, or `None` if that was too much to buffer.
+        self.buffered: list[Item] | None = None
         self._queue: deque[Item] = deque()
-        self._news = asyncio.Event()
+        self._changed = asyncio.Event()
 
     def attach(self, position: str, head: str) -> None:
-        """A node has answered: what follows `position` is delivered."""
+        """Marks the reader as ready. Everything after `position` is delivered."""
         if self.position is None:
             self.position, self.entry, self.head = position, position, head
         self.ready.set()
 
     def put(self, item: Item) -> None:
-        """Takes an item if it is new."""
+        """Queues an item, unless it is a duplicate."""
         if isinstance(item, Gap):
             gap = self._own_part(item)
             if gap is None:
@@ -59,10 +60,10 @@ class Reader:
         else:
             return
         self._queue.append(item)
-        self._news.set()
+        self._changed.set()
 
     def _own_part(self, gap: Gap) -> Gap | None:
-        """Returns what this reader misses of a gap, which may have been meant for one that is elsewhere."""
+        """Returns the part of a gap that concerns this reader, since it may be meant for another one."""
         at = self.entry
         if gap.reason == "position_ahead":
             if self.position is not None and not above(self.position, gap.to):
@@ -77,25 +78,25 @@ class Reader:
 
     @property
     def is_full(self) -> bool:
-        return len(self._queue) >= _FULL
+        return len(self._queue) >= _HIGH_WATERMARK
 
     @property
     def has_room_again(self) -> bool:
-        return len(self._queue) <= _RESUME
+        return len(self._queue) <= _LOW_WATERMARK
 
     async def take(self) -> Item | None:
-        """The next item; `None` after the end."""
+        """Returns the next item, or `None` after the end."""
         while not self._queue:
             if self.state == "ended":
                 if self.failure is not None:
                     raise self.failure
                 return None
-            self._news.clear()
-            await self._news.wait()
+            self._changed.clear()
+            await self._changed.wait()
         return self._queue.popleft()
 
     def drop_up_to(self, position: str) -> None:
-        """The application knows everything up to there."""
+        """Skips the messages up to a position, which the application already has."""
         waiting = [item for item in self._queue if isinstance(item, Gap) or above(item.position, position)]
         self._queue = deque(waiting)
         if self.position is None or above(position, self.position):
@@ -107,11 +108,11 @@ class Reader:
             if failure is None:
                 self._queue.clear()
             self.ready.set()
-            self._news.set()
+            self._changed.set()
 
 
 class Topic:
-    """A topic's one stream."""
+    """The shared stream of one topic."""
 
     def __init__(self, name: str, start: str) -> None:
         self.name = name
@@ -121,9 +122,9 @@ class Topic:
         # While a node sends the stream: the highest position that is known to exist.
         self.head: str | None = None
         self.readers: list[Reader] = []
-        # The stream that a node may still send is not the one wanted: it must end first.
+        # The stream that a node may still be sending is not the wanted one, and must end first.
         self.is_stale = True
-        # Refusals in a row, and when to ask again.
+        # The number of consecutive refusals, and the time of the next attempt.
         self.tries = 0
         self.retry_at = 0
         # The number of calls of the token function when the latest reader began.
@@ -138,7 +139,7 @@ class Topic:
         return self.at or self.start
 
     def join(self, reader: Reader) -> None:
-        """A new reader. One that begins elsewhere than the stream reads up to it first."""
+        """Adds a reader. One that starts at another position than the stream catches up first."""
         if reader.start != "latest":
             if self.readers and (self.at is not None or reader.start != self.start):
                 reader.state = "behind"
@@ -159,7 +160,7 @@ class Topic:
                 reader.attach(frame["head"] if reader.start == "latest" else self.at, frame["head"])
 
     def on_takeover(self, frame: Json) -> None:
-        """Another connection brings the stream from now on. What it left out must be asked for again."""
+        """Handles a switch of connection. If the new stream skips messages, the topic is resubscribed."""
         start = frame.get("from")
         self.is_stale |= start is not None and self.at is not None and above(start, self.at)
 
@@ -171,21 +172,21 @@ class Topic:
             item = read_item(raw, reader.head)
             if item is None:
                 return
-            # Until its stream has ended, what comes is kept by a reader that is full and alone.
+            # A full reader that is alone keeps receiving until its stream has ended.
             if reader.state == "joined" or (
                 reader.state == "full" and not others and reader.position == self.at
             ):
                 reader.put(item)
                 if reader.is_full:
                     reader.state = "full"
-            elif reader.state == "behind" and reader.aside is not None:
-                reader.aside.append(item)
-                if len(reader.aside) > _FULL:
-                    reader.aside = None
+            elif reader.state == "behind" and reader.buffered is not None:
+                reader.buffered.append(item)
+                if len(reader.buffered) > _HIGH_WATERMARK:
+                    reader.buffered = None
         self.at = after(self.at, raw)
 
     def resume(self, reader: Reader) -> None:
-        """A full reader has room again: it goes on alone, or reads up to the others first."""
+        """Resumes a full reader. If there are other readers, it catches up with them first."""
         if self.is_wanted or reader.position is None:
             reader.state = "behind"
             return
@@ -194,16 +195,18 @@ class Topic:
         self.at = reader.position
 
     def catch_up(self, reader: Reader) -> None:
-        """A reader has everything up to where the stream was when `aside` began, or is full: it joins, if the
-        rest is there."""
-        aside, reader.aside, reader.entry = reader.aside, None, reader.position
+        """Returns a reader to the stream, if it is not full and `buffered` has the remaining items.
+
+        The reader has either read everything up to where buffering began, or filled its queue.
+        """
+        buffered, reader.buffered, reader.entry = reader.buffered, None, reader.position
         if reader.is_full:
             reader.state = "full"
         elif not self.is_wanted:
-            # Nobody else reads, so the stream continues from this reader's position.
+            # There is no other reader, so the stream continues from this reader's position.
             self.resume(reader)
-        elif aside is not None:
-            for item in aside:
+        elif buffered is not None:
+            for item in buffered:
                 reader.put(item)
             reader.state = "full" if reader.is_full else "joined"
 

@@ -1,21 +1,21 @@
-"""Asking once who is in a topic: which requests make an answer."""
+"""Fetching the members of a topic once, with as many requests as that needs."""
 
 from __future__ import annotations
 
 from collections.abc import Generator, Iterable
 
-from ._http import LONGEST_QUERY, Params, query_length, split
+from ._http import MAX_QUERY_LENGTH, Params, query_length, split
 from .failure import Failure, Json, no_presence
 from .member import Member, MemberPage, read_members
 
-# So many ids fit into a request.
-_MOST = 64
+# The maximum number of ids in one request.
+_MAX_IDS = 64
 
 
 def who_of(
     topic: str, limit: int, after: str | None, among: Iterable[str] | None
 ) -> Generator[Params, Json, MemberPage]:
-    """The requests to `/v1/members`: yields their parameters, takes their answers, and returns the page."""
+    """Yields the parameters of each request to `/v1/members`, receives its response, and returns the page."""
     members: list[Member] = []
     settling = partial = False
     for params in _requests(limit, after, among):
@@ -35,12 +35,12 @@ def _requests(limit: int, after: str | None, among: Iterable[str] | None) -> lis
     if isinstance(among, str):
         raise TypeError(f"among: give a list of ids, such as [{among!r}]")
     if after is not None:
-        raise ValueError("after: an answer about `among` has no pages")
+        raise ValueError("after: a query with `among` has no pages")
     ids = [("member", id_) for id_ in dict.fromkeys(among)]
-    # A request that names nobody would be answered with everybody.
-    return [*split(ids, lambda id_: query_length([id_]), _MOST, LONGEST_QUERY)] or [[("limit", "0")]]
+    # A request without ids would return all members.
+    return [*split(ids, lambda id_: query_length([id_]), _MAX_IDS, MAX_QUERY_LENGTH)] or [[("limit", "0")]]
 
 
-def explained(failure: Failure) -> Failure:
-    """Why a request failed: a cluster without presence does not know the route."""
+def explain_unsupported(failure: Failure) -> Failure:
+    """Translates `no_route`, which a cluster without presence returns, to a clearer error."""
     return no_presence().failure(topic=failure.topic) if failure.code == "no_route" else failure

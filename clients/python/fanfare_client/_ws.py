@@ -1,4 +1,4 @@
-"""A WebSocket that carries frames: what is given to `send` leaves in order, what comes is handed on."""
+"""The WebSocket transport. Frames are sent in order, and received frames are passed to a callback."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from typing import Any, Protocol
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed, InvalidHandshake, InvalidStatus
 
-from ._http import AGENT, authorization, refusal, unreached
-from .failure import Ending, Json, cut, told, unexpected
+from ._http import AGENT, authorization, connect_error, refusal
+from .failure import Ending, Json, cut, server_error, unexpected
 from .message import Via, to_json
 
 OnFrame = Callable[[Json], None]
@@ -26,7 +26,7 @@ _socket_log.setLevel(logging.INFO)
 
 
 class Link(Protocol):
-    """A connection to a node that speaks the frames of a WebSocket, whatever carries them."""
+    """A connection to a node that exchanges WebSocket frames, over any transport."""
 
     via: Via
 
@@ -34,14 +34,14 @@ class Link(Protocol):
         """Sends a frame, or its JSON."""
 
     def close(self) -> None:
-        """Ends it; nothing is handed on any more."""
+        """Closes the link. No more callbacks are made."""
 
     async def closed(self) -> None:
-        """Until its connections are closed."""
+        """Waits until its connections are closed."""
 
 
 class WsLink:
-    """See `Link`. It connects at once; frames wait until it is open."""
+    """A `Link` over a WebSocket. It connects immediately, and queues frames until it is open."""
 
     via: Via = "ws"
 
@@ -56,7 +56,7 @@ class WsLink:
         self._on_end = on_end
         self._out: deque[str] = deque()
         self._more = asyncio.Event()
-        self._quiet = False
+        self._is_closed = False
         self._task = asyncio.create_task(self._run())
 
     def send(self, frame: Json | str) -> None:
@@ -64,7 +64,7 @@ class WsLink:
         self._more.set()
 
     def close(self) -> None:
-        self._quiet = True
+        self._is_closed = True
         self._task.cancel()
 
     async def closed(self) -> None:
@@ -72,13 +72,13 @@ class WsLink:
 
     async def _run(self) -> None:
         try:
-            ending = await self._carry()
+            ending = await self._connect_and_read()
         except Exception as error:
             ending = cut(f"{self._url}: {unexpected(error)}", error)
-        if not self._quiet:
+        if not self._is_closed:
             self._on_end(ending)
 
-    async def _carry(self) -> Ending:
+    async def _connect_and_read(self) -> Ending:
         options: dict[str, Any] = {}
         if self._context is not None and self._url.startswith("wss:"):
             options["ssl"] = self._context
@@ -90,7 +90,7 @@ class WsLink:
                 user_agent_header=AGENT,
                 compression=None,
                 open_timeout=_OPEN_TIMEOUT,
-                # The node pings, and the frames are watched for silence.
+                # The node sends pings, and `Session` detects a silent connection.
                 ping_interval=None,
                 close_timeout=1,
                 max_size=2 << 20,
@@ -101,9 +101,9 @@ class WsLink:
             response = error.response
             return refusal(self._origin, response.status_code, response.headers, bytes(response.body or b""))
         except (TimeoutError, asyncio.TimeoutError) as error:
-            return cut(f"{self._url}: no answer in time", error)
+            return cut(f"{self._url}: no response in time", error)
         except OSError as error:
-            return unreached(self._origin, error)
+            return connect_error(self._origin, error)
         except (InvalidHandshake, EOFError) as error:
             return cut(f"{self._url}: {error}", error)
         writer = asyncio.create_task(self._write(socket))
@@ -119,17 +119,17 @@ class WsLink:
                 text = await socket.recv()
                 frame = json.loads(text) if isinstance(text, str) else None
                 if not isinstance(frame, dict):
-                    return cut("the node sent what is not a frame")
-                if self._quiet:
+                    return cut("the node sent an invalid frame")
+                if self._is_closed:
                     return cut("closed")
                 self._on_frame(frame)
         except ConnectionClosed as error:
             close = error.rcvd
             if close is None or close.code in (1005, 1006):
                 return cut("the connection was cut")
-            return told({"code": close.reason} if close.reason else None, close=close.code)
+            return server_error({"code": close.reason} if close.reason else None, close=close.code)
         except ValueError:
-            return cut("the node sent what is not a frame")
+            return cut("the node sent an invalid frame")
 
     async def _write(self, socket: ClientConnection) -> None:
         try:
@@ -139,5 +139,5 @@ class WsLink:
                 self._more.clear()
                 await self._more.wait()
         except ConnectionClosed:
-            # Who reads is told of the same.
+            # `_read` gets the same error and reports it.
             return

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from .failure import Ending, Failure, earlier_failed, own
+from .failure import Ending, Failure, client_error, earlier_failed
 from .message import Ack, Encoder, new_draft, new_key, size_failure
 from .outbox import Draft
 
@@ -41,7 +41,7 @@ class Bulk:
         # For each message without a result: the number of acks when it was queued.
         self._acks_before: dict[int, int] = {}
         self._broken: dict[str, Ending] = {}
-        # Why no more messages are sent.
+        # Why no more messages are sent, if that is the case.
         self.stopped: Ending | None = None
 
     def add(self, message: Outgoing) -> tuple[int, Draft, str] | None:
@@ -55,7 +55,7 @@ class Bulk:
             self._results[index] = failure
             return None
         except (TypeError, ValueError) as error:
-            self._results[index] = own("invalid_argument", str(error), error).failure("not_placed")
+            self._results[index] = client_error("invalid_argument", str(error), error).failure("not_placed")
             return None
         ending = self._broken.get(draft.topic, self.stopped)
         refusal = size_failure(draft) if ending is None else ending.failure("not_placed", draft.topic)
@@ -75,7 +75,9 @@ class Bulk:
             # Nothing was acked for a whole timeout, so the remaining messages would only time out, too.
             if acks_before == self._acks and result.code not in ("earlier_failed", "too_many"):
                 code = "unreachable" if result.outcome == "unknown" else result.code
-                self.stop(own(code, f"not sent, because an earlier message failed ({result})", result))
+                self.stop(
+                    client_error(code, f"not sent, because an earlier message failed ({result})", result)
+                )
 
     def stop(self, ending: Ending) -> None:
         self.stopped = self.stopped or ending

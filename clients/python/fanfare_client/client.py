@@ -1,4 +1,4 @@
-"""The client for asyncio: `connect`, and what it returns."""
+"""The asyncio client: `connect`, and the objects that it returns."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ._pending import Pending
 from ._state import Settings, State
 from ._token_function import Token
 from ._topics import Reader
-from ._who import explained, who_of
+from ._who import explain_unsupported, who_of
 from .bulk import Outgoing
 from .failure import Failure
 from .join import Join
@@ -34,34 +34,37 @@ def connect(
     *,
     token: Token = None,
     transports: Sequence[Via] = ("ws", "poll"),
-    patience: float = 30,
+    timeout: float | None = None,
     heartbeat: float = 15,
     name: str | None = None,
     ssl: ssl.SSLContext | None = None,
     encoder: Encoder = None,
+    patience: float = 30,
 ) -> Fanfare:
-    """Makes a client of a cluster. It connects when it is first needed.
+    """Creates a client of a cluster. It connects on first use.
 
-    `url`: the address of a node or of a proxy, or of several nodes.
-    `token`: a token or an API key, or a function that returns one, also async. It is asked at first, before
-    the token expires, and after a refusal, with the keywords `topics` and `why` if it takes them. `""` from
-    it means anonymous. `None` means signed out, and closes the client, as does a token of another user.
-    `transports`: those to use, best first.
-    `patience`: for how many seconds a message or request waits for a token and for a node.
-    `heartbeat`: after how many seconds of silence a node sends a sign of life, 5 to 55.
-    `name`: what operators see of its WebSocket in `fanfare sessions`.
-    `ssl`: for certificates of an authority that this machine does not know.
-    `encoder`: converts data that `json` does not know: a function as for `default=`, or a `JSONEncoder`.
+    `url`: the address of a node or a proxy, or a list of node addresses.
+    `token`: a token or an API key, or a plain or async function that returns one. The function is called at
+    the start, before the token expires, and after a refusal, with the keywords `topics` and `why` if it
+    accepts them. It returns `""` for an anonymous client. `None` means signed out and closes the client, as
+    does a token of another user.
+    `transports`: the transports to use, in order of preference.
+    `timeout`: how many seconds a message or request waits for a token and for a node. Default: 30.
+    `patience`: a deprecated alias of `timeout`. It is ignored if `timeout` is given.
+    `heartbeat`: the idle time after which a node sends a heartbeat, 5 to 55 seconds.
+    `name`: the name under which `fanfare sessions` lists its WebSocket.
+    `ssl`: an SSL context, for certificates from a CA that this machine does not trust.
+    `encoder`: converts data that `json` cannot serialize: a function as for `default=`, or a `JSONEncoder`.
     """
     if not transports or not set(transports) <= {"ws", "poll"}:
         raise ValueError(f"transports: {transports!r} is not a list of 'ws' and 'poll'")
-    times = int(patience * 1000), int(heartbeat * 1000)
+    times = int((patience if timeout is None else timeout) * 1000), int(heartbeat * 1000)
     settings = Settings(read_urls(url), tuple(transports), *times, name or AGENT, ssl, encoder)
-    return Fanfare(Binding(settings, State(token, settings.patience)))
+    return Fanfare(Binding(settings, State(token, settings.timeout)))
 
 
 class Fanfare:
-    """A client, for one event loop at a time. Leave it with `async with`, or `close` it."""
+    """A client, for one event loop at a time. Use it with `async with`, or call `close`."""
 
     def __init__(self, binding: Binding) -> None:
         self._binding = binding
@@ -71,12 +74,12 @@ class Fanfare:
         return self._binding.engine()
 
     def subscribe(self, topic: str, *, from_: Start = "latest") -> Subscription:
-        """Reads a topic: `async for` gives its messages and gaps, each once and in order.
+        """Subscribes to a topic. `async for` yields its messages and gaps, each once and in order.
 
         `from_`: `latest`, `first` (the topic's first message, or a gap), `earliest` (the oldest one
         retained), `last:50`, the position of the last message that you have processed, or an async function
-        that loads your data and returns the position at which it was read. It is called first, and again
-        after every gap.
+        that loads your data and returns the position at which it was read. The function is called at the
+        start, and again after every gap.
         """
         return Subscription(self._engine, topic, from_)
 
@@ -92,14 +95,14 @@ class Fanfare:
         expect: str | None = None,
         ack: Literal["none"] | None = None,
     ) -> Pending:
-        """Publishes a message: queued when called, saved when awaited. A topic's messages stay in order.
+        """Queues a message, and returns an awaitable for its ack. A topic's messages stay in order.
 
-        `data`: a text, bytes, or anything that `json.dumps` takes.
-        `key`: makes repeating harmless: a message with the same key is placed once. Default: a random one.
+        `data`: a string, bytes, or anything that `json.dumps` accepts.
+        `key`: the idempotency key: messages with the same key are stored once. Default: a random key.
         `expect`: publish only if the topic's last position is exactly this.
-        `ack="none"`: done once a node has it, before it is saved.
+        `ack="none"`: complete once a node has received the message, before it is stored.
 
-        Raises `earlier_failed` at once if an earlier message to the topic failed and nobody awaited it.
+        Raises `earlier_failed` immediately if an earlier message to the topic failed and was never awaited.
         """
         engine = self._engine
         key = new_key() if key is None else key
@@ -117,11 +120,11 @@ class Fanfare:
         return engine.publish(draft, key)
 
     def stream(self, topic: str) -> Writer:
-        """Returns a writer for messages that belong together: readers get all of them, or a prefix."""
+        """Returns a writer for messages that belong together. Subscribers get all of them, or a prefix."""
         return Writer(self._binding.engine, topic)
 
     async def publish_many(self, messages: Iterable[Outgoing] | AsyncIterable[Outgoing]) -> list[Ack]:
-        """Publishes any number of messages to any topics, waiting for room. Returns the acks in order.
+        """Publishes any number of messages to any topics, with backpressure. Returns the acks in order.
 
         A message is `(topic, data)`, or a dict with `topic`, `data` and the options of `publish`. If any
         fails, `BulkFailure` is raised, with the result of each message.
@@ -139,9 +142,9 @@ class Fanfare:
     async def page(
         self, topic: str, *, last: int = 50, before: str | None = None, at_least: str | None = None
     ) -> Page:
-        """Reads the last messages that exist, or the last ones before a position.
+        """Reads history: the latest messages, or the last ones before a position.
 
-        `at_least`: a position that must be there already, such as that of your own ack.
+        `at_least`: a position that the node must have reached, such as that of your own ack.
         """
         steps = page_of(topic, last, before, at_least)
         params = next(steps)
@@ -156,27 +159,27 @@ class Fanfare:
     def join(
         self, topic: str, *, member: str | int | None = None, guest: bool = False, data: Any = None
     ) -> Join:
-        """Makes the client a member of a topic, until it leaves. It joins again after each reconnect.
+        """Makes the client a member of a topic until it leaves. It rejoins after each reconnect.
 
-        `member`: its id, on an open node or with an API key; with a token the id is the token's `sub`.
-        `guest`: be counted, and not named. So is a client without an id. Guests need a WebSocket.
-        `data`: what others see of the member: anything that `json.dumps` takes, up to 1 KiB.
+        `member`: the member id, on an open node or with an API key. With a token, the id is its `sub`.
+        `guest`: be counted but not listed. A client without an id is a guest too. Guests need a WebSocket.
+        `data`: what others see of the member: anything that `json.dumps` accepts, up to 1 KiB.
         """
         return Join(self._engine, topic, member, guest, data)
 
     def members(self, topic: str) -> Members:
-        """Follows who is in a topic, without joining it."""
-        # Not `latest`: with that, a second reader would begin where the first is, without a list.
+        """Watches the members of a topic, without joining it."""
+        # With `latest`, a second reader would start where the first one is, and get no full list.
         return Members(topic, self.subscribe(MEMBERS + topic, from_="earliest"))
 
     async def who(
         self, topic: str, *, limit: int = 100, after: str | None = None, among: Iterable[str] | None = None
     ) -> MemberPage:
-        """Asks once who is in a topic.
+        """Fetches the members of a topic once.
 
-        `limit`: how many members the answer names, 0 to 1000. With 0 it has the counts alone.
-        `after`: the last id of the page before, if that had `more`.
-        `among`: any number of ids. The answer names all of them that are here, and has no pages.
+        `limit`: the maximum number of members to return, 0 to 1000. With 0, only the counts are returned.
+        `after`: the last id of the previous page, if that had `more`.
+        `among`: any number of ids to look up. The result lists all that are present, and has no pages.
         """
         steps = who_of(topic, limit, after, among)
         params = next(steps)
@@ -184,18 +187,18 @@ class Fanfare:
             try:
                 params = steps.send(await self._engine.read(params, path="/v1/members"))
             except Failure as failure:
-                raise explained(failure) from None
+                raise explain_unsupported(failure) from None
             except StopIteration as end:
                 page: MemberPage = end.value
                 return page
 
     async def flush(self) -> None:
-        """Waits until no message is on its way. Raises the first failure that nobody awaited."""
+        """Waits until every message has a result. Raises the first failure that was never awaited."""
         await self._engine.state.results.flush()
 
     @property
     def status(self) -> Status:
-        """How the client is connected."""
+        """The current connection status."""
         return self._binding.current.show()
 
     def watch(self, fn: Callable[[Status], None]) -> Callable[[], None]:
@@ -206,12 +209,15 @@ class Fanfare:
         return lambda: watchers.remove(fn) if fn in watchers else None
 
     def retry(self) -> None:
-        """Connects now, repeats a pending call of the token function, and tries WebSocket again."""
+        """Reconnects now, repeats a pending call of the token function, and tries WebSocket again."""
         self._engine.retry()
 
     async def close(self) -> None:
-        """Ends the client after the last ack, within 5 seconds. Then messages in flight fail with the outcome
-        `unknown`, and unsent ones with `closed`. Members that have not left stay for the grace of 15 s."""
+        """Closes the client after the last ack, or after 5 seconds.
+
+        Messages in flight then fail with the outcome `unknown`, and unsent ones with `closed`. Members that
+        have not left stay for the grace period of 15 s.
+        """
         await self._engine.close()
 
     async def __aenter__(self) -> Fanfare:
@@ -224,8 +230,11 @@ class Fanfare:
 
 
 class Subscription:
-    """The messages and gaps of a topic, for `async for`. With `async with` it has begun when entered, so that
-    whatever is published from then on is received, and it ends when left."""
+    """The messages and gaps of a topic, for `async for`.
+
+    Entering `async with` waits until the subscription is ready, so that everything published from then on is
+    received. Leaving it unsubscribes.
+    """
 
     def __init__(self, engine: Engine, topic: str, from_: Start) -> None:
         self.topic = topic
@@ -244,17 +253,20 @@ class Subscription:
 
     @property
     def head(self) -> str | None:
-        """The topic's last position when the subscription began; `None` until then."""
+        """The topic's last position when the subscription started, or `None` until then."""
         return self._reader.head
 
     async def ready(self) -> None:
-        """Until a node has answered: whatever is published after that is received. Raises its refusal."""
+        """Waits until a node has accepted the subscription, and raises if it is refused.
+
+        Everything published after that is received.
+        """
         await self._reader.ready.wait()
         if self._reader.failure is not None:
             raise self._reader.failure
 
     def close(self) -> None:
-        """Ends the subscription; repeating that does nothing."""
+        """Ends the subscription. Further calls do nothing."""
         if self._begun is not None:
             self._begun.cancel()
         self._engine.topics.leave(self._reader)
@@ -264,7 +276,7 @@ class Subscription:
 
     async def __anext__(self) -> Message | Gap:
         if self._after_gap and self._load is not None:
-            # The application knows more than the gap left out, once it has loaded its data again.
+            # The reloaded data may cover more than the gap, so those messages are skipped.
             self._reader.drop_up_to(_checked(await self._load()))
         self._after_gap = False
         item = await self._reader.take()
@@ -289,7 +301,7 @@ class Subscription:
         self.close()
 
     def __del__(self) -> None:
-        # Of a loop that was left by `break`. Maybe in another thread, and maybe after the event loop.
+        # This cleans up after `break`. It may run in another thread, or after the event loop has closed.
         reader = getattr(self, "_reader", None)
         if reader is not None and reader.state != "ended" and not self._loop.is_closed():
             self._loop.call_soon_threadsafe(self._engine.topics.leave, reader)

@@ -1,6 +1,7 @@
-"""When and where to connect again: back-off, the next address, a new token, or giving up.
+"""The reconnect policy: backoff, the next address, a new token, or giving up.
 
-Values without a clock: times are milliseconds, and time and chance are arguments.
+Nothing here reads a clock. Times are milliseconds, and the time and a random integer (`chance`) are
+arguments.
 """
 
 from __future__ import annotations
@@ -9,37 +10,37 @@ from dataclasses import dataclass
 
 from .failure import Ending
 
-# A session that lasted so long begins the count anew.
-_GOOD = 30_000
-_LONGEST = 30_000
-_FIRST = 500
-# The longest wait of a client that has joined: a member that is not back within 15 s is reported as left.
+# A session that lasted this long resets the backoff.
+_STABLE_AFTER = 30_000
+_MAX_BACKOFF = 30_000
+_INITIAL_BACKOFF = 500
+# The maximum backoff of a client that has joined, because a member has only 15 s to return.
 WHILE_JOINED = 4_000
-# A back-off is cut short so that a last attempt begins this long before a deadline.
+# A backoff is shortened so that a last attempt starts this long before a deadline.
 LAST_ATTEMPT = 300
 
 
-def back_off(tries: int, chance: int, longest: int = _LONGEST) -> int:
-    """A random time up to min(`longest`, 0.5 s * 2^tries)."""
-    return chance % (min(longest, _FIRST << min(tries, 16)) + 1)
+def back_off(tries: int, chance: int, longest: int = _MAX_BACKOFF) -> int:
+    """Returns a random delay of up to min(`longest`, 0.5 s * 2^tries)."""
+    return chance % (min(longest, _INITIAL_BACKOFF << min(tries, 16)) + 1)
 
 
 def without_network(chance: int) -> int:
-    """Returns the delay while this machine has no network. It does not grow, since no node is loaded."""
-    return _FIRST + back_off(0, chance)
+    """Returns the delay while this machine has no network. It does not grow, since no node sees any load."""
+    return _INITIAL_BACKOFF + back_off(0, chance)
 
 
 @dataclass(frozen=True)
-class Again:
-    """Connect again: after this time, to the next known address (`elsewhere`), with a new token (`renew`)."""
+class Retry:
+    """A decision to reconnect after a delay, to the next address (`elsewhere`) or with a new token."""
 
     after: int
     elsewhere: bool = False
     renew: bool = False
 
 
-class Course:
-    """How a client fares with one purpose; it waits once it has tried all its addresses."""
+class ReconnectPolicy:
+    """The retry state of one connection or request. It backs off only after trying all addresses."""
 
     def __init__(self, addresses: int) -> None:
         self.addresses = addresses
@@ -50,42 +51,47 @@ class Course:
         self._unreached = 0
 
     def on_good(self, now: int) -> None:
-        """The node has answered: from now on the session is good."""
+        """Records that a node has responded, which starts a healthy session."""
         if self._good_since is None:
             self._good_since = now
 
     def hurry(self) -> None:
-        """Somebody is waiting: the next wait is a short one."""
+        """Resets the backoff, so that the next delay is short."""
         self.tries = 0
 
-    def on_end(self, ending: Ending, now: int, chance: int) -> Again | None:
-        """An attempt or a session ended. `None`: tell the application."""
-        if self._good_since is not None and now - self._good_since >= _GOOD:
+    def on_end(self, ending: Ending, now: int, chance: int) -> Retry | None:
+        """Returns what to do after an attempt or session has ended, or `None` if the error is permanent."""
+        if self._good_since is not None and now - self._good_since >= _STABLE_AFTER:
             self.tries = self._unreached = 0
             self._rerouted = False
         self._good_since = None
         if ending.kind == "not_connected":
             self._unreached += 1
-            # Another one may be alive: whoever waited longer after each would hardly find it.
+            # Another address may be reachable, so all are tried before the backoff.
             if self._unreached < self.addresses:
-                return Again(0, elsewhere=True)
+                return Retry(0, elsewhere=True)
         self._unreached = 0
         if ending.is_local:
-            return Again(without_network(chance), elsewhere=True)
+            return Retry(without_network(chance), elsewhere=True)
         if ending.kind != "told":
-            return self._again(0, chance, elsewhere=True)
+            return self._retry(0, chance, elsewhere=True)
         advice = ending.advice
         if advice == "give_up":
             return None
         if advice == "reauthenticate":
-            # The rules for tokens set the pace of these attempts, and say when to give up.
-            return Again(back_off(0, chance) + ending.retry_after, renew=True)
+            # `Credentials` limits the rate of these attempts, and decides when to give up.
+            return Retry(back_off(0, chance) + ending.retry_after, renew=True)
         if advice == "reroute" and not self._rerouted:
             self._rerouted = True
-            return Again(0, elsewhere=True)
-        return self._again(ending.retry_after, chance, elsewhere=advice == "reroute")
+            return Retry(0, elsewhere=True)
+        return self._retry(ending.retry_after, chance, elsewhere=advice == "reroute")
 
-    def _again(self, asked: int, chance: int, *, elsewhere: bool) -> Again:
-        after = back_off(self.tries, chance, WHILE_JOINED if self.has_joins else _LONGEST) + asked
+    def _retry(self, asked: int, chance: int, *, elsewhere: bool) -> Retry:
+        after = back_off(self.tries, chance, WHILE_JOINED if self.has_joins else _MAX_BACKOFF) + asked
         self.tries += 1
-        return Again(after, elsewhere)
+        return Retry(after, elsewhere)
+
+
+# Deprecated: use `ReconnectPolicy` and `Retry`.
+Course = ReconnectPolicy
+Again = Retry

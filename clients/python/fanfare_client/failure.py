@@ -1,4 +1,4 @@
-"""`Failure`, the one error of this client, and what is known of the codes that nodes refuse with."""
+"""`Failure`, the library's error type, and the error codes that nodes return."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from typing import Any, Final, Literal
 Outcome = Literal["not_placed", "unknown", "none"]
 Advice = Literal["give_up", "reauthenticate", "reroute", "retry_later", "retry_same_key"]
 Json = dict[str, Any]
-# What the rules for tokens say about a refusal. `fail_all` includes the messages queued behind it.
+# How `Credentials` classifies a refusal. `fail_all` includes the messages queued behind it.
 Verdict = Literal["retry", "fail", "fail_all"] | None
 
 
 class Failure(Exception):
-    """What went wrong, after everything that may be repeated safely was repeated.
+    """An error that remains after all safe retries.
 
-    `outcome` says what happened to a message: `not_placed` (sending it again is safe) or `unknown` (it may
-    have been sent: tell a person). For everything else it is `none`.
+    For a publish, `outcome` is `not_placed` (it is safe to send again) or `unknown` (it may have been stored,
+    so tell the user). For everything else it is `none`.
     """
 
     def __init__(
@@ -44,7 +44,7 @@ class Failure(Exception):
         return f"{self.code}: {self.message}"
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # Pools of processes hand errors on, and would otherwise call it with `args` alone.
+        # Process pools pickle errors, and would otherwise call the constructor with only `args`.
         return _rebuild, (self.code, self.message, self.outcome, self.field, self.topic, self.head)
 
 
@@ -54,7 +54,7 @@ def _rebuild(
     return Failure(code, message, outcome=outcome, field=field, topic=topic, head=head)
 
 
-# What each code means, and what a client does if the node gives no advice that it knows (protocol section 9).
+# The meaning of each code, and the default advice if the node gives no known advice (protocol section 9).
 _CODES: Final[dict[str, tuple[str, Advice]]] = {
     "invalid_argument": ("An argument is missing, unknown, malformed or out of range", "give_up"),
     "invalid_topic": ("Not a valid topic name, or a reserved one", "give_up"),
@@ -96,22 +96,22 @@ _ADVICE: Final[dict[str, Advice]] = {
     "retry_later": "retry_later",
     "retry_same_key": "retry_same_key",
 }
-# What an application does about a refusal that no retry can help.
+# Hints for the errors that no retry can fix.
 _HINTS: Final = {
     "unauthenticated": ": pass a valid token as `token=`",
     "token_expired": ": pass a function as `token=`, which returns a new one",
 }
-# The longest wait that is asked for and kept, in ms: a client that does nothing for hours looks dead.
-_LONGEST_WAIT: Final = 300_000
+# The limit for a delay that a server requests, in ms, because a client that waits for hours looks dead.
+_MAX_RETRY_AFTER: Final = 300_000
 _NO_NETWORK: Final = (errno.ENETUNREACH, errno.ENETDOWN, errno.EADDRNOTAVAIL)
 
 
 @dataclass(frozen=True)
 class Ending:
-    """Why a connection, a session or a request came to its end.
+    """Why a connection, a session or a request ended.
 
-    `not_connected`: nothing was sent. `cut`: it was cut or fell silent. `told`: a node, or what stands
-    before it, said why.
+    The kind is `not_connected` if nothing was sent, `cut` if the connection broke or stalled, and `told` if a
+    node or a proxy returned an error.
     """
 
     kind: Literal["not_connected", "cut", "told"]
@@ -131,7 +131,7 @@ class Ending:
 
     @property
     def is_from_node(self) -> bool:
-        """Whether a fanfare node said it, and not a proxy."""
+        """Whether the error came from a fanfare node, and not from a proxy."""
         return self.problem is not None and "code" in self.problem
 
     @property
@@ -148,7 +148,7 @@ class Ending:
 
     @property
     def advice(self) -> Advice:
-        """What to do: as the node advised, else as its code is known to, else by the number."""
+        """The node's advice, or else the default for its code, or else one derived from the status."""
         problem = self.problem or {}
         given = _ADVICE.get(str(problem.get("advice")))
         if given is not None:
@@ -159,25 +159,25 @@ class Ending:
             return "retry_same_key" if self.code == "internal" and unknown else known[1]
         if self.close is not None:
             return _after_close(self.close)
-        # Too slow, too early, too many: what proxies say of this moment.
+        # 408, 425 and 429 are temporary errors.
         if self.http is not None and 400 <= self.http < 500 and self.http not in (408, 425, 429):
             return "retry_later" if self.is_url_too_long else "give_up"
         return "retry_later"
 
     @property
     def retry_after(self) -> int:
-        """How many ms the node asks to wait, at most five minutes."""
+        """The delay that the node requested, in ms, limited to five minutes."""
         asked = (self.problem or {}).get("retry_after_ms")
-        return min(asked, _LONGEST_WAIT) if isinstance(asked, int) and asked > 0 else 0
+        return min(asked, _MAX_RETRY_AFTER) if isinstance(asked, int) and asked > 0 else 0
 
     @property
     def placed_nothing(self) -> bool:
-        """Whether a publish that ended like this has surely placed nothing."""
+        """Whether a publish that ended like this has certainly stored nothing."""
         if self.kind == "not_connected":
             return True
         if self.http is not None and not self.is_from_node:
-            # A node that answers 4xx has placed nothing, and so has what answers in its place. Before a 408 a
-            # part of the request may have been passed on.
+            # A 4xx from a node or a proxy means that nothing was stored. The exception is 408, before which a
+            # part of the request may have been forwarded.
             return 400 <= self.http < 500 and self.http != 408
         return (self.problem or {}).get("outcome") == "not_placed"
 
@@ -185,7 +185,7 @@ class Ending:
         return self.why
 
     def failure(self, outcome: Outcome = "none", topic: str | None = None) -> Failure:
-        """This as the application's error."""
+        """Converts this to the error for the application."""
         problem = self.problem or {}
         code = "outcome_unknown" if outcome == "unknown" else self.code
         text = {name: str(problem[name]) for name in ("field", "topic", "head") if problem.get(name)}
@@ -225,19 +225,22 @@ def not_connected(why: str, cause: BaseException | None = None) -> Ending:
 
 
 def no_presence(again: bool = False) -> Ending:
-    """A node does not know presence. `again`: another one did, so this one has yet to learn of it."""
+    """Returns the error for a node without presence.
+
+    `again` means that another node supported it, so this one has yet to learn of the upgrade.
+    """
     why = "this cluster has no presence: upgrade all its nodes, then run `fanfare cluster upgrade`"
-    return told({"code": "unsupported", "advice": "reroute" if again else "give_up", "detail": why})
+    return server_error({"code": "unsupported", "advice": "reroute" if again else "give_up", "detail": why})
 
 
 def cut(why: str, cause: BaseException | None = None) -> Ending:
     return Ending("cut", why, cause=cause)
 
 
-def told(
+def server_error(
     problem: Json | None, *, http: int | None = None, close: int | None = None, by: str = "the address"
 ) -> Ending:
-    """What was said: a problem, or only a number. `by`: the address of who said it."""
+    """Returns the ending for a server's problem document or bare status. `by` is the server's address."""
     ending = Ending("told", "", problem, http, close)
     known = _CODES.get(ending.code)
     why = str((problem or {}).get("detail") or (known[0] if known else ""))
@@ -245,19 +248,27 @@ def told(
         hint = "is the address right?" if http < 500 else "maybe a proxy that reaches no node"
         if http in (413, 414, 431):
             hint = "the request is too large for a proxy, so raise its limit"
-        why = f"{by} answered with status {http}, and not as a fanfare node does: {hint}"
+        why = f"{by} responded with status {http}, and not as a fanfare node does: {hint}"
     if not why and close is not None:
         why = f"the connection was closed with code {close}"
     return Ending("told", why or ending.code, problem, http, close)
 
 
-def own(code: str, why: str, cause: BaseException | None = None) -> Ending:
-    """Returns an error that this library has found itself."""
-    return replace(told({"code": code, "detail": why}), cause=cause)
+# Deprecated: use `server_error`.
+told = server_error
+
+
+def client_error(code: str, why: str, cause: BaseException | None = None) -> Ending:
+    """Returns an error that this library has detected itself."""
+    return replace(server_error({"code": code, "detail": why}), cause=cause)
+
+
+# Deprecated: use `client_error`.
+own = client_error
 
 
 def token_failed(why: str, cause: BaseException | None = None) -> Ending:
-    return own("token_failed", why, cause)
+    return client_error("token_failed", why, cause)
 
 
 def awaiting_token(refusal: Ending) -> Ending:
@@ -269,13 +280,13 @@ def awaiting_token(refusal: Ending) -> Ending:
 
 def earlier_failed(first: Failure) -> Ending:
     why = f"the message was not sent, because an earlier one to its topic failed ({first})"
-    return own("earlier_failed", why, first)
+    return client_error("earlier_failed", why, first)
 
 
 def unexpected(error: BaseException) -> Ending:
-    return own("internal", f"unexpected error in the client: {type(error).__name__}: {error}", error)
+    return client_error("internal", f"unexpected error in the client: {type(error).__name__}: {error}", error)
 
 
-CLOSED: Final = own("closed", "the client was closed")
-SIGNED_OUT: Final = own("signed_out", "there is no token any more: sign in again")
-USER_CHANGED: Final = own("user_changed", "the token function returned the token of another user")
+CLOSED: Final = client_error("closed", "the client was closed")
+SIGNED_OUT: Final = client_error("signed_out", "there is no token any more: sign in again")
+USER_CHANGED: Final = client_error("user_changed", "the token function returned the token of another user")

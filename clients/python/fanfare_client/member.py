@@ -1,4 +1,4 @@
-"""Who is in a topic, as an application sees it: members, changes, and pages of members."""
+"""The types of presence: members, changes, and pages of members."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from typing import Any
 
 from .failure import Json
 
-# The members of `T` are the topic with this before its name.
+# The prefix of the topic that carries the members of another topic.
 MEMBERS = "$members."
 
 
 @dataclass(frozen=True)
 class Member:
-    """Somebody who is here, with however many connections. `data` is JSON, or `None`."""
+    """A member of a topic, with any number of connections. `data` is JSON, or `None`."""
 
     id: str
     data: Any = None
@@ -21,11 +21,14 @@ class Member:
 
 @dataclass(frozen=True)
 class Change:
-    """Who came, has other data, or went. All are empty if only a count, a flag or the sample has changed."""
+    """The members that joined, changed their data, or left.
+
+    All lists are empty if only a count, a flag or the sample has changed.
+    """
 
     joined: list[Member] = field(default_factory=list)
     updated: list[Member] = field(default_factory=list)
-    # With the data that they had last.
+    # These members have their last known data.
     left: list[Member] = field(default_factory=list)
 
 
@@ -34,17 +37,17 @@ class MemberPage:
     """Members of a topic, in an order that is fixed but not alphabetical."""
 
     members: list[Member]
-    # Of the whole topic; `count` includes the guests. `None` while it is `settling`.
+    # The counts for the whole topic, or `None` while it is `settling`. `count` includes the guests.
     count: int | None
     guests: int | None
-    # Further ones follow after the last of `members`.
+    # Whether more members follow the last one in `members`.
     more: bool
-    # A new leader is still collecting the members: who is missing may be here.
+    # A new leader is still rebuilding the list, so a member that is missing may be present.
     settling: bool
-    # The leader has left members out for lack of memory. A page is never a sample.
+    # The leader has omitted members for lack of memory. A page is never a sample.
     partial: bool
 
 
 def read_members(body: Json, name: str) -> list[Member]:
-    """One list of members of a message or an answer; an empty one may be left out there."""
+    """Reads one list of members from a message or response, which may omit an empty list."""
     return [Member(one["id"], one.get("data")) for one in body.get(name, ())]

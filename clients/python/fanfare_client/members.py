@@ -1,4 +1,4 @@
-"""Following who is in a topic: what `Fanfare.members` returns."""
+"""A live view of the members of a topic, as returned by `Fanfare.members`."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 
 
 class Members:
-    """Who is in a topic. It keeps itself up to date, and `async for` gives what changes. With `async with` it
-    knows who is here when entered, and it ends when left.
+    """The members of a topic. It updates itself, and `async for` yields the changes.
 
-    Who was here at the beginning is in `here` and in no `Change`. A slow loop gets several changes as one.
+    Entering `async with` waits for the first list, and leaving it stops the updates. The initial members are
+    in `here` and in no `Change`. A slow loop receives several changes merged into one.
     """
 
     def __init__(self, topic: str, subscription: Subscription) -> None:
@@ -32,12 +32,12 @@ class Members:
 
     @property
     def here(self) -> Mapping[str, Member]:
-        """The members of this moment, by their ids."""
+        """The current members, by id."""
         return MappingProxyType(self._roster.here)
 
     @property
     def count(self) -> int | None:
-        """Members and guests. While the list is settling, the last count known; `None` if none is."""
+        """The number of members and guests. While settling, it is the last known count, if there is one."""
         return self._roster.count
 
     @property
@@ -47,22 +47,22 @@ class Members:
 
     @property
     def settling(self) -> bool:
-        """A new leader is collecting the members, for at most 15 s. Meanwhile `here` loses nobody."""
+        """Whether a new leader is rebuilding the list. For up to 15 s, no member is removed from `here`."""
         return self._roster.settling
 
     @property
     def partial(self) -> bool:
-        """There are too many: `here` is a sample, and no `Change` says who joined or left."""
+        """Whether the list is too large, so that `here` is a sample and no `Change` has joins or leaves."""
         return self._roster.partial
 
     async def ready(self) -> None:
-        """Until `here` says who is here. Raises a refusal."""
+        """Waits until `here` has the first list, and raises if the topic is refused."""
         await self._follower.ready.wait()
         if self._follower.failure is not None:
             raise self._follower.failure
 
     def close(self) -> None:
-        """Stops following; repeating that does nothing."""
+        """Stops the updates. Further calls do nothing."""
         self._follower.close()
 
     def __aiter__(self) -> Members:
@@ -95,14 +95,14 @@ class Members:
         self.close()
 
     def __del__(self) -> None:
-        # Of a loop that was left by `break`. Maybe in another thread, and maybe after the event loop.
+        # This cleans up after `break`. It may run in another thread, or after the event loop has closed.
         follower = getattr(self, "_follower", None)
         if follower is not None and not follower.is_closed and not self._loop.is_closed():
             self._loop.call_soon_threadsafe(follower.close)
 
 
 class _Follower:
-    """The task that folds. It does not refer to its `Members`, so that one that is dropped ends."""
+    """The task that applies updates. It has no reference to its `Members`, so that one can be collected."""
 
     def __init__(self, subscription: Subscription) -> None:
         self.roster = Roster()
@@ -134,7 +134,7 @@ class _Follower:
         head = self._subscription.head
         async for item in self._subscription:
             if isinstance(item, Gap):
-                # A list follows. If the stream went back, the head of the beginning may never come.
+                # A full list follows. If the stream moved back, the initial head may never be reached.
                 head = item.to if item.reason == "position_ahead" else head
                 continue
             try:
@@ -148,6 +148,6 @@ class _Follower:
                 self._begin()
 
     def _begin(self) -> None:
-        """What happened up to here is no news."""
+        """Marks the view as ready. The state so far is the baseline, and is not reported as a change."""
         self.roster.take_news()
         self.ready.set()

@@ -19,16 +19,16 @@ from .outbox import Draft
 from .position import above, after_gap, received
 
 Via = Literal["ws", "poll"]
-# Converts values that `json` does not know: a function as for `default=` of `json.dumps`, or a class.
+# Converts values that `json` cannot serialize: a function as for `default=` of `json.dumps`, or a class.
 Encoder = Callable[[Any], Any] | type[json.JSONEncoder] | None
-_LARGEST_PAYLOAD = 64 << 10
+_MAX_PAYLOAD = 64 << 10
 # A node refuses a longer line or frame.
-_LONGEST_LINE = 256 << 10
+_MAX_LINE = 256 << 10
 
 
 @dataclass(frozen=True)
 class Message:
-    """A message of a topic. `data` is JSON, a text or bytes, by the content type."""
+    """A message of a topic. `data` is JSON, a string or bytes, depending on the content type."""
 
     type: ClassVar[Literal["message"]] = "message"
     topic: str
@@ -40,13 +40,13 @@ class Message:
     tags: Mapping[str, str] = field(default_factory=dict)
     # The `sub` of the token with which it was published.
     by: str | None = None
-    # It existed when the subscription began: no sound for it.
+    # The message existed before the subscription started. Use this to suppress notifications.
     backlog: bool = False
 
 
 @dataclass(frozen=True)
 class Gap:
-    """Takes the place of messages that are left out: all after `from_`, up to and including `to`."""
+    """Stands for messages that cannot be delivered: those after `from_`, up to and including `to`."""
 
     type: ClassVar[Literal["gap"]] = "gap"
     data: ClassVar[None] = None
@@ -55,49 +55,49 @@ class Gap:
     reason: str
     from_: str
     to: str
-    # How many, if that is known.
+    # The number of missed messages, if it is known.
     missed: int | None
     by: str | None = None
 
     @property
     def position(self) -> str:
-        """Where the topic goes on."""
+        """The position after which the topic continues."""
         return self.to
 
 
 @dataclass(frozen=True)
 class Ack:
-    """A node has the message: on the disks of a majority, if it `reached` `durable`."""
+    """The acknowledgement of a message. If `reached` is `durable`, it is on the disks of a majority."""
 
     topic: str
-    # None with `ack="none"`.
+    # This is `None` with `ack="none"`.
     position: str | None
     reached: str
-    # An earlier sending with the same key had placed it.
+    # An earlier publish with the same key had already stored the message.
     duplicate: bool
 
 
 @dataclass(frozen=True)
 class Page:
-    """Messages that exist, oldest first, and the last position of their topic."""
+    """A page of history, oldest first, and the last position of its topic."""
 
     items: list[Message | Gap]
     head: str
-    # Older ones exist.
+    # Whether older messages exist.
     more: bool
 
 
 @dataclass(frozen=True)
 class Status:
-    """How a client is connected. Show trouble to a person only after 3 seconds of it."""
+    """The connection status of a client. Show a problem to the user only after it has lasted 3 seconds."""
 
     state: Literal["idle", "connecting", "checking", "live", "closed"]
-    # Seconds since 1970.
+    # When the status began, in seconds since 1970.
     since: float
-    # With `live`: the transport, and the node if it says its name.
+    # In the state `live`: the transport, and the name of the node if it reports one.
     via: Via | None = None
     node: str | None = None
-    # With `connecting`: how many attempts have failed, and when the next one begins.
+    # In the state `connecting`: how many attempts have failed, and when the next one starts.
     attempt: int = 0
     next: float | None = None
     # Why it is not connected, or why it has no new token.
@@ -105,7 +105,7 @@ class Status:
 
 
 def read_item(item: Json, backlog_to: str | None = None) -> Message | Gap | None:
-    """An item as it is received; `None` if it is of a kind that only newer clients know."""
+    """Parses a received item. Returns `None` for a type that only newer clients know."""
     if item["type"] == "gap":
         return Gap(
             item["topic"], item["reason"], item["from"], item["to"], item.get("missed"), item.get("by")
@@ -127,7 +127,7 @@ def read_item(item: Json, backlog_to: str | None = None) -> Message | Gap | None
 
 
 def after(at: str | None, item: Json) -> str | None:
-    """Where a reader that has everything up to `at` stands after this item, as it is received."""
+    """Returns the position of a reader at `at` after it has received this item."""
     if item["type"] == "gap":
         return after_gap(at, item["reason"], item["to"])
     if item["type"] == "message" and received(at, item["position"]):
@@ -140,7 +140,7 @@ def read_ack(ack: Json) -> Ack:
 
 
 def new_key() -> str:
-    """128 random bits."""
+    """Returns an idempotency key of 128 random bits."""
     return secrets.token_urlsafe(16)
 
 
@@ -156,7 +156,7 @@ def new_draft(
     ack: Literal["none"] | None = None,
     encoder: Encoder = None,
 ) -> Draft:
-    """A draft, written down now: what the application does to `data` later does not change it."""
+    """Serializes a message now, so that later changes to `data` are not published."""
     if isinstance(data, (bytes, bytearray, memoryview)):
         raw = bytes(data)
         payload, size = f'"data_base64":"{base64.b64encode(raw).decode()}"', len(raw)
@@ -168,23 +168,23 @@ def new_draft(
     options = {"event": event, "tags": tags, "content_type": content_type, "expect": expect, "ack": ack}
     members = {"topic": topic, "key": key} | {k: v for k, v in options.items() if v is not None}
     draft = Draft(topic, f"{to_json(members)[1:-1]},{payload}}}", size)
-    if draft.size > _LONGEST_LINE - 200:
+    if draft.size > _MAX_LINE - 200:
         raise _too_large(draft)
     return draft
 
 
 def size_failure(draft: Draft) -> Failure | None:
     """Returns the error for a payload that no node accepts."""
-    return _too_large(draft) if draft.payload_size > _LARGEST_PAYLOAD else None
+    return _too_large(draft) if draft.payload_size > _MAX_PAYLOAD else None
 
 
 def _too_large(draft: Draft) -> Failure:
-    why = "no node takes a message of more than 64 KiB: publish a link to it"
+    why = "no node accepts a message of more than 64 KiB: publish a link to it"
     return Failure("payload_too_large", why, outcome="not_placed", topic=draft.topic)
 
 
 def _encode(encoder: Encoder, value: object) -> object:
-    """Converts a value that `json` does not know."""
+    """Converts a value that `json` cannot serialize."""
     if encoder is not None:
         # Like `default` of `json.dumps`, an encoder raises `TypeError` for the types that it does not know.
         with suppress(TypeError):
@@ -207,6 +207,6 @@ def to_json(value: Any, encoder: Encoder = None) -> str:
     try:
         text.encode()
     except UnicodeEncodeError:
-        # Halves of characters, as of a text that was cut: they cannot be sent.
+        # Lone surrogates, as in a truncated string, cannot be sent as UTF-8.
         text = text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace")
     return text

@@ -1,7 +1,7 @@
-"""What becomes of messages on their way: which is sent next and with which age, which is sent again, and
-when one is given up.
+"""Unacknowledged messages: which is sent next and how old its key is, which is retried, and when it fails.
 
-A value without a clock: times are milliseconds, and time and chance are arguments.
+Nothing here reads a clock. Times are milliseconds, and the time and a random integer (`chance`) are
+arguments.
 """
 
 from __future__ import annotations
@@ -12,20 +12,28 @@ from dataclasses import dataclass, field
 from .course import back_off, without_network
 from .failure import Ending, Failure, Json, Verdict, awaiting_token, earlier_failed
 
-# An answer may take so long on its way, beyond the time that the server has.
+# The network delay that a response may have on top of the server's timeout.
 _GRACE = 5_000
-# One more with each ack makes twice as many in the time of an answer: from so many on there is no limit.
-_OPEN = 256
+# The window grows by one with each ack, so it doubles per round trip. From this size on it is unlimited.
+_UNLIMITED_WINDOW = 256
 
 
 @dataclass(frozen=True)
-class Patience:
-    """How long to try, in ms: with a draft that may be placed (at most half of the time for which a node
-    knows its key), with one that surely is not, and what the server may take for one sending."""
+class Timeouts:
+    """The timeouts of an outbox, in ms.
+
+    `unknown` applies to a draft that may have been stored, and must be at most half of the time for which a
+    node remembers its key. `refused` applies to one that certainly was not stored. `sending` is the server's
+    timeout for one attempt.
+    """
 
     unknown: int = 60_000
     refused: int = 30_000
     sending: int = 5_000
+
+
+# Deprecated: use `Timeouts`.
+Patience = Timeouts
 
 
 @dataclass(frozen=True)
@@ -33,24 +41,24 @@ class Draft:
     """A message to publish, with a key."""
 
     topic: str
-    # The members of its line in `/v1/publish/batch` as JSON, without the first brace.
+    # The JSON of its line in `/v1/publish/batch`, without the opening brace.
     rest: str
     payload_size: int = 0
 
     @property
     def size(self) -> int:
-        """The bytes of its line, including the age of its key."""
+        """The size of its line in bytes, including the age of its key."""
         return len(self.rest.encode()) + 32
 
 
 @dataclass(frozen=True)
 class Due:
-    """A draft that leaves now."""
+    """A draft that is to be sent now."""
 
     id: int
     draft: Draft
     age: int
-    # Others of its topic are on their way, and it may not overtake them.
+    # Other drafts of its topic are in flight, and it must not overtake them.
     in_order: bool
 
     @property
@@ -61,14 +69,14 @@ class Due:
 @dataclass
 class _Row:
     draft: Draft
-    taken: int
-    # When it is to be sent, or was sent (in flight).
+    queued_at: int
+    # When it is due, or when it was sent if it is in flight.
     at: int
     is_bulk: bool = False
     in_flight: bool = False
-    # Since when it may be placed: its key is as old.
+    # The earliest time at which it may have been stored, which determines the age of its key.
     first_sent: int | None = None
-    # A sending may have placed it.
+    # An attempt may have stored it.
     unknown: bool = False
     tries: int = 0
     last: Ending | None = None
@@ -78,37 +86,37 @@ class _Row:
 
 @dataclass
 class _Lane:
-    """The drafts of one topic: after a refusal the first goes alone, then more and more at a time."""
+    """The drafts of one topic. After a refusal only the first is sent, and the window grows with each ack."""
 
     drafts: int = 0
     in_flight: int = 0
-    window: int = _OPEN
-    # The first waits to be sent again: what is acked meanwhile left before.
+    window: int = _UNLIMITED_WINDOW
+    # The first draft awaits a retry. Acks for drafts that were sent earlier do not grow the window.
     held: bool = False
-    # When one was acked last, and how long a node asked to wait since then.
-    moved: int = 0
-    asked: int = 0
+    # The time of the last ack, and the total delay that rate limits have requested since then.
+    acked_at: int = 0
+    throttled: int = 0
 
     @property
     def has_room(self) -> bool:
-        return self.window >= _OPEN or self.in_flight < self.window
+        return self.window >= _UNLIMITED_WINDOW or self.in_flight < self.window
 
 
 def leaves_hole(failure: Failure, verdict: Verdict) -> bool:
-    """Whether a final refusal is not the fault of the message, so that later ones must not follow it."""
+    """Returns whether a failure was not the message's fault, so that later ones must not follow it."""
     is_from_proxy = failure.code.startswith("http_") and failure.code != "http_413"
     return failure.outcome == "unknown" or verdict == "fail_all" or is_from_proxy
 
 
 class BatchLimit:
-    """How much one request may carry. It stays below 1 MB, a common limit of proxies."""
+    """The size limits of one request. They stay below 1 MB, a common limit of proxies."""
 
     def __init__(self) -> None:
         self.count = 256
         self.bytes = 900_000
 
     def shrinks(self, batch: list[Due], ending: Ending) -> bool:
-        """Whether a request was refused as a whole for its size, so that it is sent again in parts."""
+        """Halves the limit if a batch was refused for its size. Returns whether to resend it in parts."""
         if ending.http != 413 or len(batch) < 2:
             return False
         self.bytes = sum(due.draft.size for due in batch) // 2
@@ -117,14 +125,19 @@ class BatchLimit:
 
 @dataclass
 class Outbox:
-    """Drafts in the order they were taken, each with a number."""
+    """Numbered drafts, in the order in which they were queued."""
 
-    patience: Patience = field(default_factory=Patience)
+    patience: Timeouts = field(default_factory=Timeouts)
     _next: int = 1
     _rows: dict[int, _Row] = field(default_factory=dict)
     _lanes: dict[str, _Lane] = field(default_factory=dict)
     _in_flight: int = 0
     _acked_at: int = 0
+
+    @property
+    def timeouts(self) -> Timeouts:
+        """The value of the field `patience`, which keeps its name for compatibility."""
+        return self.patience
 
     def __len__(self) -> int:
         return len(self._rows)
@@ -134,10 +147,10 @@ class Outbox:
         return self._in_flight
 
     def push(self, draft: Draft, now: int, *, is_bulk: bool = False) -> int:
-        """Takes a draft; its number."""
+        """Queues a draft and returns its number."""
         number = self._next
         self._next += 1
-        self._rows[number] = _Row(draft, taken=now, at=now, is_bulk=is_bulk)
+        self._rows[number] = _Row(draft, queued_at=now, at=now, is_bulk=is_bulk)
         self._lanes.setdefault(draft.topic, _Lane()).drafts += 1
         return number
 
@@ -153,7 +166,7 @@ class Outbox:
         before: int | None = None,
         is_paused: Callable[[str], bool] = lambda _: False,
     ) -> list[Due]:
-        """What to send now: in the first order, and of a topic nothing before an earlier one that waits.
+        """Returns the drafts to send now, in order. No draft overtakes a waiting one of its topic.
 
         The first draft is returned even if it exceeds `most_bytes`. Drafts from the number `before` on wait.
         """
@@ -184,23 +197,23 @@ class Outbox:
     def on_answer(
         self, number: int, answer: Json | Ending, now: int, chance: int, verdict: Verdict = None
     ) -> Json | Failure | None:
-        """What a sending came to: an ack, or why there is none. Returns what is final."""
+        """Handles the ack or error of an attempt. Returns the final result, or `None` if it is retried."""
         row = self._rows.get(number)
         if row is None or not row.in_flight:
             return None
-        self._on_back(row)
+        self._clear_in_flight(row)
         topic = row.draft.topic
         lane = self._lanes[topic]
         if not isinstance(answer, Ending):
-            lane.moved, lane.asked, self._acked_at = now, 0, now
+            lane.acked_at, lane.throttled, self._acked_at = now, 0, now
             if not lane.held:
-                lane.window = min(lane.window + 1, _OPEN)
+                lane.window = min(lane.window + 1, _UNLIMITED_WINDOW)
             self._forget(number, row)
             return answer
         unknown = not answer.placed_nothing
         row.unknown |= unknown or answer.code == "idempotency_expired"
         if not row.unknown:
-            # It is placed nowhere, so its key is as new as it was.
+            # An attempt that certainly stored nothing does not age the key.
             row.first_sent = None
         row.last = awaiting_token(answer) if verdict == "retry" else answer
         is_final = answer.advice == "give_up" if verdict is None else verdict != "retry"
@@ -211,22 +224,22 @@ class Outbox:
                 self.cancel(behind, earlier_failed(failure))
             return failure
         row.at = now
-        excused = 0
+        throttle = 0
         if not self._is_behind(number, topic):
-            # A draft that needs a new token waits for that instead.
+            # A draft that needs a new token waits for that instead of backing off.
             delay = back_off(0 if verdict == "retry" else row.tries, chance)
             row.at = now + (without_network(chance) if answer.is_local else delay) + answer.retry_after
             row.tries += 1
-            excused = answer.retry_after if answer.code == "rate_limited" else 0
+            throttle = answer.retry_after if answer.code == "rate_limited" else 0
         lane.window, lane.held = 1, True
-        lane.asked += excused
+        lane.throttled += throttle
         return None
 
     def on_broken(self, ending: Ending, now: int) -> list[tuple[int, Failure]]:
-        """The connection is gone, or never was: what was in flight is due again at once."""
+        """Handles a lost or failed connection. Drafts that were in flight are due again immediately."""
         for row in self._rows.values():
             if row.in_flight:
-                self._on_back(row)
+                self._clear_in_flight(row)
                 row.unknown |= ending.kind != "not_connected"
                 if not row.unknown:
                     row.first_sent = None
@@ -235,19 +248,19 @@ class Outbox:
         return self.expire(now)
 
     def on_unreachable(self, ending: Ending) -> None:
-        """No node can be reached, or none takes us: what waits hears of it."""
+        """Records why no node can be used, as the error of the waiting drafts."""
         for row in self._rows.values():
             if not row.in_flight and not row.unknown:
                 row.last = ending
 
     def hurry(self, now: int) -> None:
-        """A node may be reached again: what waits for that is due."""
+        """Makes the drafts that wait for a reachable node due now."""
         for row in self._rows.values():
             if not row.in_flight and row.last is not None and row.last.kind == "not_connected":
                 row.at = min(row.at, now)
 
     def expire(self, now: int) -> list[tuple[int, Failure]]:
-        """Reports what has waited too long, what is behind that in its topic, and what is cancelled."""
+        """Fails the drafts that have timed out, those behind them in their topics, and cancelled ones."""
         reports = []
         broken: dict[str, Ending] = {}
         for number, row in list(self._rows.items()):
@@ -255,7 +268,7 @@ class Outbox:
             row.cancelled = row.cancelled or broken.get(topic)
             if row.in_flight:
                 continue
-            if now > self._limit(row):
+            if now > self._deadline(row):
                 reports.append((number, self._end(number, row)))
                 if topic not in broken:
                     broken[topic] = earlier_failed(reports[-1][1])
@@ -265,34 +278,34 @@ class Outbox:
         return reports
 
     def cancel(self, numbers: Iterable[int], ending: Ending) -> None:
-        """These drafts are not sent any more. One that is in flight may still be acked."""
+        """Stops sending these drafts. One that is in flight may still be acked."""
         for number in numbers:
             row = self._rows.get(number)
             if row is not None and row.cancelled is None:
                 row.cancelled = ending
 
     def end(self, ending: Ending) -> list[tuple[int, Failure]]:
-        """There will be no other sending: reports everything."""
+        """Fails all drafts, because nothing more will be sent."""
         self.on_unreachable(ending)
         rows = list(self._rows.items())
         for _, row in rows:
             if row.in_flight:
-                self._on_back(row)
+                self._clear_in_flight(row)
                 row.unknown, row.last = True, ending
         return [(number, self._end(number, row)) for number, row in rows]
 
     def is_overdue(self, now: int) -> bool:
-        """Whether an answer is missing for so long that the connection is as good as broken."""
-        return self.unanswered_for(now) > self.patience.sending + _GRACE
+        """Returns whether a response is so late that the connection counts as broken."""
+        return self.unanswered_for(now) > self.timeouts.sending + _GRACE
 
     def unanswered_for(self, now: int) -> int:
-        """For how long the oldest draft in flight has had no answer."""
+        """Returns how long the oldest draft in flight has waited for its response."""
         if not self._in_flight:
             return 0
         return now - min(row.at for row in self._rows.values() if row.in_flight)
 
     def due_at(self) -> int | None:
-        """When `due` gives the next draft. One without room waits for an answer."""
+        """Returns when the next draft is due. One that does not fit the window waits for a response."""
         seen: set[str] = set()
         soonest: int | None = None
         for row in self._rows.values():
@@ -305,7 +318,7 @@ class Outbox:
         return soonest
 
     def _is_behind(self, number: int, topic: str) -> bool:
-        """Whether an earlier one of the topic waits: then this one failed for that one's sake."""
+        """Returns whether an earlier draft of the topic waits, in which case that one caused this failure."""
         for other, row in self._rows.items():
             if other == number:
                 return False
@@ -313,16 +326,16 @@ class Outbox:
                 return True
         return False
 
-    def _limit(self, row: _Row) -> int:
+    def _deadline(self, row: _Row) -> int:
         if row.unknown and row.first_sent is not None:
-            return row.first_sent + self.patience.unknown
-        # While others of its topic are placed its turn is to come, and waiting as asked is no failure.
+            return row.first_sent + self.timeouts.unknown
+        # The timeout restarts with each ack in the topic, and excludes delays requested by rate limits.
         lane = self._lanes[row.draft.topic]
-        # The same holds for bulk messages that wait for their first turn while those of other topics move.
-        moved = self._acked_at if row.is_bulk and row.last is None else lane.moved
-        return max(row.taken, moved) + lane.asked + self.patience.refused
+        # For bulk messages that have not been tried yet, an ack in any topic restarts it.
+        acked_at = self._acked_at if row.is_bulk and row.last is None else lane.acked_at
+        return max(row.queued_at, acked_at) + lane.throttled + self.timeouts.refused
 
-    def _on_back(self, row: _Row) -> None:
+    def _clear_in_flight(self, row: _Row) -> None:
         row.in_flight = False
         self._in_flight -= 1
         self._lanes[row.draft.topic].in_flight -= 1
@@ -338,8 +351,8 @@ class Outbox:
         self._forget(number, row)
         topic = row.draft.topic
         if row.unknown:
-            why = row.last.why if row.last else "no answer in time"
-            text = f"an answer was lost, so the message may have been sent; no better answer came: {why}"
+            why = row.last.why if row.last else "no response in time"
+            text = f"a response was lost, so the message may have been sent; retries gave no result: {why}"
             failure = Failure("outcome_unknown", text, outcome="unknown", topic=topic)
             failure.__cause__ = row.last.cause if row.last else None
             return failure

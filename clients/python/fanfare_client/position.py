@@ -1,4 +1,4 @@
-"""Positions: where a message stands in its topic, as text such as `7-42` (epoch and offset)."""
+"""Positions of messages in a topic, as strings such as `7-42` (epoch and offset)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def _numbers(position: str) -> tuple[int, int]:
 
 
 def is_position(text: str) -> bool:
-    """Whether a text is a position."""
+    """Returns whether a string is a position."""
     try:
         _numbers(text)
     except ValueError:
@@ -25,34 +25,37 @@ def is_position(text: str) -> bool:
 
 
 def above(a: str, b: str) -> bool:
-    """Whether `a` is later than `b`."""
+    """Returns whether `a` is later than `b`."""
     return _numbers(a) > _numbers(b)
 
 
 def distance(from_: str, to: str) -> int | None:
-    """How many messages come after `from_`, up to and including `to`; `None` if their epochs differ."""
+    """Counts the messages after `from_`, up to and including `to`. Returns `None` if the epochs differ."""
     (epoch, first), (last_epoch, last) = _numbers(from_), _numbers(to)
     return max(0, last - first) if epoch == last_epoch else None
 
 
 def follows_a_message(position: str) -> bool:
-    """Whether a position is after a topic's first message. Only such a one is sent as `min_position`: for a
-    topic that does not exist, a poll may report a lower epoch than a stream, and never reach the other."""
+    """Returns whether a position has a non-zero offset.
+
+    Only such a position is sent as `min_position`. For a topic that does not exist, a poll may report a lower
+    epoch than a stream, and would never reach the stream's position.
+    """
     return not position.endswith("-0")
 
 
 def received(at: str | None, position: str) -> bool:
-    """Whether a message at `position` is new to a reader that has everything up to `at`."""
+    """Returns whether a message at `position` is new to a reader that has everything up to `at`."""
     return at is None or above(position, at)
 
 
 def after_gap(at: str | None, reason: str, to: str) -> str:
-    """Where a reader stands after a gap: only `position_ahead` lowers its position."""
+    """Returns a reader's position after a gap. Only `position_ahead` moves it back."""
     return to if reason == "position_ahead" or received(at, to) else at or to
 
 
 def before(position: str, count: int) -> tuple[str, int]:
-    """Where to start reading to get the `count` messages before `position`, and how many there can be."""
+    """Returns where to start reading the `count` messages before `position`, and how many there can be."""
     epoch, offset = _numbers(position)
     first = max(0, offset - 1 - count)
     return f"{epoch}-{first}", min(count, max(0, offset - 1))

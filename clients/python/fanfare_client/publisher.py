@@ -14,9 +14,9 @@ from ._blocking_batch import Batch, Nodes
 from ._blocking_tokens import BlockingTokens
 from ._clock import chance, now
 from ._credentials import Credentials
-from ._http import BlockingHttp, Ended, Params, read_urls, trusted
+from ._http import BlockingHttp, Ended, Params, read_urls, ssl_context
 from ._paging import Request, page_of
-from ._who import explained, who_of
+from ._who import explain_unsupported, who_of
 from .bulk import Bulk, Outgoing
 from .failure import Failure, Json
 from .member import MemberPage
@@ -25,30 +25,37 @@ from .stream import ENDED, NOTHING
 
 
 class Publisher:
-    """Publishes and reads without asyncio. Threads may share one, and so may processes after a fork: each
-    connects when it first needs to."""
+    """Publishes and reads without asyncio.
+
+    Threads may share a publisher, and so may processes after a fork. Each process connects on first use.
+    """
 
     def __init__(
         self,
         url: str | Sequence[str] = "http://127.0.0.1:8080",
         *,
         token: str | Callable[..., str | None] | None = None,
-        patience: float = 5,
+        timeout: float | None = None,
         ssl: ssl.SSLContext | None = None,
         encoder: Encoder = None,
+        patience: float = 5,
     ) -> None:
-        """`patience`: for how many seconds a call tries, including the wait for a token. The other arguments
-        are those of `connect`, but a token function cannot be async."""
+        """Creates a publisher.
+
+        `timeout`: how many seconds a call keeps trying, including the wait for a token. Default: 5.
+        `patience`: a deprecated alias of `timeout`. It is ignored if `timeout` is given.
+        The other arguments are those of `connect`, but a token function cannot be async.
+        """
         if inspect.iscoroutinefunction(token):
             raise TypeError("token: a blocking publisher cannot await: give it a plain function")
         self._urls = read_urls(url)
         self._token = token
-        self._patience = max(1000, int(patience * 1000))
+        self._timeout = max(1000, int((patience if timeout is None else timeout) * 1000))
         self._ssl = ssl
         self._encoder = encoder
-        # One for each process. Those of a parent are kept, since closing them would end its connections.
+        # One entry per process. The parent's entry is kept, because closing it would end its connections.
         self._opened: dict[int, Nodes] = {}
-        # This refuses a malformed token at once.
+        # This rejects a malformed token immediately.
         Credentials(token)
 
     def publish(
@@ -63,7 +70,7 @@ class Publisher:
         expect: str | None = None,
         ack: Literal["none"] | None = None,
     ) -> Ack:
-        """Publishes a message and returns when it is saved. See `Fanfare.publish`."""
+        """Publishes a message and returns when it is stored. See `Fanfare.publish`."""
         key = new_key() if key is None else key
         draft = new_draft(
             topic,
@@ -76,7 +83,7 @@ class Publisher:
             ack=ack,
             encoder=self._encoder,
         )
-        result = size_failure(draft) or Batch(self._nodes(), self._patience).send_one(draft)
+        result = size_failure(draft) or Batch(self._nodes(), self._timeout).send_one(draft)
         if isinstance(result, Failure):
             raise result
         return result
@@ -84,7 +91,7 @@ class Publisher:
     def publish_many(self, messages: Iterable[Outgoing]) -> list[Ack]:
         """Publishes any number of messages, many in each request. See `Fanfare.publish_many`."""
         bulk = Bulk(self._encoder)
-        Batch(self._nodes(), self._patience).send_all(bulk, messages)
+        Batch(self._nodes(), self._timeout).send_all(bulk, messages)
         return bulk.finish()
 
     def stream(self, topic: str) -> BlockingWriter:
@@ -94,7 +101,7 @@ class Publisher:
     def refresh_token(self) -> None:
         """Calls the token function now. Later calls use the new token."""
         tokens = self._nodes().tokens
-        credentials, deadline = tokens.credentials, now() + self._patience
+        credentials, deadline = tokens.credentials, now() + self._timeout
         with tokens.lock:
             since = credentials.refresh()
         while True:
@@ -110,7 +117,7 @@ class Publisher:
     def page(
         self, topic: str, *, last: int = 50, before: str | None = None, at_least: str | None = None
     ) -> Page:
-        """Reads the last messages that exist, or the last ones before a position. See `Fanfare.page`."""
+        """Reads history: the latest messages, or the last ones before a position. See `Fanfare.page`."""
         steps = page_of(topic, last, before, at_least)
         params = next(steps)
         while True:
@@ -124,14 +131,14 @@ class Publisher:
     def who(
         self, topic: str, *, limit: int = 100, after: str | None = None, among: Iterable[str] | None = None
     ) -> MemberPage:
-        """Asks once who is in a topic. See `Fanfare.who`."""
+        """Fetches the members of a topic once. See `Fanfare.who`."""
         steps = who_of(topic, limit, after, among)
         params = next(steps)
         while True:
             try:
                 params = steps.send(self._read("/v1/members", params))
             except Failure as failure:
-                raise explained(failure) from None
+                raise explain_unsupported(failure) from None
             except StopIteration as end:
                 page: MemberPage = end.value
                 return page
@@ -143,18 +150,18 @@ class Publisher:
             nodes.http.close()
 
     def _nodes(self) -> Nodes:
-        # No lock: a fork could copy one that is held. If two threads are first, one of theirs is kept.
+        # There is no lock, because a fork could copy it while it is held. If two threads race, one wins.
         process = os.getpid()
         if process not in self._opened:
-            http = BlockingHttp(trusted(self._urls, self._ssl))
+            http = BlockingHttp(ssl_context(self._urls, self._ssl))
             self._opened.setdefault(process, Nodes(self._urls, http, BlockingTokens(self._token)))
         return self._opened[process]
 
     def _read(self, path: str, params: Params) -> Json:
         nodes = self._nodes()
         tokens, credentials = nodes.tokens, nodes.tokens.credentials
-        request = Request(credentials, params, len(self._urls), self._patience, now())
-        identity, deadline = credentials.identity, now() + self._patience
+        request = Request(credentials, params, len(self._urls), self._timeout, now())
+        identity, deadline = credentials.identity, now() + self._timeout
         while True:
             used = tokens.get(
                 [request.topic], identity, deadline, lambda _: not credentials.is_waiting(request.need)
@@ -166,7 +173,7 @@ class Publisher:
             try:
                 body = nodes.http.get(nodes.url + path, request.params, used.text, request.timeout(now()))
             except Ended as ended:
-                ending = nodes.note(ended.ending)
+                ending = nodes.fail_over(ended.ending)
             else:
                 with tokens.lock:
                     credentials.on_accepted(used)

@@ -1,4 +1,4 @@
-"""Publishing with back-pressure: the writer that `Fanfare.stream` returns, and `publish_many`."""
+"""Publishing with backpressure: the writer that `Fanfare.stream` returns, and `publish_many`."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from typing import Any, Final
 from ._engine import Engine
 from ._pending import Group, Pending
 from .bulk import Bulk, Outgoing
-from .failure import Failure, earlier_failed, own
+from .failure import Failure, client_error, earlier_failed
 from .message import Ack, new_draft, new_key
 
 # The default of `end`, since `None` is a valid payload.
 NOTHING: Final[Any] = object()
-ENDED: Final = own("closed", "the writer has ended")
+ENDED: Final = client_error("closed", "the writer has ended")
 
 
 class Writer:
@@ -46,7 +46,7 @@ class Writer:
         tags: Mapping[str, str] | None = None,
         content_type: str | None = None,
     ) -> None:
-        """Queues a message. It waits for room, but not for the ack."""
+        """Queues a message. It waits while the queue is full, but not for the ack."""
         async with self._turn:
             await self._queue(data, key, event=event, tags=tags, content_type=content_type)
 
@@ -93,14 +93,16 @@ class Writer:
                 raise credentials.identity_end.failure("not_placed", self.topic)
             engine.publish(draft, key, self._group)
         except asyncio.CancelledError:
-            self._failure = self._failure or own("closed", "a write was cancelled").failure("not_placed")
+            self._failure = self._failure or client_error("closed", "a write was cancelled").failure(
+                "not_placed"
+            )
             raise
         except Exception as error:
             self._failure = self._failure or error
         self._check()
 
     async def _drain(self) -> None:
-        # After a change of the event loop this makes the client send what is left.
+        # After a change of event loop, this starts a new engine that sends the remaining messages.
         self._get_engine()
         await self._state.results.changed.until(lambda: not self._group.waiting)
         self._check()

@@ -1,4 +1,4 @@
-"""Tokens for your users: your application signs them, and the nodes verify them by themselves."""
+"""Tokens for your users. Your application signs them, and nodes verify them without contacting it."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from typing import Any
 
 from .message import to_json
 
-_MOST_PATTERNS = 100
-_LONGEST_TOKEN = 16 << 10
+_MAX_PATTERNS = 100
+_MAX_TOKEN_BYTES = 16 << 10
 _PATTERN = re.compile(r"(?=[!-~]{1,255}\Z)((\*|[^*>.]+)\.)*(\*|>|[^*>.]+)")
 
 
@@ -26,14 +26,15 @@ def grant(
     *,
     member_data: Any = None,
 ) -> str:
-    """A token that lets a user do what `rights` says, for 15 minutes.
+    """Signs a token that gives a user `rights` for `seconds` (default: 15 minutes).
 
-    `secret`: that of the nodes (`FANFARE_AUTH__SECRET`). `user`: an id that means nothing elsewhere, since
-    readers see it on the messages that it publishes. `rights`: lists of up to 100 topics and patterns, such
-    as `{"subscribe": ["user.17.>", "chat.*"], "publish": ["chat.*"]}`, or `{"admin": True}`. Put names into
-    them only with `segment`: a user called `*` would read everything. `presence` lists the topics that the
-    user may join, and whose members the user may see. `member_data`: what others then see of the user, who
-    cannot change it.
+    `secret`: the nodes' secret (`FANFARE_AUTH__SECRET`).
+    `user`: an opaque id, because subscribers see it on the messages that this user publishes.
+    `rights`: lists of up to 100 topics and patterns, such as `{"subscribe": ["user.17.>", "chat.*"],
+    "publish": ["chat.*"]}`, or `{"admin": True}`. Escape names in them with `segment`, or a user named `*`
+    could read everything. `presence` lists the topics that the user may join, and whose members the user may
+    see.
+    `member_data`: the member data that others see for this user, who cannot change it.
     """
     key, subject = _secret(secret), _subject(user)
     granted = {name: _right(name, value) for name, value in rights.items() if value is not None}
@@ -43,8 +44,8 @@ def grant(
     claims = {"sub": subject, "iat": now, "exp": now + math.ceil(seconds), "fanfare": granted}
     body = b".".join(_encode(to_json(part).encode()) for part in ({"alg": "HS256", "typ": "JWT"}, claims))
     token = b".".join((body, _encode(hmac.digest(key, body, "sha256")))).decode()
-    if len(token) > _LONGEST_TOKEN:
-        why = f"the token has {len(token)} bytes, and nodes accept {_LONGEST_TOKEN}"
+    if len(token) > _MAX_TOKEN_BYTES:
+        why = f"the token has {len(token)} bytes, and nodes accept {_MAX_TOKEN_BYTES}"
         raise ValueError(f"rights: {why}: grant fewer topics, or use patterns")
     return token
 
@@ -61,7 +62,7 @@ def segment(name: object) -> str:
 def _secret(secret: object) -> bytes:
     if not isinstance(secret, str) or not secret:
         raise ValueError("secret: give the text that the nodes have as FANFARE_AUTH__SECRET")
-    # Nodes drop white space around a secret, such as the line feed at the end of a file.
+    # Nodes trim white space around a secret, such as the line feed at the end of a file.
     key = secret.removeprefix("\ufeff").strip().encode()
     if len(key) < 32:
         raise ValueError("secret: a secret has at least 32 bytes; `openssl rand -hex 32` makes one")
@@ -69,10 +70,10 @@ def _secret(secret: object) -> bytes:
 
 
 def _id(user: object) -> str:
-    """Refuses values such as `None`, which would give many users the same name."""
+    """Validates an id, and rejects values such as `None` that would give many users the same name."""
     is_nan = isinstance(user, float) and math.isnan(user)
     has_text = isinstance(user, (str, int, float)) or type(user).__str__ is not object.__str__
-    # Django's `AnonymousUser` has a text, but it is the same for everybody.
+    # Django's `AnonymousUser` has a string form, but it is the same for all visitors.
     is_anonymous = getattr(user, "is_anonymous", False) is True
     if not has_text or is_nan or is_anonymous or isinstance(user, (bool, bytes)) or str(user) == "":
         raise TypeError(f"a user has an id that is a string, a number or a UUID, not {user!r}")
@@ -103,8 +104,8 @@ def _right(name: str, value: object) -> object:
     if isinstance(value, str):
         raise ValueError(f"{name}: give a list of patterns, such as [{value!r}]")
     patterns: list[Any] = list(value) if isinstance(value, Iterable) else [value]
-    if len(patterns) > _MOST_PATTERNS or not all(isinstance(pattern, str) for pattern in patterns):
-        raise ValueError(f"{name}: give a list of up to {_MOST_PATTERNS} patterns, such as ['chat.*']")
+    if len(patterns) > _MAX_PATTERNS or not all(isinstance(pattern, str) for pattern in patterns):
+        raise ValueError(f"{name}: give a list of up to {_MAX_PATTERNS} patterns, such as ['chat.*']")
     for pattern in patterns:
         if not _PATTERN.fullmatch(pattern):
             raise ValueError(f"{name}: {pattern!r} is not a pattern: put ids through `segment`")

@@ -77,9 +77,9 @@ def client(command: Command, endpoint: Endpoint) -> Fanfare:
         options["token"] = Tokens(command["tokens"])
     if "transports" in command:
         options["transports"] = [via for via in command["transports"] if via != "sse"]
-    for name in ("heartbeat", "patience"):
-        if name in command:
-            options[name] = command[name] / 1000
+    for field, option in (("heartbeat", "heartbeat"), ("patience", "timeout")):
+        if field in command:
+            options[option] = command[field] / 1000
     made = connect(command["urls"], **options)
     made.watch(Watcher())
     if command.get("ask"):

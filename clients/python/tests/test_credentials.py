@@ -10,12 +10,12 @@ import pytest
 
 from fanfare_client._credentials import Credential, Credentials, Effect
 from fanfare_client._paging import Request
-from fanfare_client.course import Course
-from fanfare_client.failure import Failure, not_connected, told
+from fanfare_client.course import ReconnectPolicy
+from fanfare_client.failure import Failure, not_connected, server_error
 
-EXPIRED = told({"code": "token_expired"})
-INVALID = told({"code": "unauthenticated"})
-FORBIDDEN = told({"code": "forbidden"})
+EXPIRED = server_error({"code": "token_expired"})
+INVALID = server_error({"code": "unauthenticated"})
+FORBIDDEN = server_error({"code": "forbidden"})
 WALL = 1_800_000_000
 
 
@@ -154,7 +154,7 @@ def test_another_user_needs_a_logout_first() -> None:
 
 
 def test_without_a_network_the_delay_does_not_grow() -> None:
-    course, offline = Course(1), not_connected("offline", OSError(errno.ENETUNREACH, "unreachable"))
+    course, offline = ReconnectPolicy(1), not_connected("offline", OSError(errno.ENETUNREACH, "unreachable"))
     delays = [course.on_end(offline, 0, chance) for chance in range(0, 100_000, 997)]
     assert all(again is not None and again.after <= 1_000 for again in delays)
 

@@ -24,7 +24,7 @@ from .test_token_changes import code_of
 
 
 def stored(node: ClosedNode, topic: str) -> list[Any]:
-    return [item.data for item in Publisher(node.url, patience=60).page(topic, last=1000).items]
+    return [item.data for item in Publisher(node.url, timeout=60).page(topic, last=1000).items]
 
 
 def codes(failure: BulkFailure) -> list[str]:
@@ -35,7 +35,7 @@ def test_words_that_nobody_awaits_stop_at_the_first_failure(guarded: ClosedNode)
     topic = fresh("public")
 
     async def story() -> None:
-        async with relay(guarded.url) as way, connect(way.url, patience=1) as push:
+        async with relay(guarded.url) as way, connect(way.url, timeout=1) as push:
             way.go_down()
             lost = push.publish(topic, "lost")
             with pytest.raises(Failure, match="earlier_failed"):
@@ -85,7 +85,7 @@ def test_too_many_is_a_result_for_a_program_that_gathers(guarded: ClosedNode) ->
 
 def test_a_failure_whose_waiter_was_cancelled_is_reported() -> None:
     async def story(url: str) -> None:
-        async with connect(url, patience=0.5) as push:
+        async with connect(url, timeout=0.5) as push:
             with pytest.raises(asyncio.TimeoutError):
                 await asyncio.wait_for(push.publish("news", 1), 0.05)
             assert await code_of(push.flush()) == "unreachable"
@@ -123,7 +123,7 @@ def test_a_writer_sends_nothing_after_a_failure(guarded: ClosedNode) -> None:
             await push.flush()
 
     run(story())
-    blocking = Publisher(guarded.url, patience=60).stream(topic)
+    blocking = Publisher(guarded.url, timeout=60).stream(topic)
     for call, data in ((blocking.write, "x" * 70_000), (blocking.end, "done")):
         with pytest.raises(Failure, match="64 KiB"):
             call(data)
@@ -142,7 +142,7 @@ def test_publish_many_leaves_room_for_other_messages(guarded: ClosedNode) -> Non
             assert [ack.topic for ack in await bulk] == [topic for topic, _ in messages]
 
     run(story())
-    acks = Publisher(guarded.url, patience=60).publish_many(messages)
+    acks = Publisher(guarded.url, timeout=60).publish_many(messages)
     assert [ack.topic for ack in acks] == [topic for topic, _ in messages]
     assert stored(guarded, f"{prefix}.7") == list(range(7, 1_200, 300)) * 2
 
@@ -161,7 +161,7 @@ def test_publish_many_reports_the_result_of_each_message(guarded: ClosedNode) ->
         async with connect(guarded.url) as push:
             await push.publish_many(messages)
 
-    for call in (lambda: run(story()), lambda: Publisher(guarded.url, patience=60).publish_many(messages)):
+    for call in (lambda: run(story()), lambda: Publisher(guarded.url, timeout=60).publish_many(messages)):
         with pytest.raises(BulkFailure) as failure:
             call()
         copy = pickle.loads(pickle.dumps(failure.value))
@@ -172,11 +172,11 @@ def test_publish_many_gives_up_once_in_an_outage() -> None:
     messages = [(f"user.{n}", n) for n in range(3_000)]
 
     async def story(url: str) -> None:
-        async with connect(url, patience=1) as push:
+        async with connect(url, timeout=1) as push:
             await push.publish_many(messages)
 
     with nobody() as url:
-        for call in (lambda: run(story(url)), lambda: Publisher(url, patience=1).publish_many(messages)):
+        for call in (lambda: run(story(url)), lambda: Publisher(url, timeout=1).publish_many(messages)):
             with pytest.raises(BulkFailure) as failure:
                 call()
             assert (set(codes(failure.value)), failure.value.outcome) == ({"unreachable"}, "not_placed")
@@ -193,7 +193,7 @@ def test_large_messages_pass_a_proxy_with_a_body_limit(guarded: ClosedNode, limi
 
     with proxy(guarded.url, Proxy(largest_body=limit)) as limited:
         run(story(limited.url))
-        assert len(Publisher(limited.url, patience=60).publish_many(messages)) == 40
+        assert len(Publisher(limited.url, timeout=60).publish_many(messages)) == 40
         assert (limited.refusals == 0) == (limit == 1_000_000)
 
 
@@ -225,7 +225,7 @@ def test_common_types_are_encoded_and_an_encoder_adds_others(guarded: ClosedNode
         def default(self, o: Any) -> Any:
             return str(o) if isinstance(o, PurePosixPath) else super().default(o)
 
-    topic, push = fresh("public"), Publisher(guarded.url, patience=60, encoder=Paths)
+    topic, push = fresh("public"), Publisher(guarded.url, timeout=60, encoder=Paths)
     time = datetime(2026, 3, 1, 10, tzinfo=timezone.utc)
     push.publish(topic, [time, date(2026, 3, 1), UUID(int=0), Decimal("0.10"), PurePosixPath("/a")])
     push.publish(topic, memoryview(b"abcd")[::2])
@@ -245,7 +245,7 @@ def test_an_error_that_httpx_does_not_wrap_fails_the_message(monkeypatch: pytest
     monkeypatch.setattr("httpx.AsyncClient", broken)
 
     async def story(url: str) -> None:
-        async with connect(url, patience=0.5) as push:
+        async with connect(url, timeout=0.5) as push:
             with pytest.raises(Failure, match="SOCKS") as failure:
                 await push.publish("news", 1)
             assert (failure.value.outcome, failure.value.__cause__) == ("not_placed", error)

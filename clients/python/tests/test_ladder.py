@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from fanfare_client._ladder import Ladder
-from fanfare_client.failure import cut, not_connected, told
+from fanfare_client.failure import cut, not_connected, server_error
 
 
 def test_until_one_has_worked_two_addresses_are_tried_with_each() -> None:
@@ -32,13 +32,13 @@ def test_nodes_that_are_away_or_busy_say_nothing_of_a_transport() -> None:
     ladder = Ladder(("ws", "poll"), 1)
     for _ in range(9):
         ladder.on_failed(not_connected("refused"))
-        ladder.on_failed(told({"code": "overloaded"}, http=503))
+        ladder.on_failed(server_error({"code": "overloaded"}, http=503))
     assert ladder.current == "ws"
 
 
 def test_a_better_one_is_tried_after_1_10_and_60_minutes() -> None:
     ladder = Ladder(("ws", "poll"), 1)
-    ladder.on_failed(told(None, http=502))
+    ladder.on_failed(server_error(None, http=502))
     ladder.on_works("poll", 5)
     times = []
     while (at := ladder.upgrade_at()) is not None:
@@ -50,7 +50,7 @@ def test_a_better_one_is_tried_after_1_10_and_60_minutes() -> None:
 
 def test_a_refusal_of_one_transport_leads_to_the_next_and_then_ends() -> None:
     ladder = Ladder(("ws", "poll"), 1)
-    page = told(None, http=404)
+    page = server_error(None, http=404)
     assert ladder.takes_refusal("ws", page) and ladder.current == "poll"
     assert not ladder.takes_refusal("poll", page)
-    assert not Ladder(("ws", "poll"), 1).takes_refusal("ws", told({"code": "forbidden"}, http=403))
+    assert not Ladder(("ws", "poll"), 1).takes_refusal("ws", server_error({"code": "forbidden"}, http=403))

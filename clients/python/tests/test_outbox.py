@@ -7,8 +7,8 @@ from collections import deque
 
 import pytest
 
-from fanfare_client.failure import Ending, Failure, Json, cut, not_connected, told
-from fanfare_client.outbox import Draft, Due, Outbox, Patience
+from fanfare_client.failure import Ending, Failure, Json, cut, not_connected, server_error
+from fanfare_client.outbox import Draft, Due, Outbox, Timeouts
 
 TOPICS = ("chat", "news")
 DRAFTS = 60
@@ -46,13 +46,13 @@ class Node:
 
 
 def refusal(code: str) -> Ending:
-    return told({"code": code, "outcome": "unknown" if code == "outcome_unknown" else "not_placed"})
+    return server_error({"code": code, "outcome": "unknown" if code == "outcome_unknown" else "not_placed"})
 
 
-def run(seed: int, refuses: int, patience: Patience) -> tuple[Node, dict[int, Json | Failure]]:
+def run(seed: int, refuses: int, timeouts: Timeouts) -> tuple[Node, dict[int, Json | Failure]]:
     """A publisher and its node until every draft has its report."""
     chance = random.Random(seed)
-    node, outbox = Node(chance, refuses), Outbox(patience)
+    node, outbox = Node(chance, refuses), Outbox(timeouts)
     up: deque[Due] = deque()
     down: deque[tuple[int, Json | Ending]] = deque()
     reports: dict[int, Json | Failure] = {}
@@ -93,7 +93,7 @@ def placed(node: Node, topic: str) -> list[int]:
 
 @pytest.mark.parametrize("seed", range(50))
 def test_whatever_is_refused_between_all_is_placed_once_and_in_order(seed: int) -> None:
-    forever = Patience(unknown=10**12, refused=10**12)
+    forever = Timeouts(unknown=10**12, refused=10**12)
     node, reports = run(seed, 5 + seed % 60, forever)
     assert not [report for report in reports.values() if isinstance(report, Failure)]
     assert len(node.log) == DRAFTS
@@ -104,7 +104,7 @@ def test_whatever_is_refused_between_all_is_placed_once_and_in_order(seed: int) 
 def test_who_gives_up_says_which_are_missing() -> None:
     missing = 0
     for seed in range(50):
-        node, reports = run(seed, 90, Patience())
+        node, reports = run(seed, 90, Timeouts())
         there = {number for _, number in node.log}
         for topic in TOPICS:
             assert placed(node, topic) == sorted(placed(node, topic))
@@ -118,7 +118,7 @@ def test_who_gives_up_says_which_are_missing() -> None:
 
 
 def test_a_bulk_message_does_not_time_out_while_those_before_it_are_acked() -> None:
-    outbox = Outbox(Patience(refused=1_000))
+    outbox = Outbox(Timeouts(refused=1_000))
     for n in range(3):
         outbox.push(Draft(f"user.{n}", "}"), 0, is_bulk=True)
     for now in (900, 1_800):

@@ -12,7 +12,7 @@ import pytest
 from fanfare_client import Change, Failure, Fanfare, Member, connect
 from fanfare_client._joining import Pace
 from fanfare_client._who import who_of
-from fanfare_client.course import Course
+from fanfare_client.course import ReconnectPolicy
 from fanfare_client.failure import cut
 
 from .script import LATE, Frame, Node, Peer, message, node
@@ -175,7 +175,7 @@ def test_a_silent_node_is_pinged_early_without_alarming_anybody() -> None:
 
 def test_a_client_that_has_joined_waits_at_most_four_seconds() -> None:
     def longest_wait(has_joins: bool) -> int:
-        course = Course(1)
+        course = ReconnectPolicy(1)
         course.has_joins = has_joins
         agains = [course.on_end(cut("cut"), 0, chance) for chance in range(0, 60_000, 100)]
         return max(again.after for again in agains if again is not None)

@@ -17,7 +17,7 @@ from .proxy import Proxy, proxy
 
 
 def test_threads_share_a_publisher(nodes: Cluster) -> None:
-    push, topic = Publisher(nodes.urls, patience=60), f"threads.{uuid4().hex[:8]}"
+    push, topic = Publisher(nodes.urls, timeout=60), f"threads.{uuid4().hex[:8]}"
 
     def work(thread: int) -> None:
         for n in range(25):
@@ -73,14 +73,14 @@ def test_the_next_node_is_asked_if_one_is_not_there(nodes: Cluster) -> None:
 
 def test_one_that_never_answers_leaves_time_for_another(nodes: Cluster) -> None:
     with silent() as hung:
-        ack = Publisher([hung, nodes.url], patience=10).publish(f"hung.{uuid4().hex[:8]}", "here")
+        ack = Publisher([hung, nodes.url], timeout=10).publish(f"hung.{uuid4().hex[:8]}", "here")
     assert ack.reached == "durable"
 
 
 def test_no_answer_leaves_the_outcome_unknown() -> None:
     began = time.monotonic()
     with silent() as hung, pytest.raises(Failure) as failure:
-        Publisher(hung, patience=2).publish("news", "x")
+        Publisher(hung, timeout=2).publish("news", "x")
     assert (failure.value.code, failure.value.outcome) == ("outcome_unknown", "unknown")
     assert time.monotonic() - began < 5
 
@@ -88,7 +88,7 @@ def test_no_answer_leaves_the_outcome_unknown() -> None:
 def test_nobody_there_is_told_in_time() -> None:
     began = time.monotonic()
     with nobody() as missing, pytest.raises(Failure) as failure:
-        Publisher(missing, patience=1).publish("news", "x")
+        Publisher(missing, timeout=1).publish("news", "x")
     assert (failure.value.code, failure.value.outcome) == ("unreachable", "not_placed")
     assert failure.value.message == f"{missing} cannot be reached: Connection refused"
     assert time.monotonic() - began < 3
@@ -97,7 +97,7 @@ def test_nobody_there_is_told_in_time() -> None:
 def test_a_wrong_address_is_told_at_once() -> None:
     began = time.monotonic()
     with another() as url, pytest.raises(Failure) as failure:
-        Publisher(url, patience=30).publish("news", "x")
+        Publisher(url, timeout=30).publish("news", "x")
     assert (failure.value.code, failure.value.outcome) == ("http_404", "not_placed")
     assert url in failure.value.message
     assert time.monotonic() - began < 10
@@ -105,12 +105,12 @@ def test_a_wrong_address_is_told_at_once() -> None:
 
 def test_the_wait_that_a_rate_limit_asks_for_does_not_count(guarded: ClosedNode) -> None:
     with proxy(guarded.url, Proxy(retry_after=3_200)) as limiter:
-        assert Publisher(limiter.url, patience=3).publish("public.limited", "x").position
+        assert Publisher(limiter.url, timeout=3).publish("public.limited", "x").position
 
 
 def test_an_empty_page_at_a_known_position_is_not_a_long_poll(guarded: ClosedNode) -> None:
     with proxy(guarded.url, Proxy()) as seen:
-        push, topic = Publisher(seen.url, patience=60), f"public.{uuid4().hex[:8]}"
+        push, topic = Publisher(seen.url, timeout=60), f"public.{uuid4().hex[:8]}"
         first = push.publish(topic, "x").position
         assert push.page(topic, before=first, at_least=first).items == []
     assert "wait=" not in seen.paths[1]

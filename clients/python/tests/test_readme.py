@@ -1,4 +1,4 @@
-"""The programs of the README, as they are written there; only the address is another one."""
+"""Runs the programs of the README and the recipes as they are written there, except for the address."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from fanfare_client import Publisher, connect
 from .cluster import ClosedNode, Cluster, binary, nobody
 from .test_presence import until
 
-README = (Path(__file__).parents[1] / "README.md").read_text()
+PAGES = "".join((Path(__file__).parents[1] / name).read_text() for name in ("README.md", "recipes.md"))
 SITE = """
 import os
 import django
@@ -66,7 +66,7 @@ APP_TEST = """
 from fanfare_client import Publisher
 
 def test_it(fanfare_url):
-    assert Publisher(fanfare_url, patience=60).publish("news", "hello").position
+    assert Publisher(fanfare_url, timeout=60).publish("news", "hello").position
 """
 VISIT = """
 from fastapi.testclient import TestClient
@@ -80,7 +80,7 @@ with TestClient(app) as visitor:
 
 def program(name: str, url: str) -> str:
     """The program that begins with this file's name."""
-    found = re.search(rf"```python\n(# {re.escape(name)}\n.*?)```", README, re.DOTALL)
+    found = re.search(rf"```python\n(# {re.escape(name)}\n.*?)```", PAGES, re.DOTALL)
     assert found is not None, name
     return found[1].replace("http://127.0.0.1:8080", url)
 
@@ -108,7 +108,7 @@ def test_the_program_that_joins_prints_what_is_written_below_it(nodes: Cluster, 
     asyncio.run(settled())
     (tmp_path / "here.py").write_text(program("here.py", nodes.url))
     done = run(tmp_path, "here.py")
-    assert f"```text\n{done.stdout}```" in README, done
+    assert f"```text\n{done.stdout}```" in PAGES, done
     assert done.stderr == ""
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from fanfare_client import Failure, Fanfare, Gap, Publisher, connect, grant
 from fanfare_client._topics import Reader, Topic
-from fanfare_client.failure import told
+from fanfare_client.failure import server_error
 from fanfare_client.message import Via
 
 from .cluster import ClosedNode
@@ -63,7 +63,7 @@ def test_a_reader_that_is_left_alone_continues_from_its_own_position() -> None:
     topic.join(second)
     topic.readers.remove(first)
     second.attach("7-3", "7-3")
-    second.aside = []
+    second.buffered = []
     topic.catch_up(second)
     assert topic.from_ == "7-3"
 
@@ -117,7 +117,7 @@ def test_long_names_pass_a_proxy_under_a_path(guarded: ClosedNode, limit: int) -
                 [push.join(topic) for topic in topics],
             )
             await asyncio.gather(*(one.ready() for one in readers), *(one.ready() for one in joins))
-            await asyncio.to_thread(Publisher(url, patience=60).publish, topics[-1], "hello")
+            await asyncio.to_thread(Publisher(url, timeout=60).publish, topics[-1], "hello")
             assert await numbers(readers[-1], "hello") == ["hello"]
 
     with proxy(guarded.url, Proxy(base_path="/push", longest_url=limit)) as way:
@@ -181,7 +181,7 @@ def test_a_second_reader_of_a_topic_without_messages_becomes_ready(guarded: Clos
 
 
 def test_a_request_that_is_too_large_for_a_proxy_is_not_blamed_on_the_address() -> None:
-    assert "too large for a proxy" in str(told(None, http=413).failure())
+    assert "too large for a proxy" in str(server_error(None, http=413).failure())
 
 
 @pytest.mark.parametrize("via", VIAS)
@@ -189,7 +189,7 @@ def test_a_topic_that_fits_into_no_url_fails_alone(guarded: ClosedNode, via: Via
     huge = "public." + "x" * 70_000
 
     async def story() -> None:
-        async with connect(guarded.url, transports=[via], patience=5) as push:
+        async with connect(guarded.url, transports=[via], timeout=5) as push:
             other = push.subscribe(fresh("public"))
             calls = [push.page(huge), push.who(huge), push.subscribe(huge).ready(), push.join(huge).ready()]
             for call in calls:

@@ -189,7 +189,7 @@ def test_a_function_that_blocks_delays_no_call_beyond_its_timeout(guarded: Close
 
     async def story() -> None:
         nonlocal is_stuck
-        async with connect(guarded.url, token=token, patience=1) as push:
+        async with connect(guarded.url, token=token, timeout=1) as push:
             news = push.subscribe("news")
             calls: list[Awaitable[object]] = [
                 push.publish("news", 1),
@@ -197,7 +197,7 @@ def test_a_function_that_blocks_delays_no_call_beyond_its_timeout(guarded: Close
                 push.who("news"),
                 push.refresh_token(),
             ]
-            blocking = Publisher(guarded.url, token=token, patience=1)
+            blocking = Publisher(guarded.url, token=token, timeout=1)
             calls += [
                 asyncio.to_thread(blocking.publish, "news", 1),
                 asyncio.to_thread(blocking.page, "news"),
@@ -223,7 +223,7 @@ def test_a_function_that_raises_shows_in_the_status(guarded: ClosedNode) -> None
 
     async def story() -> None:
         nonlocal error
-        async with connect(guarded.url, token=token, patience=1) as push:
+        async with connect(guarded.url, token=token, timeout=1) as push:
             news = push.subscribe("public.news")
             with pytest.raises(Failure, match=r"token_failed.*login server") as failure:
                 await push.publish("public.news", 1)
@@ -263,7 +263,7 @@ def test_functions_that_need_their_own_thread_still_work(guarded: ClosedNode) ->
 def test_the_blocking_publisher_follows_the_same_rules(guarded: ClosedNode) -> None:
     first, second, third = topics = [fresh(name) for name in "abc"]
     backend = Backend(guarded, *topics)
-    push = Publisher(guarded.url, token=backend, patience=30)
+    push = Publisher(guarded.url, token=backend, timeout=30)
     push.publish(first, 1)
     push.publish(second, 2)
     assert push.page(third).items == []
@@ -279,7 +279,7 @@ def test_the_blocking_publisher_follows_the_same_rules(guarded: ClosedNode) -> N
 def test_wrong_tokens_fail_a_request_after_three_attempts(guarded: ClosedNode) -> None:
     count = itertools.count()
     with pytest.raises(Failure, match="unauthenticated"):
-        Publisher(guarded.url, token=lambda: f"wrong{next(count)}", patience=60).publish("news", 1)
+        Publisher(guarded.url, token=lambda: f"wrong{next(count)}", timeout=60).publish("news", 1)
     assert next(count) == 3
 
 

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from fanfare_client import position
-from fanfare_client.course import Course, back_off
-from fanfare_client.failure import Ending, Failure, cut, not_connected, told
+from fanfare_client.course import ReconnectPolicy, back_off
+from fanfare_client.failure import Ending, Failure, cut, not_connected, server_error
 from fanfare_client.outbox import Draft, Outbox
 
 VECTORS = Path(__file__).parents[2] / "conformance" / "vectors"
@@ -28,7 +28,7 @@ def ending(of: Any) -> Ending:
         return cut("cut")
     if of == "not_connected":
         return not_connected("refused")
-    return told(of if "code" in of else None, http=of.get("http"), close=of.get("close"))
+    return server_error(of if "code" in of else None, http=of.get("http"), close=of.get("close"))
 
 
 @cases("positions")
@@ -60,7 +60,7 @@ def test_back_off(case: Case) -> None:
 
 @cases("course")
 def test_course(case: Case) -> None:
-    course = Course(case["addresses"])
+    course = ReconnectPolicy(case["addresses"])
     for step in case["steps"]:
         if "end" not in step:
             course.on_good(step["at"])

@@ -1,8 +1,8 @@
-// The joins of one client: what the application wants, what each connection has sent, and the frames that make
-// the two the same. The client calls `tend` at each of its turns, so a new connection joins again by itself.
+// The joins of one client: the state that the application wants, the state that each connection has sent, and the frames that
+// reconcile the two. The client calls `reconcile` at each turn, so a new connection rejoins automatically.
 
 import { refuseLossy } from "../content.js";
-import { asked, needsToken } from "../course.js";
+import { needsToken, retryAfter } from "../course.js";
 import { defer, failure } from "../failure.js";
 import { clock } from "../wake.js";
 import { withJoins } from "./requests.js";
@@ -11,29 +11,31 @@ import { withJoins } from "./requests.js";
  * @typedef {import("../connection.js").Line} Line @typedef {import("../course.js").End} End
  * @typedef {ReturnType<typeof defer>} Deferred @typedef {ReturnType<typeof newJoins>} Joins
  *
- * A topic that the application is in. `text`: its data as JSON; `version` counts the changes of that; `accepted`: the
- * last that a node took; `waiting`: who waits for which version; `handles`: the end of each; `at`: when to ask again;
- * `changed`: when the application set the data; `sentVersion`: the last version that was sent on any connection.
+ * A topic that the application has joined. `text` is its data as JSON, `version` counts the changes of that data, and `accepted`
+ * is the last data that a node accepted. `waiting` maps each pending promise to its version, and `handles` holds the function
+ * that ends each membership. `at` is the time of the next attempt, `changed` is when the application set the data, and
+ * `sentVersion` is the last version sent on any connection.
  * @typedef {{ topic: string, member?: string, guest?: boolean, text?: string, version: number, accepted?: { text?: string },
  *   waiting: Map<Deferred, number>, handles: Set<(why?: unknown) => void>, at: number, changed: number, sentVersion?: number,
  *   access: import("../credentials.js").Access }} Join
  *
- * What was last sent about a topic on a connection, and when. `id`: the frame has no answer yet; `joined`: the node has the member.
+ * The last frame sent for a topic on a connection. `id` is non-zero until its response, and `joined` means that the node has the
+ * member.
  * @typedef {{ join: Join, version: number, text?: string, id: number, sent: number, joined?: boolean, leaving?: boolean,
  *   token: import("../credentials.js").Token }} SentJoin
  *
- * `free`: when the node's allowance of frames will be full again.
+ * `free` is the time when the node's rate limit for these frames will be fully replenished.
  * @typedef {{ byTopic: Map<string, SentJoin>, free: number }} SentJoins
  */
 
-/** A node takes a `join` or `leave` every so many milliseconds, and so many at once. */
-const PACE = 500, BURST = 100;
+/** A node's rate limit for `join` and `leave`: one per this many milliseconds, with bursts of this size. */
+const FRAME_INTERVAL = 500, BURST = 100;
 
 /** @param {string} topic */
 export const unsupported = (topic) =>
   failure({ code: "unsupported", topic, detail: "this cluster has no presence: upgrade its nodes, then run `fanfare cluster upgrade`" });
 
-/** The error for data of which JSON would lose a part. @param {string} topic @param {unknown} data */
+/** Returns an error if the data cannot be serialized as JSON without loss. @param {string} topic @param {unknown} data */
 function lossyData(topic, data) {
   try {
     JSON.stringify(data, refuseLossy);
@@ -43,7 +45,7 @@ function lossyData(topic, data) {
   }
 }
 
-/** Whether the node has said that it has no presence. Over HTTP it says nothing. @param {Line} [line] */
+/** Returns whether the node has reported that it lacks presence. Over HTTP a node reports no features. @param {Line} [line] */
 const lacks = (line) => Boolean(line?.welcome) && !line?.welcome.features?.includes("presence");
 
 /**
@@ -55,7 +57,7 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
   const joins = new Map();
   /** @type {WeakMap<Line, SentJoins>} */
   const byLine = new WeakMap();
-  /** What the last node that was greeted has said. */
+  /** Whether the last node that sent `welcome` lacks presence. */
   let lacking = false;
 
   /** Ends all joins of a topic. @param {Join} join @param {unknown} [why] @param {boolean} [expected] */
@@ -63,17 +65,17 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
     if (joins.get(join.topic) !== join) return;
     joins.delete(join.topic);
     if (why && !expected) console.error(why);
-    answer(join, Infinity, why);
+    settle(join, Infinity, why);
     for (const end of join.handles) end(why);
   }
 
-  /** Tells those who wait for this version or an older one. @param {Join} join @param {number} version @param {unknown} [why] */
-  function answer(join, version, why) {
+  /** Settles the promises that wait for this version or an older one. @param {Join} join @param {number} version @param {unknown} [why] */
+  function settle(join, version, why) {
     for (const [waiter, wanted] of join.waiting) {
       if (wanted > version) continue;
       join.waiting.delete(waiter);
-      if (why) waiter.no(why);
-      else waiter.yes();
+      if (why) waiter.reject(why);
+      else waiter.resolve();
     }
   }
 
@@ -85,7 +87,7 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
       join.version++;
       join.changed = clock();
     }
-    if (join.accepted && join.accepted.text === join.text && !join.waiting.size) waiter.yes();
+    if (join.accepted && join.accepted.text === join.text && !join.waiting.size) waiter.resolve();
     else join.waiting.set(waiter, join.version);
     soon();
     return waiter.promise;
@@ -94,32 +96,35 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
   /** @param {Line} line @param {SentJoins} requests @param {SentJoin} request @param {End} end */
   function refused(line, { byTopic: all }, request, end) {
     const { join } = request, { topic, accepted } = join;
-    // A node that has just started may not know yet what its cluster can do.
+    // A node that has just started may not know its cluster's features yet.
     const final = tokens.isFinal(join.access, request.token, end) && !(accepted && lacks(line));
     if (!request.joined || (request.leaving && final)) all.delete(topic);
     if (!final) {
       request.version = -1;
-      if (!needsToken(end)) join.at = clock() + PACE + Math.random() * 2e3 + asked(end);
+      if (!needsToken(end)) join.at = clock() + FRAME_INTERVAL + Math.random() * 2e3 + retryAfter(end);
       return;
     }
-    // This is how a node says that it does not know the parameter or the frame.
+    // A node responds this way if it does not know the parameter or the frame.
     const unknown = end.field === "join" || (lacks(line) && (!end.field || end.field === "type"));
     const why = unknown && end.code === "invalid_argument" && !accepted ? unsupported(topic) : failure({ ...end, topic });
     if (end.code !== "invalid_argument" || !accepted || accepted.text === request.text) return drop(join, why);
     // Only the new data is at fault.
     console.error(why);
-    answer(join, request.version, why);
+    settle(join, request.version, why);
     if (join.version === request.version) join.text = accepted.text;
   }
 
-  /** The age of a join's data, so that a rejoin does not override newer data of another device. @param {Join} join @param {Line} line */
+  /**
+   * Returns the age of a join's data, so that a rejoin does not override newer data of another device.
+   * @param {Join} join @param {Line} line
+   */
   function dataAge({ text, changed, version, sentVersion }, { via, welcome }) {
     const age = Math.floor(clock() - changed), understood = via !== "ws" || welcome.features?.includes("data_age");
     return understood && text !== undefined && (sentVersion === version || age >= 1e3) && { data_age_ms: age };
   }
 
   /** @param {Line} line */
-  function tendLine(line) {
+  function reconcileLine(line) {
     const { token } = line;
     let requests = byLine.get(line);
     if (!requests) {
@@ -127,10 +132,10 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
       line.wire = withJoins(line.wire, line.to, () => !line.subs.size, (line.offer?.token ?? token).text);
     }
     const { byTopic: all } = requests;
-    /** Sends a frame, if the node will take it now. Its id, or 0. @param {Join} join @param {object} frame */
+    /** Sends a frame if the node's rate limit allows it. Returns its id, or 0. @param {Join} join @param {object} frame */
     const send = (join, frame) => {
-      if (!due(join.at) || !due(requests.free - (BURST - 1) * PACE)) return 0;
-      requests.free = Math.max(requests.free, clock()) + PACE;
+      if (!due(join.at) || !due(requests.free - (BURST - 1) * FRAME_INTERVAL)) return 0;
+      requests.free = Math.max(requests.free, clock()) + FRAME_INTERVAL;
       const id = nextId();
       line.wire.send({ ...frame, id, topic: join.topic });
       return id;
@@ -141,11 +146,11 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
       const id = send(request.join, { type: "leave" });
       if (id) Object.assign(request, { id, leaving: true, joined: true });
     }
-    // Who has waited longest is first, so that one busy topic does not use up all frames.
+    // The join that has waited longest goes first, so that one busy topic cannot use up the rate limit.
     const sent = (/** @type {Join} */ { topic }) => all.get(topic)?.sent ?? 0;
     for (const join of [...joins.values()].sort((a, b) => sent(a) - sent(b))) {
       const { topic, member, guest, text, version } = join, request = all.get(topic);
-      // Whatever `welcome` has said: the cluster may have been upgraded since.
+      // The join is sent regardless of the features in `welcome`, because the cluster may have been upgraded since.
       if (request && (request.join !== join || request.id || request.version === version)) continue;
       const id = tokens.allows(join.access, token) && send(join, { type: "join", member, guest, data: text && JSON.parse(text), ...dataAge(join, line) });
       if (!id) continue;
@@ -160,10 +165,10 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
     topics: () => [...joins.keys()],
     lacking: () => lacking,
 
-    /** The longest wait before the next attempt to connect: a member has 15 s to be back. @param {End} end */
-    longest: (end) => (joins.size ? 2e3 + Math.random() * 2e3 + asked(end) : Infinity),
+    /** Returns the maximum reconnect delay, because a member has only 15 s to return. @param {End} end */
+    longest: (end) => (joins.size ? 2e3 + Math.random() * 2e3 + retryAfter(end) : Infinity),
 
-    /** @param {string} topic @param {import("../../types/presence.js").Me} me @returns {import("../../types/presence.js").Membership} */
+    /** @param {string} topic @param {import("../../types/presence.js").JoinOptions} me @returns {import("../../types/presence.js").Membership} */
     add(topic, { member: id, guest, data }) {
       const member = id?.toString(), text = JSON.stringify(data), ready = defer(), done = defer();
       guest ||= undefined;
@@ -171,21 +176,21 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
       const join = joins.get(topic) ?? { topic, member, guest, version: 0, waiting: new Map(), handles: new Set(), at: 0, changed: 0, access: tokens.access(topic, true) };
       /** @param {unknown} [why] */
       const end = (why) => {
-        for (const one of [ready, done]) why ? one.no(why) : one.yes();
+        for (const one of [ready, done]) why ? one.reject(why) : one.resolve();
         if (join.handles.delete(end) && !join.handles.size) drop(join);
         soon();
       };
       const lossy = lossyData(topic, data);
       if (closing()) end(failure({ code: "closed", topic }));
       else if (lossy || join.member !== member || join.guest !== guest) {
-        const why = lossy ?? failure({ code: "invalid_argument", field: "member", topic, detail: "this client is in the topic as somebody else" });
+        const why = lossy ?? failure({ code: "invalid_argument", field: "member", topic, detail: "this client has already joined the topic as another member" });
         console.error(why);
         end(why);
       } else {
         joins.set(topic, join);
         join.handles.add(end);
         join.access.after = Math.max(join.access.after, tokens.mark());
-        change(join, text).then(ready.yes, end);
+        change(join, text).then(ready.resolve, end);
       }
       return {
         ready: ready.promise,
@@ -195,7 +200,7 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
           const text = JSON.stringify(data), why = lossyData(topic, data), refusal = defer();
           if (!why) return change(join, text);
           console.error(why);
-          refusal.no(why);
+          refusal.reject(why);
           return refusal.promise;
         },
         leave: () => end(),
@@ -203,13 +208,13 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
     },
 
     /** @param {Line[]} lines */
-    tend(lines) {
+    reconcile(lines) {
       if (lines[0]?.welcome) lacking = lacks(lines[0]);
-      for (const line of lines) if (line.via === "ws" ? line.welcome : line.via !== "post") tendLine(line);
+      for (const line of lines) if (line.via === "ws" ? line.welcome : line.via !== "post") reconcileLine(line);
     },
 
-    /** Takes a frame if it is about a join. @param {Line} line @param {any} frame */
-    hear(line, frame) {
+    /** Handles a frame if it concerns a join, and returns whether it did. @param {Line} line @param {any} frame */
+    handleFrame(line, frame) {
       const { type, id, topic } = frame, requests = byLine.get(line);
       if (!requests || !/^(joined|left|error)$/.test(type)) return false;
       const request = id ? [...requests.byTopic.values()].find((one) => one.id === id) : type === "left" && requests.byTopic.get(topic);
@@ -218,7 +223,7 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
       if (type === "joined") {
         request.joined = true;
         request.join.accepted = { text: request.text };
-        answer(request.join, request.version);
+        settle(request.join, request.version);
       } else if (type === "left") {
         requests.byTopic.delete(request.join.topic);
         if (!id) refused(line, requests, { ...request, token: line.offer?.token ?? line.token }, frame);
@@ -226,12 +231,15 @@ export function newJoins({ soon, due, id: nextId }, tokens, { closing, get }) {
       return true;
     },
 
-    /** Takes the refusal of a connection as that of each join. @param {import("../credentials.js").Token} token @param {End} end */
+    /** Applies the refusal of a connection to each join. @param {import("../credentials.js").Token} token @param {End} end */
     refuseAll(token, end) {
       for (const join of joins.values()) if (tokens.isFinal(join.access, token, end)) drop(join, failure({ ...end, topic: join.topic }));
     },
 
-    /** The client is closed, or its user has logged out. @param {unknown} [why] @param {boolean} [expected] It is not logged. */
+    /**
+     * Ends all joins, because the client has closed or its user has logged out.
+     * @param {unknown} [why] @param {boolean} [expected] It is not logged.
+     */
     end(why, expected) {
       for (const join of joins.values()) drop(join, why, expected);
     },

@@ -1,11 +1,11 @@
-// Folds the lists and changes of `$members.T` into who is here, and finds who has really come or gone.
+// Folds the lists and changes of `$members.T` into the current members, and detects actual joins and leaves.
 
-/** @typedef {import("../../types/presence.js").Member} Member @typedef {import("../../types/presence.js").Here} Here */
+/** @typedef {import("../../types/presence.js").Member} Member @typedef {import("../../types/presence.js").MembersUpdate} MembersUpdate */
 
 /**
- * A function that takes each message, and gives the list if there is something to show.
- * `quiet`: the message is older than its reader, so it announces nobody.
- * @returns {(message: { event?: string, data?: any }, quiet: boolean) => Here | undefined}
+ * Returns a function that takes each message, and returns the list if there is something to report. `quiet` means that the
+ * message predates its reader, so it announces no changes.
+ * @returns {(message: { event?: string, data?: any }, quiet: boolean) => MembersUpdate | undefined}
  */
 export function newRoster() {
   /** @type {Map<string, Member>} */
@@ -19,7 +19,8 @@ export function newRoster() {
     listed ||= list;
     if (!listed || (!list && event !== "$change")) return undefined;
     const settling = Boolean(data.settling);
-    // Only beside a whole list is a new name an arrival. In a sample, or at first, it may have been here for hours.
+    // A new id is a join only compared with a complete list. After a sample, or in the first list, it may have been present for
+    // hours.
     const announce = !quiet && counts && !partial && !data.partial;
     /** @type {Member[]} */
     const named = list ? data.members ?? [] : [...(data.joined ?? []), ...(data.updated ?? [])];
@@ -34,7 +35,7 @@ export function newRoster() {
     for (const member of [...joined, ...updated]) known.set(member.id, member);
 
     if (!settling) counts = { count: data.count, guests: data.guests ?? 0 };
-    // What a settling list adds to a sample is still a sample.
+    // A sample that a settling list has extended is still a sample.
     partial = Boolean(data.partial) || (settling && partial);
     const state = { ...(counts ?? { count: known.size, guests: 0 }), settling, partial };
     const same = shown === JSON.stringify(state) && !(joined.length + updated.length + left.length);

@@ -1,19 +1,19 @@
-// The joins of all tabs that share a connection. To the node they are one, so it is told `leave` only when no tab is left.
+// The joins of all tabs that share a connection. The node sees one member, so `leave` is sent only when no tab remains.
 
-import { advice, asked } from "../course.js";
+import { advice, retryAfter } from "../course.js";
 
 /** @typedef {Record<string, any>} Json */
 
-/** How long a topic stays joined for a tab that went without a word: it may be loading again. A node waits as long. */
+/** How long a topic stays joined for a tab that disappeared without leaving, since it may be reloading. A node waits just as long. */
 const GRACE = 15_000;
 
-/** @param {{ id(): number, send(frame: Json): void, tell(tab: string, frame: Json): void }} hub */
-export function sharedJoins({ id: nextId, send, tell }) {
-  /** The tabs in each topic, and whether the node has answered them. @type {Map<string, Map<string, boolean>>} */
+/** @param {{ id(): number, send(frame: Json): void, post(tab: string, frame: Json): void }} hub */
+export function sharedJoins({ id: nextId, send, post }) {
+  /** The tabs in each topic, and whether the node has confirmed their joins. @type {Map<string, Map<string, boolean>>} */
   const topics = new Map();
-  /** When a topic is left, unless a tab is in it by then. @type {Map<string, ReturnType<typeof setTimeout>>} */
+  /** The timers that leave a topic, unless a tab has joined it by then. @type {Map<string, ReturnType<typeof setTimeout>>} */
   const timers = new Map();
-  /** Frames without an answer. A `leave` is of no tab. @type {Map<number, { topic: string, tab?: string, id?: number }>} */
+  /** The frames that await a response. A `leave` belongs to no tab. @type {Map<number, { topic: string, tab?: string, id?: number }>} */
   const waiting = new Map();
 
   /** @param {Json} frame @param {string} [tab] */
@@ -30,7 +30,7 @@ export function sharedJoins({ id: nextId, send, tell }) {
     forward({ type: "leave", topic });
   }
 
-  /** @param {string} topic @param {number} [after] Without it, the timer only ends. */
+  /** @param {string} topic @param {number} [after] Without it, the timer is only cancelled. */
   function releaseIn(topic, after) {
     clearTimeout(timers.get(topic));
     timers.delete(topic);
@@ -41,37 +41,37 @@ export function sharedJoins({ id: nextId, send, tell }) {
   }
 
   return {
-    /** A `join` or `leave` of a tab. @param {string} tab @param {Json} frame */
+    /** Handles a tab's `join` or `leave`. @param {string} tab @param {Json} frame */
     take(tab, frame) {
       const { type, id, topic } = frame, tabs = topics.get(topic) ?? new Map();
       if (type === "join") {
-        // Most likely it is the tab that was waited for.
+        // This is most likely the reloaded tab that the timer was waiting for.
         if (!tabs.has(tab)) releaseIn(topic);
         topics.set(topic, tabs.set(tab, tabs.get(tab) ?? false));
         return forward(frame, tab);
       }
       if (tabs.delete(tab)) release(topic);
-      tell(tab, { type: "left", id, topic });
+      post(tab, { type: "left", id, topic });
     },
 
-    /** A tab is gone. @param {string} tab */
+    /** Handles the disappearance of a tab. @param {string} tab */
     lost(tab) {
       for (const [topic, tabs] of topics) if (tabs.delete(tab)) releaseIn(topic, GRACE);
     },
 
-    /** Takes a frame of the node if it is about a join. @param {Json} frame */
-    hear(frame) {
+    /** Handles a frame from the node if it concerns a join, and returns whether it did. @param {Json} frame */
+    handleFrame(frame) {
       const one = waiting.get(frame.id), topic = one?.topic ?? frame.topic, tabs = topics.get(topic);
       waiting.delete(frame.id);
       if (one?.tab) {
         if (frame.type === "joined" && tabs?.has(one.tab)) tabs.set(one.tab, true);
         if (frame.type === "error" && tabs?.get(one.tab) === false && tabs.delete(one.tab)) release(topic);
-        tell(one.tab, { ...frame, id: one.id });
+        post(one.tab, { ...frame, id: one.id });
       } else if (one) {
-        if (frame.type === "error" && advice(frame) !== "give_up") releaseIn(topic, 1000 + asked(frame));
+        if (frame.type === "error" && advice(frame) !== "give_up") releaseIn(topic, 1000 + retryAfter(frame));
       } else if (frame.type === "left") {
         topics.delete(topic);
-        for (const tab of tabs?.keys() ?? []) tell(tab, frame);
+        for (const tab of tabs?.keys() ?? []) post(tab, frame);
       } else return false;
       return true;
     },

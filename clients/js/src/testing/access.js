@@ -1,4 +1,4 @@
-// What a token allows on a fake node. Its signature and expiry are not checked.
+// The permissions of a token on a fake node. Its signature and expiry are not checked.
 
 import { Refusal } from "./refusal.js";
 import { PREFIX } from "./room.js";

@@ -1,11 +1,11 @@
-// The `fetch` of a fake node: batches, polls, event streams, and who is here.
+// The `fetch` of a fake node: batches, polls, event streams and member lists.
 
 import { Refusal, invalid, refusal } from "./refusal.js";
-import { Seats } from "./room.js";
+import { Memberships } from "./room.js";
 import { Lane, MAX_TOPICS, Session, cursorAfter, tooManyTopics } from "./session.js";
 
 /** @typedef {import("./node.js").Node} Node */
-/** @typedef {{ url: URL, access: import("./access.js").Access, body: string, headers: Headers, signal?: AbortSignal | null }} Asked */
+/** @typedef {{ url: URL, access: import("./access.js").Access, body: string, headers: Headers, signal?: AbortSignal | null }} RequestContext */
 /** @typedef {Record<string, any>} Json */
 
 const JSON_TYPE = { "Content-Type": "application/json" };
@@ -16,10 +16,10 @@ function problem(why, publish) {
   return new Response(`${JSON.stringify(body)}\n`, { status: why.status, headers: { "Content-Type": "application/problem+json" } });
 }
 
-/** @param {Node} node @param {Asked} asked */
+/** @param {Node} node @param {RequestContext} asked */
 function batch(node, { access, body }) {
   const lane = new Lane(node, access);
-  const answers = body.split("\n").filter(Boolean).map((line, index) => {
+  const responses = body.split("\n").filter(Boolean).map((line, index) => {
     try {
       return { index, ack: lane.publish({ in_order: true, ...JSON.parse(line) }) };
     } catch (error) {
@@ -27,11 +27,11 @@ function batch(node, { access, body }) {
       return { index, error: { status: why.status, ...why.json(true) } };
     }
   });
-  const text = answers.map((answer) => `${JSON.stringify(answer)}\n`).join("");
+  const text = responses.map((answer) => `${JSON.stringify(answer)}\n`).join("");
   return new Response(text, { headers: { "Content-Type": "application/x-ndjson" } });
 }
 
-/** Runs a check for one topic of a request. Its refusal names that topic. @template T @param {string} topic @param {() => T} check */
+/** Runs a check for one topic of a request, and names that topic in its error. @template T @param {string} topic @param {() => T} check */
 function naming(topic, check) {
   try {
     return check();
@@ -41,7 +41,7 @@ function naming(topic, check) {
   }
 }
 
-/** What a reader asks for, topic by topic. @param {URL} url @param {string} otherwise */
+/** Returns the read request for each topic in the URL. @param {URL} url @param {string} otherwise */
 function wanted({ searchParams }, otherwise) {
   const [topics, froms] = [searchParams.getAll("topic"), searchParams.getAll("from")];
   if (!topics.length && !searchParams.has("join")) throw invalid("topic", "this parameter is required");
@@ -51,9 +51,9 @@ function wanted({ searchParams }, otherwise) {
   return topics.map((topic, index) => ({ topic, cursor, min_position, from: froms[index] ?? froms[0] ?? otherwise }));
 }
 
-/** Joins all that a request names, or nothing. @param {Node} node @param {Asked} asked @param {boolean} polls */
-function seated(node, { url: { searchParams }, access }, polls) {
-  const seats = new Seats(node), text = searchParams.get("data");
+/** Joins either all topics that a request names, or none. @param {Node} node @param {RequestContext} asked @param {boolean} polls */
+function joinAll(node, { url: { searchParams }, access }, polls) {
+  const memberships = new Memberships(node), text = searchParams.get("data");
   /** @type {Json} */
   const me = { member: searchParams.get("member") ?? undefined, guest: searchParams.get("guest") === "true" };
   me.data_age_ms = Number(searchParams.get("data_age_ms"));
@@ -62,13 +62,13 @@ function seated(node, { url: { searchParams }, access }, polls) {
   } catch {
     throw invalid("data", "this is not JSON");
   }
-  const joins = searchParams.getAll("join").map((topic) => naming(topic, () => seats.check({ ...me, topic }, access)));
+  const joins = searchParams.getAll("join").map((topic) => naming(topic, () => memberships.check({ ...me, topic }, access)));
   if (polls && joins.some(({ id }) => id === undefined)) throw invalid("member", "a poll can only join with an id");
-  for (const one of joins) seats.take(one);
-  return seats;
+  for (const one of joins) memberships.take(one);
+  return memberships;
 }
 
-/** @param {Node} node @param {Asked} asked */
+/** @param {Node} node @param {RequestContext} asked */
 function members(node, { url: { searchParams }, access }) {
   const [topic, only, after] = [searchParams.get("topic") ?? "", searchParams.getAll("member"), searchParams.get("after")];
   const limit = Number(searchParams.get("limit") ?? 100);
@@ -80,7 +80,10 @@ function members(node, { url: { searchParams }, access }) {
   return new Response(`${JSON.stringify({ topic, ...list, members: all.slice(0, limit), more: all.length > limit })}\n`, { headers: JSON_TYPE });
 }
 
-/** The next items of some topics, or none once `ms` are over. @param {Node} node @param {Json[]} asked @param {number} ms @param {AbortSignal | null} [signal] */
+/**
+ * Waits for the next items of some topics, or resolves with none after `ms`.
+ * @param {Node} node @param {Json[]} asked @param {number} ms @param {AbortSignal | null} [signal]
+ */
 function next(node, asked, ms, signal) {
   return new Promise((done, fail) => {
     const session = new Session(node, (frame) => frame.type === "items" && finish(done, frame.items), () => finish(fail, new TypeError("the connection was cut")));
@@ -99,46 +102,46 @@ function next(node, asked, ms, signal) {
   });
 }
 
-/** @param {Node} node @param {Asked} asked */
+/** @param {Node} node @param {RequestContext} asked */
 async function poll(node, asked) {
   const stay = Number(asked.url.searchParams.get("stay") ?? 75);
   if (!(stay >= 0 && stay <= 300)) throw invalid("stay", "0 to 300 seconds");
-  const seats = seated(node, asked, true);
+  const memberships = joinAll(node, asked, true);
   try {
     return await page(node, asked);
   } finally {
-    seats.lose(stay * 1000);
+    memberships.lose(stay * 1000);
   }
 }
 
-/** @param {Node} node @param {Asked} asked */
+/** @param {Node} node @param {RequestContext} asked */
 async function page(node, { url, access, headers, signal }) {
   const wait = Number(url.searchParams.get("wait") ?? 0);
   const limit = Number(url.searchParams.get("limit") ?? 100);
   const asked = wanted(url, wait ? "latest" : "last:20");
   const read = asked.map((one) => naming(one.topic, () => node.attach(one, access, "history")));
-  const answers = read.map(({ said }) => said);
+  const responses = read.map(({ subscribed }) => subscribed);
   const all = read.flatMap(({ items }) => items);
   const items = all.length || !wait ? all.slice(0, limit) : await next(node, asked, wait * 1000, signal);
-  // A topic of which nothing is given stays where it began.
-  const cursor = cursorAfter([...answers, ...items]);
+  // A topic without items keeps its start position.
+  const cursor = cursorAfter([...responses, ...items]);
   const etag = `W/"j-${cursor}"`;
   if (headers.get("If-None-Match") === etag) return new Response(null, { status: 304, headers: { ETag: etag } });
   const then = new URLSearchParams(asked.map(({ topic }) => ["topic", topic]));
   for (const name of ["limit", "wait", "join", "member", "data", "stay"]) for (const value of url.searchParams.getAll(name)) then.append(name, value);
   then.set("cursor", cursor);
-  const topics = Object.fromEntries(answers.map(({ topic, ...said }) => [topic, said]));
+  const topics = Object.fromEntries(responses.map(({ topic, ...subscribed }) => [topic, subscribed]));
   const body = { topics, items, more: all.length > items.length && all.length > limit, cursor };
   return new Response(`${JSON.stringify(body)}\n`, { headers: { ...JSON_TYPE, ETag: etag, Link: `</v1/poll?${then}>; rel="next"` } });
 }
 
-/** @param {Node} node @param {Asked} request */
+/** @param {Node} node @param {RequestContext} request */
 function stream(node, request) {
   const { url, access, signal } = request;
   const asked = wanted(url, "latest");
-  // What is refused has its status, so it is tried before the stream begins.
+  // A refusal needs its HTTP status, so each topic is checked before the stream starts.
   for (const one of asked) naming(one.topic, () => node.attach(one, access, "subscribe"));
-  const seats = seated(node, request, false);
+  const memberships = joinAll(node, request, false);
   const utf8 = new TextEncoder();
   /** @type {Session} */
   let session;
@@ -154,7 +157,7 @@ function stream(node, request) {
         (frame) => (frame.type === "heartbeat" ? write(": hb\n\n") : (frame.type === "items" ? frame.items : [frame]).forEach(event)),
         (code) => (code === 1006 ? out.error(new TypeError("the connection was cut")) : out.close()),
       );
-      session.seats = seats;
+      session.memberships = memberships;
       session.lane.access = access;
       write("retry: 1000\n\n");
       for (const one of asked) session.subscribe(one);
@@ -172,7 +175,7 @@ function stream(node, request) {
   return new Response(body, { headers: { "Content-Type": "text/event-stream" } });
 }
 
-const ROUTES = /** @type {Record<string, (node: Node, asked: Asked) => Response | Promise<Response>>} */ ({
+const ROUTES = /** @type {Record<string, (node: Node, asked: RequestContext) => Response | Promise<Response>>} */ ({
   "POST /v1/publish/batch": batch,
   "GET /v1/poll": poll,
   "GET /v1/members": members,
@@ -184,7 +187,7 @@ export const fetchFrom = (node) => async (input, { method = "GET", headers: give
   signal?.throwIfAborted();
   const url = new URL(String(/** @type {any} */ (input).url ?? input));
   const headers = new Headers(given);
-  node.moves += 1;
+  node.activity += 1;
   await null;
   if (!node.up) throw new TypeError("fetch failed: the node is stopped");
   const publish = url.pathname.startsWith("/v1/publish");

@@ -1,12 +1,12 @@
-// The messages of one topic of a fake node: positions, keys, retention, and where a reader begins.
+// The messages of one topic of a fake node: positions, idempotency keys, retention, and start positions.
 
 import { Refusal, invalid } from "./refusal.js";
 
 /** @typedef {Record<string, any>} Json */
 
-export const LARGEST = 65_536;
-/** Most keys that a topic remembers; beyond that the oldest is forgotten. */
-const KEYS = 10_000;
+export const MAX_PAYLOAD = 65_536;
+/** The maximum number of keys that a topic remembers. Beyond it, the oldest is forgotten. */
+const MAX_KEYS = 10_000;
 const utf8 = new TextEncoder();
 
 /** @param {string} position */
@@ -22,22 +22,22 @@ export function checkTopic(name) {
   return /** @type {string} */ (name);
 }
 
-/** The payload of a draft as subscribers receive it. @param {Json} draft */
+/** Returns the payload of a draft as subscribers receive it. @param {Json} draft */
 function payload({ data, data_base64: raw, content_type: named }) {
   if ((data === undefined) === (raw === undefined)) throw invalid("data", "one of data and data_base64 is required");
   if (raw !== undefined) {
-    if (atob(raw).length > LARGEST) throw new Refusal("payload_too_large", `a payload has at most ${LARGEST} bytes`);
+    if (atob(raw).length > MAX_PAYLOAD) throw new Refusal("payload_too_large", `a payload has at most ${MAX_PAYLOAD} bytes`);
     return { content_type: named ?? "application/octet-stream", data_base64: raw };
   }
   const content_type = named ?? (typeof data === "string" ? "text/plain; charset=utf-8" : "application/json");
   const json = /^(application\/json|[^;]+\+json)\s*(;|$)/.test(content_type);
   if (!json && typeof data !== "string") throw new Refusal("invalid_payload", "data of a type that is not JSON is a string", { field: "data" });
   const size = utf8.encode(json ? JSON.stringify(data) : data).length;
-  if (size > LARGEST) throw new Refusal("payload_too_large", `a payload has at most ${LARGEST} bytes`, { field: "data" });
+  if (size > MAX_PAYLOAD) throw new Refusal("payload_too_large", `a payload has at most ${MAX_PAYLOAD} bytes`, { field: "data" });
   return { content_type, data };
 }
 
-/** What a draft has beside its payload and key. @param {Json} draft @param {string} [by] */
+/** Validates and returns the event, tags and publisher of a draft. @param {Json} draft @param {string} [by] */
 function meta({ event, tags = {} }, by) {
   if (event !== undefined && !/^(?!\$|(open|error|message)$)[!-~]{1,64}$/.test(event)) throw invalid("event", `${event} is not a name for an event`);
   const rows = Object.entries(tags);
@@ -54,9 +54,9 @@ export class Log {
     this.epoch = 7;
     this.head = 0;
     this.trimmed = 0;
-    /** Those after `trimmed`. @type {Json[]} */
+    /** The messages after `trimmed`. @type {Json[]} */
     this.kept = [];
-    /** @type {Map<string, { position: string, print: string }>} */
+    /** @type {Map<string, { position: string, fingerprint: string }>} */
     this.keys = new Map();
   }
 
@@ -77,11 +77,11 @@ export class Log {
     this.trimmed = to;
   }
 
-  /** Where a reader begins: the answer, and what follows it. @param {string} from */
+  /** Resolves a start position. Returns the response and the items that follow it. @param {string} from */
   read(from) {
     const [topic, head] = [this.topic, this.at(this.head)];
     const answer = (/** @type {string} */ kind, /** @type {string | undefined} */ start, /** @type {Json[]} */ items) => {
-      return { said: { topic, class: "durable", answer: kind, ...(start && { from: start }), head }, items };
+      return { subscribed: { topic, class: "durable", answer: kind, ...(start && { from: start }), head }, items };
     };
     const last = /^last:([1-9]\d{0,2}|1000)$/.exec(from)?.[1];
     if (from === "latest" || (this.head === 0 && (last || from === "earliest" || from === "first"))) return answer("latest", undefined, []);
@@ -107,9 +107,9 @@ export class Log {
   place(draft, by) {
     const { key, expect, ack } = draft;
     const content = { ...meta(draft, by), ...payload(draft) };
-    const print = JSON.stringify(content);
+    const fingerprint = JSON.stringify(content);
     const known = this.keys.get(key);
-    if (known && known.print !== print) throw new Refusal("idempotency_mismatch", "the key was used for another content", { topic: this.topic });
+    if (known && known.fingerprint !== fingerprint) throw new Refusal("idempotency_mismatch", "the key was used for another content", { topic: this.topic });
     const head = this.at(this.head);
     if (!known && expect && expect !== (this.head ? head : "0-0") && expect !== head) {
       throw new Refusal("expectation_failed", `the head is ${head}`, { topic: this.topic, head });
@@ -119,8 +119,8 @@ export class Log {
     if (!known) {
       this.head += 1;
       this.kept.push(message);
-      if (key) this.keys.set(key, { position, print });
-      if (this.keys.size > KEYS) this.keys.delete(/** @type {string} */ (this.keys.keys().next().value));
+      if (key) this.keys.set(key, { position, fingerprint });
+      if (this.keys.size > MAX_KEYS) this.keys.delete(/** @type {string} */ (this.keys.keys().next().value));
     }
     const duplicate = Boolean(known);
     const dedup = key && { dedup: { remaining_ms: 120_000 } };

@@ -1,4 +1,4 @@
-// A fake node: its topics, the connections to them, and what a test does to them.
+// A fake node: its topics, its connections, and the faults that a test injects.
 
 import { Access } from "./access.js";
 import { Log, checkTopic, parsed } from "./log.js";
@@ -9,7 +9,7 @@ import { positions } from "./session.js";
 /** @typedef {import("./session.js").Session} Session */
 /** @typedef {Record<string, any>} Json */
 
-// Taken now, since a test may replace the clock later.
+// The timer is captured now, because a test may install fake timers later.
 const realTimeout = globalThis.setTimeout;
 
 /** The topics and the connections to them. */
@@ -19,9 +19,9 @@ export class Node {
     this.keep = keep;
     this.auth = auth;
     this.up = true;
-    /** Counts what is said and heard. */
-    this.moves = 0;
-    /** Clients that were cut and are not back. */
+    /** Counts the frames and requests sent and received. */
+    this.activity = 0;
+    /** The number of dropped clients that have not reconnected. */
     this.away = 0;
     /** @type {Map<string, Log>} */
     this.logs = new Map();
@@ -37,17 +37,17 @@ export class Node {
     this.waiting = [];
   }
 
-  /** Says something now, or once it is released. @param {string} type @param {() => void} say */
-  pass(type, say) {
-    this.moves += 1;
+  /** Sends a frame now, or on `release()` if frames of its type are held. @param {string} type @param {() => void} send */
+  pass(type, send) {
+    this.activity += 1;
     const kind = type === "ack" || type === "error" ? "acks" : type;
-    if (this.held.has("all") || this.held.has(kind)) this.waiting.push(say);
-    else queueMicrotask(say);
+    if (this.held.has("all") || this.held.has(kind)) this.waiting.push(send);
+    else queueMicrotask(send);
   }
 
   release() {
     this.held.clear();
-    for (const say of this.waiting.splice(0)) queueMicrotask(say);
+    for (const send of this.waiting.splice(0)) queueMicrotask(send);
   }
 
   /** @param {string} topic */
@@ -57,17 +57,17 @@ export class Node {
     return log;
   }
 
-  /** The members of a topic. @param {string} topic */
+  /** Returns the members of a topic. @param {string} topic */
   room(topic) {
     if (checkTopic(topic).length > 246) throw new Refusal("invalid_topic", "a topic with members has at most 246 bytes", { field: "topic" });
-    const room = this.rooms.get(topic) ?? new Room(topic, (message) => this.spread(message));
+    const room = this.rooms.get(topic) ?? new Room(topic, (message) => this.broadcast(message));
     this.rooms.set(topic, room);
     return room;
   }
 
   /** @param {Json} message */
-  spread(message) {
-    for (const session of this.sessions) if (session.topics.has(message.topic)) session.give([message]);
+  broadcast(message) {
+    for (const session of this.sessions) if (session.topics.has(message.topic)) session.sendItems([message]);
   }
 
   /** @param {{ code: string, of: string, topic?: string, times: number }} one */
@@ -76,7 +76,7 @@ export class Node {
     this.refusals.push(one);
   }
 
-  /** Throws the refusal that a test wants. @param {string} of @param {string} [topic] */
+  /** Throws the error that a test has injected, if there is one. @param {string} of @param {string} [topic] */
   check(of, topic) {
     const at = this.refusals.findIndex((one) => one.of === of && (!one.topic || one.topic === topic));
     if (at < 0) return;
@@ -91,11 +91,11 @@ export class Node {
     const log = this.log(draft.topic);
     const placed = log.place(draft, by);
     log.trim(log.head - this.keep);
-    if (!placed.duplicate) this.spread(placed.message);
+    if (!placed.duplicate) this.broadcast(placed.message);
     return placed;
   }
 
-  /** What a token allows. @param {string | null | undefined} token */
+  /** Returns the permissions of a token. @param {string | null | undefined} token */
   access(token) {
     return new Access(token, this.auth);
   }
@@ -118,11 +118,11 @@ export class Node {
 
   async settled() {
     const end = performance.now() + 5000;
-    for (let [calm, seen] = [0, -1]; calm < 5; ) {
+    for (let [quietTicks, seen] = [0, -1]; quietTicks < 5; ) {
       await new Promise((done) => realTimeout(done, 1));
-      calm = this.moves === seen && !(this.up && this.away) ? calm + 1 : 0;
-      seen = this.moves;
-      if (performance.now() > end) throw new Error(this.away ? "a client that was cut has not come back in 5 s: was it closed, or is the clock of the test replaced?" : "messages still come after 5 s");
+      quietTicks = this.activity === seen && !(this.up && this.away) ? quietTicks + 1 : 0;
+      seen = this.activity;
+      if (performance.now() > end) throw new Error(this.away ? "a client that was cut has not come back in 5 s: was it closed, or is the clock of the test replaced?" : "messages are still arriving after 5 s");
     }
   }
 }

@@ -1,4 +1,4 @@
-// What a fake node refuses, in the codes of the protocol (docs/protocol.md, section 9).
+// The errors of a fake node, with the codes of the protocol (docs/protocol.md, section 9).
 
 /** @typedef {Record<string, any>} Json */
 

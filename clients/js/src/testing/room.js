@@ -6,32 +6,38 @@ import { Refusal, invalid } from "./refusal.js";
 /** @typedef {import("./node.js").Node} Node */
 /** @typedef {import("./access.js").Access} Access */
 /** @typedef {Record<string, any>} Json */
-/** A join that was checked. Without `id` it is a guest. `age`: of its data. @typedef {{ room: Room, id?: string, data?: unknown, age: number }} Join */
+/**
+ * A validated join. Without `id` it is a guest. `age` is the age of its data.
+ * @typedef {{ room: Room, id?: string, data?: unknown, age: number }} Join
+ */
 
 export const PREFIX = "$members.";
 const GRACE = 15_000;
-/** After so many changes a list is written, and all before it is dropped. */
-const CHANGES = 20;
+/** After this many changes a full list is written, and everything before it is dropped. */
+const MAX_CHANGES = 20;
 const utf8 = new TextEncoder();
 
-/** The messages of `$members.T`. The first one that it keeps is a list. */
+/** The messages of `$members.T`. The first retained message is always a full list. */
 class MembersLog extends Log {
   /** @param {string} from */
   read(from) {
-    const { said, items } = super.read(/^\d/.test(from) ? from : "earliest");
-    return { said: { ...said, class: "ephemeral" }, items };
+    const { subscribed, items } = super.read(/^\d/.test(from) ? from : "earliest");
+    return { subscribed: { ...subscribed, class: "ephemeral" }, items };
   }
 }
 
-/** Who is in one topic. */
+/** The members of one topic. */
 export class Room {
-  /** @param {string} topic @param {(message: Json) => void} spread */
-  constructor(topic, spread) {
+  /** @param {string} topic @param {(message: Json) => void} broadcast */
+  constructor(topic, broadcast) {
     this.topic = topic;
-    this.spread = spread;
+    this.broadcast = broadcast;
     this.log = new MembersLog(PREFIX + topic);
     this.guests = 0;
-    /** `grace`: runs while it has no connection; `set`: when its data was set. @type {Map<string, { data?: unknown, set?: number, connections: number, grace?: any }>} */
+    /**
+     * The timer `grace` runs while a member has no connection, and `set` is when its data was set.
+     * @type {Map<string, { data?: unknown, set?: number, connections: number, grace?: any }>}
+     */
     this.members = new Map();
     this.write("$members", this.list());
   }
@@ -56,18 +62,18 @@ export class Room {
     log.head += 1;
     const message = { type: "message", topic: log.topic, position: log.at(log.head), time: new Date().toISOString(), event, content_type: "application/json", data };
     log.kept.push(message);
-    this.spread(message);
+    this.broadcast(message);
   }
 
   /** @param {Json} [names] */
   change(names) {
     this.write("$change", { ...this.counts(), ...names });
-    if (this.log.kept.length <= CHANGES) return;
+    if (this.log.kept.length <= MAX_CHANGES) return;
     this.write("$members", this.list());
     this.log.trim(this.log.head - 1);
   }
 
-  /** @param {Join} join @param {boolean} again The connection is here already. */
+  /** @param {Join} join @param {boolean} again This connection has already joined. */
   enter({ id, data, age }, again) {
     if (id === undefined) {
       if (again) return;
@@ -85,7 +91,7 @@ export class Room {
     if (!known || differs) this.change({ [known ? "updated" : "joined"]: [this.member(id)] });
   }
 
-  /** A connection has gone. @param {string | undefined} id @param {number} grace */
+  /** Removes one connection of a member or guest. @param {string | undefined} id @param {number} grace */
   exit(id, grace) {
     if (id === undefined) {
       this.guests -= 1;
@@ -111,7 +117,7 @@ export class Room {
 }
 
 /** The joins of one connection. */
-export class Seats {
+export class Memberships {
   /** @param {Node} node */
   constructor(node) {
     this.node = node;
@@ -131,7 +137,7 @@ export class Seats {
     if (by && member !== undefined && member !== by) throw invalid("member", "this is not the `sub` of the token");
     if (data !== undefined && utf8.encode(JSON.stringify(data)).length > 1024) throw invalid("data", "the data of a member has at most 1024 bytes");
     const known = this.joins.get(topic);
-    if (known && known.id !== id) throw invalid("member", "this connection is in the topic as somebody else");
+    if (known && known.id !== id) throw invalid("member", "this connection has already joined the topic as another member");
     if (!known && this.joins.size >= 100) throw new Refusal("limit_exceeded", "a connection has at most 100 joins", { topic });
     return { room, id, data, age };
   }
@@ -143,7 +149,7 @@ export class Seats {
     join.room.enter(join, again);
   }
 
-  /** The id of the member. @param {Json} asked @param {Access} [access] */
+  /** Joins a topic, and returns the id of the member. @param {Json} asked @param {Access} [access] */
   join(asked, access) {
     const join = this.check(asked, access);
     this.take(join);
@@ -157,7 +163,7 @@ export class Seats {
     join?.room.exit(join.id, grace);
   }
 
-  /** The connection has ended. @param {number} [stay] */
+  /** Leaves all topics after the grace period, because the connection has ended. @param {number} [stay] */
   lose(stay = 0) {
     for (const topic of this.joins.keys()) this.leave(topic, Math.max(stay, GRACE));
   }

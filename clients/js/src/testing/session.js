@@ -1,8 +1,8 @@
-// The connections of a fake node: what clients say on them, and what they are told.
+// The connections of a fake node, and how they respond to frames.
 
-import { checkTopic, LARGEST } from "./log.js";
+import { checkTopic, MAX_PAYLOAD } from "./log.js";
 import { Refusal, invalid, refusal } from "./refusal.js";
-import { Seats } from "./room.js";
+import { Memberships } from "./room.js";
 
 /** @typedef {import("./node.js").Node} Node */
 /** @typedef {import("./access.js").Access} Access */
@@ -13,7 +13,7 @@ export const MAX_TOPICS = 100;
 /** @param {string} topic */
 export const tooManyTopics = (topic) => new Refusal("limit_exceeded", `a connection has at most ${MAX_TOPICS} topics`, { topic });
 
-/** The members that the frames of a client may have. */
+/** The fields that each client frame may have. */
 const FRAMES = /** @type {Record<string, string[]>} */ ({
   hello: ["token", "cursor", "heartbeat_ms", "cursors", "client"],
   subscribe: ["topic", "cursor", "from", "min_position"],
@@ -25,7 +25,7 @@ const FRAMES = /** @type {Record<string, string[]>} */ ({
   ping: [],
 });
 
-/** What to resume from after some items, or after the answers to a subscription. @param {Json[]} items */
+/** Returns the cursor that resumes after some items, or after the responses to a subscription. @param {Json[]} items */
 export function cursorAfter(items) {
   const rows = items.map((item) => [item.topic, item.position ?? item.to ?? item.from ?? item.head]);
   return btoa(JSON.stringify(Object.fromEntries(rows))).replaceAll("=", "");
@@ -40,7 +40,7 @@ export function positions(cursor) {
   }
 }
 
-/** The drafts of one connection or batch: in order, even if one is refused for now. */
+/** Publishes the drafts of one connection or batch, and keeps their order even if one is refused temporarily. */
 export class Lane {
   /** @param {Node} node @param {Access} access */
   constructor(node, access) {
@@ -69,10 +69,10 @@ export class Lane {
 
 /** One connection of a client. */
 export class Session {
-  /** @param {Node} node @param {(frame: Json) => void} tell @param {(code: number, reason: string) => void} end */
-  constructor(node, tell, end) {
+  /** @param {Node} node @param {(frame: Json) => void} onFrame @param {(code: number, reason: string) => void} end */
+  constructor(node, onFrame, end) {
     this.node = node;
-    this.tell = tell;
+    this.onFrame = onFrame;
     this.end = end;
     this.stalled = false;
     this.greeted = false;
@@ -81,36 +81,36 @@ export class Session {
     /** @type {Set<string>} */
     this.topics = new Set();
     this.lane = new Lane(node, node.access(undefined));
-    this.seats = new Seats(node);
+    this.memberships = new Memberships(node);
     node.sessions.add(this);
     if (node.away > 0) node.away -= 1;
   }
 
   /** @param {Json} frame */
-  say(frame) {
+  send(frame) {
     this.node.pass(frame.type, () => {
-      if (!this.stalled && this.node.sessions.has(this)) this.tell(frame);
+      if (!this.stalled && this.node.sessions.has(this)) this.onFrame(frame);
     });
   }
 
   /** @param {Json[]} items */
-  give(items) {
-    this.say({ type: "items", items, ...(this.topics.size === 1 && { cursor: cursorAfter(items) }) });
+  sendItems(items) {
+    this.send({ type: "items", items, ...(this.topics.size === 1 && { cursor: cursorAfter(items) }) });
   }
 
   /** @param {Json} asked */
   subscribe({ id, ...asked }) {
     if (this.topics.has(asked.topic)) throw new Refusal("invalid_argument", "this topic is subscribed already", { field: "topic", topic: asked.topic });
     if (this.topics.size >= MAX_TOPICS) throw tooManyTopics(asked.topic);
-    const { said, items } = this.node.attach(asked, this.lane.access, "subscribe");
-    this.topics.add(said.topic);
-    this.say({ type: "subscribed", ...(id && { id }), ...said, cursor: cursorAfter([said]) });
-    for (let at = 0; at < items.length; at += 50) this.give(items.slice(at, at + 50));
+    const { subscribed, items } = this.node.attach(asked, this.lane.access, "subscribe");
+    this.topics.add(subscribed.topic);
+    this.send({ type: "subscribed", ...(id && { id }), ...subscribed, cursor: cursorAfter([subscribed]) });
+    for (let at = 0; at < items.length; at += 50) this.sendItems(items.slice(at, at + 50));
   }
 
-  /** Answers a frame. @param {string} text */
-  hear(text) {
-    if (text === "ping") return this.say({ type: "pong" });
+  /** Handles a frame from the client. @param {string} text */
+  handleFrame(text) {
+    if (text === "ping") return this.send({ type: "pong" });
     /** @type {Json} */
     let frame;
     try {
@@ -125,28 +125,28 @@ export class Session {
       if (!known) throw invalid("type", `${type} is not a type of frame`);
       const wrong = Object.keys(members).find((name) => !known.includes(name));
       if (wrong) throw invalid(wrong, "this member is not known");
-      this.answer(type, id, members);
+      this.dispatch(type, id, members);
     } catch (error) {
       if (!this.greeted) return this.disconnect(error);
-      this.say({ type: "error", id: frame.id, ...refusal(error).json(frame.type === "publish") });
+      this.send({ type: "error", id: frame.id, ...refusal(error).json(frame.type === "publish") });
     }
   }
 
   /** @param {string} type @param {number | undefined} id @param {Json} members */
-  answer(type, id, members) {
-    if (type === "hello") return this.greet(id, members);
-    if (type === "ping") return this.say({ type: "pong", ...(id && { id }) });
+  dispatch(type, id, members) {
+    if (type === "hello") return this.handleHello(id, members);
+    if (type === "ping") return this.send({ type: "pong", ...(id && { id }) });
     if (!id) throw invalid("id", "this member is required");
     if (type === "subscribe") return this.subscribe({ id, ...members });
-    if (type === "publish") return this.say({ type: "ack", id, ...this.lane.publish(members) });
+    if (type === "publish") return this.send({ type: "ack", id, ...this.lane.publish(members) });
     if (type === "refresh") return this.refresh(id, members.token);
-    if (type === "join") return this.say({ type: "joined", id, topic: members.topic, member: this.seats.join(members, this.lane.access) });
+    if (type === "join") return this.send({ type: "joined", id, topic: members.topic, member: this.memberships.join(members, this.lane.access) });
     if (type === "leave") {
-      this.seats.leave(members.topic);
-      return this.say({ type: "left", id, topic: members.topic });
+      this.memberships.leave(members.topic);
+      return this.send({ type: "left", id, topic: members.topic });
     }
     this.topics.delete(members.topic);
-    this.say({ type: "unsubscribed", id, topic: members.topic });
+    this.send({ type: "unsubscribed", id, topic: members.topic });
   }
 
   /** Ends the subscriptions and joins that a new token does not allow. @param {number} id @param {string} token */
@@ -158,30 +158,30 @@ export class Session {
     for (const topic of this.topics) {
       if (access.allows("subscribe", topic)) continue;
       this.topics.delete(topic);
-      this.say({ type: "unsubscribed", topic, ...forbidden });
+      this.send({ type: "unsubscribed", topic, ...forbidden });
     }
-    for (const topic of this.seats.joins.keys()) {
+    for (const topic of this.memberships.joins.keys()) {
       if (access.allows("presence", topic)) continue;
-      this.seats.leave(topic);
-      this.say({ type: "left", topic, ...forbidden });
+      this.memberships.leave(topic);
+      this.send({ type: "left", topic, ...forbidden });
     }
-    this.say({ type: "refreshed", id });
+    this.send({ type: "refreshed", id });
   }
 
   /** @param {number | undefined} id @param {Json} hello */
-  greet(id, { token, heartbeat_ms = 15_000 }) {
+  handleHello(id, { token, heartbeat_ms = 15_000 }) {
     if (this.greeted) throw invalid("type", "`hello` came before");
     this.node.check("connect");
     this.greeted = true;
     this.lane.access = this.node.access(token);
-    const limits = { max_topics: MAX_TOPICS, max_frame: 262_144, max_payload: LARGEST, in_flight: 64 };
-    this.say({ type: "welcome", ...(id && { id }), session: "s-1", node: "fake", heartbeat_ms, limits, features: ["in_order", "presence", "data_age"] });
+    const limits = { max_topics: MAX_TOPICS, max_frame: 262_144, max_payload: MAX_PAYLOAD, in_flight: 64 };
+    this.send({ type: "welcome", ...(id && { id }), session: "s-1", node: "fake", heartbeat_ms, limits, features: ["in_order", "presence", "data_age"] });
     this.beat(heartbeat_ms);
   }
 
   /** @param {number} ms */
   beat(ms) {
-    this.timer = setInterval(() => this.say({ type: "heartbeat" }), ms);
+    this.timer = setInterval(() => this.send({ type: "heartbeat" }), ms);
     /** @type {any} */ (this.timer).unref?.();
   }
 
@@ -189,13 +189,13 @@ export class Session {
   close(code, reason = "") {
     clearInterval(this.timer);
     if (this.node.sessions.delete(this)) this.end(code, reason);
-    this.seats.lose();
+    this.memberships.lose();
   }
 
   /** @param {unknown} error */
   disconnect(error) {
     const why = refusal(error);
-    this.say({ type: "disconnect", code: why.code, advice: why.advice, detail: why.message });
+    this.send({ type: "disconnect", code: why.code, advice: why.advice, detail: why.message });
     this.node.pass("disconnect", () => this.close(why.close, why.code));
   }
 }

@@ -52,8 +52,8 @@ export const socketTo = (node) =>
     send(text) {
       if (this.readyState === 0) throw new DOMException("the socket is not open yet", "InvalidStateError");
       const session = this.#session;
-      node.moves += 1;
-      queueMicrotask(() => session && !session.stalled && node.sessions.has(session) && session.hear(text));
+      node.activity += 1;
+      queueMicrotask(() => session && !session.stalled && node.sessions.has(session) && session.handleFrame(text));
     }
 
     /** @param {number} [code] @param {string} [reason] */

@@ -19,7 +19,7 @@ const users = Array.from({ length: Number(searchParams.get("users")) }, (_, inde
   // A browser has six connections to each host name, so each user gets a name of this machine.
   const client = connect(ports.map((port) => `http://${name}.localhost:${port}`), {
     transports: [via],
-    patience: 120_000,
+    timeout: 120_000,
     async token(why, { topics }) {
       const response = await fetch(`/token?${new URLSearchParams({ user: name, topics })}`);
       return response.text();
