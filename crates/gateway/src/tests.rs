@@ -1,4 +1,4 @@
-//! Stories of readers, on each transport.
+//! Tests of the gateway over each transport, against a fake cluster.
 
 #![expect(
     clippy::wildcard_enum_match_arm,

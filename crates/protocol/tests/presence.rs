@@ -1,4 +1,4 @@
-//! Presence as text: data of members, joins in URLs and frames, the question, and its answers.
+//! Tests of presence encodings: member data, joins in URLs and frames, and member queries.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -138,7 +138,7 @@ fn frames_are_written_as_they_are_read() {
 }
 
 #[test]
-fn a_question_is_asked_again_as_it_was_and_asks_one_thing() {
+fn a_members_query_round_trips_and_selects_one_thing() {
     let asked = "topic=chat.7&limit=0&member=a%20b&member=c&format=html&follow=5";
     assert_eq!(
         MembersQuery::read(asked, None).unwrap().url("/push"),

@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_name_the_beginning_is_kept_whatever_its_letters() {
+    fn a_long_name_is_truncated_at_a_character_boundary() {
         assert_eq!(named(b"curl/8.5.0").as_deref(), Some("curl/8.5.0"));
         assert_eq!(named(b" ").as_deref(), None);
         assert_eq!(named(b"caf\xe9/1").as_deref(), Some("caf\u{fffd}/1"));

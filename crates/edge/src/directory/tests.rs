@@ -1,4 +1,4 @@
-//! What a node believes of leaders, and how it finds them.
+//! Tests of the leader cache and of leader discovery.
 
 use super::*;
 use crate::config::EdgeConfig;

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_has_so_many_sessions_and_whoever_may_stand_for_many_has_no_bound() {
+    fn sessions_per_address_are_limited_except_for_shared_addresses() {
         let crowd = SessionCounts::new(2, 1);
         let client =
             |address: &str, shared| Client::new(Some(address.parse().unwrap()), shared, None);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subject_has_so_many_and_programs_have_no_bound() {
+    fn sessions_per_subject_are_limited_except_for_programs() {
         let crowd = SessionCounts::new(0, 1);
         let of = |name: &str| crowd.of_subject(Some(&Arc::from(name)));
         let _anna = of("anna").unwrap();

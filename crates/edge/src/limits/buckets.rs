@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_table_forgets_the_rested_and_then_puts_strangers_together() {
+    fn a_full_table_evicts_idle_clients_and_then_shares_a_bucket() {
         let mut buckets = Buckets::default();
         let most = Buckets::<usize>::MAX_KEYS;
         for n in 0..most {

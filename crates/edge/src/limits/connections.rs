@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strangers_are_counted_and_proxies_are_not() {
+    fn clients_are_counted_and_proxies_are_not() {
         let counted = |proxies: &[&str], peer: &str| {
             let proxies = proxies.iter().map(|text| text.parse().unwrap()).collect();
             let connections = Connections::new(1, proxies);

@@ -82,7 +82,7 @@ impl Subjects {
 }
 
 #[test]
-fn a_message_that_is_refused_for_its_bytes_is_none() {
+fn a_message_refused_for_its_bytes_does_not_count() {
     let subjects = Subjects::new(Rate::of(1), Rate::of(10));
     let anna: Arc<str> = "anna".into();
     let publish = |bytes| subjects.publish(Duration::ZERO, Some(&anna), bytes).is_ok();

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_comes_for_a_busy_shard_waits_until_something_of_it_is_over() {
+    async fn a_draft_for_a_busy_shard_waits_until_another_completes() {
         let budget = ByteBudget::new(10);
         let mut first = budget.take(5).await.unwrap();
         budget.enter(ShardId(1), &mut first).await;
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_waits_takes_nothing_from_those_under_way() {
+    async fn waiting_drafts_take_no_capacity_from_those_in_flight() {
         let budget = ByteBudget::new(12);
         let take = async || budget.take(1).await.unwrap();
         let mut in_flight = Vec::new();
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn where_nothing_leaves_nobody_waits_any_more() {
+    async fn drafts_do_not_wait_for_a_stalled_shard() {
         let budget = ByteBudget::new(4);
         let mut in_flight = budget.take(2).await.unwrap();
         budget.enter(ShardId(1), &mut in_flight).await;

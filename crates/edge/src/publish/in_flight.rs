@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_overtakes_what_is_on_its_way() {
+    fn nothing_overtakes_a_draft_in_flight() {
         let (stream, news) = (InFlight::default(), topic("news"));
         assert!(stream.is_clear(&news));
         let (first, second) = (stream.sent(&news), stream.sent(&news));

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn the_loud_are_told_apart_and_the_quiet_make_room() {
+    fn heavy_publishers_are_tracked_and_light_ones_evicted() {
         let publishers = Publishers::default();
         let send = |now, number| {
             let sent = publishers.sent_by(now, who(number));

@@ -1,4 +1,4 @@
-//! Publish streams against a cluster in memory whose leaders move, break and fall silent.
+//! Tests of publish streams against a fake cluster whose leaders move, fail and stop responding.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ fn open() -> Rights {
     Rights::anonymous(Arc::new(Grants::open()))
 }
 
-/// Submits at once; the answer comes when it is awaited.
+/// Submits the draft immediately and returns a future for its result.
 fn submit(stream: &PublishStream, draft: Draft) -> Published {
     submit_for(stream, draft, SECONDS(5))
 }
@@ -55,7 +55,7 @@ fn code(result: Result<Receipt, Refusal>) -> (Code, Outcome) {
     (refusal.code, refusal.outcome)
 }
 
-/// Waits until the cluster has seen so many drafts.
+/// Waits until the cluster has received the given number of drafts.
 async fn reached(cluster: &FakeCluster, count: usize) {
     while cluster.received() < count {
         tokio::task::yield_now().await;
@@ -304,7 +304,7 @@ async fn ack_none_is_answered_at_once_and_placed_all_the_same() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_refused_before_it_goes_its_way_never_reaches_a_leader() {
+async fn a_locally_refused_draft_never_reaches_a_leader() {
     let Fixture {
         cluster,
         edge,
@@ -370,7 +370,7 @@ async fn a_node_that_stops_answers_what_is_in_flight() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_connection_has_read_is_let_go_while_the_draft_is_kept() {
+async fn a_draft_does_not_retain_the_read_buffer() {
     let Fixture { cluster, edge, .. } = Fixture::open(EdgeConfig::default()).await;
     cluster.set_behavior(LeaderBehavior::ApplySilently);
     let stream = edge.publisher().stream();
@@ -385,9 +385,10 @@ async fn what_a_connection_has_read_is_let_go_while_the_draft_is_kept() {
     drop(waiting);
 }
 
-/// Its publisher has gone elsewhere long ago, and what it placed there may be forgotten.
+/// The publisher may have retried on another node long ago, and that deduplication key may have
+/// expired.
 #[tokio::test(start_paused = true)]
-async fn what_lay_unread_while_the_node_stood_still_is_no_young_draft() {
+async fn a_process_pause_counts_towards_the_age_of_a_draft() {
     let Fixture {
         cluster,
         edge,
@@ -433,7 +434,7 @@ async fn nothing_overtakes_a_draft_that_is_refused_for_a_moment() {
     let first = send("1", true).await;
     assert_eq!(code(first).0, Code::StorageFull);
     cluster.set_behavior(LeaderBehavior::Serve);
-    // Sent before their publisher heard of it.
+    // These were sent before the publisher saw the refusal.
     for text in ["2", "3"] {
         let behind = send(text, true).await;
         assert_eq!(
@@ -460,7 +461,7 @@ async fn what_is_placed_at_once_overtakes_nothing() {
     assert_eq!(cluster.received(), 0, "over no link");
     cluster.elect(Some(NODES[1]));
     let second = submit(&stream, live("2"));
-    // Now this node leads again, and could place the next one before the last.
+    // This node now leads again, and could append the next draft before the previous one.
     cluster.elect(Some(NODES[0]));
     let third = submit(&stream, live("3"));
     assert_eq!([offset(second.await), offset(third.await)], [2, 3]);

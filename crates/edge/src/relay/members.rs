@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn who_left_is_reached_no_more_and_takes_no_place_for_long() {
+    fn a_removed_subscriber_is_not_notified_and_its_slot_is_freed() {
         let mut members = Members::default();
         let deaf: Arc<dyn LiveReader> = Arc::new(Deaf);
         let places: Vec<MemberKey> = (0..100)
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_is_told_by_all_workers_and_a_few_by_one() {
+    fn large_audiences_use_all_workers_and_small_ones_use_one() {
         let mut members = Members::default();
         let deaf: Arc<dyn LiveReader> = Arc::new(Deaf);
         let crowd = 10 * SPLIT_AT as u64;

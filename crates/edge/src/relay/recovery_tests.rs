@@ -26,7 +26,8 @@ async fn receives(fixture: &Fixture, subscriber: &mut Subscriber, text: &str) {
     assert_eq!(subscriber.next_line().await, format!("{at} {text}"));
 }
 
-/// Another topic of the same shard is made and ended a few times: the shard's counter grows.
+/// Creates and deletes another topic of the same shard a few times, which advances the shard's
+/// counter.
 fn others_come_and_go(fixture: &Fixture, topic: &str) {
     let other = neighbour(topic);
     for _ in 0..3 {
@@ -36,7 +37,7 @@ fn others_come_and_go(fixture: &Fixture, topic: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_for_a_topic_that_never_was_follows_the_counter_from_leader_to_leader() {
+async fn a_subscriber_of_a_missing_topic_follows_the_counter_across_leaders() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let mut subscriber = subscribe(&fixture).await;
     let relay = fixture.sessions().relays().lease(&"news".parse().unwrap());
@@ -93,7 +94,7 @@ impl LiveReader for Bomb {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_actor_that_fails_with_runs_in_hand_does_not_narrow_its_link() {
+async fn a_failed_actor_returns_its_link_credit() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let mut table = RuleTable::default();
     table.version = 1;

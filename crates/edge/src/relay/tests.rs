@@ -1,5 +1,4 @@
-//! Who tells crowds, that nobody else waits for them, whose tails there is room for, and where
-//! topics are attached.
+//! Tests of fan-out to large audiences, the memory budget of tails, and attachments.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,11 +17,11 @@ use crate::config::{EdgeConfig, SessionLimits};
 use crate::testing::Fixture;
 use crate::testing::NODES;
 
-/// A session that counts with all others.
+/// A subscriber that shares a counter with all the others.
 #[derive(Default)]
 struct Listener {
     all: Arc<AtomicUsize>,
-    /// Where it stands, and how many had been told when it was first.
+    /// Its position, and how many subscribers had been notified before its first notification.
     at: Mutex<(Option<Position>, usize)>,
     fails: bool,
 }
@@ -46,7 +45,7 @@ impl LiveReader for Listener {
     fn lost(&self, _: u64, _: &Refusal) {}
 }
 
-/// So many on one topic.
+/// Subscribes the given number of subscribers to one topic.
 fn crowd(relay: &Lease, all: &Arc<AtomicUsize>, count: u64) -> Vec<Arc<Listener>> {
     let join = |sub| {
         let listener = Arc::new(Listener {
@@ -94,7 +93,7 @@ async fn a_crowd_does_not_hold_up_the_other_topics_of_its_worker() {
         .until("all are told", || all.load(Ordering::Relaxed) == 5_001)
         .await;
     let waited = one[0].at.lock().1 - before;
-    // Each worker has a round or two before the news has come all the way.
+    // Each worker runs once or twice before the message has reached the relay.
     let most = 4 * ROUND * relays.workers.len();
     assert!(before <= most, "{before} were told in one go");
     assert!(waited <= most, "{waited} others were told first");
@@ -103,7 +102,7 @@ async fn a_crowd_does_not_hold_up_the_other_topics_of_its_worker() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_crowd_told_by_several_hears_all_in_order() {
+async fn fan_out_over_several_workers_keeps_the_order() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let relay = fixture.sessions().relays().lease(&"crowd".parse().unwrap());
     attached(&fixture, 1).await;
@@ -122,7 +121,7 @@ async fn a_crowd_told_by_several_hears_all_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_was_told_by_a_worker_that_failed_looks_again() {
+async fn subscribers_of_a_failed_worker_check_again() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let relay = fixture.sessions().relays().lease(&"crowd".parse().unwrap());
     attached(&fixture, 1).await;
@@ -200,7 +199,7 @@ async fn a_leader_of_an_older_term_is_left_though_it_says_nothing() {
     let relays = fixture.sessions().relays().clone();
     let relay = relays.lease(&"news".parse().unwrap());
     attached(&fixture, 1).await;
-    // The old leader does not hear of it; publishers of this node do.
+    // The old leader is unaware of the election, but this node's publishers learn of it.
     let newer = fixture.cluster.usurp(NODES[1]);
     let directory = &fixture.sessions().state.directory;
     let shard = directory.shard_of(relay.topic()).unwrap();

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_told_is_heard_in_order_also_across_a_wait() {
+    async fn messages_are_handled_in_order_across_a_wait() {
         let (parrot, mut heard) = parrot();
         for word in ["again", "later", "last"] {
             assert!(parrot.send(word));
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_has_ended_or_failed_hears_nothing_more() {
+    async fn a_stopped_or_failed_actor_receives_nothing() {
         let (ended, mut heard) = parrot();
         assert_eq!(heard.recv().await.unwrap(), "first");
         ended.end();

@@ -1,4 +1,4 @@
-//! Commands for topics find their leaders; rules go to their keeper.
+//! Tests of how topic commands and rule changes are routed to the right leader.
 
 use fanfare_core::code::Outcome;
 use parking_lot::Mutex;

@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn everybody_is_told_to_come_back_as_the_route_tells_it() {
+    async fn each_route_asks_for_a_retry_in_its_own_format() {
         for (method, uri, outcome) in [
             (
                 "POST",

@@ -1,4 +1,4 @@
-//! Sessions that leave a topic and come back to it.
+//! Sessions that unsubscribe from a topic and subscribe to it again.
 
 use fanfare_core::cursor::Cursor;
 use fanfare_core::name::TopicName;
@@ -8,7 +8,7 @@ use super::client::{Socket, briefs, subscribed};
 use super::ws::fixture;
 
 #[tokio::test(start_paused = true)]
-async fn who_leaves_a_topic_and_enters_it_again_does_not_hear_it_all_again() {
+async fn resubscribing_does_not_replay_the_topic() {
     let fixture = fixture().await;
     let seen = fixture.cluster.publish("news", "1");
     let mut head = fixture.cluster.publish_all("news", &["2", "3"]);

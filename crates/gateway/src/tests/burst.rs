@@ -1,4 +1,4 @@
-//! Much at once for readers who were quiet, and nothing after it that would wake anybody.
+//! A burst of messages for idle readers, with no later message that would wake them.
 
 use fanfare_core::position::Position;
 use fanfare_core::rule::Slow;
@@ -8,13 +8,13 @@ use super::client::{Events, Socket, briefs, one, subscribed};
 use super::ws::{fixture, many};
 use crate::testing::Fixture;
 
-/// Messages, of half a kilobyte each.
+/// The number of messages in a burst. Each has half a kilobyte.
 const BURST: u64 = 1_000;
 const BATCH: usize = 200;
-/// Room for all of them on the way to a client.
+/// A socket buffer that is large enough for a whole burst.
 const MUCH: usize = 16 << 20;
 
-/// `room`: bytes that may be on the way to it.
+/// `room` is the size of the client's socket buffer.
 async fn listens(fixture: &Fixture, uri: &str, room: usize) -> Socket {
     let mut socket = Socket::with_room(fixture, uri, room).await;
     socket.frame().await;
@@ -24,8 +24,8 @@ async fn listens(fixture: &Fixture, uri: &str, room: usize) -> Socket {
     socket
 }
 
-/// Comes in batches, each of which uses up a session's room: whoever is woken once for several of them
-/// has to go on by itself.
+/// Publishes in batches that each fill a session's send window. A session that is woken once for
+/// several batches must continue without another wake-up.
 fn burst(fixture: &Fixture, topic: &str) -> Position {
     let payload = format!("{topic} {}", "x".repeat(500));
     let batch = [&*payload; BATCH];
@@ -52,7 +52,7 @@ async fn has(socket: &mut Socket, first: Position, count: u64) {
 async fn a_burst_is_there_at_once() {
     let fixture = fixture().await;
     fixture.cluster.rules(&many(Slow::CatchUp));
-    // One takes all at once, one little by little.
+    // One client reads everything at once, and the other a little at a time.
     for room in [MUCH, 64 << 10] {
         let mut socket = listens(&fixture, "/v1/ws?topic=news", room).await;
         for _ in 0..3 {
@@ -65,16 +65,16 @@ async fn a_burst_is_there_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_comes_back_has_all_it_missed_at_once() {
+async fn a_resuming_client_gets_all_missed_messages_at_once() {
     let fixture = fixture().await;
     fixture.cluster.rules(&many(Slow::CatchUp));
     let seen = fixture.cluster.publish("news", "seen");
     let uri = format!("/v1/ws?topic=news&from={seen}");
     let first = burst(&fixture, "news");
-    // From pages: there is no tail yet.
+    // This is read from history pages, because there is no tail yet.
     let mut keeper = listens(&fixture, &uri, MUCH).await;
     has_all(&mut keeper, first).await;
-    // From the tail, which has most of the second burst.
+    // This is read from the tail, which holds most of the second burst.
     let second = burst(&fixture, "news");
     has_all(&mut keeper, second).await;
     let pages = fixture.cluster.reads().1;
@@ -109,7 +109,7 @@ async fn topics_behind_a_burst_do_not_wait_for_it() {
     fixture.close().await;
 }
 
-/// A topic that needs pages has its turns, though another has always news.
+/// A topic that needs history pages is served even while another topic always has new messages.
 #[tokio::test(start_paused = true)]
 async fn a_busy_topic_does_not_keep_another_from_its_pages() {
     let fixture = fixture().await;
@@ -135,7 +135,7 @@ async fn a_busy_topic_does_not_keep_another_from_its_pages() {
             others += 1;
             assert!(others < 10 * BURST, "{next} waits behind what is busy");
         }
-        // Whenever it is looked for, there is news.
+        // The busy topic has a new message each time it is checked.
         fixture.cluster.publish("news", "again");
         tokio::task::yield_now().await;
     }
@@ -144,12 +144,12 @@ async fn a_busy_topic_does_not_keep_another_from_its_pages() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_leaves_within_a_burst_goes_on_behind_the_last_frame_it_had() {
+async fn a_client_resumes_mid_burst_after_its_last_frame() {
     let fixture = fixture().await;
     let uri = "/v1/ws?topic=news&topic=chat";
     let mut socket = listens(&fixture, &format!("{uri}&cursors=true"), MUCH).await;
     let payload = "x".repeat(500);
-    // One run, and several frames.
+    // One run that needs several frames.
     let last = fixture.cluster.publish_all("news", &[&*payload; 60]);
     let ServerFrame::Items { items, cursor } = socket.answer().await else {
         panic!("no items")

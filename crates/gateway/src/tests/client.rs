@@ -1,5 +1,4 @@
-//! Clients for tests: an EventSource, a WebSocket, plain requests. Strict: what they do not
-//! understand fails the test.
+//! Test clients for SSE, WebSocket and plain requests. Unexpected input fails the test.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,10 +23,11 @@ use tower::ServiceExt as _;
 
 use crate::testing::{Answer, Fixture, WaitBudget, pipe};
 
-/// Signs of life in a row after which a wait has failed: they come for ever.
+/// The number of consecutive heartbeats after which a wait fails. Heartbeats never stop by
+/// themselves.
 const QUIET: usize = 10;
 
-/// A request without a body and its whole answer.
+/// Sends a request without a body and reads the whole response.
 pub(super) async fn get(fixture: &Fixture, uri: &str, headers: &[(&str, &str)]) -> Answer {
     send(fixture, "GET", uri, headers).await
 }
@@ -95,7 +95,7 @@ impl Events {
         Self::of(fixture, respond(fixture, "GET", uri, headers).await)
     }
 
-    /// Over a stream that can be cut.
+    /// Opens an EventSource over a stream that the server can reset.
     pub(super) async fn cuttable(fixture: &Fixture, uri: &str, cut: StreamReset) -> Self {
         let request = request("GET", uri, &[]).extension(cut);
         Self::of(fixture, answered(fixture, request).await)
@@ -127,7 +127,7 @@ impl Events {
         self.ready.pop_front()
     }
 
-    /// The next event, over `retry:` and comments.
+    /// Returns the next event, skipping `retry:` and comments.
     pub(super) async fn event(&mut self) -> Event {
         for _ in 0..QUIET {
             match self.item().await.expect("the stream has not ended") {
@@ -151,7 +151,7 @@ impl Events {
 /// A WebSocket on a connection of its own.
 pub(super) struct Socket {
     socket: WebSocketStream<fanfare_host::Stream>,
-    /// Items of a frame that were not asked for yet.
+    /// Items of the last frame that have not been returned yet.
     ready: VecDeque<Received>,
     wait_budget: Arc<WaitBudget>,
 }
@@ -161,7 +161,7 @@ impl Socket {
         Self::with_room(fixture, uri, 64 << 10).await
     }
 
-    /// `room`: bytes that may be on the way to this client.
+    /// `room` is the size of the client's socket buffer.
     pub(super) async fn with_room(fixture: &Fixture, uri: &str, room: usize) -> Self {
         let (client, server) = pipe(room);
         let service = TowerToHyperService::new(fixture.router.clone());
@@ -196,7 +196,7 @@ impl Socket {
             .unwrap();
     }
 
-    /// The next message; `None` if the connection is over.
+    /// Returns the next message, or `None` if the connection has closed.
     pub(super) async fn next(&mut self) -> Option<Message> {
         self.wait_budget
             .soon("a frame", self.socket.next())
@@ -204,7 +204,7 @@ impl Socket {
             .ok()
     }
 
-    /// The next frame of the protocol, over pings.
+    /// Returns the next protocol frame, skipping pings.
     pub(super) async fn frame(&mut self) -> ServerFrame {
         loop {
             match self.next().await.expect("the connection lives") {
@@ -232,7 +232,7 @@ impl Socket {
         }
     }
 
-    /// Messages of the next so many items, and the cursor after the last.
+    /// Reads the given number of items. Returns their messages and the cursor after the last.
     pub(super) async fn items(&mut self, count: usize) -> (Vec<Received>, Option<String>) {
         let (mut all, mut last, mut beats) = (Vec::new(), None, 0);
         while all.len() < count {
@@ -249,7 +249,7 @@ impl Socket {
         (all, last)
     }
 
-    /// The next item, in short.
+    /// Returns a summary of the next item.
     pub(super) async fn one_item(&mut self) -> String {
         for _ in 0..QUIET {
             if let Some(item) = self.ready.pop_front() {
@@ -264,7 +264,7 @@ impl Socket {
         panic!("the session beats and says nothing")
     }
 
-    /// The next frame that is no sign of life.
+    /// Returns the next frame that is not a heartbeat.
     pub(super) async fn answer(&mut self) -> ServerFrame {
         for _ in 0..QUIET {
             match self.frame().await {
@@ -275,12 +275,12 @@ impl Socket {
         panic!("the session beats and says nothing")
     }
 
-    /// Sends a Ping of 100 bytes; false if there is no room on the way for it.
+    /// Sends a Ping of 100 bytes. Returns false if the socket buffer is full.
     pub(super) async fn ping_soon(&mut self) -> bool {
         self.send_soon(Message::Ping(vec![7; 100].into())).await
     }
 
-    /// Sends a frame; false if there is no room on the way for it.
+    /// Sends a frame. Returns false if the socket buffer is full.
     pub(super) async fn text_soon(&mut self, json: &str) -> bool {
         self.send_soon(Message::text(json)).await
     }
@@ -292,7 +292,7 @@ impl Socket {
             .is_ok()
     }
 
-    /// Writes bytes as they are, with one write.
+    /// Sends raw bytes in one write.
     pub(super) async fn raw(&mut self, bytes: &[u8]) {
         self.socket.get_mut().write_all(bytes).await.unwrap();
     }
@@ -308,7 +308,7 @@ impl Socket {
     }
 }
 
-/// What an item says in short: `7-42 text` or `reason 7-42..7-50`.
+/// Summarizes an item as `7-42 text` or `reason 7-42..7-50`.
 pub(super) fn brief(item: &Received) -> String {
     match item {
         Received::Message(message) => {
@@ -325,7 +325,7 @@ pub(super) fn briefs(items: &[Received]) -> Vec<String> {
     items.iter().map(brief).collect()
 }
 
-/// The one item of a frame.
+/// Returns the only item of a frame.
 pub(super) fn one(frame: ServerFrame) -> String {
     match frame {
         ServerFrame::Items { items, .. } if items.len() == 1 => brief(&items[0]),
@@ -333,7 +333,7 @@ pub(super) fn one(frame: ServerFrame) -> String {
     }
 }
 
-/// Answer, from, and head of `subscribed`.
+/// Returns the `answer`, `from` and `head` of a `subscribed` frame.
 pub(super) fn subscribed(frame: ServerFrame) -> (String, Option<Position>, Position) {
     match frame {
         ServerFrame::Subscribed(answer) => {

@@ -1,4 +1,4 @@
-//! The end of a WebSocket: publishes that were sent before it are published.
+//! Publishes that were sent before a WebSocket closed are still published.
 
 use fanfare_protocol::poll::PollBody;
 use tokio_tungstenite::tungstenite::Message;
@@ -9,7 +9,7 @@ use crate::testing::Fixture;
 
 const TEXT: u8 = 1;
 const CLOSE: u8 = 8;
-/// More than may be unanswered at once, so that some are still unread when the connection ends.
+/// More than the in-flight limit, so that some are still unread when the connection ends.
 const COUNT: u64 = 100;
 
 /// A short frame, masked with zeros.

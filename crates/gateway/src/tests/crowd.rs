@@ -1,4 +1,4 @@
-//! Many slow readers at once: what waits for them has a bound over all, and nobody loses anything by it.
+//! Many slow readers at once. The total of their queues is bounded, and no message is lost.
 
 use fanfare_core::rule::Slow;
 
@@ -9,7 +9,7 @@ use fanfare_edge::config::{EdgeConfig, SessionLimits};
 
 const MESSAGES: u64 = 200;
 const BOUND: u64 = 64 << 10;
-/// What the last that was let in brings on top: an item, and what it had waiting without being counted.
+/// The allowed overshoot: one item of the last admitted session, plus its uncounted queue.
 const ITEM: u64 = 8 << 10;
 
 #[tokio::test(start_paused = true)]
@@ -47,7 +47,7 @@ async fn what_waits_for_slow_readers_is_bounded_and_nothing_is_lost() {
     let mut epoch = 0;
     for n in 1..=MESSAGES {
         epoch = fixture.cluster.publish("news", &payload).epoch.0;
-        // Whoever is quick has it at once, whatever waits for the others.
+        // A fast reader gets the message immediately, whatever is queued for the others.
         let item = quick.one_item().await;
         assert!(item.starts_with(&format!("{epoch}-{n} ")), "{item:.20}");
         let waiting = metrics.waiting.get();

@@ -1,4 +1,4 @@
-//! `from=first`: a topic from its first message, or a gap if that is gone.
+//! `from=first` reads a topic from its first message, or reports a gap if that is gone.
 
 use std::time::Duration;
 

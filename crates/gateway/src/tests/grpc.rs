@@ -1,4 +1,4 @@
-//! The public gRPC services, without gRPC: what `rpc` is given to serve.
+//! Tests of the services behind the public gRPC API, called directly.
 
 use std::time::Duration;
 
@@ -174,7 +174,7 @@ async fn a_page_that_may_wait_says_where_the_history_begins_now() {
     assert!(few.put("news".parse().unwrap(), three));
     fixture.cluster.rules(&few);
     fixture.cluster.publish("news", "1");
-    // Somebody reads here since then.
+    // This node has had a reader of the topic since then.
     let mut events = subscribe(&fixture, vec![start("news", None)]).await;
     next(&fixture, &mut events).await.unwrap();
     let seen = fixture

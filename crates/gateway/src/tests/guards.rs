@@ -192,12 +192,12 @@ async fn a_host_that_is_not_ours_is_a_rebound_name() {
         (403, "origin_not_allowed".to_owned())
     );
     assert!(answer.body.contains("allowed_hosts"));
-    // Balancers name a host of their own when they ask whether the node lives.
+    // Load balancers send their own Host header in health checks.
     assert_eq!(fixture.send(Request::get("/"), "").await.status, 200);
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_address_does_not_ask_without_end() {
+async fn requests_are_rate_limited_per_address() {
     let requests = Some(fanfare_edge::limits::Rate {
         per_second: 1,
         burst: 2,

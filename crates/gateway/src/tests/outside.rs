@@ -1,4 +1,4 @@
-//! What caches, monitors and careless clients do, and what they get.
+//! Responses to caches, monitors and clients that break the rules.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::config::{GatewayConfig, Origins};
 use crate::testing::{Answer, Fixture};
 use fanfare_edge::config::EdgeConfig;
 
-/// All that a cache would keep of an answer.
+/// Returns everything that a cache would store of a response.
 fn kept(answer: &Answer) -> (BTreeMap<String, String>, &str) {
     let headers = answer.headers.iter();
     let headers = headers
@@ -142,7 +142,7 @@ async fn a_paste_that_is_too_long_is_refused_and_the_session_goes_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_breaks_the_rules_of_websocket_hears_which() {
+async fn a_websocket_violation_is_named_in_the_close() {
     let fixture = fixture().await;
     let text = OpCode::Data(Data::Text);
     let mut reserved = Frame::message("{}", text, true);

@@ -1,5 +1,5 @@
-//! Payloads as people save, cut and declare them: the same text means the same on each way in, and what
-//! is refused says where.
+//! Payloads with unusual encodings, cuts and content types. Every transport treats them alike, and
+//! a refusal says where the fault is.
 
 use std::sync::Arc;
 
@@ -91,7 +91,7 @@ async fn a_refusal_of_json_says_what_is_wrong_and_where() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_that_is_no_lines_hears_it_once() {
+async fn a_batch_that_is_not_ndjson_gets_one_error() {
     let fixture = Fixture::open(EdgeConfig::default()).await;
     let object = "{\"topic\":\"news\",\"data\":\"a\"}";
     let wide = |text: &str| {

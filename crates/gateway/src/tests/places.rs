@@ -1,4 +1,5 @@
-//! What cursors say of topics that have no answer yet: a socket may be cut at any time.
+//! Cursors must cover topics whose subscription is still pending, because a socket can break at any
+//! time.
 
 use fanfare_core::cursor::Cursor;
 use fanfare_core::name::TopicName;
@@ -24,7 +25,7 @@ async fn the_first_answer_of_several_carries_the_place_of_the_others() {
         socket.say(&subscribe).await;
     }
     assert!(matches!(socket.frame().await, ServerFrame::Welcome(_)));
-    // The socket may be cut here: what the client comes back with must have both.
+    // The socket could break here, so the cursor must cover both topics.
     let ServerFrame::Subscribed(answer) = socket.frame().await else {
         panic!("no answer")
     };
@@ -62,7 +63,7 @@ async fn a_topic_that_is_refused_for_a_moment_keeps_its_place() {
     let ServerFrame::Subscribed(answer) = socket.frame().await else {
         panic!("no answer")
     };
-    // The socket may be cut before the client has asked for the other one again.
+    // The socket could break before the client has subscribed to the other topic again.
     let cursor: Cursor = answer.cursor.unwrap().parse().unwrap();
     assert_eq!(cursor, both);
     socket.close().await;
@@ -70,7 +71,7 @@ async fn a_topic_that_is_refused_for_a_moment_keeps_its_place() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_follows_one_topic_is_told_cursors_whatever_was_refused_before() {
+async fn a_single_topic_session_gets_cursors_after_a_refusal() {
     let fixture = fixture().await;
     let mut socket = Socket::open(&fixture, "/v1/ws").await;
     socket.say(r#"{"type":"hello"}"#).await;
@@ -98,7 +99,7 @@ async fn whoever_follows_one_topic_is_told_cursors_whatever_was_refused_before()
         assert_eq!(cursor.get(&news), Some(at));
         cursor.rows().len()
     };
-    // The relay finds its way back to the leader.
+    // The relay reconnects to the leader.
     fixture.allow_waiting(30);
     assert_eq!(told(&mut socket).await, 2, "the other one has its place");
     socket

@@ -203,7 +203,7 @@ async fn nobody_waits_for_a_head_longer_than_five_seconds() {
     fixture.cluster.elect(None);
     let begin = fixture.deps.clock.now();
     let one = get(&fixture, "/v1/poll?topic=news&from=latest", &[]);
-    // It shares the next question, not the one that is out.
+    // This poll shares the next head request, not the one in flight.
     let other = async {
         fixture.deps.clock.sleep(Duration::from_millis(100)).await;
         get(&fixture, "/v1/poll?topic=news&from=latest", &[]).await
@@ -216,7 +216,7 @@ async fn nobody_waits_for_a_head_longer_than_five_seconds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_for_a_question_that_fails_is_told() {
+async fn a_failed_head_request_fails_its_waiters() {
     let fixture = opened().await;
     fixture.cluster.publish("news", "1");
     fixture.cluster.crash();
@@ -365,7 +365,7 @@ async fn a_page_that_waits_for_a_topic_for_long_comes_back_with_a_young_cursor()
     let first = get(&fixture, "/v1/poll?topic=later&format=html&follow=5", &[]).await;
     let url = next(&first);
     assert_eq!(get(&fixture, &url, &[]).await.status, 204);
-    // Others begin meanwhile, in both shards.
+    // Other topics are created meanwhile, in both shards.
     for topic in ["a", "b", "c", "d", "e", "f", "g", "h"] {
         fixture.cluster.publish(topic, "hi");
     }
@@ -429,7 +429,7 @@ async fn a_page_that_is_opened_without_a_leader_begins_later_where_it_was_to_beg
     fixture.cluster.elect(None);
     let url = format!("/v1/poll?topic=news&format=html&follow=5&wait=25&from={at}");
     let first = get(&fixture, &url, &[]).await;
-    // htmx 2 swaps nothing but 2xx, and the page's element asks only at its load.
+    // htmx 2 swaps only 2xx responses, and the element sends its request only when it loads.
     assert_eq!(
         (first.status, first.header("cache-control")),
         (200, "no-store")

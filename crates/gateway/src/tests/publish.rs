@@ -1,4 +1,4 @@
-//! Every way in which a publish over HTTP can end.
+//! Every outcome of a publish over HTTP.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Who is taken for gone on a WebSocket, and who is not: those who are silent, slow, or only read.
+//! Liveness checks on WebSockets, for clients that are silent, slow, or only read.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ async fn a_client_that_is_gone_without_a_word_is_noticed() {
     let mut socket = Socket::open(&fixture, "/v1/ws?topic=news&heartbeat=5").await;
     socket.frame().await;
     subscribed(socket.frame().await);
-    // The connection stays, but nobody reads or answers pings.
+    // The connection stays open, but the client neither reads nor answers pings.
     fixture
         .until("the session is over", || fixture.edge.sessions() == 0)
         .await;
@@ -73,7 +73,7 @@ async fn a_client_of_a_busy_topic_that_is_gone_without_a_word_is_noticed() {
     subscribed(socket.frame().await);
     let begin = fixture.deps.clock.now();
     while fixture.edge.sessions() > 0 {
-        // All of it fits on the way to the client, which neither reads nor answers.
+        // Everything fits in the socket buffer of the client, which neither reads nor answers.
         fixture.cluster.publish("news", "?");
         fixture.deps.clock.sleep(Duration::from_secs(1)).await;
     }

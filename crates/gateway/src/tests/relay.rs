@@ -1,4 +1,4 @@
-//! What happens to a topic's attachment while sessions listen: they must not notice.
+//! Failures of a topic's attachment, which its sessions must not notice.
 
 use fanfare_core::relay::LINGER;
 use fanfare_core::rule::{RuleLayer, RuleTable};
@@ -37,7 +37,8 @@ async fn a_new_leader_is_followed_from_the_last_position() {
     fixture.cluster.elect(Some(NODES[1]));
     assert_eq!(one(events.frame().await), format!("{at} last words"));
     hears(&fixture, &mut events, "new leader").await;
-    // What was on its way is dropped by the old leader, or came: the new one is asked for the rest.
+    // Messages in flight were either delivered or dropped by the old leader. The relay asks the new
+    // leader for the rest.
     let (node, _, after) = fixture.cluster.asked().last().unwrap().clone();
     assert_eq!(node, NODES[1]);
     assert!(after >= Some(at.before()), "{after:?}");
@@ -185,7 +186,7 @@ async fn what_came_while_nobody_led_is_filled_once_for_all() {
         all.push(listening(&fixture).await);
     }
     fixture.cluster.elect(None);
-    // More than one answer to an attachment holds: the hole is filled by pages.
+    // This is more than one attach response holds, so the hole is filled from history pages.
     for n in 0..900 {
         fixture.cluster.publish("news", &n.to_string());
     }

@@ -1,10 +1,10 @@
-//! A node that is short of memory: who is there goes on, and nobody else comes in.
+//! A node that is low on memory keeps serving its sessions and refuses new ones.
 
 use super::client::{Socket, get, send, subscribed};
 use super::ws::fixture;
 
 #[tokio::test(start_paused = true)]
-async fn a_node_without_memory_takes_no_more_and_serves_those_who_are_there() {
+async fn a_node_low_on_memory_serves_only_existing_sessions() {
     let fixture = fixture().await;
     let mut here = Socket::open(&fixture, "/v1/ws?topic=news").await;
     here.frame().await;
@@ -13,7 +13,7 @@ async fn a_node_without_memory_takes_no_more_and_serves_those_who_are_there() {
     let refused = get(&fixture, "/v1/tail?topic=news", &[]).await;
     assert_eq!(refused.status, 503);
     assert!(refused.body.contains("\"overloaded\""), "{}", refused.body);
-    // Publishes go on: of a full history the oldest message goes for each.
+    // Publishes still work. Each one evicts the oldest message of a full history.
     let published = send(&fixture, "POST", "/v1/publish?topic=other", &[]).await;
     assert!(
         !published.body.contains("\"overloaded\""),
@@ -22,7 +22,7 @@ async fn a_node_without_memory_takes_no_more_and_serves_those_who_are_there() {
     );
     let at = fixture.cluster.publish("news", "hi");
     assert_eq!(here.one_item().await, format!("{at} hi"));
-    // What is read at once takes nothing for long.
+    // A read that is answered immediately holds no memory for long.
     assert_eq!(get(&fixture, "/v1/poll?topic=news", &[]).await.status, 200);
     fixture.deps.pressure.set(false);
     let mut next = Socket::open(&fixture, "/v1/ws?topic=news").await;

@@ -1,4 +1,4 @@
-//! A closed edge and a user with a token, for tests of what happens when credentials end.
+//! An edge that requires tokens and a user who has one, for tests of expiry and revocation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const SECRET: &str = "a secret of at least thirty-two bytes";
 /// How long the token is valid.
 pub(super) const LIFETIME: Duration = Duration::from_secs(10);
 
-/// A token of Anna's.
+/// Issues a token for Anna.
 pub(super) fn token(fixture: &Fixture, grants: Grants) -> String {
     let claims = Claims {
         subject: "anna".to_owned(),

@@ -35,7 +35,7 @@ async fn a_polyfill_goes_on_with_the_last_id_in_its_url() {
     subscribed(polyfill.frame().await);
     assert!(one(polyfill.frame().await).ends_with(" 2"));
 
-    // A browser that comes back by itself brings a newer one in the header.
+    // A browser that reconnects by itself sends a newer cursor in the header.
     let mut browser = Events::open(&fixture, &back, &[("last-event-id", &ids[1])]).await;
     subscribed(browser.frame().await);
     assert!(one(browser.frame().await).ends_with(" 3"));
@@ -339,7 +339,7 @@ async fn html_that_may_not_be_shown_any_more_is_escaped_for_all() {
         "{data}"
     );
 
-    // Bytes that were shared by the old rule are not given to those who come now.
+    // Bytes that were cached under the old rule are not sent to new subscribers.
     let late = format!("{uri}&from={}", first.before());
     let mut new = Events::open(&fixture, &late, &[]).await;
     subscribed(new.frame().await);
@@ -354,7 +354,7 @@ async fn html_that_may_not_be_shown_any_more_is_escaped_for_all() {
     fixture.close().await;
 }
 
-/// Opens a stream that nobody reads, and waits until it is cut; says after how long.
+/// Opens a stream that is never read. Returns the time until the server resets it.
 async fn unread(fixture: &Fixture, uri: &str, then: impl Future<Output = ()>) -> Duration {
     let token = CancellationToken::new();
     let events = Events::cuttable(fixture, uri, StreamReset::new(token.clone())).await;
@@ -365,7 +365,7 @@ async fn unread(fixture: &Fixture, uri: &str, then: impl Future<Output = ()>) ->
         .until("the stream is cut", || token.is_cancelled())
         .await;
     let lived = fixture.deps.clock.now() - begin;
-    // So does hyper, once the stream's task is gone.
+    // hyper does the same once the stream's task has ended.
     drop(events);
     lived
 }

@@ -1,4 +1,4 @@
-//! Where each topic of a URL begins: `from` once for all of them, or once for each.
+//! Start positions in a URL: one `from` for all topics, or one for each.
 
 use fanfare_protocol::json::server_frame::ServerFrame;
 use fanfare_protocol::poll::PollBody;

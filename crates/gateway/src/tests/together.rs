@@ -1,4 +1,4 @@
-//! Long polls that wait at the same place.
+//! Long polls that wait at the same position.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ async fn after(fixture: &Fixture, seconds: u64) {
     fixture.deps.clock.sleep(time).await;
 }
 
-/// Polls `news` after so many seconds. Returns the items, and the ms that it waited.
+/// Polls `news` after the given number of seconds. Returns the items and the wait in milliseconds.
 async fn poll(fixture: &Fixture, begins: u64, query: String) -> (Vec<String>, u128) {
     after(fixture, begins).await;
     let begin = fixture.deps.clock.now();
@@ -133,13 +133,13 @@ async fn each_is_told_of_a_gap() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_is_behind_the_first_or_ahead_of_it_has_its_own_answer() {
+async fn a_poll_at_another_position_gets_its_own_response() {
     let (fixture, head) = opened().await;
     let wait = |from: Position| poll(&fixture, 0, format!("from={from}&wait=25"));
     let others = async {
         after(&fixture, 1).await;
         assert_eq!(wait(head.before()).await.0, [format!("{head} 1")]);
-        // This node does not hear of it, so the first waits on.
+        // This node does not receive the message, so the first poll keeps waiting.
         fixture.cluster.lose_runs(1);
         let two = fixture.cluster.publish("news", "2");
         let published = async {

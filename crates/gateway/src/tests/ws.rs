@@ -123,7 +123,7 @@ async fn a_cursor_of_the_url_is_for_what_is_subscribed_later() {
         let topic: fanfare_core::name::TopicName = topic.parse().unwrap();
         both.set(topic.hash64(), at);
     }
-    // Only a frame with a cursor of its own has another.
+    // Only a frame that carries a per-session cursor differs.
     for (url, hello, answer) in [
         ("", r#"{"type":"hello","id":1}"#.to_owned(), "recovered"),
         (
@@ -165,7 +165,7 @@ async fn bad_frames_are_read_no_faster_than_they_are_answered() {
     socket.frame().await;
     subscribed(socket.frame().await);
     let mut sent = 0;
-    // In the end nothing fits on the way to the server: it does not read.
+    // The server stops reading, so the socket buffer eventually fills.
     while socket.text_soon("{}").await {
         sent += 1;
         assert!(sent < 100_000, "bad frames pile up without bound");
@@ -269,7 +269,7 @@ async fn a_slow_reader_gets_everything_in_order_and_stops_nobody() {
     }
     let epoch = last.unwrap().epoch.0;
     for n in 1..=1_500_u64 {
-        // Pings are answered inside the reading; nothing lands inside a frame.
+        // Pings are answered by the reader, and a Pong never lands inside another frame.
         if n % 200 == 0 {
             fixture.deps.clock.sleep(Duration::from_secs(25)).await;
         }
@@ -384,7 +384,7 @@ async fn a_client_that_asks_and_does_not_read_is_read_no_more_until_it_does() {
     socket.frame().await;
     subscribed(socket.frame().await);
     let mut asked = 0;
-    // In the end nothing fits on the way to the server: it does not read, so it holds no more.
+    // The server stops reading, so the socket buffer fills and the server's memory stays bounded.
     while socket.ping_soon().await {
         asked += 1;
         assert!(asked < 100_000, "answers pile up without bound");
@@ -404,11 +404,12 @@ async fn a_client_that_asks_and_does_not_read_is_read_no_more_until_it_does() {
     fixture.close().await;
 }
 
-/// On threads: relay and pumps meet at the same sessions, whose sockets block at any moment.
+/// On several threads, the relay and the writers race on the same sessions, whose sockets can block
+/// at any time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn relay_and_pumps_on_threads_keep_the_order() {
     let fixture = fixture().await;
-    // Here the clock is a real one.
+    // This test uses the real clock.
     fixture.allow_waiting(3_600);
     fixture.cluster.rules(&many(Slow::CatchUp));
     let mut sockets = Vec::new();

@@ -53,7 +53,7 @@ mod tests {
     use crate::testing::Fixture;
 
     #[tokio::test(start_paused = true)]
-    async fn balancers_hear_whether_clients_should_be_sent_here_however_often_they_ask() {
+    async fn readiness_checks_are_not_rate_limited() {
         let http = GatewayConfig {
             // Whatever name or address it uses.
             hosts: Hosts::Listed(vec!["push.example".to_owned()]),

@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_object_is_none() {
+    fn other_json_values_are_not_objects() {
         for bad in ["", "[]", "\"a\"", "{", "{} {}", "{\"a\":}", "nul"] {
             assert!(Members::read(bad.as_bytes()).is_none(), "{bad}");
         }

@@ -1,4 +1,4 @@
-//! Stories of polls: the bodies and links of the transcript, tags, and URLs that caches collapse.
+//! Tests of polls: the transcript's bodies and links, ETags, and canonical URLs.
 
 use std::sync::Arc;
 

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wish_in_wrong_words_is_not_passed_over() {
+    fn a_misspelled_parameter_is_not_ignored() {
         for pair in [
             "topc=news",
             "t=news",

@@ -1,4 +1,4 @@
-//! Stories of query strings: every parameter, every limit, and who is named for it.
+//! Tests of query strings: every parameter, every limit, and which parameter an error names.
 
 use fanfare_core::code::Outcome;
 use proptest::prelude::*;
@@ -16,7 +16,7 @@ fn poll(query: &str) -> ReadQuery {
 }
 
 #[test]
-fn a_poll_says_all_it_may() {
+fn every_poll_parameter_is_parsed() {
     let query = poll(&format!(
         "topic=news&cursor={C42}&from=latest&min_position=7-45&format=html&limit=1000&wait=50&follow=3600"
     ));
@@ -33,7 +33,7 @@ fn a_poll_says_all_it_may() {
 }
 
 #[test]
-fn what_is_not_said_has_its_default() {
+fn omitted_parameters_have_defaults() {
     let query = poll("topic=news&cursor=&");
     assert_eq!(
         (query.cursor.as_ref(), &*query.from, query.limit),
@@ -298,7 +298,7 @@ fn a_stream_may_carry_a_token_that_nobody_sees() {
 }
 
 #[test]
-fn a_publish_says_all_it_may() {
+fn every_publish_parameter_is_parsed() {
     let query = PublishQuery::read(
         "topic=news&ack=none&event=score&tag=lang:en&tag=url:http%3A//x&expect=0-0&timeout=30",
     )

@@ -1,4 +1,4 @@
-//! Stories of runs: encoded once, cut anywhere, the same to every reader.
+//! Tests of runs, which are encoded once and can be sliced at any message.
 
 use proptest::prelude::*;
 
@@ -40,7 +40,7 @@ fn run(format: Format, messages: &[Message]) -> EncodedRun {
     EncodedRun::new(format, &topic("news"), Html::Escape, &messages)
 }
 
-/// Messages 7-42 and on, one for each text.
+/// Returns one message for each text, starting at position 7-42.
 fn texts(texts: &[&str]) -> Vec<Message> {
     let at = |(n, text): (u64, &&str)| text_message(Position::new(7, 42 + n), text);
     (0..).zip(texts).map(at).collect()
@@ -68,7 +68,7 @@ fn frames(mut bytes: &[u8]) -> Vec<Vec<u8>> {
     payloads
 }
 
-/// The positions that a reader of these bytes gets, and the last cursor it was told.
+/// Returns the positions that a client reads from these bytes, and the last cursor.
 fn received(format: Format, bytes: &[u8]) -> (Vec<Position>, Option<String>) {
     let frames: Vec<ServerFrame> = match format.carrier {
         Carrier::Ws => frames(bytes)
@@ -106,7 +106,7 @@ fn received(format: Format, bytes: &[u8]) -> (Vec<Position>, Option<String>) {
     (positions, last)
 }
 
-/// A cursor of several topics, of which this one stands there.
+/// Returns a cursor of several topics, with this topic at the given position.
 fn own(at: Position) -> String {
     format!("B{at}")
 }
@@ -195,7 +195,7 @@ fn the_sessions_own_cursor_stands_on_the_last_of_a_write() {
     );
     assert!(text(many(Carrier::Tail), 0..2).ends_with("\"data\":\"b\",\"cursor\":\"B7-43\"}\n"));
     assert!(text(many(Carrier::Ws), 2..3).ends_with("\"data\":\"c\"}],\"cursor\":\"B7-44\"}"));
-    // With one topic the shared bytes say it already.
+    // With one topic, the shared bytes already carry the cursor.
     assert_eq!(
         run(one(Carrier::Tail), &news).part_with(0..3, &own),
         run(one(Carrier::Tail), &news).part(0..3)
@@ -217,7 +217,7 @@ fn a_whole_run_and_its_events_share_their_bytes() {
 
 #[test]
 fn a_run_that_is_too_large_for_a_frame_takes_several() {
-    // Each text doubles by its escapes: 11 KiB of JSON.
+    // Escaping doubles each text, which gives 11 KiB of JSON.
     let large = "\\".repeat(120);
     let news = texts(&vec![large.as_str(); 30]);
     let whole = run(one(Carrier::Ws), &news);
@@ -288,7 +288,7 @@ fn events_or_lines_may_be_a_chunk() {
 }
 
 proptest! {
-    /// The oracle of cutting: a part is what encoding its messages alone gives.
+    /// A slice of a run equals the encoding of its messages alone.
     #[test]
     fn a_part_is_the_run_of_its_messages(
         payloads in prop::collection::vec("\\PC{0,30}|[\\x00-\\x1f]{0,5}", 1..12),

@@ -1,4 +1,5 @@
-//! Stories of streams: the EventSource transcript byte for byte, and what every carrier says alike.
+//! Tests of streams: the EventSource transcript byte for byte, and what all transports have in
+//! common.
 
 use fanfare_core::code::Advice;
 use fanfare_core::gap::{GapReason, TrimmedBy};

@@ -1,5 +1,5 @@
-//! What clients of protocol version 1 have been sent: cursors, events, frames, polls, and the shards
-//! of topics. A client of any release must find the same texts again.
+//! Golden files for protocol version 1: cursors, events, frames, polls, and the shards of topics.
+//! Every release must produce the same text.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -266,7 +266,7 @@ fn frames_of_a_websocket() {
     ));
 }
 
-/// What clients of version 1 say is understood for ever.
+/// Frames from version 1 clients must always be understood.
 #[test]
 fn frames_of_clients() {
     let said = [

@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_takes_the_same_tokens_has_the_same_fingerprint() {
+    fn nodes_that_accept_the_same_tokens_have_the_same_fingerprint() {
         let (a, b) = ("a".repeat(32), "b".repeat(32));
         let of = |text: &str, settings| Keys::secrets(text).unwrap().fingerprint(settings, true);
         let both = of(&format!("{a}\n{b}"), "open");

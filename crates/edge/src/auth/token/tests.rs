@@ -1,4 +1,5 @@
-//! Tokens of issuers, whose keys are public. What secrets sign is tried from outside, over HTTP.
+//! Tests of tokens that an issuer signs with a key pair. Tokens signed with a secret are tested
+//! over HTTP.
 
 mod providers;
 
@@ -27,7 +28,7 @@ fn rules() -> TokenRules {
     }
 }
 
-/// The issuer's keys: how a token names one, and the two halves of it.
+/// The issuer's key pairs, each with the fields that identify it in a token.
 fn issuer() -> [(Algorithm, EncodingKey, &'static str, &'static str); 3] {
     let rsa = EncodingKey::from_rsa_pem(include_bytes!("../../../testdata/rsa.key.pem"));
     let p256 = EncodingKey::from_ec_pem(include_bytes!("../../../testdata/p256.key.pem"));
@@ -116,7 +117,7 @@ fn an_issuer_must_say_who_it_is() {
     );
 }
 
-/// The public half is no secret: a token that is signed with its text as one is forged.
+/// A token that uses the public key as an HMAC secret is a forgery.
 #[test]
 fn a_public_key_is_no_secret() {
     let [(.., public), ..] = issuer();
@@ -130,7 +131,7 @@ fn a_public_key_is_no_secret() {
 }
 
 #[test]
-fn what_is_no_public_key_says_what_it_is() {
+fn an_invalid_public_key_is_described_in_the_error() {
     let why = |pem: &str| Keys::public(pem).map(drop).unwrap_err().to_string();
     assert!(why(include_str!("../../../testdata/rsa.key.pem")).contains("a private key"));
     assert!(why("ssh-ed25519 AAAA anna").contains("not a public key in PEM"));
@@ -213,7 +214,7 @@ fn a_token_is_no_older_than_a_revocation_is_remembered() {
 }
 
 #[test]
-fn of_what_a_stranger_wrote_little_is_repeated() {
+fn errors_quote_little_of_an_untrusted_token() {
     let [(algorithm, private, _, public), ..] = issuer();
     let keys = Keys::public(public).unwrap();
     let long = "é".repeat(1_000);
@@ -240,7 +241,7 @@ fn of_what_a_stranger_wrote_little_is_repeated() {
 }
 
 #[test]
-fn a_remark_beside_the_secrets_signs_nothing() {
+fn a_comment_among_the_secrets_is_not_a_secret() {
     let remark = "# the secret that all our nodes share, made in December";
     let password = "#9k-a-password-that-begins-with-a-hash-sign";
     let file = format!("{remark}\n#\n{password}\n");

@@ -1,4 +1,4 @@
-//! Publish streams of gRPC: order within topics, independence between them, refusals.
+//! Tests of gRPC publish streams: order within a topic, independence of topics, and refusals.
 
 use std::sync::Arc;
 
@@ -132,7 +132,7 @@ async fn a_credential_that_cannot_be_checked_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_stream_is_held_for_a_stranger_who_may_publish_nothing() {
+async fn an_anonymous_client_without_publish_rights_gets_no_stream() {
     let open = async |publish: &[&str]| {
         let mut auth = AuthConfig {
             open: false,

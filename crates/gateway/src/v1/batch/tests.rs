@@ -1,4 +1,4 @@
-//! Batches as clients see them.
+//! Tests of batch publishes over HTTP.
 
 use futures_util::StreamExt as _;
 use http::Request;
@@ -113,7 +113,7 @@ async fn a_line_is_answered_while_the_next_is_not_sent_yet() {
         serde_json::from_slice(&line).unwrap()
     };
     for n in 0..3 {
-        // The second half of the second line is not there yet: half a line is no line.
+        // The second line is incomplete, so it is not processed yet.
         let text = format!("{{\"topic\":\"news\",\"data\":\"{n}\"}}\n{{");
         client.send(Ok(text)).await.unwrap();
         let good = hear().await;

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_asks_the_same_and_is_told_the_same_shares_an_answer() {
+    fn identical_polls_share_a_response() {
         let query = |text| {
             let limits = Limits::default();
             ReadQuery::read(ReadRoute::Poll, text, None, &limits).unwrap()

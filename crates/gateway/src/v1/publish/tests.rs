@@ -1,4 +1,4 @@
-//! Bodies that do not come, or come in pieces.
+//! Request bodies that never arrive, or arrive in pieces.
 
 use std::convert::Infallible;
 
@@ -20,7 +20,7 @@ async fn bodies_that_do_not_come_keep_no_room_from_others() {
     for n in 0..1_100 {
         let mut request = Request::post(NEWS).header("host", "edge.example");
         if n % 2 == 0 {
-            // Announced, and not sent.
+            // The body is announced but never sent.
             request = request.header("content-length", "65536");
         }
         let nothing = stream::pending::<Result<Bytes, Infallible>>();

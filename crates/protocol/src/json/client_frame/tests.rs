@@ -1,4 +1,4 @@
-//! Stories of clients' frames: the transcript of the protocol, what is refused and how.
+//! Tests of client frames: the protocol's transcript, and invalid frames.
 
 use fanfare_core::code::Outcome;
 use proptest::prelude::*;
@@ -137,7 +137,7 @@ fn bad_topics_and_cursors_have_codes_of_their_own() {
     );
     let hello = read(r#"{"type":"hello","cursor":""}"#).unwrap();
     assert!(matches!(hello, ClientFrame::Hello(hello) if hello.cursor.is_none()));
-    // Reading a topic of the system is for the grants to judge.
+    // Whether a system topic may be read is decided by the grants, not by the parser.
     assert!(read(r#"{"type":"subscribe","id":1,"topic":"$sys.a"}"#).is_ok());
 }
 
@@ -164,7 +164,7 @@ fn a_frame_above_the_limit_is_refused_by_its_id() {
         ..Limits::default()
     };
     let read = |json: &str| ClientFrame::<Cursor>::read(json.as_bytes(), &limits).unwrap_err();
-    // What is read of it ends within a character.
+    // The part that is read ends in the middle of a character.
     let long = format!(
         r#"{{"type":"publish","id":7,"topic":"a","data":"{}"#,
         "é".repeat(20)
@@ -175,7 +175,7 @@ fn a_frame_above_the_limit_is_refused_by_its_id() {
     assert_eq!(bad.refusal.outcome, Outcome::NotPlaced);
     let untyped = read(&format!(r#"{{"id":7,"data":"{}"#, "x".repeat(60)));
     assert_eq!(untyped.refusal.outcome, Outcome::NotPlaced);
-    // Nobody could tell whose it is.
+    // The frame's id cannot be determined.
     let unnamed = read(&format!(r#"{{"data":"{}"#, "x".repeat(60)));
     let code = unnamed.refusal.code;
     assert_eq!((code, unnamed.fatal), (Code::PayloadTooLarge, true));

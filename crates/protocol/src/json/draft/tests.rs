@@ -1,4 +1,4 @@
-//! Stories of drafts: what is stored, and what is refused by which name.
+//! Tests of drafts: what is stored, and which field an error names.
 
 use fanfare_core::code::Outcome;
 use proptest::prelude::*;
@@ -12,7 +12,7 @@ fn line(json: &str) -> Result<Draft, Refusal> {
     of_line(json.as_bytes(), &Limits::default())
 }
 
-/// A request with a query of its own, headers and a body.
+/// A request with a query, headers and a body.
 fn request(query: &str, headers: DraftHeaders<'_>, body: &[u8]) -> Result<Draft, Refusal> {
     let query = PublishQuery::read(query)?;
     let body = Bytes::copy_from_slice(body);

@@ -1,4 +1,4 @@
-//! Items as JSON, there and back.
+//! Round trips of items through JSON.
 
 use super::*;
 use crate::testing::{message, text_message, topic};
@@ -51,7 +51,7 @@ fn payloads_are_shown_by_their_type() {
         r#""image/png","data_base64":"aGk="}"#
     );
     assert_eq!(ends("a/b+json", b" 1.0e5 "), r#""a/b+json","data":1.0e5}"#);
-    // Not JSON in spite of its type: the frame around it stays whole.
+    // The payload is not JSON despite its type, and must not break the enclosing frame.
     assert_eq!(
         ends("application/json", b"{}}"),
         r#""application/json","data_base64":"e319"}"#
@@ -60,12 +60,13 @@ fn payloads_are_shown_by_their_type() {
         ends("application/json", b"\"\xff\""),
         r#""application/json","data_base64":"Iv8i"}"#
     );
-    // UTF-8 by chance: as that it would be another character.
+    // These bytes happen to be valid UTF-8, but would decode to a different character.
     assert_eq!(
         ends("text/plain; charset=gbk", b"\xd2\xbb"),
         r#""text/plain; charset=gbk","data_base64":"0rs="}"#
     );
-    // Stored before there was a limit; other readers could not read the frame around it.
+    // This was stored before the limit existed. Embedded, it would make the frame unreadable for
+    // other parsers.
     let deep = format!("{}{}", "[".repeat(101), "]".repeat(101));
     let json = ends("application/json", deep.as_bytes());
     assert!(json.contains("\"data_base64\":\"W1tb"), "{json}");

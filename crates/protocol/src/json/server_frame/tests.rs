@@ -1,5 +1,4 @@
-//! Stories of servers' frames: the transcript of the protocol byte for byte, and what a client
-//! makes of a newer server.
+//! Tests of server frames: the protocol's transcript byte for byte, and frames from a newer server.
 
 use fanfare_core::gap::{Gap, GapReason, Policy, TrimmedBy};
 use fanfare_core::id::Term;

@@ -11,7 +11,7 @@ use super::*;
 
 const DOCS: &str = include_str!("../../../../../../docs/identity-providers.md");
 
-/// The test's key of this name as a set has it, with some members replaced or, by `null`, removed.
+/// Returns the named test key as a JWK, with some members replaced, or removed if they are `null`.
 fn jwk(name: &str, changes: &Value) -> Value {
     let set: Value = serde_json::from_str(include_str!("../../../../testdata/jwks.json")).unwrap();
     let mut keys = set["keys"].as_array().unwrap().iter();
