@@ -88,16 +88,25 @@ export function useFold(topic, fold, start, { from = "first", onError } = {}) {
   const client = useFanfare();
   // The latest functions are used, so that new ones are no reason to subscribe again.
   const newest = useRef(fold);
-  const report = useRef({ topic, onError });
-  useInsertionEffect(() => {
-    newest.current = fold;
-    report.current = { topic, onError };
-  });
+  const errors = useRef({ onError, isReported: false, store: /** @type {unknown} */ (undefined) });
+  /** @param {import("../types/index.js").Failure} [error] */
+  const report = (error) => {
+    if (!error && !errors.current.isReported) return;
+    errors.current.isReported = Boolean(error);
+    errors.current.onError?.(error);
+  };
   const result = useMemo(() => {
     if (!topic) return { ...none, get: () => start, start: () => start };
-    // The previous topic stays subscribed for a moment, but its errors no longer concern the component.
-    return foldStore(client, topic, from, newest, start, (error) => report.current.topic === topic && report.current.onError?.(error));
+    // The previous store stays subscribed for a moment, but its errors no longer concern the component.
+    /** @type {ReturnType<typeof foldStore>} */
+    const store = foldStore(client, topic, from, newest, start, (error) => errors.current.store === store && report(error));
+    return store;
   }, [client, topic, from]);
+  useInsertionEffect(() => {
+    newest.current = fold;
+    Object.assign(errors.current, { onError, store: result });
+  });
+  useEffect(() => report(), [result]);
   return useSyncExternalStore(result.subscribe, result.get, result.start);
 }
 

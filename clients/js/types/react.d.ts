@@ -24,7 +24,7 @@ export function useTopic<T = any>(topic: string | null | undefined, options?: Fe
  * retained, the first item is a gap. With `from: "earliest"` it starts at the oldest retained message, without that gap.
  *
  * `fold` must not mutate its arguments. `onError` receives the error if the topic is refused, and `undefined` when a later token
- * is accepted, so it can be a state setter.
+ * is accepted or the topic changes, so it can be a state setter.
  */
 export function useFold<A, T = any>(
   topic: string | null | undefined,

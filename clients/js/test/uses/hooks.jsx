@@ -33,10 +33,18 @@ function Chat({ topic }) {
   </>;
 }
 
+function Total() {
+  const [topic, setTopic] = useState(null);
+  const [error, setError] = useState();
+  window.total = setTopic;
+  const count = useFold(topic, (n) => n + 1, 0, { onError: setError });
+  return <b>{error?.code ?? count}</b>;
+}
+
 function App() {
   const [page, setPage] = useState("chat.1");
   window.go = setPage;
-  return <><i>{useStatus().state}</i>{page && <Chat topic={page} />}</>;
+  return <><i>{useStatus().state}</i>{page && <Chat topic={page} />}<Total /></>;
 }
 
 Object.assign(window, { server, frames, client, renders: () => renders });

@@ -1,5 +1,5 @@
 // The React hooks in a page, in StrictMode: what they show, and how little they send.
-/* global client, go, renders, server */
+/* global client, go, renders, server, total */
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -99,5 +99,15 @@ test("a component is a member while it is mounted, and mounting again is not lea
   await page.waitForFunction(() => server.members("chat").count === 1);
   assert.equal(await frames(), "leave");
   assert.deepEqual(said.map((line) => /invalid_argument/.test(line)), [true]);
+  await context.close();
+});
+
+test("the error of a fold ends with its topic", async () => {
+  const { page, context } = await open(browser, `${site.url}/hooks.jsx`);
+  await page.waitForFunction(() => window.total);
+  await page.evaluate(() => total("no..topic"));
+  await page.locator("b", { hasText: "invalid_topic" }).waitFor();
+  await page.evaluate(() => (server.publish("votes", 1), total("votes")));
+  await page.locator("b", { hasText: /^1$/ }).waitFor();
   await context.close();
 });
