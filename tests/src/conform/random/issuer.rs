@@ -13,6 +13,8 @@ use super::names::{CHANGING, HOME, Names};
 pub(super) const SECRET: &str = "the-secret-of-the-randomized-conformance-test";
 /// A cache returns its token for this long after it has expired or was revoked.
 const STALE: Duration = Duration::from_secs(3);
+/// A revocation also covers the tokens that are issued later in the same second.
+const REVOKED_AHEAD: Duration = Duration::from_secs(1);
 
 /// How the endpoint makes tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +66,8 @@ pub(super) struct Issuer {
     mishap: Option<(Mishap, Duration)>,
     /// A token, and until when it is returned.
     cache: Option<(String, Duration)>,
+    /// When the last revocation was confirmed.
+    revoked_at: Option<Duration>,
 }
 
 impl Issuer {
@@ -76,6 +80,7 @@ impl Issuer {
             rooms,
             mishap: None,
             cache: None,
+            revoked_at: None,
         }
     }
 
@@ -99,6 +104,7 @@ impl Issuer {
     }
 
     pub(super) fn revoked(&mut self, now: Duration) {
+        self.revoked_at = Some(now);
         if let Some((_, until)) = &mut self.cache {
             *until = (*until).min(now + STALE);
         }
@@ -149,7 +155,9 @@ impl Issuer {
             token.push('\n');
         }
         if self.policy.cached {
-            self.cache = Some((token.clone(), now + self.policy.lifetime + STALE));
+            let revoked_at = self.revoked_at.filter(|at| now < *at + REVOKED_AHEAD);
+            let useless_at = revoked_at.unwrap_or(now + self.policy.lifetime);
+            self.cache = Some((token.clone(), useless_at + STALE));
         }
         Ok(token)
     }
@@ -161,4 +169,30 @@ pub(super) fn sign(user: &str, rights: &Value, lifetime: Duration) -> Result<Str
     let claims = json!({"sub": user, "iat": now.as_secs(), "exp": (now + lifetime).as_secs(), "fanfare": rights});
     let key = EncodingKey::from_secret(SECRET.as_bytes())?;
     Ok(jsonwebtoken::encode(&Header::default(), &claims, &key)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_from_the_second_of_a_revocation_does_not_stay_in_the_cache() {
+        let policy = Policy {
+            lifetime: Duration::from_secs(600),
+            on_demand: true,
+            cached: true,
+            padded: false,
+        };
+        let names = Names("ws1".to_owned());
+        let topic = names.chat(HOME).name;
+        let mut issuer = Issuer::new(names, policy, "anna".to_owned());
+        let at = Duration::from_millis;
+        issuer.revoked(at(10_000));
+        let revoked = issuer.call(&[], at(10_200)).unwrap();
+        // A new token would differ, because it would grant this topic.
+        assert_eq!(issuer.call(&[&topic], at(11_000)).unwrap(), revoked);
+        let valid = issuer.call(&[&topic], at(14_000)).unwrap();
+        assert_ne!(valid, revoked);
+        assert_eq!(issuer.call(&[], at(100_000)).unwrap(), valid);
+    }
 }
