@@ -443,7 +443,10 @@ impl State {
         self.failures = 0;
         // A token that is fetched within the second of a revocation would be one more strike.
         let awaits_spacing = self.strikes > 0 && self.running_since.is_none();
-        self.urgent |= self.calls > 0 && self.needs_call() && !awaits_spacing;
+        match self.last_refused_at.filter(|_| awaits_spacing) {
+            Some(at) => self.not_before = self.not_before.min(at.saturating_add(SPACING)),
+            None => self.urgent |= self.calls > 0 && self.needs_call(),
+        }
     }
 
     /// Starts over after tokens were refused for good. A logout and a change of user stay final.

@@ -254,3 +254,17 @@ fn without_a_client_a_missing_token_is_a_failure_and_no_sign_out() {
     story.fetch("t2");
     assert_eq!(story.token().header().unwrap(), "Bearer t2");
 }
+
+#[test]
+fn retry_ends_the_pause_after_a_strike_but_outlasts_the_second_of_a_revocation() {
+    let mut story = Story::new();
+    for _ in 0..10 {
+        while story.state.usable().is_none() {
+            story.fetch("revoked");
+        }
+        story.refuse("unauthenticated");
+    }
+    assert_eq!(story.state.call_at(), Some(story.at.now + 5 * S));
+    story.state.on_retry();
+    assert_eq!(story.fetch("new"), S);
+}
