@@ -14,7 +14,7 @@ use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::spelling::Named;
 
 use crate::reconnect::{OFFLINE_RETRY, back_off};
-use crate::server_error::{Ending, ServerError};
+use crate::server_error::{Ending, ServerError, Status};
 use crate::windows::TopicWindows;
 
 pub use failure::PublishError;
@@ -66,6 +66,9 @@ struct Row {
     was_sent: bool,
     /// An attempt may have published the draft.
     unknown: bool,
+    /// Only batches that were too large for a proxy may have published the draft. If the draft is
+    /// too large even alone, none of them has.
+    unknown_if_it_fits: bool,
     /// A fixed token was refused once. The draft gets one retry, since that node may have been
     /// behind.
     renewed: bool,
@@ -90,6 +93,10 @@ pub(crate) struct Due {
 }
 
 impl Row {
+    fn mark_unknown(&mut self) {
+        (self.unknown, self.unknown_if_it_fits) = (true, false);
+    }
+
     /// Returns the outcome to report if there is no further attempt.
     fn give_up(self) -> Report {
         let why = match &self.last {
@@ -201,6 +208,7 @@ impl Outbox {
             first_sent: None,
             was_sent: false,
             unknown: false,
+            unknown_if_it_fits: false,
             renewed: false,
             held: false,
             cancelled: None,
@@ -290,7 +298,7 @@ impl Outbox {
                 true
             }
             Ending::Cut(_) => {
-                row.unknown = true;
+                row.mark_unknown();
                 row.draft.key.is_some()
             }
             Ending::Told(error) => {
@@ -298,7 +306,11 @@ impl Outbox {
                 limited = error.problem.code == Named::Known(Code::RateLimited);
                 let expired = error.problem.code == Named::Known(Code::IdempotencyExpired);
                 let unknown = error.problem.publish_outcome() == Outcome::Unknown;
-                row.unknown |= expired || unknown;
+                if expired || unknown {
+                    row.mark_unknown();
+                } else if row.unknown_if_it_fits && error.status == Status::Http(413) {
+                    row.unknown = false;
+                }
                 // The draft is not stored anywhere, so its key is still unused. An age given by the
                 // application keeps counting.
                 if !row.unknown && row.age_ms == 0 {
@@ -351,7 +363,7 @@ impl Outbox {
         let mut reports = Vec::new();
         for (id, mut row) in std::mem::take(&mut self.in_flight) {
             self.windows.on_back(&row.draft.topic);
-            row.unknown = true;
+            row.mark_unknown();
             row.last = Some(Ending::Cut(why.to_owned()));
             row.tries = row.tries.saturating_add(1);
             row.at = now;

@@ -26,7 +26,7 @@ impl Payload {
         })
     }
 
-    /// Serializes a value as JSON.
+    /// Serializes a value as JSON. As in `serde_json`, NaN and infinite numbers become `null`.
     pub fn json(value: &impl Serialize) -> Result<Self, Error> {
         let json = serde_json::to_vec(value).map_err(|why| Error::invalid("data", &why))?;
         Ok(Self::known(ContentType::JSON, json))

@@ -18,7 +18,7 @@ use crate::machine::Machine;
 use crate::outbox::{GRACE, PublishTimeouts, Sent};
 use crate::server_error::{Ending, ServerError, Status};
 
-pub(crate) use batch::{BatchLimit, Upload};
+pub(crate) use batch::{BatchLimit, Upload, may_be_stored};
 
 /// The result of one request.
 pub(crate) enum Uploaded {
@@ -178,7 +178,7 @@ async fn exchange(
 }
 
 /// Marks a proxy's "too large" as final and not published, since the proxy has not forwarded the
-/// request.
+/// whole message.
 fn too_large_for_proxy(mut error: ServerError) -> ServerError {
     if matches!(error.status, Status::Http(413 | 414 | 431)) && error.problem.outcome.is_none() {
         if error.status == Status::Http(413) {

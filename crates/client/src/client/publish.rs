@@ -235,6 +235,8 @@ impl Publish {
     }
 
     /// Sets whether to wait until the message is committed, or only until a node has received it.
+    /// With [`Ack::None`], a message may be lost, and one that is retried may be stored after later
+    /// ones.
     pub fn ack(mut self, ack: Ack) -> Self {
         self.ack = ack;
         self

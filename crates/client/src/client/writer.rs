@@ -44,8 +44,8 @@ pub struct Writer {
     series: Series,
     /// The failure of a message that was never queued, or the error for writing after the end.
     failure: Option<Error>,
-    /// The last message may be refused because of `expect` or malformed JSON, so the next one must
-    /// wait for its ack.
+    /// The last message may be refused because of `expect`, its key or malformed JSON, so the next
+    /// one must wait for its ack.
     is_conditional: bool,
 }
 
@@ -85,7 +85,7 @@ impl Writer {
             let draft = message.draft()?;
             let Content { payload, meta } = &draft.content;
             let is_malformed = meta.content_type.is_json() && !is_json(payload);
-            self.is_conditional = draft.expect.is_some() || is_malformed;
+            self.is_conditional = draft.expect.is_some() || draft.key.is_some() || is_malformed;
             let now = self.client.0.settings.machine.clock.now();
             self.client.submit_when_room(draft, &self.series, now).await
         };
@@ -125,7 +125,7 @@ impl<'a, T> Write<'a, T> {
         self
     }
 
-    /// See [`Publish::key`].
+    /// See [`Publish::key`]. The next message waits for the ack of this one.
     pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
         self.message = self.message.key(key);
         self

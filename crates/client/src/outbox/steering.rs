@@ -6,13 +6,15 @@ use std::time::Duration;
 use fanfare_core::code::Outcome;
 
 use super::{Outbox, Report, Row};
-use crate::server_error::{Ending, ServerError};
+use crate::server_error::{Ending, ServerError, Status};
 
 impl Outbox {
     fn take_back(&mut self, id: u64, error: Box<ServerError>) -> Option<Row> {
         let mut row = self.in_flight.remove(&id)?;
         self.windows.on_back(&row.draft.topic);
-        row.unknown |= error.problem.publish_outcome() == Outcome::Unknown;
+        if error.problem.publish_outcome() == Outcome::Unknown {
+            row.mark_unknown();
+        }
         row.last = Some(Ending::Told(error));
         Some(row)
     }
@@ -49,8 +51,19 @@ impl Outbox {
         None
     }
 
-    /// Puts back a draft whose request was not processed, so that it is due again at once. Returns
-    /// a report if it was cancelled in the meantime.
+    /// Records that a proxy may have forwarded a draft before it rejected the draft's batch.
+    pub(crate) fn on_maybe_forwarded(&mut self, id: u64, error: &ServerError) {
+        let Some(row) = self.in_flight.get_mut(&id) else {
+            return;
+        };
+        let had_no_other_cause = !row.unknown || row.unknown_if_it_fits;
+        row.unknown_if_it_fits = had_no_other_cause && error.status == Status::Http(413);
+        row.unknown = true;
+        row.last = Some(error.clone().into());
+    }
+
+    /// Puts back a draft whose batch was rejected, so that it is due again at once. Returns a
+    /// report if it was cancelled in the meantime. Only drafts with keys are sent in batches.
     pub(crate) fn put_back(&mut self, id: u64, now: Duration) -> Option<Report> {
         let mut row = self.in_flight.remove(&id)?;
         self.windows.on_back(&row.draft.topic);
@@ -61,6 +74,8 @@ impl Outbox {
         if !row.unknown && row.age_ms == 0 {
             row.first_sent = None;
         }
+        // The draft itself has not failed, so it is only waiting for its turn again.
+        row.was_sent &= row.unknown || row.tries > 0;
         row.at = now;
         self.waiting.insert(id, row);
         None

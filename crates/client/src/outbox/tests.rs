@@ -288,3 +288,21 @@ fn an_oversized_draft_is_refused_before_it_is_sent() {
     assert_eq!(told.problem.code.known(), Some(Code::PayloadTooLarge));
     assert!(told.problem.detail.contains("64 KiB"), "{told}");
 }
+
+#[test]
+fn the_drafts_of_a_rejected_batch_do_not_time_out_while_the_queue_moves() {
+    let mut outbox = outbox();
+    for topic in ["a", "b", "c"] {
+        outbox.push(draft(topic, Some("k")), S);
+    }
+    for id in ids(&mut outbox, S) {
+        assert_eq!(outbox.put_back(id, S), None);
+    }
+    for now in [20 * S, 40 * S, 60 * S] {
+        assert_eq!(outbox.expire(now), []);
+        let due = outbox.next_due(now).unwrap();
+        outbox.on_sent(due.id, Ok(acked(due.draft.topic.as_str(), 1)), now, 0);
+        outbox.on_turn(now);
+    }
+    assert!(outbox.is_empty());
+}

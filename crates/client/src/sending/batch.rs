@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use fanfare_core::code::Code;
-use fanfare_core::message::Draft;
+use fanfare_core::code::{Code, Outcome};
+use fanfare_core::message::{Ack, Draft};
 use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::json::draft::put_line;
 use fanfare_protocol::json::problem::Problem;
@@ -97,10 +97,15 @@ impl Upload {
     }
 }
 
-/// Returns whether a node treats the draft as a line of a batch just as it does alone.
+/// Returns whether the draft has the same guarantees in a batch as it has alone.
 fn is_batchable(draft: &Draft) -> bool {
     // A node replaces this type only in a single request, so a retry in a batch would not match.
     const FORM: &str = "application/x-www-form-urlencoded";
+    // A node does not keep a line with `ack=none` in order with a refused one, and a draft without a
+    // key could not be sent again after its batch has failed as a whole.
+    if draft.ack == Ack::None || draft.key.is_none() {
+        return false;
+    }
     let content = &draft.content;
     let essence = content.meta.content_type.essence();
     content.payload.len() <= Limits::default().payload && !essence.eq_ignore_ascii_case(FORM)
@@ -115,6 +120,13 @@ fn line_length(draft: &Draft) -> usize {
 /// pass.
 pub(super) fn is_rejection(error: &ServerError) -> bool {
     (error.may_be_transport_block() && !error.is(Code::Forbidden)) || error.is_url_too_long()
+}
+
+/// Returns whether lines of a rejected batch may be stored. A proxy may forward a body until it
+/// finds a fault in it, and a node publishes each line as it arrives.
+pub(crate) fn may_be_stored(error: &ServerError) -> bool {
+    let is_about_head = matches!(error.status, Status::Http(404 | 405 | 414 | 431));
+    !is_about_head && error.problem.publish_outcome() == Outcome::Unknown
 }
 
 /// Returns the result of each draft. The outcome of a draft without a valid line is unknown.

@@ -126,3 +126,21 @@ async fn the_413_of_a_proxy_is_final_and_not_placed() {
         ("payload_too_large", Outcome::NotPlaced)
     );
 }
+
+#[tokio::test]
+async fn a_writer_sends_nothing_behind_a_message_whose_key_is_refused() {
+    let mismatch = r#"{"code":"idempotency_mismatch","outcome":"not_placed","advice":"give_up"}"#;
+    let edge = FakeEdge::requests(|_, request| {
+        request.respond(|text| match text {
+            "keyed" => Err(mismatch.to_owned()),
+            _ => Ok(ack_json("news", 45)),
+        })
+    })
+    .await;
+    let mut writer = over_http(real_time(), &edge).stream("news");
+    writer.write("first").await.unwrap();
+    writer.write("keyed").key("used").await.unwrap();
+    let failure = writer.write("later").await.unwrap_err();
+    assert_eq!(failure.code(), "idempotency_mismatch");
+    assert!(!was_sent(&edge, "later"));
+}

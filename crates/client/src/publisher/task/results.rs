@@ -8,7 +8,7 @@ use super::{PublishTask, Waiter};
 use crate::credential::Cause;
 use crate::line::Line;
 use crate::outbox::{PublishError, Report, Sent, earlier_failed};
-use crate::sending::Uploaded;
+use crate::sending::{Uploaded, may_be_stored};
 use crate::server_error::Ending;
 
 /// What a response means for the connection that it came on.
@@ -46,6 +46,9 @@ impl PublishTask {
             Uploaded::Rejected { ids, bytes, error } => {
                 self.batch_limit.on_rejected(bytes, &error);
                 for id in ids {
+                    if may_be_stored(&error) {
+                        self.outbox.on_maybe_forwarded(id, &error);
+                    }
                     let report = self.outbox.put_back(id, now);
                     self.report(report.map(|report| (id, report)), false);
                 }

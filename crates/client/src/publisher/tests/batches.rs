@@ -2,6 +2,7 @@
 
 use std::sync::atomic::AtomicBool;
 
+use fanfare_core::message::Ack;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
@@ -19,8 +20,19 @@ impl crate::Tokens for Withheld {
 
 /// Queues the texts for one topic, lets the publisher send them, and returns their outcomes.
 async fn publish_all(edge: &FakeEdge, texts: &[String]) -> Vec<Result<Acked, PublishError>> {
+    publish_with(edge, texts, Ack::Committed, true).await
+}
+
+/// Like `publish_all`, with this kind of ack, and with or without keys.
+async fn publish_with(
+    edge: &FakeEdge,
+    texts: &[String],
+    ack: Ack,
+    keys: bool,
+) -> Vec<Result<Acked, PublishError>> {
     let options = PublishOptions {
         via: Via::Http,
+        keys,
         ..PublishOptions::default()
     };
     let (mut machine, release) = (real_time(), CancellationToken::new());
@@ -30,6 +42,7 @@ async fn publish_all(edge: &FakeEdge, texts: &[String]) -> Vec<Result<Acked, Pub
     for text in texts {
         let mut draft = draft("news", None);
         draft.content.payload = Bytes::from(text.clone());
+        draft.ack = ack;
         pending.push(publisher.submit(draft).await.unwrap());
     }
     release.cancel();
@@ -144,4 +157,57 @@ async fn a_refused_line_is_reported_as_it_would_be_alone() {
     assert!(error.is(Code::ExpectationFailed));
     assert_eq!(error.status, crate::Status::Http(412));
     assert!(outcomes.iter().all(Result::is_ok));
+}
+
+#[tokio::test]
+async fn a_refused_message_with_ack_none_is_not_overtaken() {
+    let limited = r#"{"code":"rate_limited","outcome":"not_placed","advice":"retry_later"}"#;
+    let stored = Arc::new(parking_lot::Mutex::new(Vec::new()));
+    let (kept, was_refused) = (stored.clone(), AtomicBool::new(false));
+    // Like a node, this one does not hold back the lines behind a refused one with `ack=none`.
+    let edge = FakeEdge::requests(move |_, request| {
+        request.respond(|text| {
+            if text == "07" && !was_refused.swap(true, Ordering::SeqCst) {
+                return Err(limited.to_owned());
+            }
+            kept.lock().push(text.to_owned());
+            Ok(ack_json("news", 45))
+        })
+    })
+    .await;
+    let sent = texts(20, 2);
+    let outcomes = publish_with(&edge, &sent, Ack::None, true).await;
+    assert!(outcomes.iter().all(Result::is_ok));
+    assert_eq!(*stored.lock(), sent);
+}
+
+#[tokio::test]
+async fn lines_that_a_proxy_may_have_forwarded_are_never_reported_as_not_placed() {
+    let refusal = r#"{"code":"invalid_argument","outcome":"not_placed","advice":"give_up"}"#;
+    for (status, may_be_stored) in [(413, true), (400, true), (404, false), (431, false)] {
+        let was_rejected = AtomicBool::new(false);
+        let edge = FakeEdge::requests(move |_, request| {
+            if request.is_batch() && !was_rejected.swap(true, Ordering::SeqCst) {
+                return answer(status, "<h1>Rejected</h1>");
+            }
+            request.respond(|_| Err(refusal.to_owned()))
+        })
+        .await;
+        let outcomes = publish_all(&edge, &texts(20, 2)).await;
+        let is_unknown = matches!(outcomes[10], Err(PublishError::Unknown(_)));
+        assert_eq!(is_unknown, may_be_stored, "{status}: {:?}", outcomes[10]);
+    }
+}
+
+#[tokio::test]
+async fn a_message_without_a_key_reaches_a_proxy_with_a_size_limit_only_once() {
+    let edge = FakeEdge::requests(|_, request| match request.body.len() <= 500 {
+        true => request.ack_all(),
+        false => answer(413, "<h1>Too large</h1>"),
+    })
+    .await;
+    let sent = texts(20, 100);
+    let outcomes = publish_with(&edge, &sent, Ack::Committed, false).await;
+    assert!(outcomes.iter().all(Result::is_ok));
+    assert_eq!(received(&edge, |_| true), sent);
 }
