@@ -100,10 +100,10 @@ impl Gateway {
         self.0.edge.get()
     }
 
-    /// Returns the edge. Only code behind the readiness layer may call this.
+    /// Returns the edge. Only code behind the readiness check may call this.
     fn edge(&self) -> &Edge {
         self.started()
-            .expect("the readiness layer has let the request pass")
+            .expect("the readiness check has let the request pass")
     }
 
     /// Returns the current limits on what clients may send.

@@ -20,7 +20,7 @@ pub(crate) struct Route {
     pub(crate) streaming: bool,
     /// True if requests count against `edge.per_ip.requests`.
     pub(crate) rate_limited: bool,
-    /// Renders the refusals of the handler, the rate limit and the readiness layer.
+    /// Renders the refusals of the handler, the rate limit and the readiness check.
     pub(crate) render_error: fn(&FailedRequest<'_>, Refusal) -> Response,
     /// Responds while the node is starting, in place of the usual refusal.
     pub(crate) while_starting: Option<Responder>,

@@ -448,11 +448,11 @@ pub(crate) fn decode(text: &str) -> Option<String> {
     if !escapes.all(|rest| rest.get(..2).is_some_and(is_hex)) {
         return None;
     }
-    let text = text.replace('+', " ");
-    match percent_decode_str(&text).decode_utf8().ok()? {
-        Cow::Owned(decoded) => Some(decoded),
-        Cow::Borrowed(_) => Some(text),
-    }
+    let text = match text.contains('+') {
+        true => Cow::Owned(text.replace('+', " ")),
+        false => Cow::Borrowed(text),
+    };
+    Some(percent_decode_str(&text).decode_utf8().ok()?.into_owned())
 }
 
 /// Appends `text` with everything but letters, digits, `-`, `.`, `_` and `~` percent-encoded.

@@ -1,7 +1,7 @@
 //! A run of messages with its encodings. Each format is encoded once, when the first session needs
 //! it, and is then shared by all sessions.
 
-use std::any::Any;
+use std::any::{Any, TypeId};
 use std::sync::{Arc, OnceLock};
 
 use fanfare_core::link::Run;
@@ -36,7 +36,9 @@ type NextSlot = OnceLock<Box<Slot<dyn Any + Send + Sync>>>;
 #[derive(Debug)]
 struct Slot<T: ?Sized> {
     next: NextSlot,
-    /// An encoder and its output.
+    /// The type of the encoder, so that other types are skipped without a virtual call.
+    encoder_type: TypeId,
+    /// An encoder and a `OnceLock` of its output, so that formats do not wait for each other.
     entry: T,
 }
 
@@ -67,13 +69,18 @@ impl EdgeRun {
             let slot = next.get_or_init(|| {
                 Box::new(Slot {
                     next: OnceLock::new(),
-                    entry: (encoder, encoder.encode(&self.topic, &self.run)),
+                    encoder_type: TypeId::of::<E>(),
+                    entry: (encoder, OnceLock::<E::Output>::new()),
                 })
             });
-            match slot.entry.downcast_ref::<(E, E::Output)>() {
-                Some((cached, output)) if *cached == encoder => return output,
-                Some(_) | None => next = &slot.next,
+            if slot.encoder_type == TypeId::of::<E>()
+                && let Some((cached, output)) =
+                    slot.entry.downcast_ref::<(E, OnceLock<E::Output>)>()
+                && *cached == encoder
+            {
+                return output.get_or_init(|| encoder.encode(&self.topic, &self.run));
             }
+            next = &slot.next;
         }
     }
 }

@@ -40,7 +40,11 @@ pub struct SubscribeRequest {
 pub enum Mode {
     /// The client only receives, and is a member of the topics in `joins` while it is connected.
     /// Subscribing fails unless every topic and join is accepted.
-    Stream { joins: Vec<Join> },
+    Stream {
+        /// The joins, or why they are invalid. That error is reported only after the session has
+        /// been admitted and its topics have been authorized.
+        joins: Result<Vec<Join>, Refusal>,
+    },
     /// The client sends commands. Subscribing always succeeds, and a refused topic then ends the
     /// session with an event. Without topics, the first command must be a hello.
     Interactive(Admission),
@@ -94,6 +98,7 @@ pub(crate) async fn subscribe<W: Wire>(
                     state.access.authorize(principal, Act::Subscribe, topic)?;
                 }
             }
+            let joins = joins?;
             Memberships::check(state, principal, &joins, None)?;
             // Attaching may wait for a leader, but a reconnecting member must rejoin within its
             // grace period. So the joins come first.

@@ -30,7 +30,9 @@ impl Subscriber {
         };
         let request = SubscribeRequest {
             transport: "test",
-            mode: Mode::Stream { joins: Vec::new() },
+            mode: Mode::Stream {
+                joins: Ok(Vec::new()),
+            },
             topics: vec![start],
             cursor: None,
             precedence: Precedence::Cursor,

@@ -42,7 +42,7 @@ impl Subscriber for GrpcApi {
     ) -> Reply<mpsc::Receiver<public::Event>> {
         self.reply(|api| async move {
             let principal = api.authenticate(&caller).await?;
-            let (request, wire) = (translate(request)?, GrpcWire::default());
+            let (request, wire) = (translate(request), GrpcWire::default());
             let session = api.edge.subscribe(principal, request, wire).await?;
             let (events, receiver) = mpsc::channel(CHANNEL_CAPACITY);
             let tracker = api.edge.deps().tracker.apart();
@@ -52,15 +52,14 @@ impl Subscriber for GrpcApi {
     }
 }
 
-fn translate(request: public::SubscribeRequest) -> Result<SubscribeRequest, Refusal> {
+fn translate(request: public::SubscribeRequest) -> SubscribeRequest {
     let start = |start: Start| TopicStart {
         topic: start.topic,
         from: start.since,
         min_position: start.min_position,
     };
-    let joins = request.joins.into_iter().map(parse_join);
-    let joins = joins.collect::<Result<_, _>>()?;
-    Ok(SubscribeRequest {
+    let joins = request.joins.into_iter().map(parse_join).collect();
+    SubscribeRequest {
         transport: "grpc",
         mode: Mode::Stream { joins },
         topics: request.topics.into_iter().map(start).collect(),
@@ -69,7 +68,7 @@ fn translate(request: public::SubscribeRequest) -> Result<SubscribeRequest, Refu
         cursors: request.cursors,
         heartbeat: request.heartbeat.unwrap_or(DEFAULT_HEARTBEAT),
         name: request.client,
-    })
+    }
 }
 
 fn parse_join(join: Join<String>) -> Result<Join, Refusal> {

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
-use axum::middleware::Next;
+use axum::extract::Request;
 use axum::response::Response;
 use fanfare_core::code::Code;
 use http::StatusCode;
@@ -22,18 +21,15 @@ pub(crate) struct RequestContext {
     pub(crate) origin: Origin,
 }
 
-pub(super) async fn layer(
-    State(gateway): State<Gateway>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let origin = Origin::of(&request, &gateway.config().origins);
-    let context = Arc::new(RequestContext::new(gateway, origin));
-    request.extensions_mut().insert(context.clone());
-    context.finish(next.run(request).await)
-}
-
 impl RequestContext {
+    /// Creates the context of a request, and adds it to the request's extensions.
+    pub(super) fn attach(gateway: Gateway, request: &mut Request) -> Arc<Self> {
+        let origin = Origin::of(request, &gateway.config().origins);
+        let context = Arc::new(Self::new(gateway, origin));
+        request.extensions_mut().insert(context.clone());
+        context
+    }
+
     /// Counts a request and assigns its id.
     pub(crate) fn new(gateway: Gateway, origin: Origin) -> Self {
         if let Some(edge) = gateway.started() {

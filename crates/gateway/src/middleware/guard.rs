@@ -1,6 +1,6 @@
 //! Decides whether a request may reach its handler.
 //!
-//! A check that depends only on the bytes of the request belongs in [`layer`]. A check whose result
+//! A check that depends only on the bytes of the request belongs in [`run`]. A check whose result
 //! can change between two identical requests belongs in [`admit`], which the poll shortcuts call
 //! too.
 
@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::extract::{ConnectInfo, Request, State};
+use axum::extract::{ConnectInfo, Request};
 use axum::middleware::Next;
 use axum::response::Response;
 use fanfare_core::code::Code;
@@ -49,14 +49,15 @@ pub(crate) fn admit(edge: &Edge, requester: Requester<'_>) -> Result<(), Refusal
     edge.limiter().admit(edge.deps().clock.now(), client)
 }
 
-pub(super) async fn layer(
-    State(route): State<Arc<Route>>,
-    Extension(context): Extension<Arc<RequestContext>>,
+/// Runs the handler if the request passes every check, and renders its errors.
+pub(super) async fn run(
+    context: &RequestContext,
+    route: &Route,
     mut request: Request,
     next: Next,
 ) -> Response {
-    let checked = check_source(&context, &route, &request);
-    if let Some(response) = checked.or_else(|| check_use(&context, &route, &request)) {
+    let checked = check_source(context, route, &request);
+    if let Some(response) = checked.or_else(|| check_use(context, route, &request)) {
         return response;
     }
     let uri = request.uri().clone();
@@ -102,19 +103,12 @@ pub(super) async fn not_found(
 }
 
 /// Guards pages that have their own routing, and no rate limit.
-pub(super) async fn page_layer(
-    Extension(context): Extension<Arc<RequestContext>>,
-    request: Request,
-    next: Next,
-) -> Response {
+pub(super) fn check_page(context: &RequestContext, request: &Request) -> Option<Response> {
     let allow = match request.uri().path() {
         "/" => Route::get().allow,
         _ => "GET, HEAD, POST, OPTIONS",
     };
-    match check_host_and_preflight(&context, allow, &request) {
-        Some(response) => response,
-        None => next.run(request).await,
-    }
+    check_host_and_preflight(context, allow, request)
 }
 
 /// Responds to a wrong host or a preflight. Unlike the other checks, this needs no edge.

@@ -1,11 +1,7 @@
 //! Responds with `not_ready` while the node is starting, in the format that makes each route's
 //! clients retry.
 
-use std::sync::Arc;
-
-use axum::Extension;
-use axum::extract::{Request, State};
-use axum::middleware::Next;
+use axum::extract::Request;
 use axum::response::Response;
 use http::header;
 
@@ -13,27 +9,27 @@ use super::context::RequestContext;
 use super::guard::check_host_and_preflight;
 use crate::route::{FailedRequest, Route};
 
-pub(super) async fn layer(
-    State(route): State<Arc<Route>>,
-    Extension(context): Extension<Arc<RequestContext>>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let RequestContext { gateway, id, .. } = &*context;
+/// Returns the response for a node that is starting, or `None` once it has started.
+pub(super) fn check(
+    context: &RequestContext,
+    route: &Route,
+    request: &Request,
+) -> Option<Response> {
+    let RequestContext { gateway, id, .. } = context;
     if gateway.started().is_some() {
-        return next.run(request).await;
+        return None;
     }
     if let Some(respond) = &route.while_starting {
-        return respond(gateway, id, &request);
+        return Some(respond(gateway, id, request));
     }
-    check_host_and_preflight(&context, route.allow, &request).unwrap_or_else(|| {
+    check_host_and_preflight(context, route.allow, request).or_else(|| {
         let failed = FailedRequest {
             gateway,
             id,
             uri: request.uri(),
             accept: request.headers().get(header::ACCEPT),
         };
-        (route.render_error)(&failed, (gateway.deps().starting)())
+        Some((route.render_error)(&failed, (gateway.deps().starting)()))
     })
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fanfare_core::gap::{Answer, Since};
 use fanfare_core::position::Position;
+use fanfare_core::presence::Join;
 use fanfare_core::rule::{RuleLayer, RuleTable};
 use fanfare_rpc::items;
 use fanfare_rpc::public::{
@@ -11,6 +12,7 @@ use fanfare_rpc::public::{
 };
 use tokio::sync::mpsc;
 
+use super::signed_in::SignedIn;
 use crate::testing::Fixture;
 use fanfare_edge::config::EdgeConfig;
 
@@ -209,4 +211,30 @@ async fn what_may_not_be_read_is_refused_before_anything_is_attached() {
     assert_eq!(refused.unwrap_err().code.as_str(), "invalid_topic");
     assert_eq!(fixture.cluster.asked().len(), 0);
     fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_forbidden_topic_is_reported_before_invalid_join_data() {
+    let user = SignedIn::open(EdgeConfig::default()).await;
+    for (topic, code) in [("secrets", "forbidden"), ("news", "invalid_argument")] {
+        let caller = Caller {
+            authorization: Some(user.bearer.clone()),
+            ..Caller::default()
+        };
+        let join = Join {
+            topic: topic.parse().unwrap(),
+            data: Some("{bad".to_owned()),
+            member: None,
+            guest: false,
+            data_age_ms: 0,
+        };
+        let request = SubscribeRequest {
+            topics: vec![start(topic, None)],
+            joins: vec![join],
+            ..SubscribeRequest::default()
+        };
+        let refused = user.fixture.grpc.subscribe(caller, request).await;
+        assert_eq!(refused.unwrap_err().code.as_str(), code);
+    }
+    user.fixture.close().await;
 }

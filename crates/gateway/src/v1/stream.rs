@@ -66,7 +66,7 @@ pub(super) async fn subscribe(
         "sse"
     };
     let joins = take(&mut query.joins.joins);
-    let request = read::subscribe_request(transport, Mode::Stream { joins }, query);
+    let request = read::subscribe_request(transport, Mode::Stream { joins: Ok(joins) }, query);
     let session = call.edge().subscribe(principal, request, wire).await?;
     let Some(takeover) = takeover else {
         return Ok(Body::new(SessionBody(session)));
