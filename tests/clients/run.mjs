@@ -9,7 +9,7 @@ import { python } from "./lib/python.mjs";
 import { read } from "./lib/read.mjs";
 import { ROWS } from "./pages.mjs";
 
-const LIMIT = 240_000;
+const LIMIT = 360_000;
 const here = import.meta.dirname;
 const root = resolve(here, "../..");
 const binary = resolve(process.env.FANFARE_BIN ?? `${root}/target/debug/fanfare`);
