@@ -21,7 +21,7 @@ pub(crate) struct Route {
     /// True if requests count against `edge.per_ip.requests`.
     pub(crate) rate_limited: bool,
     /// Renders the refusals of the handler, the rate limit and the readiness check.
-    pub(crate) render_error: fn(&FailedRequest<'_>, Refusal) -> Response,
+    pub(crate) render_error: fn(&FailedRequest<'_>, &Refusal) -> Response,
     /// Responds while the node is starting, in place of the usual refusal.
     pub(crate) while_starting: Option<Responder>,
 }
@@ -51,7 +51,7 @@ impl Route {
             public: false,
             streaming: false,
             rate_limited: true,
-            render_error: |request, refusal| problem(&refusal, request.id),
+            render_error: |request, refusal| problem(refusal, request.id),
             while_starting: None,
         }
     }

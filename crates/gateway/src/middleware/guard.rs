@@ -69,7 +69,7 @@ pub(super) async fn run(
             uri: &uri,
             accept: accept.as_ref(),
         };
-        (route.render_error)(&failed, refusal)
+        (route.render_error)(&failed, &refusal)
     };
     let edge = context.gateway.edge();
     let client = client_of(edge, &request);

@@ -29,7 +29,7 @@ pub(super) fn check(
             uri: request.uri(),
             accept: request.headers().get(header::ACCEPT),
         };
-        Some((route.render_error)(&failed, (gateway.deps().starting)()))
+        Some((route.render_error)(&failed, &(gateway.deps().starting)()))
     })
 }
 

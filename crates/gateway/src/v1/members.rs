@@ -56,10 +56,10 @@ async fn list(call: Call) -> Result<Response, Rejection> {
     Ok((headers, body).into_response())
 }
 
-fn render_error(request: &FailedRequest<'_>, refusal: Refusal) -> Response {
+fn render_error(request: &FailedRequest<'_>, refusal: &Refusal) -> Response {
     let query = MembersQuery::read(request.query(), request.accept()).ok();
     if !htmx::wants_html(request, query.as_ref().map(|query| query.format)) {
-        return problem(&refusal, request.id);
+        return problem(refusal, request.id);
     }
     let poller = query.and_then(|query| {
         Some(Poller {
@@ -69,5 +69,5 @@ fn render_error(request: &FailedRequest<'_>, refusal: Refusal) -> Response {
             repeats: true,
         })
     });
-    htmx::error(poller, htmx::follows(request), &refusal)
+    htmx::error(poller, htmx::follows(request), refusal)
 }

@@ -93,14 +93,14 @@ fn date_member_data(edge: &Edge, query: &mut ReadQuery) {
     }
 }
 
-fn render_error(request: &FailedRequest<'_>, refusal: Refusal) -> Response {
+fn render_error(request: &FailedRequest<'_>, refusal: &Refusal) -> Response {
     let limits = request.gateway.limits();
     let query = ReadQuery::read(ReadRoute::Poll, request.query(), request.accept(), &limits).ok();
     if !htmx::wants_html(request, query.as_ref().map(|query| query.format)) {
-        return problem(&refusal, request.id);
+        return problem(refusal, request.id);
     }
     let poller = query.and_then(|query| poller(&request.id.base, &query));
-    htmx::error(poller, htmx::follows(request), &refusal)
+    htmx::error(poller, htmx::follows(request), refusal)
 }
 
 /// Returns the element that repeats this poll, if the query has `follow`.

@@ -31,7 +31,7 @@ pub(super) fn router(gateway: &Gateway) -> Router {
 /// Returns the policy of the routes that publish. Their errors always state an outcome.
 pub(super) fn route() -> Route {
     Route {
-        render_error: |request, refusal| problem(&with_outcome(refusal), request.id),
+        render_error: |request, refusal| problem(&with_outcome(refusal.clone()), request.id),
         ..Route::post()
     }
 }

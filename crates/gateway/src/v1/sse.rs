@@ -41,14 +41,14 @@ async fn subscribe(call: Call) -> Result<Response, Rejection> {
 
 /// An `EventSource` never reconnects after a status other than 200. A temporary error is therefore
 /// sent as a stream that contains only `disconnect`.
-fn render_error(request: &FailedRequest<'_>, refusal: Refusal) -> Response {
+fn render_error(request: &FailedRequest<'_>, refusal: &Refusal) -> Response {
     if !refusal.is_retryable() {
-        return problem(&refusal, request.id);
+        return problem(refusal, request.id);
     }
     let jitter = request.gateway.deps().rng.below(1_000);
     let delay = refusal.retry_after_ms.unwrap_or(1_000) + jitter;
     let code = refusal.code;
-    let why = refusal.retry_after(delay);
+    let why = refusal.clone().retry_after(delay);
     let body = encode::event(Event::Disconnect { why, cursor: None }, Carrier::Sse);
     let mut response = stream::response(body.into(), sse::CONTENT_TYPE);
     response.extensions_mut().insert(code);

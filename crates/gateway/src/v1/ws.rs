@@ -123,8 +123,8 @@ async fn open_upgraded(accepted: Accepted, upgrade: OnUpgrade) -> Option<Box<Con
 
 /// Returns the response to a refused handshake, which states the supported version (RFC 6455,
 /// 4.2.2).
-fn render_error(request: &FailedRequest<'_>, refusal: Refusal) -> Response {
-    let mut response = problem(&refusal, request.id);
+fn render_error(request: &FailedRequest<'_>, refusal: &Refusal) -> Response {
+    let mut response = problem(refusal, request.id);
     let version = HeaderValue::from_static(VERSION);
     response
         .headers_mut()

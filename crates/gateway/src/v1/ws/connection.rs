@@ -275,7 +275,7 @@ impl Connection {
                 };
                 let command = frame.map(decode::command);
                 let command = command.map_err(|bad| decode::bad_command(*bad));
-                self.count_frame(id).and(command)
+                self.count_frame(id).map_or(command, Err)
             }
             Some(Ok(Message::Text(_))) => Err(decode::bad_command(BadFrame::binary())),
             Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => return true,
@@ -297,14 +297,14 @@ impl Connection {
         self.session.submit(command, permit)
     }
 
-    /// Counts a frame against the rate limit. `id` is the frame's own optional id, or `None` for a
-    /// publish, which is not counted.
-    fn count_frame(&mut self, id: Option<Option<u64>>) -> Result<(), BadCommand> {
+    /// Counts a frame against the rate limit, and returns the error if it exceeds it. `id` is the
+    /// frame's own optional id, or `None` for a publish, which is not counted.
+    fn count_frame(&mut self, id: Option<Option<u64>>) -> Option<BadCommand> {
         let shared = self.socket.get_mut();
         let now = shared.clock.now();
         match shared.pace.count(now, u32::from(id.is_some())) {
-            PaceVerdict::Fine => Ok(()),
-            verdict @ (PaceVerdict::Refused { .. } | PaceVerdict::Over) => Err(BadCommand {
+            PaceVerdict::Fine => None,
+            verdict @ (PaceVerdict::Refused { .. } | PaceVerdict::Over) => Some(BadCommand {
                 id: id.flatten(),
                 refusal: too_many(),
                 fatal: verdict == PaceVerdict::Over,
