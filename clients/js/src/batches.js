@@ -52,6 +52,8 @@ export function newBatches({ url, fetch: fetchFn, onFrame, onEnd }, token, signa
       if (why.status === 413 && lines.length > 1) {
         maxBytes = body.size / 2;
         queue.unshift(...lines);
+        // A node publishes lines as they arrive, and a proxy may have passed on those below its limit.
+        for (const { id } of lines) onFrame({ type: "forwarded", id });
         return;
       }
       // A proxy that responds with a client error has not forwarded the request.

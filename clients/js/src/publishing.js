@@ -11,15 +11,17 @@ import { randomInt, clock } from "./wake.js";
  * @typedef {import("../types/index.js").Draft} Draft @typedef {ReturnType<typeof newPublishing>} Publishing
  *
  * The messages of one writer or `publishMany` call. `login` identifies the login under which it began, and `sticky` means that
- * any failure stops the later messages. `stopped` returns the failure that blocks further messages to a topic.
- * @typedef {{ login: number, sticky?: boolean, stopped(topic: string): Failure | undefined }} Group
+ * any failure stops the later messages. `stopped` returns the failure that blocks further messages to a topic. `gate` is a
+ * writer's latest conditional message. A node may refuse that one alone, so later ones wait for its ack.
+ * @typedef {{ login: number, sticky?: boolean, gate?: Row, stopped(topic: string): Failure | undefined }} Group
  *
  * Receives the result of a message. `hole` is why it failed if the message itself was not at fault.
  * @typedef {(result: Ack | Failure, hole?: Row["hole"]) => void} Done
  *
- * `token` is the token that the message was last sent with, and `queued` is called when it stops waiting for space.
+ * `token` is the token that the message was last sent with, and `queued` is called when it stops waiting for space. `forwarded`
+ * means that it was part of a batch that a proxy rejected, and `conditional` that it has a key or condition of the application.
  * @typedef {ReturnType<typeof toFrame> & { access: import("./credentials.js").Access, since: number, done: Done, group?: Group,
- *   queued?(): void, token?: import("./credentials.js").Token, error?: Failure }} Message
+ *   queued?(): void, token?: import("./credentials.js").Token, error?: Failure, forwarded?: boolean, conditional?: unknown }} Message
  *
  * A failure that left a hole in a topic, and whether the application has seen it.
  * @typedef {{ error: Failure, until: number, seen?: boolean }} Hole
@@ -76,7 +78,9 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
     const message = row.message;
     const why = reason ?? (row.why?.code === "earlier_failed" ? { ...row.why, cause: row.behind?.message.error } : row.hole === "timeout" ? timeoutReason(row.why) : row.why);
     const error = failure(why ?? {}, "not_placed");
-    message.error = row.unknown ? failure({ code: "outcome_unknown", cause: error }, "unknown") : error;
+    // A message that is wrong in itself was not stored the first time either.
+    const unknown = row.unknown || (message.forwarded && (row.hole || reason));
+    message.error = unknown ? failure({ code: "outcome_unknown", cause: error }, "unknown") : error;
     message.error.topic ??= row.frame.topic;
     if (message.group?.sticky && !row.behind) outbox.cancelBehind(row, (other) => other.message.group === message.group);
     message.done(message.error, row.hole);
@@ -107,7 +111,7 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
   /** @param {string} topic @param {unknown} data @param {Draft | undefined} options @param {Done} done @param {Group} [group] @returns {Message} */
   function prepare(topic, data, options, done, group) {
     if (closed || (group && group.login !== login)) throw failure({ code: closed ? "closed" : "signed_out", topic }, "not_placed");
-    const message = { ...toFrame(topic, data, options), access: tokens.access(topic), since: clock(), done, group };
+    const message = { ...toFrame(topic, data, options), access: tokens.access(topic), since: clock(), done, group, conditional: options?.key ?? options?.expect };
     // The message may be refused before `push` attaches a handler.
     message.loading?.catch(() => {});
     return message;
@@ -136,9 +140,11 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
     if (line.offer || line.token.expires <= clock() || (sent.length && (!ws || sent[0].message.token !== line.token))) return;
     let room = sent.reduce((left, { message }) => left - message.size, bytes);
     /** @param {Row} row */
-    const ready = ({ message }) => message.since < before && !message.loading && message.size <= room && tokens.allows(message.access, line.token);
+    const ready = ({ message }) => message.since < before && !message.loading && !message.group?.gate?.out && message.size <= room
+      && tokens.allows(message.access, line.token);
     for (let count = sent.length, frame; count < (ws ? WINDOW_WS : WINDOW_HTTP) && (frame = outbox.next(clock(), ready)); count++) {
-      const { message } = /** @type {Row} */ (outbox.rows.get(frame.id));
+      const row = /** @type {Row} */ (outbox.rows.get(frame.id)), { message } = row;
+      if (message.conditional && message.group?.sticky) message.group.gate = row;
       message.token = line.token;
       room -= message.size;
       if (!line.welcome?.features?.includes("in_order")) delete frame.in_order;
@@ -216,6 +222,7 @@ export function newPublishing(timeout, { due, soon, id }, tokens, client) {
       /** @type {Message | undefined} */
       const message = outbox.rows.get(frame.id)?.message;
       if (!message) return false;
+      if (frame.type === "forwarded") return (message.forwarded = true);
       const isFinal = (/** @type {End} */ why) => tokens.isFinal(message.access, /** @type {any} */ (message.token), why);
       const row = outbox.answer(frame.id, frame.type === "ack" ? undefined : frame, clock(), randomInt(), isFinal);
       if (row?.why) fail(row);

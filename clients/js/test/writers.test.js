@@ -209,3 +209,25 @@ for (const options of [{ patience: 1000 }, { timeout: 1000, patience: 60_000 }])
     assert.deepEqual(codes, ["unreachable", "unreachable"]);
   });
 }
+
+test("a writer sends nothing behind a message whose key or condition may be refused", async () => {
+  for (const options of [{ key: "order-17" }, { expect: "7-1" }]) {
+    const { client, socket } = await connected();
+    const writer = client.stream("run");
+    await Promise.all([writer.write("a"), writer.write("b", options), writer.write("c"), writer.write("d")]);
+    await settle();
+    assert.deepEqual((await socket.ack()).map(({ data }) => data), ["a", "b"]);
+    assert.deepEqual((await socket.ack()).map(({ data }) => data), ["c", "d"]);
+  }
+});
+
+test("a proxy may have forwarded the start of a batch that is too large for it", async () => {
+  const { client, requests } = scripted();
+  const results = Promise.allSettled([client.publish("a", 1), client.publish("b", 2)]);
+  await settle();
+  await requests[0].json("<h1>413</h1>", 413);
+  await requests[1].json("<h1>403</h1>", 403);
+  await requests[2].json("<h1>413</h1>", 413);
+  // A message that is too large by itself cannot have been forwarded whole.
+  assert.deepEqual((await results).map(({ reason }) => reason.outcome), ["unknown", "not_placed"]);
+});

@@ -118,7 +118,7 @@ export interface Outgoing extends Draft {
 
 /** After any failure nothing more is sent, and `write` and `end` reject with that failure. */
 export interface Writer {
-  /** Queues a message. It waits while the queue is full, but not for the ack. */
+  /** Queues a message. It waits while the queue is full, but not for the ack. After one with `key` or `expect`, later ones are sent once it is acked. */
   write(data: unknown, options?: Draft): Promise<void>;
   /** Waits for the acks of all messages, and then publishes `data` as the last one, if it is given. Resolves with the last ack. */
   end(data?: unknown, options?: Draft): Promise<Ack | undefined>;

@@ -12,7 +12,7 @@ from ._credentials import Credential
 from ._http import NOT_A_NODE, BlockingHttp, Ended
 from .bulk import Bulk, Outgoing
 from .course import LAST_ATTEMPT
-from .failure import Ending, Failure, Json, Verdict, cut, not_connected, server_error
+from .failure import Ending, Failure, Json, Verdict, cut, server_error
 from .message import Ack, read_ack
 from .outbox import BatchLimit, Draft, Due, Outbox, Timeouts, leaves_hole
 
@@ -135,7 +135,7 @@ class Batch:
         except (KeyError, TypeError) as error:
             ending = cut(NOT_A_NODE, error)
         if self._nodes.limit.shrinks(batch, ending):
-            self._fail(self._outbox.on_broken(not_connected(str(ending)), now()), True)
+            self._fail(self._outbox.on_too_large(ending, now()), True)
             return
         for due in waiting.values():
             self._on_answer(due, ending, used)

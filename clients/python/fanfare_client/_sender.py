@@ -17,7 +17,7 @@ from ._pending import Pending, Results
 from ._session import Session
 from ._topics import Reader
 from .course import back_off, without_network
-from .failure import Ending, Failure, Json, Verdict, cut, not_connected, server_error, unexpected
+from .failure import Ending, Failure, Json, Verdict, cut, server_error, unexpected
 from .message import read_ack
 from .outbox import BatchLimit, Draft, Due, leaves_hole
 
@@ -172,7 +172,7 @@ class Sender:
             return
         self._post = None
         if self._limit.shrinks(batch, ending):
-            self.on_broken(not_connected(str(ending)))
+            self._results.settle_all(self._outbox.on_too_large(ending, now()), True)
         elif ending.kind == "told" or not waiting:
             self._breaks = 0
             for due in waiting.values():

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from .course import back_off, without_network
-from .failure import Ending, Failure, Json, Verdict, awaiting_token, earlier_failed
+from .failure import Ending, Failure, Json, Verdict, awaiting_token, earlier_failed, not_connected
 
 # The network delay that a response may have on top of the server's timeout.
 _GRACE = 5_000
@@ -78,6 +78,7 @@ class _Row:
     first_sent: int | None = None
     # An attempt may have stored it.
     unknown: bool = False
+    was_forwarded: bool = False
     tries: int = 0
     last: Ending | None = None
     # Why it must not be sent again. `expire` reports it as soon as it is not in flight.
@@ -247,6 +248,12 @@ class Outbox:
                 row.tries += 1
         return self.expire(now)
 
+    def on_too_large(self, ending: Ending, now: int) -> list[tuple[int, Failure]]:
+        """Handles a batch that was rejected for its size. A proxy may have passed on its first lines."""
+        for row in self._rows.values():
+            row.was_forwarded |= row.in_flight
+        return self.on_broken(not_connected(str(ending)), now)
+
     def on_unreachable(self, ending: Ending) -> None:
         """Records why no node can be used, as the error of the waiting drafts."""
         for row in self._rows.values():
@@ -350,7 +357,10 @@ class Outbox:
     def _end(self, number: int, row: _Row) -> Failure:
         self._forget(number, row)
         topic = row.draft.topic
-        if row.unknown:
+        last = row.last
+        # A draft that is wrong in itself was not stored the first time either.
+        is_wrong = last is not None and (last.http == 413 or (last.is_from_node and last.advice == "give_up"))
+        if row.unknown or (row.was_forwarded and not is_wrong):
             why = row.last.why if row.last else "no response in time"
             text = f"a response was lost, so the message may have been sent; retries gave no result: {why}"
             failure = Failure("outcome_unknown", text, outcome="unknown", topic=topic)

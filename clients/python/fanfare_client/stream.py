@@ -36,6 +36,7 @@ class Writer:
         self._failure: BaseException | None = None
         self._last: Ack | None = None
         self._has_ended = False
+        self._last_had_key = False
 
     async def write(
         self,
@@ -46,7 +47,10 @@ class Writer:
         tags: Mapping[str, str] | None = None,
         content_type: str | None = None,
     ) -> None:
-        """Queues a message. It waits while the queue is full, but not for the ack."""
+        """Queues a message. It waits while the queue is full, but not for the ack.
+
+        After a message with a `key` it first waits for that ack, because a node may refuse the key alone.
+        """
         async with self._turn:
             await self._queue(data, key, event=event, tags=tags, content_type=content_type)
 
@@ -84,6 +88,9 @@ class Writer:
             raise ENDED.failure("not_placed", self.topic)
         engine, results = self._get_engine(), self._state.results
         try:
+            if self._last_had_key:
+                await self._drain()
+            self._last_had_key = key is not None
             key = new_key() if key is None else key
             draft = new_draft(self.topic, data, key=key, encoder=engine.settings.encoder, **options)
             await results.changed.until(lambda: self._failure or results.has_room(self._group))

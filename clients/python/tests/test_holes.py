@@ -252,3 +252,39 @@ def test_an_error_that_httpx_does_not_wrap_fails_the_message(monkeypatch: pytest
 
     with nobody() as url:
         run(story(url))
+
+
+def test_a_writer_sends_nothing_behind_a_refused_key(guarded: ClosedNode) -> None:
+    topic = fresh("public")
+
+    async def story() -> None:
+        async with connect(guarded.url) as push:
+            writer = push.stream(topic)
+            with pytest.raises(Failure, match="idempotency_mismatch"):
+                for text, key in (("a", "one"), ("b", "one"), ("c", None)):
+                    await writer.write(text, key=key)
+                await writer.end()
+
+    run(story())
+    assert stored(guarded, topic) == ["a"]
+
+
+def test_a_proxy_may_have_forwarded_the_start_of_a_batch_that_is_too_large(guarded: ClosedNode) -> None:
+    def outcomes(*messages: Any) -> list[list[str]]:
+        async def story() -> None:
+            async with connect(limited.url) as push:
+                await push.publish_many(messages)
+
+        results = []
+        for call in (lambda: run(story()), lambda: Publisher(limited.url).publish_many(messages)):
+            with pytest.raises(BulkFailure) as failure:
+                call()
+            results.append([getattr(result, "outcome", "acked") for result in failure.value.results])
+        return results
+
+    text = "x" * 6_000
+    with proxy(guarded.url, Proxy(largest_body=10_000)) as limited:
+        assert outcomes(("public.a", text), ("private.b", text)) == [["acked", "unknown"]] * 2
+        # A message that is wrong in itself was not stored the first time either.
+        conflict = {"topic": "public.c", "data": text, "expect": "1-1"}
+        assert outcomes(conflict, ("public.d", text * 3)) == [["not_placed"] * 2] * 2
