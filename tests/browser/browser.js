@@ -35,6 +35,10 @@ export async function open(browser, url, options = {}) {
     if (!["error", "warning"].includes(message.type())) return;
     if (!NETWORK.some((known) => known.test(text))) errors.push(text);
   });
+  // The console reports only the status of a failed node action, and the reason is in the body.
+  page.on("response", async (response) => {
+    if (response.status() === 409) errors.push(await response.text().catch(String));
+  });
   page.on("pageerror", (error) => errors.push(`${error.name}: ${error.message}`));
   await page.addInitScript((stories) => {
     window.shown = Object.fromEntries(stories.map((key) => [key, []]));

@@ -3,10 +3,10 @@
 
 import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { reserveOffset } from "./ports.js";
 
 const LIMIT = 120_000;
 
@@ -21,27 +21,12 @@ export async function until(what, ask, limit = LIMIT) {
   }
 }
 
-const free = (port) => new Promise((told) => {
-  const server = createServer().once("error", () => told(false));
-  server.listen(port, "127.0.0.1", () => server.close(() => told(true)));
-});
-
-async function offset() {
-  for (let tries = 0; tries < 50; tries += 1) {
-    const at = 1000 + Math.floor(Math.random() * 20_000);
-    const ports = [8080, 9090, 7070, 9100].flatMap((base) => [0, 1, 2].map((i) => base + i + at));
-    const all = await Promise.all(ports.map(free));
-    if (all.every(Boolean)) return at;
-  }
-  throw new Error("no free ports");
-}
-
 /** Starts `fanfare dev` and waits until its page is there. */
 export async function start() {
   const binary = process.env.FANFARE_BIN;
   if (!binary) throw new Error("FANFARE_BIN names the binary to test");
   const dir = mkdtempSync(join(tmpdir(), "fanfare-browser-"));
-  const at = await offset();
+  const at = await reserveOffset();
   const child = spawn(binary, ["dev", "--port-offset", String(at), "--dir", join(dir, "data"), "--fresh"], {
     stdio: ["ignore", "pipe", "pipe"],
   });

@@ -3,31 +3,17 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { until } from "../../../../tests/browser/cluster.js";
+import { reservePorts } from "../../../../tests/browser/ports.js";
 
 export const SECRET = "correct horse battery staple, and more";
-
-const isFree = (port) => new Promise((done) => {
-  const server = createServer().once("error", () => done(false));
-  server.listen(port, "127.0.0.1", () => server.close(() => done(true)));
-});
-
-/** Free addresses, with ports below those that the system gives to outgoing connections. */
-async function addresses(count) {
-  const found = [];
-  for (let port = 10_000 + Math.floor(Math.random() * 20_000); found.length < count; port += 1) {
-    if (await isFree(port)) found.push(`127.0.0.1:${port}`);
-  }
-  return found;
-}
 
 /** Starts a cluster of the binary in FANFARE_BIN. `settings` are added to the nodes' environment. */
 export async function startClosed(count, settings = {}) {
   const dir = mkdtempSync(join(tmpdir(), "fanfare-closed-"));
-  const free = await addresses(4 * count);
+  const free = (await reservePorts(4 * count)).map((port) => `127.0.0.1:${port}`);
   const [edges, grpcs, peers, ops] = [0, 1, 2, 3].map((kind) => free.slice(kind * count, (kind + 1) * count));
   const env = { ...process.env, FANFARE_AUTH__SECRET: SECRET, ...settings };
   const nodes = edges.map((edge, index) => {
