@@ -4,6 +4,7 @@
 mod many;
 mod presence;
 mod publish;
+mod refresh;
 mod writer;
 
 use std::fmt;
@@ -13,7 +14,6 @@ use std::time::Duration;
 
 use fanfare_core::gap::Since;
 use fanfare_core::name::TopicName;
-use fanfare_host::within;
 use fanfare_protocol::secret::Secret;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -29,9 +29,8 @@ use crate::outbox::PublishTimeouts;
 use crate::page::ReadPage;
 use crate::publisher::Publisher;
 use crate::requester::Requester;
-use crate::server_error::ServerError;
 use crate::subscriber::{SubscribeOptions, Subscriber};
-use crate::subscription::{ClientSignals, Subscription};
+use crate::subscription::{Access, ClientSignals, Subscription};
 use crate::token_request::TokenRequest;
 use crate::tokens::{Source, Store};
 use crate::transport::Transport;
@@ -64,6 +63,7 @@ struct Inner {
     queue: Mutex<Option<mpsc::Sender<publish::Queued>>>,
     /// Subscriptions that no node has confirmed yet.
     asked: Arc<Operations>,
+    subscriptions: refresh::Subscriptions,
     hurry: watch::Sender<()>,
     closing: Closing,
 }
@@ -114,6 +114,7 @@ impl Client {
             publisher: OnceLock::new(),
             queue: Mutex::default(),
             asked: Arc::default(),
+            subscriptions: refresh::Subscriptions::default(),
             hurry: watch::Sender::default(),
             closing,
         }))
@@ -166,31 +167,6 @@ impl Client {
         E: fmt::Display,
     {
         self.changed(|settings| settings.source = Source::function(fetch))
-    }
-
-    /// Calls the token function now, for example after a login, a logout or a change of
-    /// permissions.
-    ///
-    /// Returns once the connections use the new token, and fails if that takes longer than the
-    /// client's [`timeout`](Self::timeout). A subscription that is not being read switches when it
-    /// is next read. With a fixed token, this does nothing.
-    pub async fn refresh_token(&self) -> Result<(), Error> {
-        let Inner {
-            settings,
-            tokens,
-            closing,
-            ..
-        } = &*self.0;
-        let refreshed = tokio::select! { biased;
-            why = closing.closed() => return Err(why),
-            refreshed = within(&*settings.machine.clock, settings.timeout, tokens.refresh()) => refreshed,
-        };
-        let late =
-            || Error::Refused(ServerError::token_failed("no new token was in use in time").into());
-        match refreshed {
-            Some(refreshed) => refreshed.map_err(Error::Refused),
-            None => Err(tokens.error().unwrap_or_else(late)),
-        }
     }
 
     /// Returns the current problem with the client's tokens, if any: `token_failed` with the
@@ -282,6 +258,19 @@ impl Client {
         self.flush().await
     }
 
+    fn subscriber(&self, topic: &TopicName, from: Since, tokens: Arc<Store>) -> Subscriber {
+        let settings = &self.0.settings;
+        let options = SubscribeOptions {
+            from,
+            transports: settings.transports.clone(),
+            heartbeat: settings.heartbeat,
+            first_contact: Some(settings.timeout),
+            ..SubscribeOptions::new(vec![topic.clone()])
+        };
+        let (machine, endpoints) = (settings.machine.clone(), settings.endpoints.clone());
+        Subscriber::with_tokens(machine, endpoints, options, tokens).with_fallback()
+    }
+
     fn requester(&self) -> Requester {
         Requester {
             machine: self.0.settings.machine.clone(),
@@ -325,25 +314,17 @@ impl Subscribe {
         let inner = &self.client.0;
         let settings = &inner.settings;
         let asked = inner.asked.begin();
-        let options = SubscribeOptions {
-            from: self.since,
-            transports: settings.transports.clone(),
-            heartbeat: settings.heartbeat,
-            first_contact: Some(settings.timeout),
-            ..SubscribeOptions::new(vec![topic.clone()])
-        };
-        let subscriber = Subscriber::with_tokens(
-            settings.machine.clone(),
-            settings.endpoints.clone(),
-            options,
-            inner.tokens.clone(),
-        );
-        let signals = self.client.signals();
-        let mut opening = Box::pin(Subscription::open(
-            subscriber.with_fallback(),
-            signals,
+        let subscriber = self
+            .client
+            .subscriber(&topic, self.since, inner.tokens.clone());
+        let access = Arc::new(Access {
             topic,
-        ));
+            login: inner.tokens.login(),
+            refused: Closing::default(),
+        });
+        inner.subscriptions.add(&access);
+        let signals = self.client.signals();
+        let mut opening = Box::pin(Subscription::open(subscriber, signals, access));
         tokio::select! { biased;
             opened = &mut opening => return opened,
             () = settings.machine.clock.sleep(SUBSCRIBE_WAIT) => drop(asked),

@@ -103,9 +103,15 @@ impl Credential {
     }
 
     /// Returns whether a user has logged out between the token in use and this one.
-    pub(crate) fn is_logout(&self, token: &Token) -> bool {
+    fn is_logout(&self, token: &Token) -> bool {
         let used = self.used.as_ref();
         used.is_some_and(|used| used.login != token.login)
+    }
+
+    /// Returns whether a user has logged out since the token in use was fetched.
+    pub(crate) fn has_logged_out(&self) -> bool {
+        let used = self.used.as_ref().filter(|_| !self.store.is_fixed());
+        used.is_some_and(|used| used.login != self.store.login())
     }
 
     /// Records that a connection or request begins with this token.
@@ -155,7 +161,11 @@ impl Credential {
             return Ok(None);
         }
         self.offer_at.take_if(|at| *at <= self.clock.now());
-        Ok(self.store.current()?.filter(|token| self.is_due(token)))
+        let current = self.store.current()?;
+        if let Some(token) = &current {
+            self.usage.noticed.store(token.serial, Ordering::SeqCst);
+        }
+        Ok(current.filter(|token| self.is_due(token)))
     }
 
     /// Waits until [`newer`](Self::newer) may have something to return. Cancel safe.

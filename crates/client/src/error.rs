@@ -21,9 +21,9 @@ pub enum Error {
     /// refused message was not published.
     #[error("{0}")]
     Refused(Box<ServerError>),
-    /// The message may have been published, or may still be. No response arrived during the minute
-    /// in which its key makes a retry safe. Report that it may have been sent, and let the user
-    /// decide.
+    /// The message may have been published, or may still be. An attempt got no definite response,
+    /// and no retry settled it within a minute, or before a logout or `close`. Report that it may
+    /// have been sent, and let the user decide.
     #[error("the message may have been sent: {0}")]
     Unknown(String),
     /// No node could be reached in time. Nothing was sent.

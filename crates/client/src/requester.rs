@@ -70,6 +70,8 @@ impl Requester {
                 .min(limit);
             let ending = tokio::select! { biased;
                 response = ask(address.clone(), header) => match response {
+                    // The response is for a user who has left, so the next one must ask again.
+                    Ok(_) if credential.has_logged_out() || self.tokens.ended().is_some() => continue,
                     Ok(response) => {
                         credential.on_accepted();
                         return Ok(response);

@@ -204,14 +204,14 @@ impl Subscriber {
         if self.session.is_none() && self.queue.is_empty() {
             return Ok(());
         }
-        let Some(token) = self.credential.newer().map_err(Stopped::Told)? else {
-            return Ok(());
-        };
-        if self.credential.is_logout(&token) {
+        let newer = self.credential.newer().map_err(Stopped::Told)?;
+        // This must not wait for a usable token, which the next user may not have yet.
+        if self.credential.has_logged_out() {
             // These were received for the user who has logged out. Public ones are received again.
             self.queue.retain(|entry| matches!(entry, Entry::Left(_)));
+            self.drop_session();
         }
-        let Some(session) = &mut self.session else {
+        let (Some(session), Some(token)) = (&mut self.session, newer) else {
             return Ok(());
         };
         if !self.parked.is_empty() || !session.switch(&mut self.credential, token) {

@@ -1,5 +1,7 @@
 //! A subscription to one topic, which delivers each item once and in order across reconnects.
 
+use std::sync::Arc;
+
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use futures_util::{Stream, StreamExt as _};
@@ -19,6 +21,15 @@ pub(crate) struct ClientSignals {
     pub(crate) hurry: watch::Receiver<()>,
 }
 
+/// What a client needs to end a subscription at a logout, even while that is not being read.
+pub(crate) struct Access {
+    pub(crate) topic: TopicName,
+    /// The login during which the subscription began.
+    pub(crate) login: u64,
+    /// Closed once a node has refused the topic to an anonymous client.
+    pub(crate) refused: Closing,
+}
+
 /// A subscription to one topic. Dropping it unsubscribes.
 ///
 /// It does not read ahead, apart from data that is already in transit. Until you call
@@ -26,7 +37,7 @@ pub(crate) struct ClientSignals {
 pub struct Subscription {
     subscriber: Subscriber,
     signals: ClientSignals,
-    topic: TopicName,
+    access: Arc<Access>,
     /// The head when the subscription was first confirmed.
     first_head: Position,
     head: Position,
@@ -40,15 +51,15 @@ impl Subscription {
     pub(crate) async fn open(
         mut subscriber: Subscriber,
         mut signals: ClientSignals,
-        topic: TopicName,
+        access: Arc<Access>,
     ) -> Result<Self, Error> {
         loop {
-            match event(&mut subscriber, &mut signals).await? {
+            match event(&mut subscriber, &mut signals, &access).await? {
                 Event::Attached(Attached { from, head, .. }) => {
                     return Ok(Self {
                         subscriber,
                         signals,
-                        topic,
+                        access,
                         first_head: head,
                         head,
                         position: from.unwrap_or(head),
@@ -69,7 +80,7 @@ impl Subscription {
             return Err(error.clone());
         }
         loop {
-            let item = match event(&mut self.subscriber, &mut self.signals).await {
+            let item = match event(&mut self.subscriber, &mut self.signals, &self.access).await {
                 Ok(Event::Message(received)) => {
                     Item::Message(Delivery::new(received, self.first_head))
                 }
@@ -79,7 +90,7 @@ impl Subscription {
                     continue;
                 }
                 Ok(Event::Resuming { why, after }) => {
-                    tracing::debug!(topic = %self.topic, %why, ?after, "connecting again");
+                    tracing::debug!(topic = %self.topic(), %why, ?after, "connecting again");
                     continue;
                 }
                 Ok(Event::TopicEnded(end)) => return self.end(end.into()),
@@ -98,7 +109,7 @@ impl Subscription {
 
     /// Returns the topic.
     pub fn topic(&self) -> &TopicName {
-        &self.topic
+        &self.access.topic
     }
 
     /// Returns the latest known position of the topic's last message. With
@@ -123,11 +134,17 @@ impl Subscription {
     }
 }
 
-/// Returns the next event, or an error once the client is closed. Cancel safe.
-async fn event(subscriber: &mut Subscriber, signals: &mut ClientSignals) -> Result<Event, Error> {
+/// Returns the next event, or an error once the client is closed or a logout has ended the
+/// subscription. Cancel safe.
+async fn event(
+    subscriber: &mut Subscriber,
+    signals: &mut ClientSignals,
+    access: &Access,
+) -> Result<Event, Error> {
     loop {
         tokio::select! { biased;
             why = signals.closing.closed() => return Err(why),
+            why = access.refused.closed() => return Err(why),
             // Subscriptions outlive a dropped client, so a closed channel is ignored.
             Ok(()) = signals.hurry.changed() => subscriber.hurry(),
             event = subscriber.next() => return Ok(event?),

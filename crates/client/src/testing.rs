@@ -9,16 +9,17 @@ use fanfare_host::{FastClock, Listener as _, SeededRng, TcpListener};
 use fanfare_protocol::json::ack::Acked;
 use fanfare_protocol::json::server_frame::ServerFrame;
 use fanfare_protocol::json::{Received, ReceivedMessage};
-use futures_util::StreamExt as _;
+use futures_util::{FutureExt as _, StreamExt as _};
 use http::{Request, Response};
 use http_body_util::combinators::UnsyncBoxBody as BoxBody;
-use http_body_util::{BodyExt as _, Full, StreamBody};
+use http_body_util::{BodyExt as _, BodyStream, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use serde_json::Value;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::endpoint::Endpoints;
@@ -219,6 +220,14 @@ pub(crate) fn answer(status: u16, body: &str) -> Answer {
     let body = Full::new(Bytes::from(body.to_owned())).map_err(|never| match never {});
     let body = http_body_util::BodyExt::boxed_unsync(body);
     Response::builder().status(status).body(body).unwrap()
+}
+
+/// Delays the body of a response until `release` is cancelled.
+pub(crate) fn held_back(response: Answer, release: CancellationToken) -> Answer {
+    response.map(|body| {
+        let released = release.cancelled_owned().map(|()| BodyStream::new(body));
+        StreamBody::new(released.flatten_stream()).boxed_unsync()
+    })
 }
 
 /// Returns a response that streams these chunks and is then cut.

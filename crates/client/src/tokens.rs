@@ -19,7 +19,7 @@ use crate::machine::{Tokens, bearer};
 use crate::panics::caught;
 use crate::token_request::TokenRequest;
 
-pub(crate) use store::{Interest, Store, Usage};
+pub(crate) use store::{Interest, Store, Usage, register};
 pub(crate) use topics::Need;
 
 /// The prefix of API keys. A node accepts them only in headers.

@@ -52,6 +52,7 @@ assert_send!(
     Client::join(any(), "topic"),
     Client::who(any(), "topic"),
     Client::members(any(), "topic"),
+    Client::refresh_token(any()),
     Client::flush(any()),
     Client::close(any()),
     Publish::submit(any()),

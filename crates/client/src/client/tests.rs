@@ -1,6 +1,7 @@
 //! Tests of the client against fake nodes, none of which supports WebSockets.
 
 mod holes;
+mod logout;
 mod recovery;
 
 use futures_util::StreamExt as _;

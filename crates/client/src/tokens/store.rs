@@ -22,8 +22,11 @@ use crate::stamp::Stamp;
 /// Abandoned calls keep running, since their result may still be useful. Beyond this many, the
 /// oldest is dropped.
 const MAX_CALLS: usize = 4;
-/// How often `refresh` checks whether the connections use the new token.
+/// How often `applied` checks whether the connections use the new token.
 const APPLIED_CHECK: Duration = Duration::from_millis(10);
+/// A connection that has not noticed a new token after this time is not being read. Its reader
+/// still holds a future, as a stream does between two polls.
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running call: it returns its number, the topics that it named, and its result.
 type Call = BoxFuture<'static, (u64, Vec<TopicName>, Fetched)>;
@@ -43,13 +46,25 @@ pub(crate) struct Store {
     usages: Mutex<Vec<Weak<Usage>>>,
 }
 
-/// Which token one connection uses, so that `refresh` can wait for it.
+/// Which token one connection uses, so that `applied` can wait for it.
 #[derive(Default)]
 pub(crate) struct Usage {
     /// The serial of its token, or 0 if it is not connected.
     pub(crate) serial: AtomicU64,
     /// A connection that nobody reads cannot act. It changes its token when it is read again.
     pub(crate) is_read: AtomicBool,
+    /// The serial of the newest token that it has seen.
+    pub(crate) noticed: AtomicU64,
+}
+
+/// Adds an entry to a list, and removes those that were dropped.
+pub(crate) fn register<T>(list: &mut Vec<Weak<T>>, entry: &Arc<T>) {
+    if list.len() == list.capacity() {
+        list.retain(|entry| entry.strong_count() > 0);
+        // Doubling the capacity keeps these sweeps rare.
+        list.reserve(list.len());
+    }
+    list.push(Arc::downgrade(entry));
 }
 
 /// Keeps a topic in the calls of the token function until it is dropped.
@@ -196,14 +211,7 @@ impl Store {
     /// Registers a connection.
     pub(crate) fn usage(&self) -> Arc<Usage> {
         let usage = Arc::<Usage>::default();
-        let mut usages = self.usages.lock();
-        if usages.len() == usages.capacity() {
-            usages.retain(|usage| usage.strong_count() > 0);
-            // Doubling the capacity keeps these sweeps rare.
-            let kept = usages.len();
-            usages.reserve(kept);
-        }
-        usages.push(Arc::downgrade(&usage));
+        register(&mut self.usages.lock(), &usage);
         usage
     }
 
@@ -289,17 +297,22 @@ impl Store {
         }
     }
 
-    /// Fetches a new token, and waits until no connection that is being read uses an older one.
-    pub(crate) async fn refresh(self: &Arc<Self>) -> Result<(), Box<ServerError>> {
-        if self.is_fixed {
-            return Ok(());
-        }
+    /// Returns a token from a call that begins now.
+    pub(crate) async fn refresh(self: &Arc<Self>) -> Result<Arc<Token>, Box<ServerError>> {
         let call = self.update(State::on_refresh);
+        self.token(|token| token.call >= call).await
+    }
+
+    /// Waits until no connection that is being read uses a token from before this call.
+    pub(crate) async fn applied(self: &Arc<Self>, call: u64) -> Result<(), Box<ServerError>> {
+        let notice_by = self.machine.clock.now().saturating_add(NOTICE_TIMEOUT);
         loop {
             let token = self.token(|token| token.call >= call).await?;
+            let is_early = self.machine.clock.now() < notice_by;
             let is_behind = |usage: Arc<Usage>| {
-                let serial = usage.serial.load(Ordering::SeqCst);
-                usage.is_read.load(Ordering::SeqCst) && (1..token.serial).contains(&serial)
+                let is_old = (1..token.serial).contains(&usage.serial.load(Ordering::SeqCst));
+                let has_noticed = usage.noticed.load(Ordering::SeqCst) >= token.serial;
+                is_old && usage.is_read.load(Ordering::SeqCst) && (has_noticed || is_early)
             };
             let usages = self.usages.lock().clone();
             if !usages.iter().filter_map(Weak::upgrade).any(is_behind) {

@@ -133,6 +133,46 @@ fn a_user_logs_in_gains_and_loses_rooms_and_logs_out_with_one_client() -> Result
     })
 }
 
+/// Anna logs out with unread messages, and Ben, who may read the same room, logs in at once.
+async fn users_switch(cluster: &Cluster, transport: Transport) -> Result<()> {
+    let (backend, (client, account)) = (backend(cluster)?, client_of(cluster, transport)?);
+    let [news, room] = ["public", "room"].map(|name| format!("{name}.{transport}"));
+    let switch_to = async |user: Option<&str>| {
+        account.send_replace(Account {
+            user: user.map(str::to_owned),
+            rooms: vec![room.clone()],
+        });
+        client.refresh_token().await
+    };
+    switch_to(Some("anna")).await?;
+    let mut public = client.subscribe(&news).await?;
+    let mut private = client.subscribe(&room).await?;
+    let messages = ["1", "2", "3"].map(|text| [(&news, text), (&room, text)]);
+    backend.publish_many(messages.concat()).await?;
+    ensure!([next(&mut public).await?, next(&mut private).await?] == ["1", "1"]);
+
+    switch_to(None).await?;
+    switch_to(Some("ben")).await?;
+    ensure!(next(&mut private).await? == "unauthenticated");
+    backend.publish(&news, "4").await?;
+    for text in ["2", "3", "4"] {
+        ensure!(next(&mut public).await? == text);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_logout_ends_private_subscriptions_before_the_next_login() -> Result<()> {
+    closed(1, async |cluster| {
+        let story = async |transport| {
+            let result = Box::pin(users_switch(cluster, transport)).await;
+            result.map_err(|error| error.context(transport))
+        };
+        futures_util::future::try_join_all(TRANSPORTS.map(story)).await?;
+        Ok(())
+    })
+}
+
 #[test]
 fn one_forbidden_topic_among_many_long_ones_fails_alone() -> Result<()> {
     closed(1, async |cluster| {

@@ -117,14 +117,27 @@ async fn in_an_outage_publish_many_does_not_try_every_message() {
 }
 
 #[tokio::test]
-async fn the_413_of_a_proxy_is_final_and_not_placed() {
-    let edge = FakeEdge::start(|_| answer(413, "<h1>Too large</h1>")).await;
-    let client = over_http(real_time(), &edge);
-    let error = client.publish("news", "hi").await.unwrap_err();
-    assert_eq!(
-        (error.code(), error.outcome()),
-        ("payload_too_large", Outcome::NotPlaced)
-    );
+async fn a_message_that_is_too_large_for_a_proxy_fails_alone() {
+    for (status, code) in [(413, "payload_too_large"), (414, "http_414")] {
+        let edge = FakeEdge::requests(move |_, request| {
+            match request.texts().iter().any(|text| text == "large") {
+                true => answer(status, "<h1>Too large</h1>"),
+                false => request.ack_all(),
+            }
+        })
+        .await;
+        let client = over_http(real_time(), &edge);
+        // One message is queued behind it, and one is published after its unobserved failure.
+        drop(client.publish("news", "large").submit().await.unwrap());
+        client.publish("news", "queued").await.unwrap();
+        client.publish("news", "later").await.unwrap();
+        let error = client.flush().await.unwrap_err();
+        assert_eq!((error.code(), error.outcome()), (code, Outcome::NotPlaced));
+
+        let messages = ["before", "large", "after"].map(|text| ("news", text));
+        let failed = client.publish_many(messages).await.unwrap_err();
+        assert_eq!(failed.failures().collect::<Vec<_>>(), [(1, &error)]);
+    }
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use fanfare_host::{Clock, Connector, RealClock, Stream};
+use fanfare_host::{Clock, Connector, RealClock, Stream, within};
 use tokio::runtime::Builder;
 
 use super::*;

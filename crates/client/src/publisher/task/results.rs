@@ -9,7 +9,7 @@ use crate::credential::Cause;
 use crate::line::Line;
 use crate::outbox::{PublishError, Report, Sent, earlier_failed};
 use crate::sending::{Uploaded, may_be_stored};
-use crate::server_error::Ending;
+use crate::server_error::{Ending, Status};
 
 /// What a response means for the connection that it came on.
 struct LineChange {
@@ -148,8 +148,11 @@ impl PublishTask {
                     None
                 }
             };
-            // A proxy's refusal is unrelated to the message, so the next one might get through.
-            let is_from_proxy = refusal.is_some_and(|refusal| refusal.is_from_proxy());
+            // A proxy's refusal is unrelated to the message, so the next one might get through. The
+            // exception is a URL that the message's own tags have made too long.
+            let is_from_proxy = refusal.is_some_and(|refusal| {
+                refusal.is_from_proxy() && refusal.status != Status::Http(414)
+            });
             // A publisher that tries again with a later token would publish behind this draft.
             let is_token_error = self.setup.tokens.can_reopen()
                 && refusal.is_some_and(|refusal| refusal.advice() == Advice::Reauthenticate);

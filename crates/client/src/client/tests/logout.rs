@@ -1,0 +1,134 @@
+//! After a logout, the application gets nothing that was received for the user who has left.
+
+use tokio_util::sync::CancellationToken;
+
+use super::*;
+use crate::testing::{Recorded, held_back, real_time};
+
+/// A client, and the token that its function returns.
+struct App {
+    client: Client,
+    token: watch::Sender<&'static str>,
+}
+
+impl App {
+    fn of_anna(edge: &FakeEdge) -> Self {
+        let (token, current) = watch::channel("anna");
+        let fetch = move || std::future::ready(Ok::<_, String>((*current.borrow()).to_owned()));
+        let client = over_http(real_time(), edge).token_from(fetch);
+        Self { client, token }
+    }
+
+    /// Logs this user in. The empty name logs out.
+    async fn switch_to(&self, user: &'static str) {
+        self.token.send_replace(user);
+        self.client.refresh_token().await.unwrap();
+    }
+
+    /// Subscribes, and reads the first of the three messages that arrive together.
+    async fn read_one(&self) -> Subscription {
+        let mut news = self.client.subscribe("news").await.unwrap();
+        assert_eq!(next(&mut news).await, "7-41 news m41");
+        news
+    }
+}
+
+fn user(request: &Recorded) -> &str {
+    let header = request.headers.get("authorization");
+    header.map_or("", |value| &value.to_str().unwrap()["Bearer ".len()..])
+}
+
+fn three_messages() -> Answer {
+    silent_after(&[&[SUBSCRIBED, &event(41), &event(42), &event(43)].concat()])
+}
+
+/// Returns the next item as text, or the code of the error.
+async fn next(subscription: &mut Subscription) -> String {
+    match subscription.next().await {
+        Ok(item) => item.to_string(),
+        Err(error) => error.code().to_owned(),
+    }
+}
+
+#[tokio::test]
+async fn a_logout_ends_an_unread_private_subscription_even_if_the_next_user_may_read_it() {
+    let edge = FakeEdge::requests(|_, request| match user(request) {
+        "" => refusal("unauthenticated", "reauthenticate"),
+        _ => three_messages(),
+    })
+    .await;
+    let app = App::of_anna(&edge);
+    let mut news = app.read_one().await;
+    app.switch_to("").await;
+    app.switch_to("ben").await;
+    assert_eq!(next(&mut news).await, "unauthenticated");
+    assert_eq!(news.position(), Position::new(7, 41));
+}
+
+#[tokio::test]
+async fn a_public_subscription_continues_after_the_last_message_that_was_read() {
+    let edge = FakeEdge::start(|_| three_messages()).await;
+    let app = App::of_anna(&edge);
+    let mut news = app.read_one().await;
+    app.switch_to("").await;
+    app.switch_to("ben").await;
+    assert_eq!(next(&mut news).await, "7-42 news m42");
+    assert_eq!(next(&mut news).await, "7-43 news m43");
+    let resumed = edge.asked().pop().unwrap();
+    assert!(user(&resumed) == "ben" && resumed.uri.contains("from=7-41"));
+}
+
+#[tokio::test]
+async fn unread_messages_are_dropped_while_the_next_user_has_no_valid_token() {
+    let edge = FakeEdge::requests(|_, request| match user(request) {
+        "anna" => three_messages(),
+        "" => answer(502, "<h1>Bad gateway</h1>"),
+        "expired" => refusal("token_expired", "reauthenticate"),
+        _ => refusal("forbidden", "give_up"),
+    })
+    .await;
+    let app = App::of_anna(&edge);
+    let mut news = app.read_one().await;
+    // The logout succeeds although no node can check the subscription.
+    app.switch_to("").await;
+    app.switch_to("expired").await;
+    let mut page = app.client.page("other").into_future();
+    while app.client.token_error().is_none() {
+        assert!(futures_util::poll!(&mut page).is_pending());
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(next(&mut news).now_or_never(), None);
+    app.switch_to("ben").await;
+    assert_eq!(next(&mut news).await, "forbidden");
+}
+
+#[tokio::test]
+async fn a_page_that_arrives_after_the_logout_is_requested_again() {
+    let (asked, release) = (CancellationToken::new(), CancellationToken::new());
+    let (on_request, released) = (asked.clone(), release.clone());
+    let edge = FakeEdge::requests(move |_, request| {
+        on_request.cancel();
+        match user(request) {
+            "anna" => held_back(page(&[message(43)], false), released.clone()),
+            _ => refusal("unauthenticated", "reauthenticate"),
+        }
+    })
+    .await;
+    let app = App::of_anna(&edge);
+    let logout = async {
+        asked.cancelled().await;
+        app.switch_to("").await;
+        release.cancel();
+    };
+    let (page, ()) = tokio::join!(app.client.page("news").into_future(), logout);
+    assert_eq!(page.unwrap_err().code(), "unauthenticated");
+}
+
+#[tokio::test]
+async fn a_stream_that_is_no_longer_polled_does_not_block_a_refresh() {
+    let edge = FakeEdge::start(|_| silent_after(&[SUBSCRIBED])).await;
+    let app = App::of_anna(&edge);
+    let mut news = app.client.subscribe("news").await.unwrap().into_stream();
+    assert!(news.next().now_or_never().is_none());
+    app.switch_to("anna-renewed").await;
+}
