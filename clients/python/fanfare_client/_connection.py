@@ -58,6 +58,11 @@ class Connection:
         """Whether a connection is needed."""
         return self._topics.is_wanted or self._joins.is_wanted
 
+    @property
+    def is_offline(self) -> bool:
+        """Whether the last connection or attempt has failed, and the next one has not begun."""
+        return self.session is None and self._is_offline
+
     def is_about_to_open_ws(self, at: int) -> bool:
         if self._ladder.current != "ws" or not self._is_wanted or self.session is not None:
             return False

@@ -25,6 +25,7 @@ from ._sender import Sender
 from ._signal import Signal
 from ._state import Settings, State
 from ._tokens import Tokens
+from ._topics import Reader
 from .failure import CLOSED, SIGNED_OUT, Ending, Json, client_error, cut, unexpected
 from .message import Status, size_failure
 from .outbox import Draft
@@ -62,6 +63,10 @@ class Engine:
 
     # Calls from the application.
 
+    def subscribe(self, reader: Reader) -> None:
+        self.state.readers.add(reader)
+        self.topics.join(reader)
+
     def publish(self, draft: Draft, key: str, group: Group | None = None) -> Pending:
         results, ending = self.state.results, self.state.ending
         pending = results.create(draft.topic, key, group)
@@ -93,6 +98,7 @@ class Engine:
                 used = credentials.usable(now())
                 if used is None or credentials.is_waiting(request.need):
                     raise request.without_token()
+                identity = credentials.identity
                 try:
                     address = urls[url % len(urls)] + path
                     body = await self.http.get(address, request.params, used.text, request.timeout(now()))
@@ -100,7 +106,10 @@ class Engine:
                     again = request.on_end(used, ended.ending, now(), chance())
                 else:
                     credentials.on_accepted(used)
-                    return body
+                    if credentials.identity == identity:
+                        return body
+                    # The response was for a user who has logged out since.
+                    continue
                 url += again.elsewhere
                 await self._until(lambda: False, now() + again.after)
         finally:
@@ -114,9 +123,14 @@ class Engine:
             return
         since, deadline = credentials.refresh(), now() + max(_MIN_TIMEOUT, self.settings.timeout)
 
+        identity = credentials.identity
+
         def is_done() -> bool:
             new = credentials.usable(now())
-            return new is not None and new.is_newer(since) and self._connection.has_applied(new)
+            if new is None or not new.is_newer(since) or not self._connection.has_applied(new):
+                return False
+            # A logout waits until the private subscriptions have ended, or a quick login could inherit them.
+            return new.text is not None or not self.topics.is_held or self._connection.is_offline
 
         self._refreshes += 1
         try:
@@ -127,7 +141,10 @@ class Engine:
         new = credentials.usable(now())
         if new is None or not new.is_newer(since):
             raise credentials.problem.failure()
-        raise cut("no node has confirmed the new token in time").failure()
+        # A logout has taken effect in the client, even if no node has responded.
+        is_logout = credentials.identity != identity or (new.text is None and self.topics.is_held)
+        if not is_logout:
+            raise cut("no node has confirmed the new token in time").failure()
 
     async def _until(self, condition: Callable[[], object], deadline: int | None) -> bool:
         """Returns whether the condition became true in time. Raises if the client ends first."""
@@ -215,6 +232,9 @@ class Engine:
 
     def _on_token(self, effect: Effect) -> None:
         """Applies the result of a call of the token function."""
+        if effect != "none":
+            for reader in self.state.readers:
+                reader.is_held = True
         if effect in ("signed_out", "user_changed"):
             self.end(self._credentials.identity_end)
             return

@@ -93,6 +93,9 @@ def authorization(token: str | None) -> dict[str, str]:
 def refusal(url: str, status: int, headers: Mapping[str, str], body: bytes) -> Ending:
     """Converts an error response, with a node's problem document or only a status, to an `Ending`."""
     problem = _problem(body)
+    if status == 413 and problem is not None and problem["code"] != "payload_too_large":
+        # A proxy's JSON may have a `code` too. It has no `outcome`, so the message would be retried in vain.
+        problem = None
     asked = _retry_after(headers)
     if asked is not None and "retry_after_ms" not in (problem or {}):
         problem = {**(problem or {}), "retry_after_ms": asked}

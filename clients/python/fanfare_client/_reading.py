@@ -41,7 +41,12 @@ class Topics:
     @property
     def is_wanted(self) -> bool:
         """Whether a connection is needed."""
-        return any(topic.is_wanted and not self._waits_for_token(topic) for topic in self._topics.values())
+        return any(topic.needs_stream and not self._waits_for_token(topic) for topic in self._topics.values())
+
+    @property
+    def is_held(self) -> bool:
+        """Whether a subscription has been neither accepted nor refused since a logout."""
+        return any(topic.is_held for topic in self._topics.values())
 
     def names(self) -> Iterable[str]:
         return self._topics.keys()
@@ -103,10 +108,10 @@ class Topics:
         # Unsubscribes come first, because a session has a limit on topics.
         for name, state in list(session.topics.items()):
             known = self._topics.get(name)
-            if state == "on" and (known is None or known.is_stale or not known.is_wanted):
+            if state == "on" and (known is None or known.is_stale or not known.needs_stream):
                 session.unsubscribe(name)
         for topic in self._topics.values():
-            is_due = topic.is_wanted and now >= topic.retry_at and not self._waits_for_token(topic)
+            is_due = topic.needs_stream and now >= topic.retry_at and not self._waits_for_token(topic)
             if is_due and session.topics.get(topic.name) in (None, "leaving"):
                 topic.is_stale, topic.head = False, None
                 session.subscribe(topic.name, topic.from_)
@@ -114,7 +119,7 @@ class Topics:
     def subscribe_all(self, session: Session) -> None:
         """Subscribes to all topics on a connection that may take over from the current one."""
         for topic in self._topics.values():
-            if topic.is_wanted:
+            if topic.needs_stream:
                 session.subscribe(topic.name, topic.from_)
 
     def next_deadline(self, now: int) -> int | None:

@@ -50,6 +50,10 @@ class Roster:
             self._is_exact = True
             self._known = {id_: self._known.get(id_, member) for id_, member in self.here.items()}
 
+    def force_change(self) -> None:
+        """Makes the next `take_news` return a change, even if it is empty."""
+        self._seen = ()
+
     def take_news(self) -> Change | None:
         """Returns what has changed since the last call, if anything."""
         known, seen = self._known, self._seen

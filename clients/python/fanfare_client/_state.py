@@ -7,10 +7,12 @@ import ssl
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from time import time
+from weakref import WeakSet
 
 from ._credentials import Credentials
 from ._pending import Results
 from ._token_function import Token, TokenFunction
+from ._topics import Reader
 from .failure import Ending, Failure
 from .message import Encoder, Status, Via
 
@@ -37,6 +39,8 @@ class State:
         self.credentials = Credentials(token)
         self.function = TokenFunction(token) if callable(token) else None
         self.results = Results(timeout)
+        # This includes readers that have ended, also in an earlier loop, since they may still have items.
+        self.readers: WeakSet[Reader] = WeakSet()
         # Why the client is closed, and the same as an error unless the application closed it.
         self.ending: Ending | None = None
         self.failure: Failure | None = None

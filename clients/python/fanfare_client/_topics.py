@@ -37,6 +37,8 @@ class Reader:
         self.head: str | None = None
         self.failure: BaseException | None = None
         self.ready = asyncio.Event()
+        # Its user has logged out, and no node has accepted it since then. Nothing is handed over.
+        self.is_held = False
         # What the stream delivers while the reader is `behind`, or `None` if that was too much to buffer.
         self.buffered: list[Item] | None = None
         self._queue: deque[Item] = deque()
@@ -86,14 +88,23 @@ class Reader:
 
     async def take(self) -> Item | None:
         """Returns the next item, or `None` after the end."""
-        while not self._queue:
+        while self.is_held or not self._queue:
             if self.state == "ended":
                 if self.failure is not None:
                     raise self.failure
                 return None
-            self._changed.clear()
-            await self._changed.wait()
+            await self.changed()
         return self._queue.popleft()
+
+    async def changed(self) -> None:
+        """Waits for the next item, release or end."""
+        self._changed.clear()
+        await self._changed.wait()
+
+    def release(self) -> None:
+        """Lets the application take the queued items, because a node has accepted the subscription."""
+        self.is_held = False
+        self._changed.set()
 
     def drop_up_to(self, position: str) -> None:
         """Skips the messages up to a position, which the application already has."""
@@ -135,6 +146,15 @@ class Topic:
         return any(reader.state == "joined" for reader in self.readers)
 
     @property
+    def is_held(self) -> bool:
+        return any(reader.is_held for reader in self.readers)
+
+    @property
+    def needs_stream(self) -> bool:
+        """Whether to subscribe. After a logout that includes paused readers, so that a node checks them."""
+        return self.is_wanted or self.is_held
+
+    @property
     def from_(self) -> str:
         return self.at or self.start
 
@@ -156,6 +176,8 @@ class Topic:
         if self.at is None:
             self.at = frame.get("from") or frame["head"]
         for reader in self.readers:
+            # A logout closes the connection at once, so this response is for the current identity.
+            reader.release()
             if reader.state == "joined":
                 reader.attach(frame["head"] if reader.start == "latest" else self.at, frame["head"])
 

@@ -136,6 +136,9 @@ class Fanfare:
 
         Call it when the user's permissions have changed, and after a login or logout. With a fixed token it
         does nothing.
+
+        After a logout it returns when the private subscriptions have ended. If no node can decide that, it
+        returns without an error, and no subscription yields anything until a node has accepted it again.
         """
         await self._engine.refresh_token()
 
@@ -247,7 +250,7 @@ class Subscription:
         if engine.state.ending is not None:
             self._reader.end(engine.state.ending.failure(topic=topic))
         elif self._load is None:
-            engine.topics.join(self._reader)
+            engine.subscribe(self._reader)
         else:
             self._begun = asyncio.create_task(_begin(engine, self._reader, self._load))
 
@@ -317,7 +320,7 @@ async def _begin(engine: Engine, reader: Reader, load: Callable[[], Awaitable[st
         reader.end(Failure("closed", "the function of `from_` was cancelled", topic=reader.topic))
         raise
     if engine.state.ending is None:
-        engine.topics.join(reader)
+        engine.subscribe(reader)
     else:
         reader.end(engine.state.failure)
 

@@ -28,7 +28,16 @@ class Members:
         self.topic = topic
         self._loop = asyncio.get_running_loop()
         self._follower = _Follower(subscription)
-        self._roster = self._follower.roster
+        self._reader = subscription._reader
+
+    @property
+    def _roster(self) -> Roster:
+        """The list that the application may see. After a logout it is empty until a node allows the topic."""
+        if not self._reader.is_held:
+            return self._follower.roster
+        # The application may render the empty list, so it needs a `Change` when the members are back.
+        self._follower.roster.force_change()
+        return Roster()
 
     @property
     def here(self) -> Mapping[str, Member]:
@@ -72,7 +81,10 @@ class Members:
         follower = self._follower
         await follower.ready.wait()
         while not follower.is_closed:
-            change = self._roster.take_news()
+            if self._reader.is_held and self._reader.state != "ended":
+                await self._reader.changed()
+                continue
+            change = None if self._reader.is_held else follower.roster.take_news()
             if change is not None:
                 return change
             if follower.failure is not None:

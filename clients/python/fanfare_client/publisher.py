@@ -177,6 +177,8 @@ class Publisher:
             else:
                 with tokens.lock:
                     credentials.on_accepted(used)
+                if credentials.identity != identity:
+                    raise credentials.identity_end.failure(topic=request.topic)
                 return body
             with tokens.lock:
                 again = request.on_end(used, ending, now(), chance())

@@ -17,6 +17,7 @@ class Proxy:
     base_path: str = ""
     longest_url: int = 8_192
     largest_body: int = 1_000_000
+    too_large_page: bytes = b"<h1>Too large</h1>"
     # Responses are changed to those of a node that does not name refused topics or know `data_age_ms`.
     imitates_old_node: bool = False
     # The next request is refused by a rate limit that asks to wait this many milliseconds.
@@ -43,7 +44,7 @@ def proxy(target: str, settings: Proxy) -> Iterator[Proxy]:
         def forward(self, body: bytes) -> tuple[int, bytes]:
             if len(self.path) > settings.longest_url or len(body) > settings.largest_body:
                 settings.refusals += 1
-                return 413 if body else 414, b"<h1>Too large</h1>"
+                return 413 if body else 414, settings.too_large_page
             if settings.retry_after:
                 wait, settings.retry_after = settings.retry_after, 0
                 return 429, b'{"code":"rate_limited","outcome":"not_placed","retry_after_ms":%d}' % wait

@@ -288,3 +288,38 @@ def test_a_proxy_may_have_forwarded_the_start_of_a_batch_that_is_too_large(guard
         # A message that is wrong in itself was not stored the first time either.
         conflict = {"topic": "public.c", "data": text, "expect": "1-1"}
         assert outcomes(conflict, ("public.d", text * 3)) == [["not_placed"] * 2] * 2
+
+
+@pytest.mark.parametrize("page", [b"<h1>Too large</h1>", b'{"code":"RequestEntityTooLarge"}'])
+def test_a_message_that_is_too_large_for_a_proxy_fails_alone(guarded: ClosedNode, page: bytes) -> None:
+    # JSON escapes each line feed, so the request is twice as large as the payload.
+    texts, topics = ["a", "\n" * 60_000, "b"], [fresh("public") for _ in range(5)]
+
+    async def story(url: str) -> None:
+        # Each client is new, because it remembers the proxy's limit.
+        async with connect(url) as push:
+            with pytest.raises(BulkFailure) as failure:
+                await push.publish_many((topics[0], text) for text in texts)
+            assert codes(failure.value) == ["ok", "http_413", "ok"]
+        async with connect(url) as push:
+            sent = [push.publish(topics[1], text) for text in texts]
+            await sent[2]
+            assert await code_of(push.flush()) == "http_413"
+        async with connect(url) as push:
+            await push.publish(topics[2], texts[0])
+            push.publish(topics[2], texts[1])
+            await push.publish(fresh("public"), "the failure is not awaited")
+            await push.publish(topics[2], texts[2])
+
+    with proxy(guarded.url, Proxy(largest_body=100_000, too_large_page=page)) as limited:
+        blocking = Publisher(limited.url, timeout=30)
+        with pytest.raises(BulkFailure) as failure:
+            blocking.publish_many((topics[3], text) for text in texts)
+        assert codes(failure.value) == ["ok", "http_413", "ok"]
+        blocking.publish(topics[4], texts[0])
+        with pytest.raises(Failure, match="http_413") as refusal:
+            blocking.publish(topics[4], texts[1])
+        assert refusal.value.outcome == "not_placed"
+        blocking.publish(topics[4], texts[2])
+        run(story(limited.url))
+    assert [stored(guarded, topic) for topic in topics] == [["a", "b"]] * 5
