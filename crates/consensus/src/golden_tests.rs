@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, Term};
+use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId};
 use fanfare_host::golden::{self, Values};
-use fanfare_host::{Disk, MemDisk, Open, SeededRng};
+use fanfare_host::{Disk, MemDisk, SeededRng};
 use openraft::EntryPayload;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
@@ -19,20 +19,15 @@ use crate::raft_types::{
     Vote,
 };
 use crate::snapshot::SnapshotFile;
-use crate::testing::{Counter, Numbers};
-use crate::wal::{Job, Record, RecordKind, Wal, WalOptions};
-use crate::{Codec as _, Identity, LogPosition, StateMachine as _, format};
+use crate::testing::{Counter, Numbers, at, commit, files_below, never, put_file};
+use crate::wal::{Record, RecordKind, Wal, WalOptions};
+use crate::{Codec as _, Identity, StateMachine as _, format};
 
 type Append = AppendEntriesRequest<Types<Counter>>;
 
 fn values(version: &str, file: &str, now: &Values) -> Values {
     let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
     golden::values(&dir.join(version).join(file), now)
-}
-
-fn at(term: u64, index: u64) -> LogPosition {
-    let term = Term(term);
-    LogPosition { term, index }
 }
 
 fn id(term: u64, index: u64) -> LogId {
@@ -197,36 +192,26 @@ fn what_is_said_while_a_snapshot_is_sent() {
 const DIR: &str = "/data";
 const SEGMENT: u64 = 4_096;
 
-fn bytes_of(disk: &dyn Disk, path: &Path) -> Vec<u8> {
-    let file = disk.open(path, Open::Read).unwrap();
-    let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
-    file.read_exact_at(&mut bytes, 0).unwrap();
-    bytes
-}
-
 /// Returns a directory's files by name, without their trailing zeros.
 fn files(disk: &dyn Disk) -> Values {
-    let whole = |path: PathBuf| {
-        let mut bytes = bytes_of(disk, &path);
+    let whole = |(path, mut bytes): (PathBuf, Vec<u8>)| {
         let end = bytes.iter().rposition(|b| *b != 0).map_or(0, |at| at + 1);
         bytes.truncate(end);
         let name = path.file_name().unwrap().to_str().unwrap().to_owned();
         (name, bytes)
     };
-    let mut all = disk.list(Path::new(DIR)).unwrap();
-    all.retain(|path| path.extension().is_none_or(|end| end != "lock"));
+    let mut all = files_below(disk, Path::new(DIR));
+    all.retain(|(path, _)| path.extension().is_none_or(|end| end != "lock"));
     all.into_iter().map(whole).collect()
 }
 
 /// Creates a disk with these files, each padded to at least `length` bytes.
 fn disk_of(files: &Values, length: u64) -> MemDisk {
     let disk = MemDisk::new();
-    disk.create_dir_all(Path::new(DIR)).unwrap();
     for (name, bytes) in files {
-        let file = disk.open(&Path::new(DIR).join(name), Open::Create).unwrap();
         let mut bytes = bytes.clone();
         bytes.resize(bytes.len().max(usize::try_from(length).unwrap()), 0);
-        file.write_all_at(&bytes, 0).unwrap();
+        put_file(&disk, &Path::new(DIR).join(name), &bytes);
     }
     disk
 }
@@ -248,11 +233,7 @@ fn record(kind: RecordKind, term: u64, index: u64) -> Record {
 /// Writes every kind of record, across two segments.
 fn write_log(disk: &MemDisk) {
     let mut wal = open(disk.clone());
-    let mut commit = |replica: u64, records: Vec<Record>| {
-        let mut job = Job::new(replica, records);
-        wal.stage(&mut job);
-        wal.commit(&[job]).unwrap();
-    };
+    let mut commit = |replica, records| commit(&mut wal, replica, records).unwrap();
     let entry = |term, index| Record::entry(term, index, 1, vec![b'x'; 300].into());
     commit(1, (0..8).map(|index| entry(1, index)).collect());
     commit(2, vec![Record::vote(Bytes::from_static(b"a vote"))]);
@@ -315,11 +296,7 @@ fn meta() -> SnapshotMeta {
 }
 
 fn counter() -> Counter {
-    let mut counter = Counter::default();
-    for index in 0..10 {
-        counter.apply(at(1, index), Some(&(index * 1_000)));
-    }
-    counter
+    Counter::of((0..10).map(|n| n * 1_000))
 }
 
 fn write_snapshot(disk: &MemDisk) {
@@ -329,7 +306,7 @@ fn write_snapshot(disk: &MemDisk) {
         Arc::new(fanfare_host::RealClock::new()),
         crate::Reserve::default(),
         Arc::default(),
-        Arc::new(|error: &std::io::Error| panic!("{error}")),
+        never(),
     );
     let snapshots = Snapshots::open(share, DIR.into()).unwrap();
     let mut state = counter().freeze();

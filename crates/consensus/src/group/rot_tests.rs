@@ -6,8 +6,8 @@ use std::time::Duration;
 use fanfare_core::id::{ReplicaId, Term};
 use fanfare_host::Operation;
 
-use crate::testing::{Cluster, SOON};
-use crate::{Due, Group, ProposeError, StateMachine};
+use crate::testing::{Cluster, soon};
+use crate::{Due, ProposeError};
 
 /// Sets up a leader that must read its log from disk for a follower that was down. Returns the
 /// cluster, both replicas and the committed numbers.
@@ -27,15 +27,6 @@ async fn one_left_behind() -> (Cluster, ReplicaId, ReplicaId, Vec<u64>) {
     (cluster, leader, away, numbers)
 }
 
-async fn until_due<M: StateMachine>(group: &Group<M>, wanted: Option<Due>) {
-    let due = async {
-        while group.due() != wanted {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(SOON, due).await.expect("in time");
-}
-
 #[tokio::test]
 async fn a_snapshot_takes_the_place_of_a_bad_record_that_is_applied() {
     let (mut cluster, leader, _, numbers) = one_left_behind().await;
@@ -47,10 +38,10 @@ async fn a_snapshot_takes_the_place_of_a_bad_record_that_is_applied() {
     let new = ReplicaId(4);
     cluster.start(new).await;
     group.add_learner(new).await.unwrap();
-    until_due(&group, Some(Due::Damaged)).await;
+    soon("the damage", || group.due() == Some(Due::Damaged)).await;
     group.snapshot(Due::Damaged).await.unwrap();
     cluster.members[&new].holds(&numbers).await;
-    until_due(&group, None).await;
+    soon("the repair", || group.due().is_none()).await;
     let role = group.role().borrow().clone();
     assert!(role.serves && role.term == last.term, "{role:?}");
     assert!(cluster.members[&leader].store.lost().is_empty());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fanfare_core::id::{ReplicaId, Term};
 
-use crate::testing::{Cluster, PANIC, SOON};
+use crate::testing::{Cluster, PANIC, SOON, soon};
 use crate::wal::ReadPurpose;
 use crate::{ConfirmError, Due, ProposeError};
 
@@ -29,13 +29,10 @@ async fn what_a_leader_places_every_replica_applies() {
     for member in cluster.members.values() {
         member.holds(&all).await;
     }
-    let heard = async {
-        while !leader.group.has_quorum_contact() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    let heard = tokio::time::timeout(SOON, heard).await;
-    assert!(heard.is_ok(), "a leader that hears nobody");
+    soon("contact with a quorum", || {
+        leader.group.has_quorum_contact()
+    })
+    .await;
     assert!(!leader.group.is_empty());
     let status = leader.group.status();
     assert_eq!(status.voters, [1, 2, 3].map(ReplicaId));
@@ -46,12 +43,7 @@ async fn what_a_leader_places_every_replica_applies() {
 async fn a_follower_and_a_wrong_term_refuse_definitely() {
     let cluster = Cluster::of(3).await;
     let (id, term) = cluster.leader(FIRST).await;
-    let follower = cluster
-        .members
-        .iter()
-        .find(|(other, _)| **other != id)
-        .unwrap()
-        .1;
+    let follower = cluster.member(id.0 % 3 + 1);
     follower.until(|role| role.leader == Some(id)).await;
     let refused = follower.group.propose(term, 1, SOON).await;
     assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(id) }));
@@ -175,15 +167,12 @@ async fn a_leader_alone_does_not_know_and_then_refuses() {
     );
     // The others continue, and their entries replace the isolated leader's uncommitted ones.
     let others = cluster.members.iter().filter(|(other, _)| **other != id);
-    let serving = others.map(|(_, other)| Box::pin(other.until(|role| role.serves)));
-    let (_, nth, _) = futures_util::future::select_all(serving).await;
-    let new = cluster
-        .members
+    let others: Vec<_> = others.map(|(_, other)| other).collect();
+    let serving = others
         .iter()
-        .filter(|(other, _)| **other != id)
-        .nth(nth)
-        .unwrap()
-        .1;
+        .map(|other| Box::pin(other.until(|role| role.serves)));
+    let (_, nth, _) = futures_util::future::select_all(serving).await;
+    let new = others[nth];
     assert_eq!(new.propose(10).await, 2);
     cluster.heal();
     leader.until(|role| !role.leads && role.term > term).await;
@@ -196,16 +185,15 @@ async fn a_leader_that_nobody_hears_knows_it_whatever_its_wall_clock_says() {
     let (id, _) = cluster.leader(FIRST).await;
     let leader = &cluster.members[&id];
     leader.propose(1).await;
-    let until = async |hears: bool| {
-        while leader.group.has_quorum_contact() != hears {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        leader.group.role().borrow().leads
-    };
-    assert!(until(true).await);
+    soon("contact with a quorum", || {
+        leader.group.has_quorum_contact()
+    })
+    .await;
+    assert!(leader.group.role().borrow().leads);
     cluster.cut(id);
     cluster.clock(id).turn_back(Duration::from_secs(3_600));
-    let still_leads = tokio::time::timeout(SOON, until(false)).await.unwrap();
+    soon("the loss of contact", || !leader.group.has_quorum_contact()).await;
+    let still_leads = leader.group.role().borrow().leads;
     assert!(still_leads, "it noticed only when it fell silent");
 }
 
@@ -275,18 +263,7 @@ async fn a_snapshot_takes_the_place_of_the_log_it_covers() {
     let (id, term) = cluster.leader(FIRST).await;
     let all: Vec<u64> = (1..=1500).collect();
     let leader = &cluster.members[&id];
-    let mut proposals = Vec::new();
-    for &number in &all {
-        proposals.push(leader.group.submit(term, number).await.unwrap());
-    }
-    let outcomes = proposals.into_iter().map(|proposal| proposal.outcome(SOON));
-    for (placed, number) in futures_util::future::join_all(outcomes)
-        .await
-        .into_iter()
-        .zip(&all)
-    {
-        assert_eq!(placed.unwrap().1 as u64, *number);
-    }
+    assert!(leader.propose_all(1..1501).await.into_iter().eq(1..=1500));
     let index = leader.group.snapshot(Due::Grown(0)).await.unwrap();
     assert_eq!(leader.group.status().snapshot, index);
     leader.propose(7).await;
@@ -330,12 +307,7 @@ async fn a_disk_that_forgot_what_it_acknowledged_is_named_and_its_leader_goes_on
         cluster.members[&away].holds(&[1, 2]).await;
         // The follower may have every entry before the leader has received its acknowledgement.
         let group = &cluster.members[&leader].group;
-        let heard = async {
-            while !group.could_take_over(away, 1) {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(SOON, heard).await.unwrap();
+        soon("the acknowledgement", || group.could_take_over(away, 1)).await;
         cluster.stop(away).await;
         let forgot = match empty {
             true => fanfare_host::MemDisk::new(),
@@ -344,13 +316,7 @@ async fn a_disk_that_forgot_what_it_acknowledged_is_named_and_its_leader_goes_on
         cluster.put_disk(away, forgot);
         cluster.start(away).await;
         let group = &cluster.members[&leader].group;
-        let named = async {
-            while group.regressed() != [away] {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        let named = tokio::time::timeout(SOON, named).await;
-        assert!(named.is_ok(), "{:?}", group.regressed());
+        soon("the report", || group.regressed() == [away]).await;
         let (at, count) = group.propose(term, 3, SOON).await.unwrap();
         assert_eq!((at.term, count), (term, 3), "the same reign");
     }
@@ -382,27 +348,16 @@ async fn entries_that_crowd_the_logs_index_make_a_snapshot_due() {
         options.index_bytes = BOUND;
     });
     let cluster = cluster.await;
-    let (id, term) = cluster.leader(FIRST).await;
+    let (id, _) = cluster.leader(FIRST).await;
     let group = &cluster.members[&id].group;
     let log = cluster.members[&id].store.log();
     while log.index_bytes() <= BOUND {
         assert_eq!(group.due(), None);
-        let mut proposals = Vec::new();
-        for number in 0..100 {
-            proposals.push(group.submit(term, number).await.unwrap());
-        }
-        for proposal in proposals {
-            proposal.outcome(SOON).await.unwrap();
-        }
+        cluster.members[&id].propose_all(0..100).await;
     }
     assert_eq!(group.due(), Some(Due::Full));
     group.snapshot(Due::Full).await.unwrap();
-    let lighter = async {
-        while group.due().is_some() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(SOON, lighter).await.expect("in time");
+    soon("the purge", || group.due().is_none()).await;
     assert!(log.index_bytes() < BOUND / 2);
 }
 

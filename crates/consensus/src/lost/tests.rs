@@ -7,34 +7,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ShardId};
 use fanfare_host::{MemDisk, RealClock, SystemRng, Tasks};
-use futures_util::future::BoxFuture;
-use tokio::sync::mpsc;
 
 use super::*;
-use crate::testing::{Counter, Numbers};
+use crate::testing::{
+    Counter, Numbers, TestNetwork, append, bytes_of, files_below, never, put_file,
+};
 use crate::{
-    Call, Group, GroupConfig, GroupDeps, Identity, Pace, RaftServer, Route, StartError, Store,
-    StoreOptions, Wire, WireError, inspect,
+    Group, GroupConfig, GroupDeps, Identity, Pace, RaftServer, StartError, Store, StoreOptions,
+    inspect,
 };
 
 const DATA: &str = "/data";
-
-/// A transport on which every request fails.
-struct Nowhere;
-
-impl Wire for Nowhere {
-    fn call(&self, call: Call) -> BoxFuture<'static, Result<Bytes, WireError>> {
-        Box::pin(async move { Err(WireError::NoAddress(call.route.to)) })
-    }
-
-    fn appends(
-        &self,
-        _: Route,
-        _: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, WireError>> {
-        mpsc::channel(1).1
-    }
-}
 
 fn open(disk: &MemDisk) -> Result<Store, OpenError> {
     let options = StoreOptions::new(Arc::new(RealClock::new()), Arc::new(SystemRng));
@@ -42,8 +25,7 @@ fn open(disk: &MemDisk) -> Result<Store, OpenError> {
         segment_bytes: 64 << 10,
         ..options
     };
-    let never = Arc::new(|error: &io::Error| panic!("{error}"));
-    Store::open(Arc::new(disk.clone()), DATA, options, never)
+    Store::open(Arc::new(disk.clone()), DATA, options, never())
 }
 
 fn shard(replica: u64) -> (GroupId, ReplicaId) {
@@ -63,8 +45,7 @@ async fn stopped() -> MemDisk {
         for index in 0..4 {
             let payload = Bytes::from(format!("payload of {replica}"));
             let record = Record::entry(1, index, 1, payload);
-            let job = Job::new(replica.0, vec![record]);
-            store.log().submit_and_wait(job).await.unwrap();
+            assert!(append(&store, replica.0, vec![record]).await);
         }
     }
     store.close().await;
@@ -81,28 +62,11 @@ fn flip(disk: &MemDisk, replica: u64) {
 fn change(disk: &MemDisk, replica: u64, bits: u8) {
     let path = Path::new("/data/log/0000000001.wal");
     let file = disk.open(path, Open::Write).unwrap();
-    let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
-    file.read_exact_at(&mut bytes, 0).unwrap();
+    let bytes = bytes_of(disk, path);
     let payload = format!("ayload of {replica}");
     let mut windows = bytes.windows(payload.len());
     let at = windows.position(|w| w == payload.as_bytes()).unwrap() - 1;
     file.write_all_at(&[bytes[at] ^ bits], at as u64).unwrap();
-}
-
-/// Returns all files under `dir` with their contents.
-fn all(disk: &MemDisk, dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-    let mut found = Vec::new();
-    for path in disk.list(dir).unwrap() {
-        match disk.open(&path, Open::Read) {
-            Ok(file) => {
-                let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
-                file.read_exact_at(&mut bytes, 0).unwrap();
-                found.push((path, bytes));
-            }
-            Err(_) => found.extend(all(disk, &path)),
-        }
-    }
-    found
 }
 
 fn lasts(store: &Store) -> Vec<Option<u64>> {
@@ -115,7 +79,7 @@ fn deps(store: Store) -> GroupDeps {
     GroupDeps {
         store,
         server: RaftServer::new(),
-        wire: Arc::new(Nowhere),
+        wire: Arc::new(TestNetwork::default()),
         clock: Arc::new(RealClock::new()),
         tasks: Tasks::default(),
         pace: Pace::default(),
@@ -173,7 +137,7 @@ async fn nothing_is_begun_anew_from_a_replica_whose_log_was_found_bad_while_it_r
 #[tokio::test]
 async fn a_flipped_bit_costs_nobody_anything() {
     let disk = stopped().await;
-    let before = all(&disk, Path::new("/data/log"));
+    let before = files_below(&disk, Path::new("/data/log"));
     // This includes the metadata replica.
     for replica in 1..=3 {
         change(&disk, replica, 2);
@@ -182,7 +146,7 @@ async fn a_flipped_bit_costs_nobody_anything() {
     assert_eq!(store.lost(), []);
     assert_eq!(lasts(&store), [Some(3); 4]);
     store.close().await;
-    let after = all(&disk, Path::new("/data/log"));
+    let after = files_below(&disk, Path::new("/data/log"));
     let marks = |bytes: &[u8]| bytes.iter().filter(|byte| **byte != 0).count();
     assert!(before[0].1.starts_with(&after[0].1[..400]), "as it was");
     assert!(marks(&after[0].1) >= marks(&before[0].1));
@@ -199,8 +163,7 @@ async fn what_else_a_lost_replica_has_stays_until_it_is_removed() {
         for replica in [1, 2, 4] {
             let entry = Record::entry(1, index, 1, Bytes::from(vec![7; 1_000]));
             let purge = Record::new(RecordKind::Purge, 1, index - 1);
-            let job = Job::new(replica, vec![entry, purge]);
-            store.log().submit_and_wait(job).await.unwrap();
+            assert!(append(&store, replica, vec![entry, purge]).await);
         }
     }
     store.close().await;
@@ -240,7 +203,7 @@ async fn records_of_one_that_was_removed_cost_nobody_anything() {
 async fn bad_bytes_of_the_metadata_group_refuse_the_start_and_change_nothing() {
     let disk = stopped().await;
     flip(&disk, 1);
-    let before = all(&disk, Path::new(DATA));
+    let before = files_below(&disk, Path::new(DATA));
     for _ in 0..2 {
         let refused = open(&disk).map(drop).unwrap_err();
         let text = refused.to_string();
@@ -252,7 +215,7 @@ async fn bad_bytes_of_the_metadata_group_refuse_the_start_and_change_nothing() {
             text.contains("metadata group") && text.contains("cluster replace"),
             "{text}"
         );
-        assert_eq!(all(&disk, Path::new(DATA)), before);
+        assert_eq!(files_below(&disk, Path::new(DATA)), before);
     }
 }
 
@@ -262,8 +225,7 @@ async fn a_bad_snapshot_costs_a_shards_replica_and_is_set_aside() {
     // The log has no entry 9, so it cannot replace this snapshot.
     let name = "00000000000000000009-00000000000000000001.snapshot";
     let dir = Path::new("/data/replicas/shard-2-2");
-    let file = disk.open(&dir.join(name), Open::Create).unwrap();
-    file.write_all_at(b"no snapshot", 0).unwrap();
+    put_file(&disk, &dir.join(name), b"no snapshot");
     let store = open(&disk).unwrap();
     let refused = start(&store, shard(2)).await.map(drop);
     assert!(matches!(refused, Err(StartError::Lost(_))), "{refused:?}");
@@ -279,16 +241,15 @@ async fn a_bad_snapshot_costs_a_shards_replica_and_is_set_aside() {
 async fn a_bad_snapshot_of_the_metadata_group_is_not_touched() {
     let disk = stopped().await;
     let dir = Path::new("/data/replicas/meta-1");
-    let file = disk.open(&dir.join("1-1.snapshot"), Open::Create).unwrap();
-    file.write_all_at(b"no snapshot", 0).unwrap();
+    put_file(&disk, &dir.join("1-1.snapshot"), b"no snapshot");
     let store = open(&disk).unwrap();
-    let before = all(&disk, dir);
+    let before = files_below(&disk, dir);
     let refused = start(&store, META).await.map(drop);
     let Err(StartError::Stored(why)) = refused else {
         panic!("{refused:?}");
     };
     assert!(why.contains("1-1.snapshot is corrupt"), "{why}");
-    assert_eq!(all(&disk, dir), before);
+    assert_eq!(files_below(&disk, dir), before);
     assert_eq!(store.lost(), []);
     store.close().await;
 }
@@ -297,13 +258,12 @@ async fn a_bad_snapshot_of_the_metadata_group_is_not_touched() {
 async fn what_nobody_knows_is_put_aside_whole() {
     let disk = stopped().await;
     let dir = Path::new("/data/replicas/shard-4-4");
-    let file = disk.open(&dir.join("1-1.snapshot"), Open::Create).unwrap();
-    file.write_all_at(b"precious", 0).unwrap();
+    put_file(&disk, &dir.join("1-1.snapshot"), b"precious");
     let store = open(&disk).unwrap();
     let (group, replica) = shard(4);
     let to = store.put_aside(group, replica).unwrap();
     assert_eq!(to, Path::new("/data/unknown/shard-4-4"));
-    let kept = all(&disk, &to);
+    let kept = files_below(&disk, &to);
     assert_eq!(kept, [(to.join("1-1.snapshot"), b"precious".to_vec())]);
     assert_eq!(store.replicas().unwrap(), [META, shard(2), shard(3)]);
     store.close().await;
@@ -319,7 +279,7 @@ async fn a_doctor_names_what_is_wrong_and_changes_nothing() {
     let last = sound.replicas[0].last.map(|at| at.index);
     assert_eq!((sound.replicas[0].first, last), (Some(0), Some(3)));
     flip(&disk, 3);
-    let before = all(&disk, Path::new(DATA));
+    let before = files_below(&disk, Path::new(DATA));
     let found = inspect(&disk, Path::new(DATA)).unwrap();
     let fault = found.faults.iter().find(|fault| fault.offset.is_some());
     let fault = fault.expect("the flipped bit");
@@ -336,7 +296,7 @@ async fn a_doctor_names_what_is_wrong_and_changes_nothing() {
         "{advice}"
     );
     flip(&disk, 1);
-    assert_eq!(all(&disk, Path::new(DATA)), before);
+    assert_eq!(files_below(&disk, Path::new(DATA)), before);
     // After a start, the segment is quarantined, the replica is lost, and the rest is healthy.
     open(&disk).unwrap().close().await;
     let mended = inspect(&disk, Path::new(DATA)).unwrap();

@@ -1,16 +1,17 @@
 //! Tests data directories with a missing, stale or foreign part, and stores that have no markers
 //! yet.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId, Term};
+use fanfare_core::id::{ClusterId, DiskId, Generation, NodeId, ReplicaId};
 use fanfare_host::{Disk, JournalDisk, MemDisk, Open, SeededRng};
 
 use super::*;
-use crate::testing::{DIR, GROUP, TestClock, endings, options};
-use crate::wal::{Job, Record, RecordKind};
+use crate::testing::{
+    DIR, GROUP, TestClock, append, endings, files_below, never, options, put_file,
+};
+use crate::wal::{Record, RecordKind};
 use crate::{LogPosition, OpenError};
 
 const REPLICA: ReplicaId = ReplicaId(7);
@@ -20,8 +21,7 @@ fn dir(part: &str) -> PathBuf {
 }
 
 fn open(disk: &dyn Disk, on: impl Disk) -> Result<(Store, Option<Identity>), OpenError> {
-    let never = Arc::new(|error: &io::Error| panic!("{error}"));
-    let store = Store::open(Arc::new(on), DIR, options(TestClock::new()), never)?;
+    let store = Store::open(Arc::new(on), DIR, options(TestClock::new()), never())?;
     Ok((store, Identity::read(disk, Path::new(DIR)).ok()))
 }
 
@@ -42,8 +42,7 @@ async fn start(disk: &MemDisk) -> Result<Option<LogPosition>, StoreMismatch> {
         marker.next_generation(disk, Path::new(DIR))?;
         let at = last.map_or(0, |last| last.index + 1);
         let entry = Record::entry(1, at, 1, vec![b'x'; 50].into());
-        let job = Job::new(REPLICA.0, vec![entry]);
-        store.log().submit_and_wait(job).await.unwrap();
+        assert!(append(&store, REPLICA.0, vec![entry]).await);
         drop(store.snapshots(GROUP, REPLICA).unwrap());
     }
     store.close().await;
@@ -51,28 +50,11 @@ async fn start(disk: &MemDisk) -> Result<Option<LogPosition>, StoreMismatch> {
 }
 
 fn at(index: u64) -> Option<LogPosition> {
-    let term = Term(1);
-    Some(LogPosition { term, index })
-}
-
-/// Returns all files under a directory with their contents.
-fn files(disk: &dyn Disk, below: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-    let mut found = Vec::new();
-    for path in disk.list(below).unwrap_or_default() {
-        match disk.open(&path, Open::Read) {
-            Ok(file) => {
-                let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
-                file.read_exact_at(&mut bytes, 0).unwrap();
-                found.push((path, bytes));
-            }
-            Err(_) => found.extend(files(disk, &path)),
-        }
-    }
-    found
+    Some(crate::testing::at(1, index))
 }
 
 fn remove(disk: &dyn Disk, part: &str) {
-    for (path, _) in files(disk, &dir(part)) {
+    for (path, _) in files_below(disk, &dir(part)) {
         disk.remove(&path).unwrap();
     }
     for home in disk.list(&dir(part)).unwrap() {
@@ -85,9 +67,7 @@ fn remove(disk: &dyn Disk, part: &str) {
 fn restore(disk: &dyn Disk, part: &str, kept: &[(PathBuf, Vec<u8>)]) {
     remove(disk, part);
     for (path, bytes) in kept {
-        disk.create_dir_all(path.parent().unwrap()).unwrap();
-        let file = disk.open(path, Open::Create).unwrap();
-        file.write_all_at(bytes, 0).unwrap();
+        put_file(disk, path, bytes);
     }
 }
 
@@ -96,7 +76,7 @@ async fn a_log_that_is_gone_is_missed_and_found_again() {
     let disk = MemDisk::new();
     assert_eq!(start(&disk).await.unwrap(), None);
     assert_eq!(start(&disk).await.unwrap(), at(0));
-    let log = files(&disk, &dir("log"));
+    let log = files_below(&disk, &dir("log"));
     remove(&disk, "log");
     for _ in 0..2 {
         let gone = start(&disk).await.unwrap_err();
@@ -116,9 +96,9 @@ async fn a_log_that_is_gone_is_missed_and_found_again() {
 async fn an_older_copy_of_the_log_is_not_the_log() {
     let disk = MemDisk::new();
     start(&disk).await.unwrap();
-    let old = files(&disk, &dir("log"));
+    let old = files_below(&disk, &dir("log"));
     start(&disk).await.unwrap();
-    let new = files(&disk, &dir("log"));
+    let new = files_below(&disk, &dir("log"));
     restore(&disk, "log", &old);
     let older = start(&disk).await.unwrap_err();
     let (first, second) = (Generation(1), Generation(2));
@@ -137,7 +117,7 @@ async fn a_log_that_began_anew_is_not_the_log() {
     let other = MemDisk::new();
     let (store, _) = open(&other, other.clone()).unwrap();
     store.close().await;
-    restore(&disk, "log", &files(&other, &dir("log")));
+    restore(&disk, "log", &files_below(&other, &dir("log")));
     let gone = start(&disk).await.unwrap_err();
     assert!(matches!(gone, StoreMismatch::LogGone { .. }), "{gone}");
 }
@@ -149,7 +129,7 @@ async fn the_parts_of_another_node_are_named() {
     Identity::create(&other, Path::new(DIR), ClusterId(1), NodeId(9), DiskId(4)).unwrap();
     let theirs = Identity::read(&other, Path::new(DIR)).unwrap();
     for part in ["log", "replicas"] {
-        let own = files(&disk, &dir(part));
+        let own = files_below(&disk, &dir(part));
         theirs.put(&disk, &dir(part)).unwrap();
         let foreign = start(&disk).await.unwrap_err();
         assert!(
@@ -175,10 +155,9 @@ async fn replicas_that_are_all_gone_are_missed_if_the_log_needs_them() {
     assert_eq!(start(&disk).await.unwrap(), at(0), "the log has all");
     let (store, _) = open(&disk, disk.clone()).unwrap();
     let purge = Record::new(RecordKind::Purge, 1, 0);
-    let job = Job::new(REPLICA.0, vec![purge]);
-    store.log().submit_and_wait(job).await.unwrap();
+    assert!(append(&store, REPLICA.0, vec![purge]).await);
     store.close().await;
-    let kept = files(&disk, &dir("replicas"));
+    let kept = files_below(&disk, &dir("replicas"));
     remove(&disk, "replicas");
     let gone = start(&disk).await.unwrap_err();
     assert!(
@@ -188,8 +167,7 @@ async fn replicas_that_are_all_gone_are_missed_if_the_log_needs_them() {
     disk.create_dir_all(&dir("replicas").join(crate::dirs::name(GROUP, REPLICA)))
         .unwrap();
     for (path, bytes) in kept {
-        let file = disk.open(&path, Open::Create).unwrap();
-        file.write_all_at(&bytes, 0).unwrap();
+        put_file(&disk, &path, &bytes);
     }
     assert_eq!(start(&disk).await.unwrap(), at(1));
 }

@@ -1,12 +1,11 @@
 //! Tests snapshot files: a flipped or missing byte is detected, an earlier snapshot never replaces
 //! a later one, and a full volume fails only the snapshot.
 
-use fanfare_core::id::Term;
 use fanfare_host::{Faults, FaultyDisk, MemDisk, Open, Operation, RealClock, Space};
 
 use super::*;
-use crate::testing::Counter;
-use crate::{LogPosition, StateMachine as _};
+use crate::StateMachine as _;
+use crate::testing::{Counter, at, bytes_of, never};
 
 const DIR: &str = "/snapshots";
 
@@ -16,32 +15,17 @@ fn open(disk: Arc<dyn Disk>) -> io::Result<Snapshots> {
         Arc::new(RealClock::new()),
         Reserve::default(),
         Arc::default(),
-        Arc::new(|error: &io::Error| panic!("{error}")),
+        never(),
     );
     Snapshots::open(share, DIR.into())
 }
 
-fn counter(numbers: u64) -> Counter {
-    let mut counter = Counter::default();
-    for index in 0..numbers {
-        let at = LogPosition {
-            term: Term(1),
-            index,
-        };
-        counter.apply(at, Some(&index));
-    }
-    counter
-}
-
 fn write(snapshots: &Snapshots, index: u64) -> io::Result<SnapshotFile> {
     let meta = SnapshotMeta {
-        last_log_id: Some(crate::raft_types::log_id(LogPosition {
-            term: Term(1),
-            index,
-        })),
+        last_log_id: Some(crate::raft_types::log_id(at(1, index))),
         last_membership: crate::raft_types::StoredMembership::default(),
     };
-    let mut state = counter(index + 1).freeze();
+    let mut state = Counter::of(0..=index).freeze();
     snapshots.write(&meta, state.as_mut(), WriteSpeed::Throttled)
 }
 
@@ -58,8 +42,7 @@ fn a_snapshot_with_a_flipped_or_missing_byte_is_refused_and_stays() {
     assert_eq!(written.blocks().unwrap().count(), 4);
     let path = names(&disk).pop().unwrap();
     let file = disk.open(&path, Open::Write).unwrap();
-    let mut good = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
-    file.read_exact_at(&mut good, 0).unwrap();
+    let good = bytes_of(&disk, &path);
     for byte in 0..good.len() {
         let mut bad = good.clone();
         bad[byte] ^= 0x40;

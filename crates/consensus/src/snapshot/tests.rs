@@ -15,34 +15,17 @@ use fanfare_core::id::{ReplicaId, Term};
 use fanfare_host::Operation;
 use tokio::sync::mpsc;
 
+use super::SnapshotFile;
 use crate::format::{Reply, chunk, offer, read_reply};
 use crate::raft_types::{LeaderId, Vote};
-use crate::testing::{Cluster, GROUP, SOON};
+use crate::testing::{Cluster, GROUP, SOON, WRITES, soon};
 use crate::{Due, Route, SnapshotError, WireError};
 
 const FIRST: Term = Term(0);
 
-async fn soon(what: &str, mut is: impl FnMut() -> bool) {
-    let waiting = async {
-        while !is() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    let in_time = tokio::time::timeout(SOON, waiting).await;
-    assert!(in_time.is_ok(), "{what} did not happen");
-}
-
 /// Proposes `numbers` through a replica, without waiting between them.
 async fn propose(cluster: &Cluster, id: ReplicaId, numbers: std::ops::Range<u64>) {
-    let group = &cluster.members[&id].group;
-    let term = group.role().borrow().term;
-    let mut proposals = Vec::new();
-    for number in numbers {
-        proposals.push(group.submit(term, number).await.unwrap());
-    }
-    for proposal in proposals {
-        proposal.outcome(SOON).await.unwrap();
-    }
+    cluster.members[&id].propose_all(numbers).await;
 }
 
 /// Returns the index of a replica's last purged entry.
@@ -158,13 +141,33 @@ async fn a_snapshot_that_is_broken_on_the_way_is_sent_again() {
     .await;
 }
 
+/// Returns the vote of leader 9, which is not a replica of the cluster.
+fn vote(term: u64) -> Vote {
+    Vote {
+        leader_id: LeaderId { term, voted_for: 9 },
+        committed: true,
+    }
+}
+
+fn route(to: ReplicaId) -> Route {
+    let (group, from) = (GROUP, ReplicaId(9));
+    Route { group, from, to }
+}
+
+fn snapshot_of(cluster: &Cluster, id: ReplicaId) -> SnapshotFile {
+    cluster.members[&id].group.snapshots().current().unwrap()
+}
+
+/// Stops all replicas and starts `id`, so that only the test sends it messages.
+async fn start_alone(cluster: &mut Cluster, id: ReplicaId) {
+    for id in cluster.members.keys().copied().collect::<Vec<_>>() {
+        cluster.stop(id).await;
+    }
+    cluster.start(id).await;
+}
+
 /// Sends snapshot messages to a replica as a leader would, and returns the final reply.
 async fn give(cluster: &Cluster, to: ReplicaId, pieces: Vec<Bytes>) -> Result<Reply, WireError> {
-    let route = Route {
-        group: GROUP,
-        from: ReplicaId(9),
-        to,
-    };
     let (bodies, from_here) = mpsc::channel(pieces.len() + 1);
     for piece in pieces {
         bodies.send(piece).await.unwrap();
@@ -173,7 +176,7 @@ async fn give(cluster: &Cluster, to: ReplicaId, pieces: Vec<Bytes>) -> Result<Re
     let (answers, mut said) = mpsc::channel(64);
     cluster
         .raft(to)
-        .serve_snapshot(route, from_here, answers)
+        .serve_snapshot(route(to), from_here, answers)
         .await;
     let mut last = Err(WireError::Timeout);
     while let Some(answer) = said.recv().await {
@@ -185,22 +188,10 @@ async fn give(cluster: &Cluster, to: ReplicaId, pieces: Vec<Bytes>) -> Result<Re
 #[tokio::test]
 async fn s65_what_is_not_a_whole_snapshot_is_refused_and_changes_nothing() {
     let (mut cluster, leader, away, _) = one_left_behind().await;
-    let file = cluster.members[&leader]
-        .group
-        .snapshots()
-        .current()
-        .unwrap();
+    let file = snapshot_of(&cluster, leader);
     let bytes = file.read(0, file.length).unwrap();
-    // Stop all replicas, so that only this test sends messages.
-    for id in cluster.members.keys().copied().collect::<Vec<_>>() {
-        cluster.stop(id).await;
-    }
-    cluster.start(away).await;
+    start_alone(&mut cluster, away).await;
     let term = 1_000;
-    let vote = |term| Vote {
-        leader_id: LeaderId { term, voted_for: 9 },
-        committed: true,
-    };
     let open = |term| offer(&vote(term), &file.meta, file.length);
     let (half, rest) = bytes.split_at(bytes.len() / 2);
     let at = half.len() as u64;
@@ -260,23 +251,12 @@ async fn a_snapshot_that_rots_on_the_senders_disk_is_found_and_written_anew() {
 #[tokio::test]
 async fn a_sender_of_an_old_term_is_told_so() {
     let (mut cluster, leader, away, _) = one_left_behind().await;
-    let file = cluster.members[&leader]
-        .group
-        .snapshots()
-        .current()
-        .unwrap();
+    let file = snapshot_of(&cluster, leader);
     cluster.start(away).await;
     cluster.members[&away]
         .until(|role| role.leader.is_some())
         .await;
-    let old = Vote {
-        leader_id: LeaderId {
-            term: 0,
-            voted_for: 9,
-        },
-        committed: true,
-    };
-    let pieces = vec![offer(&old, &file.meta, file.length)];
+    let pieces = vec![offer(&vote(0), &file.meta, file.length)];
     let ended = give(&cluster, away, pieces).await;
     assert!(
         matches!(ended, Ok(Reply::Done(vote)) if vote.leader_id.term > 0),
@@ -284,22 +264,13 @@ async fn a_sender_of_an_old_term_is_told_so() {
     );
 }
 
-const STEPS: [Operation; 6] = [
-    Operation::Create,
-    Operation::Write,
-    Operation::Sync,
-    Operation::Rename,
-    Operation::SyncDir,
-    Operation::Remove,
-];
-
 #[tokio::test]
 async fn a_full_volume_at_any_step_ends_a_snapshot_and_never_the_node() {
     let cluster = Cluster::of(1).await;
     let (id, _) = cluster.leader(FIRST).await;
     propose(&cluster, id, 0..100).await;
     let (mut count, mut refused) = (100, 0);
-    for step in STEPS {
+    for step in WRITES {
         for nth in 1.. {
             let power = cluster.power(id);
             let made = power.faults.count(step);
@@ -337,7 +308,7 @@ async fn a_crash_at_any_step_of_writing_leaves_everything() {
     let mut cluster = Cluster::of(1).await;
     let (id, mut term) = cluster.leader(FIRST).await;
     let mut count = 0;
-    for step in STEPS {
+    for step in WRITES {
         for nth in 1..4 {
             propose(&cluster, id, count..count + 50).await;
             count += 50;
@@ -357,7 +328,7 @@ async fn a_crash_at_any_step_of_writing_leaves_everything() {
 async fn a_crash_at_any_step_of_installing_leaves_a_replica_that_comes_back() {
     let (mut cluster, leader, away, mut count) = one_left_behind().await;
     let mut crashed = 0;
-    for step in STEPS {
+    for step in WRITES {
         cluster.start(away).await;
         let power = cluster.power(away);
         power.faults.fail(step, 1, io::ErrorKind::Other);
@@ -401,41 +372,24 @@ async fn a_volume_too_full_to_name_a_received_snapshot_ends_the_node() {
 #[tokio::test]
 async fn a_sender_that_leaves_while_its_snapshot_is_installed_harms_nobody() {
     let (mut cluster, leader, away, count) = one_left_behind().await;
-    let snapshots = cluster.members[&leader].group.snapshots().clone();
-    let file = snapshots.current().unwrap();
+    let file = snapshot_of(&cluster, leader);
     let bytes = file.read(0, file.length).unwrap();
-    // Stop all replicas, so that only this test sends messages.
-    for id in cluster.members.keys().copied().collect::<Vec<_>>() {
-        cluster.stop(id).await;
-    }
-    cluster.start(away).await;
+    start_alone(&mut cluster, away).await;
     let faults = cluster.power(away).faults;
     let (held, before) = (
         faults.hold(Operation::Rename),
         faults.count(Operation::Rename),
     );
-    let vote = Vote {
-        leader_id: LeaderId {
-            term: 1_000,
-            voted_for: 9,
-        },
-        committed: true,
-    };
     let (bodies, from_here) = mpsc::channel(2);
     for piece in [
-        offer(&vote, &file.meta, file.length),
+        offer(&vote(1_000), &file.meta, file.length),
         chunk(GROUP, 0, &bytes),
     ] {
         bodies.send(piece).await.unwrap();
     }
     let (answers, said) = mpsc::channel(64);
-    let route = Route {
-        group: GROUP,
-        from: ReplicaId(9),
-        to: away,
-    };
     let server = cluster.raft(away);
-    let mut serving = std::pin::pin!(server.serve_snapshot(route, from_here, answers));
+    let mut serving = std::pin::pin!(server.serve_snapshot(route(away), from_here, answers));
     tokio::select! {
         () = &mut serving => panic!("the snapshot was not taken"),
         () = soon("a snapshot that gets its name", || faults.count(Operation::Rename) > before) => {}

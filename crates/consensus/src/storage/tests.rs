@@ -19,7 +19,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 
 use super::*;
 use crate::machine::Machine;
-use crate::testing::{Cluster, Counter, Numbers};
+use crate::testing::{Cluster, Counter, Numbers, append, at, never};
 use crate::{GroupId, OnPoison, Store, StoreOptions};
 
 const REPLICA: ReplicaId = ReplicaId(1);
@@ -30,10 +30,6 @@ fn options() -> StoreOptions {
         segment_bytes: 64 << 10,
         ..options
     }
-}
-
-fn never() -> OnPoison {
-    Arc::new(|error: &io::Error| panic!("{error}"))
 }
 
 fn counted() -> (OnPoison, Arc<AtomicUsize>) {
@@ -122,30 +118,15 @@ async fn after_a_failed_sync_nothing_is_acked_and_the_node_is_told_once() {
         let (on_poison, told) = counted();
         let store = Store::open(Arc::new(disk), "/data", options(), on_poison).unwrap();
         // The next segment is still being created, and its sync must not be the one that fails.
-        store
-            .log()
-            .submit_and_wait(Job::new(1, vec![entry(0)]))
-            .await
-            .unwrap();
+        assert!(append(&store, 1, vec![entry(0)]).await);
         faults.fail(Operation::Sync, nth, io::ErrorKind::Other);
         let mut acked = 1;
-        while store
-            .log()
-            .submit_and_wait(Job::new(1, vec![entry(acked)]))
-            .await
-            .is_ok()
-        {
+        while append(&store, 1, vec![entry(acked)]).await {
             acked += 1;
             assert!(acked < 1000, "no sync failed");
         }
         for _ in 0..3 {
-            assert!(
-                store
-                    .log()
-                    .submit_and_wait(Job::new(1, vec![entry(acked)]))
-                    .await
-                    .is_err()
-            );
+            assert!(!append(&store, 1, vec![entry(acked)]).await);
         }
         store.close().await;
         assert!(store.log().is_poisoned());
@@ -163,15 +144,8 @@ async fn a_closed_log_has_all_that_was_submitted_and_vouches_for_it() {
     let below = MemDisk::new();
     let volatile = VolatileDisk::new(Arc::new(below.clone()));
     let store = Store::open(Arc::new(volatile.clone()), "/data", options(), never()).unwrap();
-    store
-        .log()
-        .submit_and_wait(Job::new(1, vec![entry(0)]))
-        .await
-        .unwrap();
-    let at = crate::LogPosition {
-        term: fanfare_core::id::Term(1),
-        index: 0,
-    };
+    assert!(append(&store, 1, vec![entry(0)]).await);
+    let at = at(1, 0);
     let mut lazy = Job::new(1, vec![Record::committed(Some(at))]);
     lazy.urgent = false;
     store.log().submit(lazy).await.unwrap();
@@ -265,10 +239,7 @@ async fn a_leader_whose_disk_answers_no_read_goes_on_while_a_follower_lags() {
 async fn others_run_while_many_entries_are_applied() {
     let (_, _, mut machine) = Builder.build().await.unwrap();
     let entries = (0..10_000).map(|index| {
-        let log_id = log_id(crate::LogPosition {
-            term: Term(1),
-            index,
-        });
+        let log_id = log_id(at(1, index));
         let payload = openraft::EntryPayload::Blank;
         Ok((openraft::Entry { log_id, payload }, None))
     });

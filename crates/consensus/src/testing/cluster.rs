@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::power::Power;
-use super::{Counter, Numbers, TestClock};
+use super::{Counter, Numbers, TestClock, bytes_of, put_file};
 use crate::{
     Call, Group, GroupConfig, GroupDeps, GroupId, Kind, Pace, RaftServer, Role, Route, Store,
     StoreOptions, Wire, WireError,
@@ -40,9 +40,20 @@ pub(crate) fn options(clock: TestClock) -> StoreOptions {
     }
 }
 
+/// Polls until `is` returns true, and fails the test after [`SOON`].
+pub(crate) async fn soon(what: &str, mut is: impl FnMut() -> bool) {
+    let waiting = async {
+        while !is() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let in_time = tokio::time::timeout(SOON, waiting).await;
+    assert!(in_time.is_ok(), "{what} did not happen");
+}
+
 /// An in-memory network that connects the nodes' servers and can isolate replicas.
 #[derive(Clone, Default)]
-struct TestNetwork {
+pub(crate) struct TestNetwork {
     servers: Arc<Mutex<BTreeMap<ReplicaId, RaftServer>>>,
     cut: Arc<Mutex<BTreeSet<ReplicaId>>>,
     /// Whether appends and heartbeats are dropped. Votes still get through.
@@ -202,6 +213,17 @@ impl Member {
             .1
     }
 
+    /// Proposes `numbers` without waiting between them, and returns their outcomes.
+    pub(crate) async fn propose_all(&self, numbers: std::ops::Range<u64>) -> Vec<usize> {
+        let term = self.group.role().borrow().term;
+        let mut outcomes = Vec::new();
+        for number in numbers {
+            outcomes.push(self.group.submit(term, number).await.unwrap().outcome(SOON));
+        }
+        let outcomes = futures_util::future::join_all(outcomes).await;
+        outcomes.into_iter().map(|done| done.unwrap().1).collect()
+    }
+
     /// Waits until the state machine contains `numbers`.
     pub(crate) async fn holds(&self, numbers: &[u64]) {
         let mut metrics = self.group.role();
@@ -350,9 +372,7 @@ impl Cluster {
     /// Stops a replica with a simulated power cut.
     pub(crate) async fn kill(&mut self, id: ReplicaId) {
         self.power(id).cut();
-        let member = self.members.remove(&id).unwrap();
-        member.group.stop().await;
-        member.store.close().await;
+        self.stop(id).await;
     }
 
     pub(crate) fn power(&self, id: ReplicaId) -> Power {
@@ -390,8 +410,7 @@ impl Cluster {
         let disk = &self.powers[&id].disk;
         for path in disk.list(Path::new("/data/log")).unwrap() {
             let file = disk.open(&path, Open::Write).unwrap();
-            let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
-            file.read_exact_at(&mut bytes, 0).unwrap();
+            let bytes = bytes_of(disk, &path);
             let (id, index) = (id.0.to_le_bytes(), index.to_le_bytes());
             let is_it = |w: &[u8]| w[0] == 2 && w[2..10] == id && w[18..26] == index;
             if let Some(at) = bytes.windows(27).position(is_it).map(|at| at + 26) {
@@ -426,12 +445,8 @@ impl Cluster {
     /// Waits until the replica's log reaches `index`.
     pub(crate) async fn logged(&self, id: ReplicaId, index: u64) {
         let group = &self.members[&id].group;
-        let there = async {
-            while group.last_entry().is_none_or(|last| last.index < index) {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(SOON, there).await.expect("in time");
+        let logged = || group.last_entry().is_some_and(|last| last.index >= index);
+        soon("the append", logged).await;
     }
 
     /// Returns the number of append streams opened so far.
@@ -472,13 +487,9 @@ impl Cluster {
 fn copy_all(from: &MemDisk, to: &MemDisk, dir: &Path) {
     to.create_dir_all(dir).unwrap();
     for path in from.list(dir).unwrap() {
-        let Ok(file) = from.open(&path, Open::Read) else {
-            copy_all(from, to, &path);
-            continue;
-        };
-        let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
-        file.read_exact_at(&mut bytes, 0).unwrap();
-        let copy = to.open(&path, Open::Create).unwrap();
-        copy.write_all_at(&bytes, 0).unwrap();
+        match from.list(&path) {
+            Ok(_) => copy_all(from, to, &path),
+            Err(_) => put_file(to, &path, &bytes_of(from, &path)),
+        }
     }
 }

@@ -18,6 +18,15 @@ struct State {
 }
 
 impl Counter {
+    /// Returns a counter that has applied `numbers` in term 1, from index 0.
+    pub(crate) fn of(numbers: impl IntoIterator<Item = u64>) -> Self {
+        let mut counter = Self::default();
+        for (index, number) in (0..).zip(numbers) {
+            counter.apply(super::at(1, index), Some(&number));
+        }
+        counter
+    }
+
     /// Returns all applied numbers, in order.
     pub(crate) fn numbers(&self) -> Vec<u64> {
         self.0.lock().numbers.clone()

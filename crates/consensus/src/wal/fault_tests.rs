@@ -9,23 +9,14 @@ use fanfare_host::{Disk, Faults, FaultyDisk, MemDisk, Open, Operation, SeededRng
 use super::record::{self, RecordKind};
 use super::testing::scripted::{DIR, ScriptedRun, goes_on, open};
 use super::{OpenError, segment};
-use crate::testing::{endings, setting};
-
-const OPERATIONS: [Operation; 6] = [
-    Operation::Create,
-    Operation::Write,
-    Operation::Sync,
-    Operation::Rename,
-    Operation::SyncDir,
-    Operation::Remove,
-];
+use crate::testing::{WRITES, bytes_of, endings, setting};
 
 /// The maximum number of outcomes tried for each failure.
 const MAX_OUTCOMES: usize = 8;
 
 #[test]
 fn after_the_nth_failure_nothing_is_acked_and_a_restart_is_consistent() {
-    for operation in OPERATIONS {
+    for operation in WRITES {
         for kind in [io::ErrorKind::Other, io::ErrorKind::StorageFull] {
             let mut failures = 0;
             for seed in 1..=setting("FANFARE_CRASH_SEEDS", 1) {
@@ -65,9 +56,7 @@ fn every_nth(operation: Operation, kind: io::ErrorKind, seed: u64) -> u64 {
 fn last_records(disk: &MemDisk) -> (PathBuf, Vec<u8>, Vec<(usize, RecordKind)>) {
     let paths = disk.list(Path::new(DIR)).unwrap();
     let found = paths.into_iter().rev().map(|path| {
-        let file = disk.open(&path, Open::Read).unwrap();
-        let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
-        file.read_exact_at(&mut bytes, 0).unwrap();
+        let bytes = bytes_of(disk, &path);
         let salt = u32::from_le_bytes(bytes[12..16].try_into().unwrap());
         let mut at = usize::try_from(segment::BODY).unwrap();
         let mut records = Vec::new();

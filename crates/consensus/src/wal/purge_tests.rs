@@ -7,7 +7,7 @@ use bytes::Bytes;
 use fanfare_host::{Disk, MemDisk, Open, SystemRng};
 
 use super::record::{HEAD, Record, RecordKind};
-use super::{Job, Wal, WalOptions, segment};
+use super::{Wal, WalOptions, segment};
 
 const SEGMENT: u64 = 4_096;
 
@@ -28,9 +28,7 @@ fn open_on(disk: &MemDisk, budget: u64, cache_bytes: usize) -> Wal {
 }
 
 fn commit(wal: &mut Wal, replica: u64, record: Record) {
-    let mut job = Job::new(replica, vec![record]);
-    wal.stage(&mut job);
-    wal.commit(&[job]).unwrap();
+    crate::testing::commit(wal, replica, vec![record]).unwrap();
     wal.reclaim().unwrap();
 }
 

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_host::{Disk, Faults, FaultyDisk, MemDisk, Open, Operation, SeededRng};
+use fanfare_host::{Disk, Faults, FaultyDisk, MemDisk, Operation, SeededRng};
 
 use super::*;
+use crate::testing::{self, bytes_of, damaged};
 use crate::wal::quarantine::set_aside;
 
 const DIR: &str = "/data/log";
@@ -31,36 +32,11 @@ fn open(disk: &MemDisk, lost: &BTreeSet<u64>) -> Result<Wal, OpenError> {
 }
 
 fn commit(wal: &mut Wal, replica: u64, record: Record) {
-    let mut job = Job::new(replica, vec![record]);
-    wal.stage(&mut job);
-    wal.commit(&[job]).unwrap();
+    testing::commit(wal, replica, vec![record]).unwrap();
 }
 
 fn entry(index: u64, bytes: usize) -> Record {
     Record::entry(1, index, 1, Bytes::from(vec![7; bytes]))
-}
-
-fn bytes_of(disk: &MemDisk, path: &Path) -> Vec<u8> {
-    let file = disk.open(path, Open::Read).unwrap();
-    let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
-    file.read_exact_at(&mut bytes, 0).unwrap();
-    bytes
-}
-
-/// Returns a copy of `disk` with `damage` applied to one file.
-fn damaged(disk: &MemDisk, path: &Path, damage: impl FnOnce(&mut Vec<u8>)) -> MemDisk {
-    let copy = MemDisk::new();
-    copy.create_dir_all(Path::new(DIR)).unwrap();
-    let mut damage = Some(damage);
-    for from in disk.list(Path::new(DIR)).unwrap() {
-        let mut bytes = bytes_of(disk, &from);
-        if from == path {
-            damage.take().unwrap()(&mut bytes);
-        }
-        let file = copy.open(&from, Open::Create).unwrap();
-        file.write_all_at(&bytes, 0).unwrap();
-    }
-    copy
 }
 
 fn segment_path(number: u64) -> PathBuf {
@@ -197,9 +173,7 @@ fn open_long(disk: &MemDisk) -> Wal {
 /// Commits many entries in one job, as a replica does when it catches up.
 fn commit_all(wal: &mut Wal, replica: u64, count: u64) {
     let missed = (0..count).map(|index| entry(index, 1_000)).collect();
-    let mut job = Job::new(replica, missed);
-    wal.stage(&mut job);
-    wal.commit(&[job]).unwrap();
+    testing::commit(wal, replica, missed).unwrap();
 }
 
 fn suspects_of(disk: &MemDisk, damage: impl FnOnce(&mut Vec<u8>)) -> Option<BTreeSet<u64>> {
@@ -246,17 +220,16 @@ fn what_no_roster_tells_of_is_not_guessed() {
     for index in 0..20 {
         commit(&mut wal, 1, entry(index, 30));
     }
+    let assert_unknown = |damage: fn(&mut Vec<u8>)| {
+        let bad = damaged(&disk, &segment_path(1), damage);
+        let found = survey(&bad, Path::new(DIR), &BTreeSet::new()).unwrap();
+        assert_eq!((found.bad.len(), found.suspects), (1, None));
+    };
     // The log never became idle and is too short, so no roster follows these records.
-    let bad = damaged(&disk, &segment_path(1), |bytes| bytes[600] ^= 1);
-    let found = survey(&bad, Path::new(DIR), &BTreeSet::new()).unwrap();
-    assert_eq!((found.bad.len(), found.suspects), (1, None));
+    assert_unknown(|bytes| bytes[600] ^= 1);
     // With all its marks truncated away, the log looks like a new one.
-    let cut = damaged(&disk, &segment_path(1), |bytes| bytes.truncate(100));
-    let found = survey(&cut, Path::new(DIR), &BTreeSet::new()).unwrap();
-    assert_eq!((found.bad.len(), found.suspects), (1, None));
-    let gone = damaged(&disk, &segment_path(1), Vec::clear);
-    let found = survey(&gone, Path::new(DIR), &BTreeSet::new()).unwrap();
-    assert_eq!((found.bad.len(), found.suspects), (1, None));
+    assert_unknown(|bytes| bytes.truncate(100));
+    assert_unknown(Vec::clear);
 }
 
 #[test]

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fanfare_host::{Disk, Faults, FaultyDisk, MemDisk, Open, Operation, SeededRng, VolatileDisk};
+use fanfare_host::{Disk, Faults, FaultyDisk, MemDisk, Operation, SeededRng, VolatileDisk};
 
 use super::*;
-use crate::LogPosition;
+use crate::testing::{at, bytes_of, commit, damaged};
 
 const DIR: &str = "/data/wal";
 const SEGMENT: u64 = 4096;
@@ -26,12 +26,6 @@ fn options() -> WalOptions {
 
 fn open(disk: impl Disk) -> Result<Wal, OpenError> {
     Wal::open(Arc::new(disk), Path::new(DIR), options())
-}
-
-fn commit(wal: &mut Wal, replica: u64, records: Vec<Record>) -> io::Result<()> {
-    let mut job = Job::new(replica, records);
-    wal.stage(&mut job);
-    wal.commit(&[job])
 }
 
 fn entry(term: u64, index: u64) -> Record {
@@ -59,40 +53,23 @@ fn read(wal: &Wal, replica: u64) -> Vec<(u64, u64)> {
         .collect()
 }
 
-fn at(term: u64, index: u64) -> LogPosition {
-    LogPosition {
-        term: fanfare_core::id::Term(term),
-        index,
-    }
-}
-
-fn bytes_of(disk: &MemDisk, path: &Path) -> Vec<u8> {
-    let file = disk.open(path, Open::Read).unwrap();
-    let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
-    file.read_exact_at(&mut bytes, 0).unwrap();
-    bytes
-}
-
 /// Returns a copy of `disk` in which one file has the contents `bytes`.
 fn copy_with(disk: &MemDisk, changed: &Path, bytes: &[u8]) -> MemDisk {
-    let copy = MemDisk::new();
-    copy.create_dir_all(Path::new(DIR)).unwrap();
-    for path in disk.list(Path::new(DIR)).unwrap() {
-        let file = copy.open(&path, Open::Create).unwrap();
-        let from = if path == changed {
-            bytes.to_vec()
-        } else {
-            bytes_of(disk, &path)
-        };
-        file.write_all_at(&from, 0).unwrap();
-    }
-    copy
+    damaged(disk, changed, |old| *old = bytes.to_vec())
 }
 
 /// Returns the offset of a segment's last durability mark.
 fn last_mark(bytes: &[u8]) -> usize {
     let salt = u32::from_le_bytes(bytes[12..16].try_into().unwrap());
     record::marks(bytes, salt).last().unwrap().0
+}
+
+/// Opens a log on a disk that can fail and lose power. Returns it with the durable disk below.
+fn open_fragile() -> (Wal, Faults, VolatileDisk, MemDisk) {
+    let (below, faults) = (MemDisk::new(), Faults::default());
+    let volatile = VolatileDisk::new(Arc::new(below.clone()));
+    let disk = FaultyDisk::new(Arc::new(volatile.clone()), faults.clone());
+    (open(disk).unwrap(), faults, volatile, below)
 }
 
 fn first() -> PathBuf {
@@ -304,11 +281,7 @@ fn after_any_failed_write_or_sync_nothing_is_taken_and_a_restart_is_consistent()
     ] {
         let mut failures = 0;
         for nth in 1..60 {
-            let below = MemDisk::new();
-            let faults = Faults::default();
-            let volatile = VolatileDisk::new(Arc::new(below.clone()));
-            let disk = FaultyDisk::new(Arc::new(volatile.clone()), faults.clone());
-            let mut wal = open(disk).unwrap();
+            let (mut wal, faults, volatile, below) = open_fragile();
             faults.fail(operation, nth, io::ErrorKind::StorageFull);
             let mut acked = 0;
             for index in 0..200 {
@@ -333,11 +306,7 @@ fn after_any_failed_write_or_sync_nothing_is_taken_and_a_restart_is_consistent()
 #[test]
 fn a_power_cut_with_blocks_in_any_order_keeps_what_was_acked() {
     for seed in 0..200_u64 {
-        let below = MemDisk::new();
-        let faults = Faults::default();
-        let volatile = VolatileDisk::new(Arc::new(below.clone()));
-        let disk = FaultyDisk::new(Arc::new(volatile.clone()), faults.clone());
-        let mut wal = open(disk).unwrap();
+        let (mut wal, faults, volatile, below) = open_fragile();
         let mut acked = 0;
         faults.fail(Operation::Sync, 2 + seed % 13, io::ErrorKind::Other);
         for batch in 0..40 {

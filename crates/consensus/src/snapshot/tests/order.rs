@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::*;
 use crate::Store;
-use crate::testing::{DIR, TestClock, options};
-use crate::wal::{Job, Record};
+use crate::testing::{DIR, TestClock, append, never, options};
+use crate::wal::Record;
 
 /// Sets up an isolated follower whose last entries no other replica has, and a leader with
 /// different entries at those indexes. Returns the cluster, the leader and that follower.
@@ -79,23 +79,16 @@ async fn a_replica_starts_on_a_snapshot_that_contradicts_its_log() {
     let (leader, _) = cluster.leader(term).await;
     propose(&cluster, leader, 10..15).await;
     compact(&cluster, leader, 0).await;
-    let snapshot = cluster.members[&leader].group.snapshots().current();
+    let snapshot = snapshot_of(&cluster, leader);
 
     let disk = cluster.image(away);
-    let never = Arc::new(|error: &io::Error| panic!("{error}"));
-    let store = Store::open(
-        Arc::new(disk.clone()),
-        DIR,
-        options(TestClock::new()),
-        never,
-    );
-    let store = store.unwrap();
+    let options = options(TestClock::new());
+    let store = Store::open(Arc::new(disk.clone()), DIR, options, never()).unwrap();
     let next = store.last_entry(away).unwrap().index + 1;
     let tail = (next..next + 30).map(|index| Record::entry(term.0, index, 0, Bytes::new()));
-    let tail = Job::new(away.0, tail.collect());
-    store.log().submit_and_wait(tail).await.unwrap();
+    assert!(append(&store, away.0, tail.collect()).await);
     let own = store.snapshots(GROUP, away).unwrap();
-    own.adopt(&snapshot.unwrap()).unwrap();
+    own.adopt(&snapshot).unwrap();
     store.close().await;
 
     cluster.put_disk(away, disk);

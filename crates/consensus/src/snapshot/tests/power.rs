@@ -10,7 +10,7 @@ use openraft::EntryPayload;
 
 use super::*;
 use crate::storage::LogStore;
-use crate::testing::{Counter, DIR, Numbers, TestClock, endings, options, setting};
+use crate::testing::{Counter, DIR, Numbers, TestClock, endings, never, options, setting};
 use crate::{StateMachine as _, Store};
 
 /// The maximum number of outcomes tried for each power cut.
@@ -19,9 +19,8 @@ const MAX_OUTCOMES: usize = 6;
 /// Returns the numbers that a replica recovers from this disk, from its snapshot and the log after
 /// it.
 async fn begins_with(disk: MemDisk, id: ReplicaId) -> Vec<u64> {
-    let never = Arc::new(|error: &io::Error| panic!("{error}"));
     let options = options(TestClock::new());
-    let store = Store::open(Arc::new(disk), DIR, options, never).expect("a store that opens");
+    let store = Store::open(Arc::new(disk), DIR, options, never()).expect("a store that opens");
     assert_eq!(store.lost(), []);
     let mut numbers = Vec::new();
     if store.holds(GROUP, id).unwrap() {

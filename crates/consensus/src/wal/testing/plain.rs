@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use fanfare_core::id::Term;
 use fanfare_host::{Rng, SeededRng};
 
 use crate::LogPosition;
+use crate::testing::at as position;
 use crate::wal::{Record, RecordKind, Wal};
 
 /// The logical contents of a log.
@@ -29,11 +29,6 @@ impl Replica {
         let last = last.map(|(index, (term, _))| position(*term, *index));
         last.or(self.purged)
     }
-}
-
-fn position(term: u64, index: u64) -> LogPosition {
-    let term = Term(term);
-    LogPosition { term, index }
 }
 
 impl Plain {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use fanfare_host::{Disk, JournalDisk, MemDisk, Rng as _, SeededRng};
 
 use super::plain::{Plain, Story};
+use crate::testing::commit;
 use crate::wal::{Job, OpenError, Record, Wal, WalOptions};
 
 pub(in crate::wal) const DIR: &str = "/data/log";
@@ -29,9 +30,8 @@ pub(in crate::wal) fn open(disk: impl Disk) -> Result<Wal, OpenError> {
 
 /// Asserts that a new write survives a restart, and that no discarded record reappears after it.
 pub(in crate::wal) fn goes_on(disk: &MemDisk, mut wal: Wal, when: &str) {
-    let mut job = Job::new(99, vec![Record::vote(Bytes::from_static(b"next"))]);
-    wal.stage(&mut job);
-    wal.commit(&[job]).unwrap();
+    let vote = Record::vote(Bytes::from_static(b"next"));
+    commit(&mut wal, 99, vec![vote]).unwrap();
     let now = Plain::of(&wal);
     drop(wal);
     let again = open(disk.clone()).unwrap_or_else(|error| panic!("{when}: {error}"));
