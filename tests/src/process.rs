@@ -11,8 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::port::free_port;
 use crate::wait;
-use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
-use crate::wire::grpc::{self, pb};
+use crate::wire::grpc;
 use crate::wire::http;
 use crate::wire::session::Node;
 
@@ -206,6 +205,35 @@ impl Process {
         self.child.as_ref().map(Child::id)
     }
 
+    /// Returns the resident memory of the running process, in bytes.
+    pub fn resident(&self) -> Result<u64> {
+        Ok(fanfare_bench::resident(self.pid().context("not running")?)?)
+    }
+
+    /// Returns the user and kernel CPU time of the running process.
+    pub fn cpu(&self) -> Result<Duration> {
+        Ok(fanfare_bench::cpu(self.pid().context("not running")?)?)
+    }
+
+    /// Returns the current value of a metric.
+    pub async fn metric(&self, name: &str) -> Result<f64> {
+        let text = http::get(&self.ops, "/metrics").await?.text();
+        let value = http::metrics(&text).get(name).copied();
+        value.with_context(|| format!("{} has no metric {name}", self.name))
+    }
+
+    /// Sends SIGTERM, and fails unless the process exits with code 0 within `limit`.
+    pub async fn stop(&mut self, limit: Duration) -> Result<()> {
+        self.signal("TERM")?;
+        let (code, name) = (self.exited(limit).await?, &self.name);
+        ensure!(
+            code == Some(0),
+            "{name} ended with {code:?}:\n{}",
+            self.tail()
+        );
+        Ok(())
+    }
+
     /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) -> Result<()> {
         if let Some(mut child) = self.child.take() {
@@ -351,6 +379,11 @@ impl Processes {
         Ok(Self { nodes: vec![node] })
     }
 
+    /// Returns the resident memory of each node, in bytes.
+    pub fn resident(&self) -> Result<Vec<u64>> {
+        self.nodes.iter().map(Process::resident).collect()
+    }
+
     /// Sends SIGKILL to all nodes before waiting for any of them to exit.
     pub fn kill_all(&mut self) -> Result<()> {
         for node in &mut self.nodes {
@@ -387,8 +420,7 @@ impl Processes {
     /// Returns the index of a shard's leader, according to the first node.
     pub async fn leader_of(&self, shard: u32) -> Result<usize> {
         wait::until("a leader", SOON, || async {
-            let mut admin = ClusterAdminClient::new(grpc::channel(&self.nodes[0].node.grpc).await?);
-            let view = admin.get_view(pb::GetViewRequest {}).await?.into_inner();
+            let view = grpc::view(&self.nodes[0].node.grpc).await?;
             let leader = view.shards.get(shard as usize).and_then(|row| row.leader);
             let leader = view.nodes.iter().find(|node| Some(node.id) == leader);
             let is_it = |one: &Process| leader.is_some_and(|leader| leader.name == one.name);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use fanfare_workload::EventLog;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -14,7 +15,6 @@ use super::disks::Rot;
 use super::fault::Fault;
 use super::links::{self, Links};
 use super::{clock, life, members, network, storage};
-use crate::load::Book;
 use crate::peer_proxy::{Manner, calls::Rule};
 
 /// Errors that a sync may end with: EIO and ENOSPC.
@@ -29,7 +29,7 @@ pub(super) struct Attacker {
     powercut: String,
     /// The binary that `roll` upgrades to, if the cluster started with an older one.
     new_binary: Option<PathBuf>,
-    book: Arc<Book>,
+    events: Arc<EventLog>,
 }
 
 /// An active fault.
@@ -55,13 +55,13 @@ impl Attacker {
         seed: u64,
         scratch: &Path,
         new_binary: Option<PathBuf>,
-        book: Arc<Book>,
+        events: Arc<EventLog>,
     ) -> Self {
         Self {
             rng: StdRng::seed_from_u64(seed ^ 0xC4A0_5000),
             powercut: scratch.join("lib/powercut").display().to_string(),
             new_binary,
-            book,
+            events,
         }
     }
 
@@ -83,8 +83,8 @@ impl Attacker {
         // A fault that can cause a leader change targets the node that leads the most shards.
         let may = matches!(fault, Fault::Pause | Fault::Delay | Fault::HalfClose);
         let leaders = fault.changes_leaders() || may;
-        if leaders && let Ok(sight) = cluster.look(&[]).await {
-            free.sort_by_key(|at| std::cmp::Reverse(cluster.led(&sight, &[*at]).len()));
+        if leaders && let Ok(status) = cluster.look(&[]).await {
+            free.sort_by_key(|at| std::cmp::Reverse(cluster.led(&status, &[*at]).len()));
         }
         let count = match fault {
             Fault::KillMajority | Fault::OneWay | Fault::Bridge => 2,
@@ -189,7 +189,7 @@ impl Attacker {
             Fault::Join => members::join(cluster).await,
             Fault::Wipe => members::wipe(cluster, first).await,
             Fault::Roll => {
-                members::roll(cluster, self.new_binary.as_deref(), &self.book).await?;
+                members::roll(cluster, self.new_binary.as_deref(), &self.events).await?;
                 // The cluster is upgraded only once, because there is no newer binary.
                 self.new_binary = None;
                 Ok(())

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::disks::Disk;
 use super::docker::{self, run};
-use crate::load::sight::{self, Sight};
+use crate::load::status::{self, ClusterStatus};
 use crate::wait;
 use crate::wire::session::Node;
 
@@ -117,32 +117,32 @@ impl Cluster {
     }
 
     /// Returns the combined view of all healthy nodes except `without`.
-    pub(super) async fn look(&self, without: &[usize]) -> Result<Sight> {
+    pub(super) async fn look(&self, without: &[usize]) -> Result<ClusterStatus> {
         let seeing = self.which(|node| node.up && node.well);
         let seeing = seeing.iter().filter(|at| !without.contains(at));
         let endpoints: Vec<String> = seeing.map(|at| self.nodes[*at].node.grpc.clone()).collect();
-        let look = sight::look(&endpoints);
+        let look = status::fetch(&endpoints);
         tokio::time::timeout(Duration::from_secs(2), look).await?
     }
 
     /// Waits until all nodes reach each other, every shard has a leader, and no replica lags.
-    pub(super) async fn calm(&self, limit: Duration) -> Result<Sight> {
+    pub(super) async fn calm(&self, limit: Duration) -> Result<ClusterStatus> {
         let every = Duration::from_millis(200);
         wait::until_every("the cluster to be calm", limit, every, || async {
-            let sight = self.look(&[]).await?;
+            let status = self.look(&[]).await?;
             if !self.old {
-                sight.heard()?;
+                status.ensure_alive()?;
             }
-            sight.calm()?;
-            Ok::<_, anyhow::Error>(sight)
+            status.ensure_stable()?;
+            Ok::<_, anyhow::Error>(status)
         })
         .await
     }
 
     /// Returns the shards that these nodes lead. A node that has left leads none.
-    pub(super) fn led(&self, sight: &Sight, nodes: &[usize]) -> BTreeSet<u32> {
+    pub(super) fn led(&self, status: &ClusterStatus, nodes: &[usize]) -> BTreeSet<u32> {
         let nodes = nodes.iter().filter_map(|at| self.nodes.get(*at));
-        let led = nodes.map(|node| sight.led_by(&node.name));
+        let led = nodes.map(|node| status.led_by(&node.name));
         led.flatten().collect()
     }
 }

@@ -3,27 +3,31 @@
 //! everything in the namespaces when this process exits.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use fanfare_checker::{Event, Judge, Line, Recorder, Run};
+use fanfare_checker::Event;
+use fanfare_workload::{EventLog, save, verify};
 
 use super::attack::{Attacker, CALM, Wound};
 use super::cluster::{Cluster, SHARDS};
 use super::docker::{self, Daemon};
 use super::fault::Fault;
+use super::fault_effects::FaultEffects;
 use super::members::Broken;
 use super::outcome::{Figures, Span};
 use super::plan::Plan;
 use super::report::{Colour, Report, Tries, Usage};
+use super::sampler::{LeaderChanges, sample_forever};
 use super::schedule::{Step, alone, schedule};
-use super::scout::{Sightings, scout};
 use super::screen::Screen;
-use super::traffic::{self, Traffic};
-use super::troubles::Troubles;
+use super::traffic;
+use crate::load::Window;
+use crate::load::clients::record_replicas;
 use crate::load::pauses::pauses;
-use crate::load::{Book, Window};
 use crate::process;
 
 /// The label for concurrent faults, whose pauses cannot be attributed to one of them.
@@ -100,19 +104,24 @@ async fn carry_out(
     let cluster = Cluster::start(scratch, clocks, old).await?;
     screen.say("three nodes are up");
     let nodes: Vec<_> = cluster.nodes.iter().map(|node| node.node.clone()).collect();
-    let traffic = Traffic::start(plan, &nodes).await?;
-    let book = traffic.book.clone();
-    let seen = Sightings::default();
+    let accepted_invalid = Arc::default();
+    let mut clients = traffic::start(plan, &nodes, &accepted_invalid).await?;
+    let events = clients.env.events.clone();
+    let seen = LeaderChanges::default();
     let named = cluster.nodes.iter();
     let named = named.map(|node| (node.name.clone(), node.node.clone()));
-    let scout = tokio::spawn(scout(named.collect(), book.clone(), seen.clone()));
-    let watch = tokio::spawn(screen.clone().watch(book.clone(), traffic::setup()));
+    let sampler = tokio::spawn(sample_forever(
+        named.collect(),
+        events.clone(),
+        seen.clone(),
+    ));
+    let watch = tokio::spawn(screen.clone().watch(events.clone(), traffic::setup()));
     let new_binary = old.map(|_| process::binary()).transpose()?;
     let mut siege = Siege {
-        attacker: Attacker::new(plan.seed, scratch, new_binary, book.clone()),
-        troubles: Troubles::new(book.clone()),
+        attacker: Attacker::new(plan.seed, scratch, new_binary, events.clone()),
+        effects: FaultEffects::new(events.clone()),
         cluster,
-        book: book.clone(),
+        events: events.clone(),
         screen: screen.clone(),
         tries: BTreeMap::new(),
         owed: BTreeSet::new(),
@@ -123,36 +132,32 @@ async fn carry_out(
     };
     if let Err(why) = siege.carry_out(steps).await {
         // The observations so far are still useful for debugging.
-        write(dir, &book.take())?;
+        save(dir, &events.take(), &traffic::setup())?;
         return Err(why);
     }
     screen.now("healed");
-    traffic.people.rest();
+    clients.users.freeze();
     tokio::time::sleep(traffic::HEAL + Duration::from_secs(3)).await;
     siege.look_after().await?;
-    scout.abort();
+    sampler.abort();
     screen.now("reading everything");
-    let ended = traffic.finish().await?;
+    let behind = clients.finish().await?;
     watch.abort();
-    siege.wrongs.extend(
-        ended
-            .behind
-            .iter()
-            .map(|lack| format!("never at head: {lack}")),
-    );
-    if ended.taken > 0 {
-        let wrong = format!("{} drafts to a pattern were acked", ended.taken);
+    let behind = behind.iter().map(|lack| format!("never at head: {lack}"));
+    siege.wrongs.extend(behind);
+    let accepted = accepted_invalid.load(Ordering::Relaxed);
+    if accepted > 0 {
+        let wrong = format!("{accepted} drafts to a pattern were acked");
         siege.wrongs.push(wrong);
     }
     screen.say("final dumps");
-    if let Err(why) = traffic::dump(&book, &nodes).await {
+    let durable = &traffic::topics()[..traffic::DURABLE];
+    if let Err(why) = record_replicas(&events, &nodes[0], durable).await {
         siege.wrongs.push(format!("no final dump: {why:#}"));
     }
-    let lines = book.take();
+    let lines = events.take();
     screen.say(&format!("judging {} observations", lines.len()));
-    write(dir, &lines)?;
-    let mut judge = Judge::of(traffic::setup());
-    lines.iter().for_each(|line| judge.see(line));
+    save(dir, &lines, &traffic::setup())?;
     let usage = siege.usage(dir).await?;
     let faults: Vec<Span> = siege.windows.iter().map(|w| (w.from, w.to)).collect();
     let changes = seen.changes();
@@ -160,12 +165,12 @@ async fn carry_out(
         command: plan.command(),
         seed: plan.seed,
         commit: commit().await,
-        length: book.now(),
+        length: events.now(),
         planned: planned.collect(),
         // An old release may have no presence.
         judges_presence: plan.people > 0 && old.is_none(),
         tries: siege.tries,
-        judged: judge.finish(),
+        judged: verify(&lines, traffic::setup()),
         figures: Figures::of(&lines, &faults),
         pauses: pauses(&lines, &siege.windows, SHARDS),
         recoveries: siege.recoveries,
@@ -188,22 +193,12 @@ async fn commit() -> String {
     said.map_or("unknown".to_owned(), |text| text.trim().to_owned())
 }
 
-fn write(dir: &Path, lines: &[Line]) -> Result<()> {
-    let file = std::fs::File::create(dir.join("observations.jsonl"))?;
-    let recorder = Recorder::new(std::io::BufWriter::new(file));
-    lines.iter().try_for_each(|line| recorder.record(line))?;
-    recorder.flush()?;
-    let run: Run = traffic::setup();
-    let path: PathBuf = dir.join("run.json");
-    Ok(std::fs::write(path, serde_json::to_vec(&run)?)?)
-}
-
 /// Executes the fault steps of a run in order.
 struct Siege {
     attacker: Attacker,
-    troubles: Troubles,
+    effects: FaultEffects,
     cluster: Cluster,
-    book: std::sync::Arc<Book>,
+    events: Arc<EventLog>,
     screen: Screen,
     tries: BTreeMap<Fault, Tries>,
     /// Faults that have not run yet because other faults occupied all nodes.
@@ -234,7 +229,7 @@ impl Siege {
         tokio::time::sleep(step.rest).await;
         self.look_after().await?;
         let before = self.cluster.calm(CALM).await?;
-        let from = self.book.now();
+        let from = self.events.now();
         let mut wounds: Vec<(Wound, bool)> = Vec::new();
         for fault in &step.faults {
             let wound = self.inflict(*fault, &wounds).await;
@@ -242,17 +237,17 @@ impl Siege {
         }
         tokio::time::sleep(step.hold).await;
         for (wound, _) in wounds.iter_mut().rev() {
-            self.troubles.hang_up(wound.fault, &self.cluster, false);
+            self.effects.hang_up(wound.fault, &self.cluster, false);
             if let Err(why) = wound.heal(&mut self.cluster).await {
                 let why = why.context(format!("healing {}", wound.fault));
                 self.is_broken(&why).then_some(()).ok_or(why)?;
                 return Ok(false);
             }
-            self.troubles
+            self.effects
                 .healed(wound.fault, &wound.victims, &self.cluster);
             self.note(wound.fault, &wound.victims, "healed");
         }
-        let healed = self.book.now();
+        let healed = self.events.now();
         self.screen.now("healing");
         let after = match self.cluster.calm(CALM).await {
             Ok(after) => after,
@@ -264,17 +259,17 @@ impl Siege {
                 return Ok(false);
             }
         };
-        self.troubles.calm(&self.cluster);
-        let to = self.book.now();
+        self.effects.calm(&self.cluster);
+        let to = self.events.now();
         if !wounds.is_empty() {
             self.recoveries.push(to - healed);
         }
-        let anew = after.led_anew(&before);
+        let anew = after.reelected_since(&before);
         let mut touched = BTreeSet::new();
         for (wound, installed) in &wounds {
             let led = self.cluster.led(&before, &wound.victims);
             let tries = self.tries.entry(wound.fault).or_default();
-            tries.led_anew += u64::from(*installed && !led.is_disjoint(&anew));
+            tries.reelected_since += u64::from(*installed && !led.is_disjoint(&anew));
             touched.extend(led);
             if wound.fault == Fault::Join {
                 touched.extend(before.changed(&after));
@@ -311,12 +306,12 @@ impl Siege {
         };
         self.screen
             .now(&format!("{fault} {}", self.names(&victims)));
-        self.troubles.begin(fault, &victims, &self.cluster);
+        self.effects.begin(fault, &victims, &self.cluster);
         let (wound, done) = self
             .attacker
             .inflict(fault, &victims, &mut self.cluster)
             .await;
-        self.troubles.hang_up(fault, &self.cluster, true);
+        self.effects.hang_up(fault, &self.cluster, true);
         let tries = self.tries.entry(fault).or_default();
         let phase = match &done {
             Ok(()) => {
@@ -366,7 +361,7 @@ impl Siege {
             target: self.names(victims),
             phase: phase.to_owned(),
         };
-        self.book.note("run", event);
+        self.events.record("run", event);
     }
 
     /// Checks that every node that should be running is, and samples its resource usage.
@@ -381,12 +376,10 @@ impl Siege {
                 continue;
             }
             let pid = node.pid().await?;
-            let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-            let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-            let resident = resident.and_then(|text| text.split_whitespace().next()?.parse().ok());
+            let resident = fanfare_bench::resident(pid.parse()?).unwrap_or(0) / 1_024;
             let open = std::fs::read_dir(format!("/proc/{pid}/fd"))?.count() as u64;
             let most = self.usage.entry(node.name.clone()).or_default();
-            *most = (most.0.max(resident.unwrap_or(0)), most.1.max(open));
+            *most = (most.0.max(resident), most.1.max(open));
         }
         Ok(())
     }

@@ -110,8 +110,8 @@ pub(super) async fn hand_over(cluster: &Cluster, from: usize) -> Result<()> {
         let exec = ["exec", &cluster.nodes[from].name, "/usr/bin/fanfare"];
         run("docker", &[&exec[..], &command].concat()).await?;
         wait::until("the heir to lead", SOON, || async {
-            let sight = cluster.look(&[]).await?;
-            let led = cluster.led(&sight, &[successor]).contains(&shard);
+            let status = cluster.look(&[]).await?;
+            let led = cluster.led(&status, &[successor]).contains(&shard);
             ensure!(led, "{successor_name} does not lead shard {shard}");
             Ok::<_, anyhow::Error>(())
         })

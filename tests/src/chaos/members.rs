@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fanfare_checker::Trouble;
+use fanfare_workload::EventLog;
 
 use super::cluster::{Cluster, Container};
 use super::docker::{self, run_within};
 use super::life;
-use crate::load::Book;
 use crate::wait;
 
 /// The timeout of an operator command. It is long because shards move under load.
@@ -85,18 +85,22 @@ pub(super) async fn replace(cluster: &mut Cluster, at: usize) -> Result<()> {
 
 /// Restarts the nodes one at a time, waiting for a healthy cluster in between. If `binary` is
 /// given, the nodes switch to it and the feature level is raised afterwards.
-pub(super) async fn roll(cluster: &mut Cluster, binary: Option<&Path>, book: &Book) -> Result<()> {
+pub(super) async fn roll(
+    cluster: &mut Cluster,
+    binary: Option<&Path>,
+    events: &EventLog,
+) -> Result<()> {
     if let Some((binary, spare)) = binary.zip(cluster.spare.as_ref()) {
         spare.runs(binary)?;
     }
     for at in 0..cluster.nodes.len() {
-        book.trouble(&cluster.nodes[at].node, Trouble::Down, false);
+        events.trouble(&cluster.nodes[at].node, Trouble::Down, false);
         life::stop(&mut cluster.nodes[at]).await?;
         if let Some(binary) = binary {
             cluster.nodes[at].runs(binary)?;
         }
         cluster.nodes[at].start().await?;
-        book.trouble(&cluster.nodes[at].node, Trouble::Down, true);
+        events.trouble(&cluster.nodes[at].node, Trouble::Down, true);
         cluster.calm(SOON).await?;
     }
     cluster.old = cluster.old && binary.is_none();
@@ -114,8 +118,8 @@ pub(super) async fn roll(cluster: &mut Cluster, binary: Option<&Path>, book: &Bo
 
 async fn heard(cluster: &Cluster, name: &str) -> Result<()> {
     wait::until("the node to be heard", SOON, || async {
-        let sight = cluster.look(&[]).await?;
-        ensure!(sight.is_heard(name), "{name} is not heard");
+        let status = cluster.look(&[]).await?;
+        ensure!(status.is_alive(name), "{name} is not heard");
         Ok::<_, anyhow::Error>(())
     })
     .await

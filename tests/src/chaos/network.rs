@@ -19,8 +19,8 @@ pub(super) async fn part_node(cluster: &mut Cluster, at: usize) -> Result<()> {
     run("docker", &["network", "disconnect", "peers", &name]).await?;
     cluster.nodes[at].well = false;
     let missed = wait::until("the others to miss the node", SOON, || async {
-        let sight = cluster.look(&[at]).await?;
-        ensure!(!sight.is_heard(&name), "{name} is heard");
+        let status = cluster.look(&[at]).await?;
+        ensure!(!status.is_alive(&name), "{name} is heard");
         Ok::<_, anyhow::Error>(())
     });
     missed.await

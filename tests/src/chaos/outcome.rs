@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use fanfare_checker::{Event, Line};
+use fanfare_workload::members;
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
-use crate::load::people::MEMBERS;
+use crate::load::histogram;
 
 /// An interval during which a fault was active.
 pub(super) type Span = (Duration, Duration);
@@ -134,7 +135,7 @@ impl Figures {
                     topic,
                     since,
                     ..
-                } if since.position().is_some() && !topic.starts_with(MEMBERS) => {
+                } if since.position().is_some() && !topic.starts_with(members::PREFIX) => {
                     asked.insert(session, (line.t, transport));
                 }
                 Event::Attached {
@@ -203,11 +204,4 @@ impl Figures {
             "epoch_changes_unexpected": self.unexpected_epochs,
         })
     }
-}
-
-fn histogram() -> Histogram<u64> {
-    let Ok(histogram) = Histogram::new_with_bounds(1, 600_000_000, 3) else {
-        unreachable!("the bounds are constants")
-    };
-    histogram
 }

@@ -54,7 +54,7 @@ pub(super) struct Tries {
     /// Injected, but no effect was observed.
     pub(super) indeterminate: u64,
     /// The number of installed faults after which a shard of the targets had a new leader or term.
-    pub(super) led_anew: u64,
+    pub(super) reelected_since: u64,
 }
 
 /// The resource usage of one node's process.
@@ -110,7 +110,7 @@ impl Report {
             let tries = self.tries.get(fault).copied().unwrap_or_default();
             if tries.installed == 0 {
                 lacks.push(format!("{fault} was never installed"));
-            } else if fault.changes_leaders() && tries.led_anew == 0 {
+            } else if fault.changes_leaders() && tries.reelected_since == 0 {
                 lacks.push(format!("no shard was led anew after {fault}"));
             }
         }
@@ -156,7 +156,7 @@ impl Report {
         let tries = self.tries.iter().map(|(fault, t)| {
             let row = json!({
                 "installed": t.installed, "skipped": t.skipped,
-                "indeterminate": t.indeterminate, "led_anew": t.led_anew,
+                "indeterminate": t.indeterminate, "led_anew": t.reelected_since,
             });
             (fault.to_string(), row)
         });
@@ -199,7 +199,7 @@ impl fmt::Display for Report {
             writeln!(
                 f,
                 "{fault:<15} {:>9} {:>8} {:>14} {:>9}",
-                tries.installed, tries.skipped, tries.indeterminate, tries.led_anew
+                tries.installed, tries.skipped, tries.indeterminate, tries.reelected_since
             )?;
         }
         let fates = self.figures.fates;
@@ -343,7 +343,7 @@ mod tests {
         figures.resumes.insert("ws".to_owned(), resumes);
         let tries = Tries {
             installed: 1,
-            led_anew: 1,
+            reelected_since: 1,
             ..Tries::default()
         };
         Report {
@@ -404,7 +404,11 @@ mod tests {
         let never = lacks(|report| report.tries.clear());
         assert_eq!(never, "kill-leader was never installed");
         let led = lacks(|report| {
-            report.tries.entry(Fault::KillLeader).or_default().led_anew = 0;
+            report
+                .tries
+                .entry(Fault::KillLeader)
+                .or_default()
+                .reelected_since = 0;
         });
         assert_eq!(led, "no shard was led anew after kill-leader");
         let unknown = lacks(|report| report.figures.fates.acked = 7_800);

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fanfare_checker::{Judge, Report, Run};
+use fanfare_workload::EventLog;
 use parking_lot::Mutex;
-
-use crate::load::Book;
 
 /// Seconds between progress lines when the output is not a terminal.
 const SELDOM: u64 = 15;
@@ -51,21 +50,21 @@ impl Screen {
     }
 
     /// Checks observations as they are recorded and prints progress, forever.
-    pub(super) async fn watch(self, book: Arc<Book>, run: Run) {
+    pub(super) async fn watch(self, events: Arc<EventLog>, run: Run) {
         let mut judge = Judge::of(run);
         let mut tick = tokio::time::interval(Duration::from_secs(1));
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut read = 0;
         for second in 0_u64.. {
             tick.tick().await;
-            for line in book.since(read) {
+            for line in events.since(read) {
                 judge.see(&line);
                 read += 1;
             }
             if !self.terminal && second % SELDOM != 0 {
                 continue;
             }
-            let (acks, messages) = book.counts();
+            let (acks, messages) = (events.acks(), events.messages());
             let now = self.now.lock();
             let text = format!(
                 "{} {now:<28} {acks} acks  {messages} messages  {}",

@@ -47,8 +47,8 @@ pub(super) async fn fill(cluster: &Cluster, at: usize) -> Result<()> {
     let node = &cluster.nodes[at];
     node.disk.fill()?;
     wait::until("the node to say that it is full", SOON, || async {
-        let sight = cluster.look(&[]).await?;
-        ensure!(sight.is_full(&node.name), "{} has room", node.name);
+        let status = cluster.look(&[]).await?;
+        ensure!(status.is_full(&node.name), "{} has room", node.name);
         Ok::<_, anyhow::Error>(())
     })
     .await

@@ -1,15 +1,15 @@
 //! Repeatedly disconnects a client from three real nodes under load. What its application observed
 //! is checked as if it were one uninterrupted session.
 
-use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
-use fanfare_checker::{Judge, Recorder, Run};
-use fanfare_core::position::Position;
+use anyhow::{Context as _, Result};
+use fanfare_checker::Run;
+use fanfare_host::RealClock;
+use fanfare_workload::{EventLog, save, verify};
 use rand::RngExt as _;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -17,12 +17,8 @@ use tokio::time::{Instant, sleep};
 use super::plan::Plan;
 use super::relay::{Fault, Relay, Weather};
 use super::witness::{TOPICS, Witness};
-use crate::load::Book;
-use crate::load::finals;
+use crate::load::clients::record_replicas;
 use crate::process::Processes;
-use crate::wait;
-use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
-use crate::wire::grpc::pb::topic_admin_client::TopicAdminClient;
 use crate::wire::grpc::{self, pb};
 
 /// The time allowed for recovery after the last fault.
@@ -41,15 +37,18 @@ pub async fn torture(plan: &Plan, reconnects: u64) -> Result<bool> {
     std::fs::create_dir_all(dir)?;
     say("starting three nodes")?;
     let mut cluster = Processes::start(3, dir, 4).await?;
-    retain(&cluster.nodes[0].node.grpc).await?;
+    // Retain enough that nothing is trimmed while a client is disconnected.
+    let (address, class) = (&cluster.nodes[0].node.grpc, pb::Class::Unspecified);
+    grpc::retain(address, "torture.*", class, 100_000, 64 << 20).await?;
     let edges: Vec<String> = cluster
         .nodes
         .iter()
         .map(|node| node.node.edge.clone())
         .collect();
     let relay = Relay::open(&edges).await?;
-    let book = Arc::new(Book::new(Duration::from_secs(86_400), HEAL));
-    let mut witness = Witness::start(&plan.driver.clone(), relay.urls(), &book, plan.rate).await?;
+    let events = EventLog::new(Arc::new(RealClock::new()));
+    let mut witness =
+        Witness::start(&plan.driver.clone(), relay.urls(), &events, plan.rate).await?;
     let began = Instant::now();
     let time = plan
         .minutes
@@ -87,21 +86,21 @@ pub async fn torture(plan: &Plan, reconnects: u64) -> Result<bool> {
         back.with_context(|| format!("after cut {number} ({fault}) the messages did not go on"))?;
         cuts = number;
         if number % 10 == 0 || number == reconnects {
-            let (acks, messages) = book.counts();
+            let (acks, messages) = (events.acks(), events.messages());
             let time = began.elapsed().as_secs();
             say(&format!(
                 "{number:>5}/{reconnects} cuts   {acks} acks   {messages} messages   {time} s"
             ))?;
         }
     }
-    let (acks, _) = book.counts();
+    let acks = events.acks();
     let time = began.elapsed().as_secs().max(1);
     say(&format!(
         "{cuts} cuts in {time} s, {} messages a second",
         acks / time
     ))?;
     witness.finish(HEAL).await?;
-    judge(&cluster, &book, dir).await
+    judge(&cluster, &events, dir).await
 }
 
 /// Injects the fault for this round, waits for it to end, and returns its name.
@@ -141,76 +140,24 @@ async fn kill(cluster: &mut Processes, witness: &Witness) -> Result<()> {
     node.ready().await
 }
 
-/// Sets retention high enough that nothing is trimmed while a client is disconnected.
-async fn retain(grpc: &str) -> Result<()> {
-    let mut admin = TopicAdminClient::new(grpc::channel(grpc).await?);
-    let rules = pb::Rules {
-        retain_count: Some(100_000),
-        retain_bytes: Some(64 << 20),
-        ..pb::Rules::default()
-    };
-    let request = pb::PutRuleRequest {
-        pattern: "torture.*".to_owned(),
-        rules: Some(rules),
-    };
-    admin
-        .put_rule(request)
-        .await
-        .context("the rule of retention")?;
-    Ok(())
-}
-
 /// Compares what the nodes hold with what the application saw.
-async fn judge(cluster: &Processes, book: &Book, dir: &Path) -> Result<bool> {
+async fn judge(cluster: &Processes, events: &EventLog, dir: &Path) -> Result<bool> {
     cluster.ready().await?;
-    let held = finals::holdings(&cluster.nodes[0].node).await?;
-    for holding in &held.nodes {
-        wait::until("every replica to catch up", HEAL, || async {
-            let heads = heads(holding).await?;
-            for topic in TOPICS {
-                let (has, acked) = (heads.get(topic).copied(), book.acked(topic));
-                let here = holding.shards.contains(&held.shard_of(topic));
-                ensure!(
-                    !here || has >= acked,
-                    "{topic} at {has:?}, acked is {acked:?}"
-                );
-            }
-            Ok::<_, anyhow::Error>(())
-        })
-        .await?;
-        finals::dump(book, holding).await?;
-    }
-    let lines = book.take();
-    let file = std::fs::File::create(dir.join("observations.jsonl"))?;
-    let recorder = Recorder::new(std::io::BufWriter::new(file));
-    lines.iter().try_for_each(|line| recorder.record(line))?;
-    recorder.flush()?;
-    let mut judge = Judge::of(Run {
+    let topics = TOPICS.map(str::to_owned);
+    let replicas = record_replicas(events, &cluster.nodes[0].node, &topics).await?;
+    let run = Run {
         // The run has already waited for every acked message.
         heal_ms: 0,
         dedup_ms: None,
-        ..Run::with_replicas(held.replicas)
-    });
-    lines.iter().for_each(|line| judge.see(line));
-    let report = judge.finish();
+        ..Run::with_replicas(replicas)
+    };
+    let lines = events.take();
+    save(dir, &lines, &run)?;
+    let report = verify(&lines, run);
     let clean = report.is_clean() && report.gaps == 0;
     let word = if clean { "passed" } else { "FAILED" };
     writeln!(std::io::stdout(), "{report}{word}: {} gaps", report.gaps)?;
     Ok(clean)
-}
-
-/// Returns the head of each topic on a node.
-async fn heads(holding: &finals::Holding) -> Result<BTreeMap<String, Position>> {
-    let mut admin = ClusterAdminClient::new(grpc::channel(&holding.grpc).await?);
-    let mut heads = BTreeMap::new();
-    for &shard in &holding.shards {
-        let dump = admin.dump_shard(pb::DumpShardRequest { shard }).await?;
-        let mut dump = dump.into_inner();
-        while let Some(topic) = dump.message().await? {
-            heads.insert(topic.topic, grpc::position(topic.head)?);
-        }
-    }
-    Ok(heads)
 }
 
 /// Prints progress. A closed standard error is ignored.

@@ -1,5 +1,5 @@
 //! The two drivers of a torture run, a publisher and a subscriber. Their observations are recorded
-//! in the book.
+//! in the event log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use fanfare_checker::{AckLevel, Event, Position, Reached, SinceText, hash};
+use fanfare_workload::{EventLog, checker_position};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -16,7 +17,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::driver::Driver;
 use super::torture::connect;
-use crate::load::Book;
 use crate::wait;
 
 pub(super) const TOPICS: [&str; 2] = ["torture.a", "torture.b"];
@@ -40,7 +40,7 @@ struct Notes {
 
 /// The running drivers.
 pub(super) struct Witness {
-    book: Arc<Book>,
+    events: Arc<EventLog>,
     notes: Arc<Notes>,
     reader: Driver,
     publisher: Arc<tokio::sync::Mutex<Driver>>,
@@ -52,7 +52,7 @@ impl Witness {
     pub(super) async fn start(
         driver: &str,
         urls: &[String],
-        book: &Arc<Book>,
+        events: &Arc<EventLog>,
         rate: u64,
     ) -> Result<Self> {
         let notes = Arc::<Notes>::default();
@@ -71,16 +71,16 @@ impl Witness {
                 topic: topic.to_owned(),
                 since: SinceText("latest".to_owned()),
             };
-            book.note(READER, event);
+            events.record(READER, event);
             let command = json!({"do": "subscribe", "as": topic, "topic": topic});
             reader.tell(&command).await?;
         }
         let publisher = Arc::new(tokio::sync::Mutex::new(publisher));
         let listen = |mut lines: mpsc::UnboundedReceiver<Value>, by: &'static str| {
-            let (book, notes) = (Arc::clone(book), Arc::clone(&notes));
+            let (events, notes) = (Arc::clone(events), Arc::clone(&notes));
             AbortOnDropHandle::new(tokio::spawn(async move {
                 while let Some(line) = lines.recv().await {
-                    if let Err(why) = notes.hear(&book, by, &line) {
+                    if let Err(why) = notes.hear(&events, by, &line) {
                         notes
                             .wrong
                             .lock()
@@ -97,7 +97,7 @@ impl Witness {
         };
         let mut tasks = vec![listen(seen, READER), listen(said, PUBLISHER)];
         let mut witness = Self {
-            book: Arc::clone(book),
+            events: Arc::clone(events),
             notes: Arc::clone(&notes),
             reader,
             publisher: Arc::clone(&publisher),
@@ -106,7 +106,7 @@ impl Witness {
         let all_ready = |witness: &Self| witness.notes.ready.lock().len() == TOPICS.len();
         let ready = witness.until(Duration::from_secs(30), all_ready).await;
         ready.context("the subscriptions were not answered")?;
-        let publishing = publish(publisher, Arc::clone(book), notes, rate);
+        let publishing = publish(publisher, Arc::clone(events), notes, rate);
         tasks.push(AbortOnDropHandle::new(tokio::spawn(publishing)));
         witness._tasks = tasks;
         Ok(witness)
@@ -123,7 +123,7 @@ impl Witness {
             target: "clients".to_owned(),
             phase: "begin".to_owned(),
         };
-        self.book.note("relay", event);
+        self.events.record("relay", event);
     }
 
     /// Has both clients connect now.
@@ -162,10 +162,7 @@ impl Witness {
         let all = |witness: &Self| {
             let reached = witness.notes.reached.lock();
             TOPICS.iter().all(|topic| {
-                let acked = witness.book.acked(topic).map(|at| Position {
-                    epoch: at.epoch.0,
-                    offset: at.offset.0,
-                });
+                let acked = witness.events.acked(topic).map(checker_position);
                 reached.get(*topic).copied() >= acked
             })
         };
@@ -185,7 +182,7 @@ impl Witness {
 
 impl Notes {
     /// Records a line of a driver's output.
-    fn hear(&self, book: &Book, by: &str, line: &Value) -> Result<()> {
+    fn hear(&self, events: &EventLog, by: &str, line: &Value) -> Result<()> {
         let text = |member: &str| line[member].as_str().unwrap_or_default().to_owned();
         let place = |member: &str| text(member).parse::<Position>().map_err(anyhow::Error::msg);
         let (name, topic) = (text("as"), text("topic"));
@@ -258,7 +255,7 @@ impl Notes {
             }
             _ => return Ok(()),
         };
-        book.note(by, event);
+        events.record(by, event);
         Ok(())
     }
 
@@ -274,7 +271,7 @@ impl Notes {
 /// delays on a busy machine.
 async fn publish(
     driver: Arc<tokio::sync::Mutex<Driver>>,
-    book: Arc<Book>,
+    events: Arc<EventLog>,
     notes: Arc<Notes>,
     rate: u64,
 ) {
@@ -290,7 +287,7 @@ async fn publish(
             continue;
         }
         let topic = TOPICS[usize::from(number.is_multiple_of(2))];
-        let op = book.op();
+        let op = events.op();
         let draft = format!("d-{op}");
         let data = format!(
             "{draft} {topic} {}",
@@ -306,7 +303,7 @@ async fn publish(
             hash: hash(data.as_bytes()),
             node: "any".to_owned(),
         };
-        book.note(PUBLISHER, event);
+        events.record(PUBLISHER, event);
         notes.waiting.lock().insert(op, topic);
         let command = json!({"do": "publish", "as": op.to_string(), "topic": topic, "data": data});
         if let Err(why) = driver.lock().await.tell(&command).await {

@@ -7,13 +7,12 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use serde_json::{Value, json};
 
 use super::plan::Plan;
-use super::sight;
+use super::status;
 use super::traffic::Traffic;
-use crate::measure::resident;
 use crate::process::{Process, Processes};
 use crate::wait;
 use crate::wire::grpc::pb::topic_admin_client::TopicAdminClient;
@@ -159,11 +158,11 @@ pub(super) async fn watch(
 ) -> Result<DataReport> {
     let length = Duration::from_secs(plan.minutes * 60);
     let mut tick = tokio::time::interval(Duration::from_secs(plan.every));
-    let begun = traffic.book().now();
+    let begun = traffic.events().now();
     let mut samples = Vec::new();
     loop {
         tick.tick().await;
-        let at = traffic.book().now().saturating_sub(begun);
+        let at = traffic.events().now().saturating_sub(begun);
         let sample = sample(cluster, at).await?;
         // Progress output is optional, so a closed stderr is ignored.
         drop(writeln!(std::io::stderr(), "{sample}"));
@@ -182,10 +181,7 @@ pub(super) async fn watch(
 }
 
 async fn sample(cluster: &Processes, at: Duration) -> Result<Sample> {
-    let one = |process: &Process| {
-        let pid = process.pid().context("a node does not run")?;
-        Ok::<_, anyhow::Error>((on_disk(&process.data())?, resident(pid)?))
-    };
+    let one = |process: &Process| Ok((on_disk(&process.data())?, process.resident()?));
     Ok(Sample {
         at,
         retained: retained(cluster).await?,
@@ -199,24 +195,17 @@ async fn restart(plan: &Plan, cluster: &mut Processes) -> Result<Restart> {
     let node = cluster.nodes.last_mut().context("no node")?;
     let data = on_disk(&node.data())?;
     let begun = Instant::now();
-    node.signal("TERM")?;
-    let code = node.exited(limit).await?;
+    node.stop(limit).await?;
     let stop = begun.elapsed();
-    ensure!(
-        code == Some(0),
-        "{} ended with {code:?}:\n{}",
-        node.name,
-        node.tail()
-    );
     let begun = Instant::now();
     node.start()?;
     node.ready().await?;
     let ready = begun.elapsed();
     let name = node.name.clone();
-    let endpoints = sight::endpoints(cluster);
+    let endpoints = status::endpoints(cluster);
     let look = Duration::from_millis(50);
     wait::until_every("no replica to lag", limit, look, || async {
-        sight::look(&endpoints).await?.calm()
+        status::fetch(&endpoints).await?.ensure_stable()
     })
     .await?;
     Ok(Restart {

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::json;
 
 use super::operate::{Operator, tell};
-use super::people::{Connection, Refused, Visit, Way, ask};
+use super::users::{Connection, QueryTransport, Refused, Visit, query_members};
 use crate::wait;
 use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use crate::wire::grpc::{self, pb};
@@ -39,7 +39,7 @@ impl Refusals {
             return Ok(None);
         }
         let mut all = BTreeMap::new();
-        let mut note = |what: String, asked: Result<()>| {
+        let mut record = |what: String, asked: Result<()>| {
             let Err(why) = asked else {
                 bail!("{what} is not refused at {}", node.edge);
             };
@@ -49,14 +49,14 @@ impl Refusals {
         };
         for transport in Transport::ALL {
             let joined = Connection::open(transport, node, &visit("early")).await;
-            note(format!("a join over {transport}"), joined.map(drop))?;
+            record(format!("a join over {transport}"), joined.map(drop))?;
         }
         for transport in [Transport::Ws, Transport::Sse, Transport::ShortPoll] {
             let followed = follow(transport, node).await;
-            note(format!("{MEMBERS} over {transport}"), followed.map(drop))?;
+            record(format!("{MEMBERS} over {transport}"), followed.map(drop))?;
         }
-        let asked = ask(Way::Http, node, TOPIC).await;
-        note("/v1/members".to_owned(), asked.map(drop))?;
+        let asked = query_members(QueryTransport::Http, node, TOPIC).await;
+        record("/v1/members".to_owned(), asked.map(drop))?;
         Ok(Some(Self(all)))
     }
 
@@ -75,7 +75,12 @@ impl Refusals {
         }
         // An old node has no comparable error here: it lacks the service and ignores the grant.
         for (what, asked) in [
-            ("Presence.List", ask(Way::Grpc, node, TOPIC).await.map(drop)),
+            (
+                "Presence.List",
+                query_members(QueryTransport::Grpc, node, TOPIC)
+                    .await
+                    .map(drop),
+            ),
             (
                 "a subscription",
                 follow(Transport::Grpc, node).await.map(drop),
@@ -123,10 +128,9 @@ impl Operator<'_> {
     async fn breaks(&self) -> Result<BTreeMap<String, f64>> {
         let mut all = BTreeMap::new();
         for process in &self.cluster.nodes {
-            let metrics = http::metrics(&http::get(&process.ops, "/metrics").await?.text());
             for name in BREAKS {
-                let value = metrics.get(name).with_context(|| format!("no {name}"))?;
-                all.insert(format!("{name} of {}", process.name), *value);
+                let value = process.metric(name).await?;
+                all.insert(format!("{name} of {}", process.name), value);
             }
         }
         Ok(all)
@@ -153,9 +157,9 @@ impl Operator<'_> {
         }
         for process in &self.cluster.nodes {
             let node = &process.node;
-            for way in [Way::Http, Way::Grpc] {
+            for way in [QueryTransport::Http, QueryTransport::Grpc] {
                 wait::until_every("all to be listed", self.limit(), LOOK, || async {
-                    let answer = ask(way, node, TOPIC).await?;
+                    let answer = query_members(way, node, TOPIC).await?;
                     let listed = answer.ids();
                     ensure!(listed == joined, "{} lists {listed:?}", process.name);
                     Ok(())

@@ -11,7 +11,7 @@ use fanfare_checker::Trouble;
 use super::operation::Operation;
 use super::pauses::Window;
 use super::plan::Plan;
-use super::sight::{self, Sight};
+use super::status::{self, ClusterStatus};
 use super::traffic::Traffic;
 use crate::operator;
 use crate::process::Processes;
@@ -45,13 +45,13 @@ impl<'a> Operator<'a> {
     /// Executes all operations. Afterwards exactly the remaining members are running.
     pub(super) async fn carry_out(mut self, operations: &[Operation]) -> Result<Vec<Window>> {
         self.calm().await?;
-        let before = self.traffic.book().now();
+        let before = self.traffic.events().now();
         self.traffic.acks(self.plan.rate * 5, self.limit()).await?;
         self.windows.push(Window {
             name: Window::CALM,
             subject: String::new(),
             from: before,
-            to: self.traffic.book().now(),
+            to: self.traffic.events().now(),
             touched: (0..self.plan.shards).collect(),
         });
         for operation in operations {
@@ -76,8 +76,8 @@ impl<'a> Operator<'a> {
         self.cluster.nodes[at].ready().await?;
         let node = self.cluster.nodes[at].node.clone();
         self.traffic.endpoints().open(node);
-        self.until("the new node to have its share", |sight| {
-            let (has, share) = (sight.held_by(&name).len(), sight.share());
+        self.until("the new node to have its share", |status| {
+            let (has, share) = (status.held_by(&name).len(), status.share());
             ensure!(has >= share, "{name} has {has} of {share} replicas");
             Ok(())
         })
@@ -91,8 +91,8 @@ impl<'a> Operator<'a> {
         let node = self.cluster.nodes[0].node.clone();
         self.traffic.endpoints().close(&node);
         self.command(&["cluster", "drain", &name]).await?;
-        self.until("the node to lead nothing", |sight| {
-            let led = sight.led_by(&name);
+        self.until("the node to lead nothing", |status| {
+            let led = status.led_by(&name);
             ensure!(led.is_empty(), "{name} leads {led:?}");
             Ok(())
         })
@@ -135,8 +135,8 @@ impl<'a> Operator<'a> {
         );
         let at = self.cluster.add(&new)?;
         self.cluster.nodes[at].ready().await?;
-        self.until("the new node to be heard", |sight| {
-            ensure!(sight.is_heard(&new), "{new} is not heard by every node");
+        self.until("the new node to be heard", |status| {
+            ensure!(status.is_alive(&new), "{new} is not heard by every node");
             Ok(())
         })
         .await?;
@@ -150,24 +150,24 @@ impl<'a> Operator<'a> {
     async fn transfer(&mut self) -> Result<()> {
         for shard in 0..self.plan.shards {
             // On a busy machine the shard may be in the middle of an election.
-            let endpoints = sight::endpoints(self.cluster);
+            let endpoints = status::endpoints(self.cluster);
             let led = wait::until_every("a leader", self.limit(), LOOK, || async {
-                let sight = sight::look(&endpoints).await?;
-                anyhow::Ok((successor(&sight, shard)?, sight))
+                let status = status::fetch(&endpoints).await?;
+                anyhow::Ok((successor(&status, shard)?, status))
             });
             let ((leader, target), before) = led.await?;
             let mut begun = self.note(Operation::Transfer, &format!("shard {shard}"), before);
             begun.led = [shard].into();
             let id = shard.to_string();
             self.command(&["cluster", "transfer", &id, &target]).await?;
-            self.until("the target to lead", |sight| {
-                let led = sight.led_by(&target).contains(&shard);
+            self.until("the target to lead", |status| {
+                let led = status.led_by(&target).contains(&shard);
                 ensure!(led, "{target} does not lead shard {shard}, {leader} did");
                 Ok(())
             })
             .await?;
             self.traffic.acks(self.plan.rate / 2, self.limit()).await?;
-            let mut window = begun.window(&self.traffic.book().now());
+            let mut window = begun.window(&self.traffic.events().now());
             window.touched = [shard].into();
             self.windows.push(window);
         }
@@ -188,13 +188,7 @@ impl<'a> Operator<'a> {
         let begun = self.begin(operation, &name).await?;
         let limit = self.limit();
         let node = &mut self.cluster.nodes[at];
-        node.signal("TERM")?;
-        let code = node.exited(limit).await?;
-        ensure!(
-            code == Some(0),
-            "{name} ended with {code:?}:\n{}",
-            node.tail()
-        );
+        node.stop(limit).await?;
         node.start()?;
         node.ready().await?;
         self.end(begun).await
@@ -211,8 +205,8 @@ impl<'a> Operator<'a> {
     async fn gone(&self, name: &str) -> Result<()> {
         let others = self.cluster.nodes.iter().filter(|node| node.name != name);
         let endpoints: Vec<String> = others.map(|node| node.node.grpc.clone()).collect();
-        let is = |sight: &Sight| {
-            let (state, held) = (sight.state(name), sight.held_by(name));
+        let is = |status: &ClusterStatus| {
+            let (state, held) = (status.state(name), status.held_by(name));
             let gone = matches!(state, pb::NodeState::Gone | pb::NodeState::Unspecified);
             ensure!(
                 gone && held.is_empty(),
@@ -221,14 +215,14 @@ impl<'a> Operator<'a> {
             Ok(())
         };
         wait::until_every("the node to be gone", self.limit(), LOOK, || async {
-            is(&sight::look(&endpoints).await?)
+            is(&status::fetch(&endpoints).await?)
         })
         .await
     }
 
     /// Runs `fanfare ARGS` against the running nodes.
     async fn command(&self, args: &[&str]) -> Result<()> {
-        let endpoints = sight::endpoints(self.cluster);
+        let endpoints = status::endpoints(self.cluster);
         let said = operator::fanfare(args, &endpoints, self.limit()).await?;
         said.done()?;
         Ok(())
@@ -239,8 +233,8 @@ impl<'a> Operator<'a> {
         Ok(self.note(operation, subject, before))
     }
 
-    fn note(&self, operation: Operation, subject: &str, before: Sight) -> Begun {
-        let from = self.traffic.book().now();
+    fn note(&self, operation: Operation, subject: &str, before: ClusterStatus) -> Begun {
+        let from = self.traffic.events().now();
         self.traffic.fault(operation.as_str(), subject);
         tell(&format!(
             "{:>7.1} s   {operation} {subject}",
@@ -261,13 +255,13 @@ impl<'a> Operator<'a> {
 
     /// Records that a node is about to disconnect its clients, or is back.
     pub(super) fn down(&self, node: &Node, over: bool) {
-        self.traffic.book().trouble(node, Trouble::Down, over);
+        self.traffic.events().trouble(node, Trouble::Down, over);
     }
 
     async fn end(&mut self, begun: Begun) -> Result<()> {
         begun.down.iter().for_each(|node| self.down(node, true));
         let after = self.calm().await?;
-        let now = self.traffic.book().now();
+        let now = self.traffic.events().now();
         let mut window = begun.window(&now);
         window.touched.extend(begun.before.changed(&after));
         tell(&format!(
@@ -280,29 +274,29 @@ impl<'a> Operator<'a> {
     }
 
     /// Waits until every shard is stable and the load has run at its rate for a second.
-    pub(super) async fn calm(&self) -> Result<Sight> {
-        let endpoints = sight::endpoints(self.cluster);
+    pub(super) async fn calm(&self) -> Result<ClusterStatus> {
+        let endpoints = status::endpoints(self.cluster);
         wait::until_every("calm", self.limit(), LOOK, || async {
-            sight::look(&endpoints).await?.calm()?;
-            let (before, _) = self.traffic.book().counts();
+            status::fetch(&endpoints).await?.ensure_stable()?;
+            let before = self.traffic.events().acks();
             tokio::time::sleep(Duration::from_secs(1)).await;
-            let acks = self.traffic.book().counts().0 - before;
+            let acks = self.traffic.events().acks() - before;
             let rate = self.plan.rate;
             ensure!(
                 acks * 100 >= rate * AT_RATE,
                 "{acks} acks in a second, of {rate}"
             );
-            let sight = sight::look(&endpoints).await?;
-            sight.calm()?;
-            Ok(sight)
+            let status = status::fetch(&endpoints).await?;
+            status.ensure_stable()?;
+            Ok(status)
         })
         .await
     }
 
-    async fn until(&self, name: &str, is: impl Fn(&Sight) -> Result<()>) -> Result<()> {
-        let endpoints = sight::endpoints(self.cluster);
+    async fn until(&self, name: &str, is: impl Fn(&ClusterStatus) -> Result<()>) -> Result<()> {
+        let endpoints = status::endpoints(self.cluster);
         wait::until_every(name, self.limit(), LOOK, || async {
-            is(&sight::look(&endpoints).await?)
+            is(&status::fetch(&endpoints).await?)
         })
         .await
     }
@@ -327,7 +321,7 @@ struct Begun {
     from: Duration,
     /// Shards that its subject led.
     led: BTreeSet<u32>,
-    before: Sight,
+    before: ClusterStatus,
 }
 
 impl Begun {
@@ -343,8 +337,8 @@ impl Begun {
 }
 
 /// The leader of a shard, and the replica after it, which is to lead it.
-fn successor(sight: &Sight, shard: u32) -> Result<(String, String)> {
-    let row = sight
+fn successor(status: &ClusterStatus, shard: u32) -> Result<(String, String)> {
+    let row = status
         .shards
         .get(usize::try_from(shard)?)
         .context("no shard")?;
@@ -352,7 +346,7 @@ fn successor(sight: &Sight, shard: u32) -> Result<(String, String)> {
     let at = row.replicas.iter().position(|r| r.node == leader);
     let next = at.context("the leader is no replica")? + 1;
     let target = &row.replicas[next % row.replicas.len()];
-    Ok((sight.name(leader), sight.name(target.node)))
+    Ok((status.name(leader), status.name(target.node)))
 }
 
 pub(super) fn tell(line: &str) {

@@ -6,9 +6,8 @@ use std::fmt;
 use std::time::Duration;
 
 use fanfare_checker::{Event, Line};
+use fanfare_workload::shard_of;
 use serde_json::{Value, json};
-
-use super::finals::shard_of;
 
 /// The interval of an operation, from its command until the cluster was stable again.
 #[derive(Clone, Debug)]
@@ -160,7 +159,7 @@ impl Table {
     /// Returns the table as JSON.
     pub fn json(&self) -> Value {
         let row = |row: &Row| {
-            let ms = |share| row.quantile(share).as_secs_f64() * 1_000.0;
+            let ms = |share| quantile(&row.touched, share).as_secs_f64() * 1_000.0;
             json!({
                 "operation": row.name,
                 "times": row.windows,
@@ -174,13 +173,13 @@ impl Table {
     }
 }
 
-impl Row {
-    /// Returns a quantile of the pauses of the affected shards.
-    fn quantile(&self, share: f64) -> Duration {
-        let at = (self.touched.len() as f64 * share).ceil() as usize;
-        let pause = self.touched.get(at.saturating_sub(1));
-        pause.copied().unwrap_or_default()
-    }
+/// Returns a quantile of sorted times, or zero if there are none.
+pub(super) fn quantile(sorted: &[Duration], share: f64) -> Duration {
+    let at = (sorted.len() as f64 * share).ceil() as usize;
+    sorted
+        .get(at.saturating_sub(1))
+        .copied()
+        .unwrap_or_default()
 }
 
 impl fmt::Display for Table {
@@ -200,9 +199,9 @@ impl fmt::Display for Table {
                 row.windows,
                 row.longest_window.as_secs_f64(),
                 row.touched.len(),
-                ms(row.quantile(0.5)),
-                ms(row.quantile(0.99)),
-                ms(row.quantile(1.0)),
+                ms(quantile(&row.touched, 0.5)),
+                ms(quantile(&row.touched, 0.99)),
+                ms(quantile(&row.touched, 1.0)),
                 ms(row.others),
             )?;
         }

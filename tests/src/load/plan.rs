@@ -4,12 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser as _;
+use fanfare_client::Transport;
 
+use super::clients::ENDLESS;
 use super::operation::Operations;
-use crate::wire::session::Transport;
-
-/// The duration, one day, of a load that is stopped explicitly.
-pub(super) const ENDLESS: u64 = 86_400;
 
 const EXAMPLES: &str = "Examples:
   Kill the node that leads most shards at second 20, start it again at 40:
@@ -114,12 +112,6 @@ pub struct Plan {
     /// Where data, logs and observations go; a temporary directory if absent.
     #[arg(long)]
     pub dir: Option<PathBuf>,
-    /// A prefix for publisher names, so that two runs on one cluster share no keys.
-    #[arg(skip)]
-    pub run: String,
-    /// The idle timeout after which clients switch nodes, or `None` for no timeout.
-    #[arg(skip)]
-    pub silence: Option<Duration>,
     /// Print the outcome as JSON.
     #[arg(long)]
     pub json: bool,
@@ -129,7 +121,7 @@ impl Plan {
     /// Returns a plan for a load that the test stops, with timeouts long enough for a slow machine.
     pub fn story() -> Self {
         let mut plan = Self::parse_from(["load"]);
-        (plan.shards, plan.seconds) = (4, ENDLESS);
+        (plan.shards, plan.seconds) = (4, ENDLESS.as_secs());
         (plan.settle, plan.patience) = (300, 300);
         // Keep this low so that even a slow machine responds in time; retries would slow it
         // further.

@@ -5,12 +5,12 @@ use std::fmt;
 use std::time::Duration;
 
 use fanfare_checker::{Event, Line, Report};
+use fanfare_workload::members;
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
 use super::data::DataReport;
-use super::pauses::{Pauses, Table, Wait};
-use super::people::MEMBERS;
+use super::pauses::{Pauses, Table, Wait, quantile};
 
 /// The results of a run.
 #[derive(Debug)]
@@ -37,18 +37,14 @@ pub struct Outcome {
 impl Outcome {
     /// Computes the results from lines that are sorted by time.
     pub(super) fn new(lines: &[Line], report: Report, behind: Vec<String>) -> Self {
-        let micros = || Histogram::new_with_bounds(1, 600_000_000, 3);
-        let (ack, delivery) = (micros(), micros());
-        let (Ok(mut ack), Ok(mut delivery)) = (ack, delivery) else {
-            unreachable!("the bounds are constants")
-        };
+        let (mut ack, mut delivery) = (histogram(), histogram());
         let mut first_sent: BTreeMap<&str, (u64, &str)> = BTreeMap::new();
         let mut drafts: BTreeMap<u64, &str> = BTreeMap::new();
         let mut outages: BTreeMap<&str, (Wait, u64)> = BTreeMap::new();
         let mut gaps = 0;
         for line in lines {
             match &line.event {
-                Event::Gap { topic, .. } => gaps += u64::from(!topic.starts_with(MEMBERS)),
+                Event::Gap { topic, .. } => gaps += u64::from(!topic.starts_with(members::PREFIX)),
                 Event::Publish {
                     op, draft, topic, ..
                 } => {
@@ -97,11 +93,7 @@ impl Outcome {
 
     /// Returns a quantile of the topics' outages.
     pub fn outage(&self, share: f64) -> Duration {
-        let at = (self.outages.len() as f64 * share).ceil() as usize;
-        self.outages
-            .get(at.saturating_sub(1))
-            .copied()
-            .unwrap_or_default()
+        quantile(&self.outages, share)
     }
 
     /// Returns true if nothing was lost, duplicated, reordered or left undelivered, and the data
@@ -127,6 +119,11 @@ impl Outcome {
             "data": self.data.as_ref().map(DataReport::json),
         })
     }
+}
+
+/// Creates a histogram for latencies of up to ten minutes in µs.
+pub(crate) fn histogram() -> Histogram<u64> {
+    Histogram::new_with_bounds(1, 600_000_000, 3).expect("the bounds are valid")
 }
 
 impl fmt::Display for Outcome {

@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use fanfare_checker::Trouble;
+use fanfare_workload::{EventLog, save};
 
-use super::book::Book;
+use super::clients::ENDLESS;
 use super::data;
 use super::operate::Operator;
 use super::operation::{Operation, Operations};
 use super::pauses::pauses;
-use super::plan::{ENDLESS, Plan};
+use super::plan::Plan;
 use super::report::Outcome;
+use super::status;
 use super::traffic::{self, Traffic};
 use crate::process::{Process, Processes};
 use crate::secured;
 use crate::tunnel::Tunnel;
-use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
-use crate::wire::grpc::{self, pb};
 use crate::wire::session::Node;
 
 /// Runs the plan and checks the result. Progress goes to stderr.
@@ -44,9 +44,7 @@ pub async fn run(plan: &Plan) -> Result<Outcome> {
     outcome.pauses = pauses(&lines, &windows, plan.shards);
     outcome.data = data;
     if let Some(dir) = &plan.dir {
-        write_observations(dir, &lines)?;
-        let run = traffic::setup(plan.nodes.min(3));
-        std::fs::write(dir.join("run.json"), serde_json::to_vec(&run)?)?;
+        save(dir, &lines, &traffic::setup(plan.nodes.min(3)))?;
     }
     Ok(outcome)
 }
@@ -70,7 +68,7 @@ async fn start(plan: &Plan, dir: &Path) -> Result<(Processes, Vec<Tunnel>)> {
 fn endless(plan: &Plan) -> Plan {
     let mut plan = plan.clone();
     if plan.watch_data || plan.operations.is_some() {
-        plan.seconds = ENDLESS;
+        plan.seconds = ENDLESS.as_secs();
     }
     plan
 }
@@ -79,7 +77,7 @@ fn endless(plan: &Plan) -> Plan {
 async fn faults(plan: &Plan, cluster: &mut Processes, traffic: &Traffic) -> Result<()> {
     let mut victim = None;
     let down = |process: &Process, over| {
-        traffic.book().trouble(&process.node, Trouble::Down, over);
+        traffic.events().trouble(&process.node, Trouble::Down, over);
     };
     let mut tick = tokio::time::interval(Duration::from_secs(1));
     tick.tick().await;
@@ -106,51 +104,22 @@ async fn faults(plan: &Plan, cluster: &mut Processes, traffic: &Traffic) -> Resu
                 down(node, true);
             }
         }
-        progress(traffic.book(), second, plan.seconds);
+        progress(traffic.events(), second, plan.seconds);
     }
     Ok(())
 }
 
-fn progress(book: &Book, second: u64, of: u64) {
+fn progress(events: &EventLog, second: u64, of: u64) {
     use std::io::Write as _;
-    let (acks, messages) = book.counts();
+    let (acks, messages) = (events.acks(), events.messages());
     let line = format!("{second:>4}/{of} s   {acks} acks   {messages} messages\n");
     // Progress output is optional, so a closed stderr is ignored.
     drop(std::io::stderr().write_all(line.as_bytes()));
 }
 
-/// Returns the node that leads the most shards, according to the first node.
+/// Returns the index of the node that leads the most shards, according to the first node.
 async fn leads_most(cluster: &Processes) -> Result<usize> {
-    let view = view(&cluster.nodes[0].node).await?;
-    let mut led = vec![0_usize; cluster.nodes.len()];
-    for (at, process) in cluster.nodes.iter().enumerate() {
-        let here = |n: &&pb::Node| {
-            n.addresses
-                .as_ref()
-                .is_some_and(|a| a.grpc == process.node.grpc)
-        };
-        let node = view.nodes.iter().find(here);
-        let id = node
-            .with_context(|| format!("{} is not in the view", process.name))?
-            .id;
-        led[at] = view
-            .shards
-            .iter()
-            .filter(|shard| shard.leader == Some(id))
-            .count();
-    }
-    let most = led.iter().enumerate().max_by_key(|(_, count)| **count);
-    Ok(most.context("no node")?.0)
-}
-
-async fn view(node: &Node) -> Result<pb::ClusterView> {
-    let mut admin = ClusterAdminClient::new(grpc::channel(&node.grpc).await?);
-    Ok(admin.get_view(pb::GetViewRequest {}).await?.into_inner())
-}
-
-fn write_observations(dir: &Path, lines: &[fanfare_checker::Line]) -> Result<()> {
-    let file = std::fs::File::create(dir.join("observations.jsonl"))?;
-    let recorder = fanfare_checker::Recorder::new(std::io::BufWriter::new(file));
-    lines.iter().try_for_each(|line| recorder.record(line))?;
-    Ok(recorder.flush()?)
+    let status = status::fetch(&[cluster.nodes[0].node.grpc.clone()]).await?;
+    let led = |at: &usize| status.led_by(&cluster.nodes[*at].name).len();
+    (0..cluster.nodes.len()).max_by_key(led).context("no node")
 }

@@ -12,7 +12,7 @@ use super::operate::Operator;
 use super::operation::Operation;
 use super::plan::Plan;
 use super::promises::{Offers, Release};
-use super::sight;
+use super::status;
 use crate::operator;
 use crate::process::binary;
 use crate::wait;
@@ -94,7 +94,7 @@ impl Operator<'_> {
 
     /// Raises the level as far as the binary supports, and returns the number of steps.
     async fn raise(&self) -> Result<u32> {
-        let endpoints = sight::endpoints(self.cluster);
+        let endpoints = status::endpoints(self.cluster);
         let args = ["cluster", "upgrade", "--json"];
         let mut raised = 0;
         loop {
@@ -133,7 +133,7 @@ impl Operator<'_> {
 
     /// The epoch of each topic of the load.
     async fn epochs(&self) -> Result<BTreeMap<String, u64>> {
-        let endpoint = sight::endpoints(self.cluster);
+        let endpoint = status::endpoints(self.cluster);
         let endpoint = endpoint.first().context("no node runs")?;
         // Older binaries have short election timeouts, so on a busy machine a shard may have no leader for a moment.
         let sample = wait::until("a sample of all topics", self.limit(), || async {

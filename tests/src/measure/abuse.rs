@@ -1,12 +1,12 @@
 //! Applies every kind of client abuse at once. The node must stay within its memory limit, keep
 //! serving other clients, and be ready afterwards.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use fanfare_bench::Phase;
 use futures_util::future::BoxFuture;
 use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
@@ -14,10 +14,9 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::healthy::Healthy;
-use super::proc;
 use super::stalled::narrow;
-use crate::process::Process;
+use super::testbed::{ensure_descriptors, healthy, ms, run_bench};
+use crate::process::Processes;
 use crate::wait;
 use crate::wire::http;
 use crate::wire::ws::Ws;
@@ -162,48 +161,46 @@ async fn json_post(edge: &str, body: &str) -> Result<()> {
     Ok(())
 }
 
+/// Runs one abusive client forever. `next` numbers the attempts of all clients.
+async fn repeat(kind: Abuse, edge: Arc<str>, next: Arc<AtomicU64>) {
+    loop {
+        let n = next.fetch_add(1, Ordering::Relaxed);
+        // A rejected client waits briefly, to leave the node some CPU time.
+        drop(timeout(TURN, kind(Arc::clone(&edge), n)).await);
+        sleep(SECOND / 10).await;
+    }
+}
+
 /// Runs the measurement. Fails if the node exceeds its memory limit or is not ready at the end.
 pub async fn abuse(plan: &AbusePlan) -> Result<String> {
-    proc::room_for(plan.clients * KINDS.len() * 2)?;
+    ensure_descriptors(plan.clients * KINDS.len() * 2)?;
     let dir = tempfile::tempdir()?;
-    let mut node = Process::alone(dir.path())?;
-    for (name, value) in SMALL {
-        node.env(name, Path::new(value));
-    }
-    node.start()?;
-    node.ready().await?;
-    let pid = node.pid().context("not running")?;
+    let cluster = Processes::single_with(dir.path(), &SMALL).await?;
+    let node = &cluster.nodes[0];
     let edge: Arc<str> = node.node.edge.as_str().into();
     for topic in 0..10 {
         http::publish(&edge, &format!("stalled.{topic}"), "x").await?;
     }
-    let mut healthy = Healthy::open(&edge, 20).await?;
-    healthy.measure(20, 2).await?;
-    let alone = healthy.measure(20, 10).await?;
+    let alone = run_bench(healthy(node, 20, 20, 10), |_| {}).await?;
 
-    let mut crowd = JoinSet::new();
+    let mut abusers = JoinSet::new();
     let next = Arc::new(AtomicU64::new(0));
-    for (_, kind) in KINDS {
-        for _ in 0..plan.clients {
-            let (edge, next) = (Arc::clone(&edge), Arc::clone(&next));
-            crowd.spawn(async move {
-                loop {
-                    let n = next.fetch_add(1, Ordering::Relaxed);
-                    let refused = timeout(TURN, kind(Arc::clone(&edge), n)).await;
-                    // A rejected client waits briefly, to leave the node some CPU time.
-                    drop(refused);
-                    sleep(SECOND / 10).await;
+    let mut load = healthy(node, 20, 20, plan.minutes * 60);
+    load.servers.extend(node.pid());
+    let beside = run_bench(load, |progress| {
+        // The abuse begins once the well-behaved clients are connected, and ends with their load.
+        match progress.phase {
+            Phase::Measuring if abusers.is_empty() => {
+                for (_, kind) in KINDS.iter().cycle().take(KINDS.len() * plan.clients) {
+                    abusers.spawn(repeat(*kind, Arc::clone(&edge), Arc::clone(&next)));
                 }
-            });
+            }
+            Phase::Settling | Phase::Reading => abusers.abort_all(),
+            _ => {}
         }
-    }
-    let (began, mut most) = (Instant::now(), 0);
-    let mut beside = hdrhistogram::Histogram::<u64>::new(3)?;
-    while began.elapsed() < 60 * SECOND * u32::try_from(plan.minutes)? {
-        beside.add(healthy.measure(20, 10).await?)?;
-        most = most.max(proc::resident(pid)?);
-    }
-    crowd.shutdown().await;
+    });
+    let beside = beside.await?;
+    abusers.shutdown().await;
     let left = Instant::now();
     wait::until("readiness", SOON, || async {
         let answer = http::get(&node.ops, "/readyz").await?;
@@ -211,13 +208,19 @@ pub async fn abuse(plan: &AbusePlan) -> Result<String> {
         http::publish(&edge, "healthy.again", "x").await
     })
     .await?;
-    let most = most >> 20;
+    let most = beside
+        .servers
+        .first()
+        .context("no memory was measured")?
+        .1
+        .resident
+        >> 20;
     ensure!(
         most <= plan.memory,
         "the node took {most} MiB, and may take {}",
         plan.memory
     );
-    let ms = |took: &hdrhistogram::Histogram<u64>, part| took.value_at_quantile(part) as f64 / 1e3;
+    let (alone, beside) = (alone.delivered.all.latency, beside.delivered.all.latency);
     Ok(format!(
         "{} clients of {} kinds, {} min, {} attempts: at most {most} MiB\n\
          20 subscribers beside them missed nothing: p50 {:.1} ms, p99 {:.1} ms (alone {:.1} and {:.1} ms)\n\
@@ -226,10 +229,10 @@ pub async fn abuse(plan: &AbusePlan) -> Result<String> {
         KINDS.len(),
         plan.minutes,
         next.load(Ordering::Relaxed),
-        ms(&beside, 0.5),
-        ms(&beside, 0.99),
-        ms(&alone, 0.5),
-        ms(&alone, 0.99),
+        ms(beside.p50),
+        ms(beside.p99),
+        ms(alone.p50),
+        ms(alone.p99),
         left.elapsed().as_secs_f64(),
     ))
 }

@@ -3,13 +3,14 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use fanfare_bench::Latency;
 use hdrhistogram::Histogram;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::proc;
+use super::testbed::{ensure_descriptors, ms};
 use crate::process::Processes;
 use crate::wait;
 use crate::wire::http;
@@ -32,7 +33,7 @@ pub struct HeadersPlan {
 }
 
 /// Runs a slow client that never completes its request.
-async fn dawdle(edge: String, begin: Duration) -> Result<()> {
+async fn slow_client(edge: String, begin: Duration) -> Result<()> {
     let head = format!("GET /v1/ready HTTP/1.1\r\nHost: {edge}\r\nX-Slow: ");
     // Stagger the clients across each second.
     sleep(begin).await;
@@ -49,7 +50,7 @@ async fn dawdle(edge: String, begin: Duration) -> Result<()> {
 }
 
 /// Returns the time from connect to response for each request, in µs.
-async fn ask(edge: &str, plan: &HeadersPlan) -> Result<Histogram<u64>> {
+async fn time_requests(edge: &str, plan: &HeadersPlan) -> Result<Latency> {
     let mut took = Histogram::new(3)?;
     let mut tick = interval(SECOND / plan.rate);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -61,12 +62,12 @@ async fn ask(edge: &str, plan: &HeadersPlan) -> Result<Histogram<u64>> {
         ensure!(answer.status.is_success(), "{}", answer.text());
         took.record(u64::try_from(asked.elapsed().as_micros())?)?;
     }
-    Ok(took)
+    Ok(Latency::of(&took))
 }
 
 /// Runs the measurement and returns its report.
 pub async fn headers(plan: &HeadersPlan) -> Result<String> {
-    proc::room_for(plan.clients)?;
+    ensure_descriptors(plan.clients)?;
     let dir = tempfile::tempdir()?;
     let cluster = Processes::single(dir.path()).await?;
     let edge = &cluster.nodes[0].node.edge;
@@ -75,27 +76,26 @@ pub async fn headers(plan: &HeadersPlan) -> Result<String> {
         seconds: 1,
         ..plan.clone()
     };
-    ask(edge, &warm).await?;
-    let alone = ask(edge, plan).await?;
+    time_requests(edge, &warm).await?;
+    let alone = time_requests(edge, plan).await?;
     let mut slow = JoinSet::new();
     for n in 0..plan.clients {
         let begin = SECOND.mul_f64(n as f64 / plan.clients as f64);
-        slow.spawn(dawdle(edge.clone(), begin));
+        slow.spawn(slow_client(edge.clone(), begin));
     }
     // Give all slow clients time to connect.
     sleep(2 * SECOND).await;
-    let beside = ask(edge, plan).await?;
+    let beside = time_requests(edge, plan).await?;
     if let Some(ended) = slow.try_join_next() {
         ended??;
     }
-    let at = |took: &Histogram<u64>, part: f64| took.value_at_quantile(part) as f64 / 1_000.0;
     Ok(format!(
         "connect and answer beside {} clients that send a byte a second: p50 {:.1} ms, p99 {:.1} ms\n\
          alone: p50 {:.1} ms, p99 {:.1} ms",
         plan.clients,
-        at(&beside, 0.5),
-        at(&beside, 0.99),
-        at(&alone, 0.5),
-        at(&alone, 0.99),
+        ms(beside.p50),
+        ms(beside.p99),
+        ms(alone.p50),
+        ms(alone.p99),
     ))
 }

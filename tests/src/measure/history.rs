@@ -4,12 +4,10 @@
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 
-use super::proc;
-use super::scale::{mib, publish};
+use super::testbed::{mib, publish_to_each};
 use crate::process::{Process, Processes};
-use crate::wire::http;
 
 /// The number of intervals that the run is divided into for comparison.
 const STRETCHES: usize = 6;
@@ -36,7 +34,6 @@ pub async fn history(plan: &HistoryPlan) -> Result<String> {
     let env = [("FANFARE_HISTORY__BUDGET", budget.as_str())];
     let cluster = Processes::single_with(dir.path(), &env).await?;
     let node = &cluster.nodes[0];
-    let pid = node.pid().context("not running")?;
     let payload = "x".repeat(plan.payload);
     let mut text = format!(
         "one node, a budget of {:.0} MiB, {} B to each of {} topics:\n",
@@ -45,12 +42,12 @@ pub async fn history(plan: &HistoryPlan) -> Result<String> {
         plan.topics
     );
     let names: Vec<String> = (0..plan.topics).map(|n| format!("user.{n}")).collect();
-    let before = proc::resident(pid)?;
+    let before = node.resident()?;
     for stretch in names.chunks(plan.topics.div_ceil(STRETCHES).max(1)) {
-        let (began, busy, trims) = (Instant::now(), proc::cpu(pid)?, trims(node).await?);
-        publish(&node.node.grpc, stretch, &payload).await?;
+        let (began, busy, trims) = (Instant::now(), node.cpu()?, trims(node).await?);
+        publish_to_each(node, stretch, &payload).await?;
         let took = began.elapsed().as_secs_f64();
-        let used = proc::cpu(pid)?.saturating_sub(busy).as_secs_f64();
+        let used = node.cpu()?.saturating_sub(busy).as_secs_f64();
         let trims = self::trims(node).await? - trims;
         writeln!(
             text,
@@ -58,13 +55,13 @@ pub async fn history(plan: &HistoryPlan) -> Result<String> {
             stretch.len() as f64 / took,
             1e6 * used / stretch.len() as f64,
             mib(retained(node).await?),
-            mib(proc::resident(pid)?),
+            mib(node.resident()?),
         )?;
     }
-    let busy = proc::cpu(pid)?;
+    let busy = node.cpu()?;
     tokio::time::sleep(REST).await;
-    let used = proc::cpu(pid)?.saturating_sub(busy);
-    let after = proc::resident(pid)?;
+    let used = node.cpu()?.saturating_sub(busy);
+    let after = node.resident()?;
     write!(
         text,
         "then {:.1} % of a core over {} s; retained {:.1} MiB, the node has {:.0} MiB: {:.0} bytes a topic over what it had and the budget",
@@ -78,17 +75,9 @@ pub async fn history(plan: &HistoryPlan) -> Result<String> {
 }
 
 async fn retained(node: &Process) -> Result<u64> {
-    metric(node, "fanfare_history_bytes").await
+    Ok(node.metric("fanfare_history_bytes").await? as u64)
 }
 
-async fn trims(node: &Process) -> Result<u64> {
-    metric(node, "fanfare_budget_trims_total").await
-}
-
-async fn metric(node: &Process, name: &str) -> Result<u64> {
-    let text = http::get(&node.ops, "/metrics").await?.text();
-    let mut lines = text.lines().filter_map(|line| line.split_once(' '));
-    let found = lines.find(|(named, _)| *named == name);
-    let (_, value) = found.with_context(|| format!("no {name}"))?;
-    Ok(value.parse()?)
+async fn trims(node: &Process) -> Result<f64> {
+    node.metric("fanfare_budget_trims_total").await
 }

@@ -1,16 +1,13 @@
 //! The memory of an idle WebSocket subscriber: the increase in the server's resident memory,
 //! divided by the number of connections.
 
-use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
-use fanfare_host::{Connector, TcpConnector, TlsConnector};
+use anyhow::{Result, ensure};
+use fanfare_client::Machine;
 use serde_json::json;
 
-use super::proc;
-use crate::certificates::Certificates;
+use super::testbed::{enable_tls, mib};
 use crate::process::Process;
 use crate::wait;
 use crate::wire::http;
@@ -34,29 +31,23 @@ pub struct IdlePlan {
 pub async fn idle(plan: &IdlePlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let mut node = Process::alone(dir.path())?;
-    let mut connector: Arc<dyn Connector> = Arc::new(TcpConnector);
-    let mut address = node.node.edge.clone();
-    if plan.tls {
-        let certificates = Certificates::make(&dir.path().join("certs"), &["n1"])?;
-        for (name, path) in certificates.port("EDGE", "n1") {
-            node.env(&name, &path);
-        }
-        // The publishers use cleartext.
-        node.env("FANFARE_EDGE__CLEARTEXT", Path::new("true"));
-        let ca = std::fs::read_to_string(certificates.ca())?;
-        connector = Arc::new(TlsConnector::trusting(connector, &ca)?);
-        address = format!("https://{address}");
-    }
+    let (machine, scheme) = match plan.tls {
+        true => (
+            enable_tls(dir.path(), std::slice::from_mut(&mut node))?,
+            "https://",
+        ),
+        false => (Machine::real(), ""),
+    };
+    let address = format!("{scheme}{}", node.node.edge);
     node.start()?;
     node.ready().await?;
-    let pid = node.pid().context("not running")?;
     for n in 0..100 {
         http::publish(&node.node.edge, &format!("idle.{n}"), "x").await?;
     }
-    let before = proc::resident(pid)?;
+    let before = node.resident()?;
     let mut open = Vec::with_capacity(plan.subscribers);
     for n in 0..plan.subscribers {
-        let stream = connector.connect(&address).await?;
+        let stream = machine.connector.connect(&address).await?;
         let mut ws = Ws::over(stream, &node.node.edge, "").await?;
         ws.send(&json!({"type": "hello"})).await?;
         ensure!(ws.frame().await?["type"] == "welcome");
@@ -67,17 +58,13 @@ pub async fn idle(plan: &IdlePlan) -> Result<String> {
         open.push(ws);
     }
     let sessions = wait::until("all sessions", Duration::from_secs(30), || async {
-        let text = http::get(&node.ops, "/metrics").await?.text();
-        let open = http::metrics(&text)
-            .get("fanfare_sessions")
-            .copied()
-            .unwrap_or(0.0);
+        let open = node.metric("fanfare_sessions").await?;
         ensure!(open as usize == plan.subscribers, "{open}");
         Ok(open)
     })
     .await?;
     tokio::time::sleep(Duration::from_secs(plan.seconds)).await;
-    let after = proc::resident(pid)?;
+    let after = node.resident()?;
     // Deliver one message to each, because what that allocates is part of a session's memory.
     for n in 0..100 {
         http::publish(&node.node.edge, &format!("idle.{n}"), "y").await?;
@@ -85,14 +72,14 @@ pub async fn idle(plan: &IdlePlan) -> Result<String> {
     for ws in &mut open {
         ensure!(ws.frame().await?["type"] == "items");
     }
-    let served = proc::resident(pid)?;
+    let served = node.resident()?;
     let each = |bytes: u64| (bytes.saturating_sub(before)) as f64 / 1_024.0 / sessions;
     Ok(format!(
         "{sessions} idle WebSocket subscribers{}: {:.2} KiB a connection ({:.1} MiB before, {:.1} MiB with them); {:.2} KiB after one message to each",
         if plan.tls { " over TLS" } else { "" },
         each(after),
-        before as f64 / 1_048_576.0,
-        after as f64 / 1_048_576.0,
+        mib(before),
+        mib(after),
         each(served),
     ))
 }

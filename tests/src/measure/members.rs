@@ -7,8 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use fanfare_core::name::TopicName;
 use futures_util::future::try_join_all;
 
-use super::proc;
-use crate::process::{Process, Processes};
+use crate::process::Processes;
 use crate::wait::until;
 use crate::wire::http;
 use crate::wire::plain::Plain;
@@ -39,14 +38,14 @@ pub async fn members(plan: &MembersPlan) -> Result<String> {
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     let edges = others.map(|at| cluster.nodes[at].node.edge.clone());
     until_count(&edges[0], 0).await?;
-    let before = memory(&cluster.nodes)?;
+    let before = cluster.resident()?;
 
     let begun = Instant::now();
     let shares = (0..2 * CONNECTIONS).map(|first| join(&edges[first % 2], first, plan.members));
     try_join_all(shares).await?;
     until_count(&edges[0], plan.members).await?;
     let joined = begun.elapsed();
-    let with = memory(&cluster.nodes)?;
+    let with = cluster.resident()?;
     let grown = |at: usize| with[at].saturating_sub(before[at]) as f64;
     let (at_leader, at_edges) = (grown(leader), grown(others[0]) + grown(others[1]));
 
@@ -58,8 +57,7 @@ pub async fn members(plan: &MembersPlan) -> Result<String> {
         look.tick().await;
         ensure!(killed.elapsed() < LIMIT, "no new leader has all members");
         for at in others {
-            let text = http::get(&cluster.nodes[at].ops, "/metrics").await?.text();
-            let has = http::metrics(&text)["fanfare_presence_members"] as usize;
+            let has = cluster.nodes[at].metric("fanfare_presence_members").await? as usize;
             elected = elected.or((has > 0).then(|| killed.elapsed()));
             all = all.or((has == plan.members).then(|| killed.elapsed()));
         }
@@ -102,9 +100,4 @@ async fn until_count(edge: &str, count: usize) -> Result<()> {
         Ok(())
     })
     .await
-}
-
-fn memory(nodes: &[Process]) -> Result<Vec<u64>> {
-    let of = |node: &Process| proc::resident(node.pid().context("not running")?);
-    nodes.iter().map(of).collect()
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
+use fanfare_bench as bench;
 use fanfare_core::attach::{LinkId, Listener, Listeners};
 use fanfare_core::gap::{Answer, Gap, Policy, Resumed};
 use fanfare_core::id::Term;
@@ -12,8 +13,6 @@ use fanfare_core::link::AttachId;
 use fanfare_core::position::{Epoch, Offset, Position};
 use fanfare_core::relay::{Block, Span, Tail};
 use fanfare_core::subscription::{Drained, Phase, Sink, Subscription};
-
-use super::proc;
 
 /// Messages that each topic gets.
 const ROUNDS: u64 = 3;
@@ -75,7 +74,7 @@ fn at(offset: u64) -> Position {
 /// Positions of subscribers, at an edge.
 fn edge(plan: &PositionsPlan) -> Result<String> {
     let own = std::process::id();
-    let before = proc::resident(own)?;
+    let before = bench::resident(own)?;
     let mut topics: Vec<Topic> = (0..plan.topics)
         .map(|n| {
             let share = plan.readers / plan.topics + usize::from(n < plan.readers % plan.topics);
@@ -96,11 +95,11 @@ fn edge(plan: &PositionsPlan) -> Result<String> {
         .filter(|reader| reader.phase() == Phase::Live)
         .count();
     ensure!(waiting == plan.readers, "{waiting} of them wait at head");
-    let bytes = proc::resident(own)?.saturating_sub(before);
+    let bytes = bench::resident(own)?.saturating_sub(before);
 
     let run: Run = Arc::from([0; 128]);
     let (mut taken, mut woken) = (Taken::default(), 0_u64);
-    let (cpu, began) = (proc::cpu(own)?, Instant::now());
+    let (cpu, began) = (bench::cpu(own)?, Instant::now());
     for round in 0..ROUNDS {
         let span = Span {
             after: at(round),
@@ -117,7 +116,7 @@ fn edge(plan: &PositionsPlan) -> Result<String> {
             }
         }
     }
-    let (took, used) = (began.elapsed(), proc::cpu(own)?.saturating_sub(cpu));
+    let (took, used) = (began.elapsed(), bench::cpu(own)?.saturating_sub(cpu));
     let due = ROUNDS * plan.readers as u64;
     ensure!(
         taken.0 == due && woken == 0,
@@ -136,7 +135,7 @@ fn edge(plan: &PositionsPlan) -> Result<String> {
 /// case, in which no two of them share an edge.
 fn leader(plan: &PositionsPlan) -> Result<String> {
     let own = std::process::id();
-    let before = proc::resident(own)?;
+    let before = bench::resident(own)?;
     let state = Resumed {
         head: at(1),
         ..resumed()
@@ -153,7 +152,7 @@ fn leader(plan: &PositionsPlan) -> Result<String> {
     let attached = began.elapsed();
     let count: usize = all.iter().map(Listeners::len).sum();
     ensure!(count == plan.readers, "{count} are attached");
-    let bytes = proc::resident(own)?.saturating_sub(before);
+    let bytes = bench::resident(own)?.saturating_sub(before);
     let began = Instant::now();
     for link in 0..=plan.readers / plan.topics {
         for listeners in &mut all {

@@ -3,25 +3,20 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
-use futures_util::StreamExt as _;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
+use anyhow::{Context as _, Result};
+use fanfare_bench::{self as bench, Phase};
+use fanfare_client::Transport;
 
-use super::proc;
-use crate::process::Processes;
+use super::testbed::{bench_plan, mib, ms, publish_to_each, run_bench};
+use crate::load::status;
+use crate::process::{Process, Processes};
 use crate::wait;
-use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
-use crate::wire::grpc::pb::publisher_client::PublisherClient;
-use crate::wire::grpc::{self, pb};
-use crate::wire::seen::Seen;
-use crate::wire::session::{Begin, Session, Transport};
 
 const SOON: Duration = Duration::from_secs(120);
-/// Drafts in flight on the one publish stream.
-const IN_FLIGHT: usize = 256;
 /// Topics per session, which is the maximum allowed.
 const PER_SESSION: usize = 100;
+/// The time in which a failover run publishes once to every topic.
+const ROUND_SECONDS: u64 = 10;
 
 /// CPU and memory of three idle processes.
 #[derive(Clone, Debug, clap::Args)]
@@ -56,7 +51,7 @@ pub struct FailoverPlan {
 pub async fn idle_cluster(plan: &IdleClusterPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let cluster = Processes::start(3, dir.path(), plan.shards).await?;
-    led(&cluster, plan.shards).await?;
+    stable(&cluster).await?;
     tokio::time::sleep(Duration::from_secs(10)).await;
     let shares = shares(&cluster, Duration::from_secs(plan.seconds)).await?;
     Ok(format!(
@@ -67,22 +62,19 @@ pub async fn idle_cluster(plan: &IdleClusterPlan) -> Result<String> {
 
 /// CPU in percent of a core, and resident memory, of each node over `time`.
 async fn shares(cluster: &Processes, time: Duration) -> Result<String> {
-    let pids = pids(cluster)?;
-    let before: Vec<Duration> = pids
-        .iter()
-        .map(|pid| proc::cpu(*pid))
-        .collect::<Result<_>>()?;
+    let before = cluster.nodes.iter().map(Process::cpu);
+    let before = before.collect::<Result<Vec<_>>>()?;
     let began = Instant::now();
     tokio::time::sleep(time).await;
     let took = began.elapsed();
     let mut lines = Vec::new();
-    for ((node, pid), before) in cluster.nodes.iter().zip(&pids).zip(before) {
-        let used = proc::cpu(*pid)?.saturating_sub(before);
+    for (node, before) in cluster.nodes.iter().zip(before) {
+        let used = node.cpu()?.saturating_sub(before);
         lines.push(format!(
             "  {}: {:.1} % of a core, {:.1} MiB",
             node.name,
             100.0 * used.as_secs_f64() / took.as_secs_f64(),
-            mib(proc::resident(*pid)?),
+            mib(node.resident()?),
         ));
     }
     Ok(lines.join("\n"))
@@ -92,27 +84,26 @@ async fn shares(cluster: &Processes, time: Duration) -> Result<String> {
 pub async fn topics(plan: &TopicsPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let mut cluster = Processes::start(3, dir.path(), plan.shards).await?;
-    led(&cluster, plan.shards).await?;
+    stable(&cluster).await?;
     let names: Vec<String> = (0..plan.topics).map(|n| format!("scale.{n}")).collect();
-    let before = residents(&cluster)?;
+    let before = cluster.resident()?;
     let began = Instant::now();
-    publish(&cluster.nodes[0].node.grpc, &names, "x").await?;
+    publish_to_each(&cluster.nodes[0], &names, "x").await?;
     let published = began.elapsed();
-    let with = residents(&cluster)?;
+    let with = cluster.resident()?;
     let idle = shares(&cluster, Duration::from_secs(10)).await?;
 
     // Restart one node gracefully.
     let restarted = cluster.nodes.last_mut().context("no node")?;
     let began = Instant::now();
-    restarted.signal("TERM")?;
-    restarted.exited(SOON).await?;
+    restarted.stop(SOON).await?;
     let stopped = began.elapsed();
     let began = Instant::now();
     restarted.start()?;
     restarted.ready().await?;
     let ready = began.elapsed();
-    led(&cluster, plan.shards).await?;
-    let after = residents(&cluster)?;
+    stable(&cluster).await?;
+    let after = cluster.resident()?;
     let row = |all: &[u64]| {
         let texts: Vec<String> = all
             .iter()
@@ -145,125 +136,44 @@ pub async fn topics(plan: &TopicsPlan) -> Result<String> {
 pub async fn failover(plan: &FailoverPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let mut cluster = Processes::start(3, dir.path(), plan.shards).await?;
-    led(&cluster, plan.shards).await?;
-    let names: Vec<String> = (0..plan.attachments).map(|n| format!("fail.{n}")).collect();
-    let edge = cluster.nodes[0].node.clone();
-    publish(&edge.grpc, &names, "1").await?;
-    let mut sessions = Vec::new();
-    let began = Instant::now();
-    for topics in names.chunks(PER_SESSION) {
-        let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
-        let begin = Begin::From("latest".to_owned());
-        let mut session = Session::open(Transport::Grpc, &edge, &topics, &begin).await?;
-        let mut attached = 0;
-        while attached < topics.len() {
-            let seen = wait::soon("an answer", SOON, session.next()).await??;
-            attached += usize::from(matches!(seen, Some(Seen::Attached(_))));
-            ensure!(seen.is_some(), "a session ended");
+    stable(&cluster).await?;
+    let sessions = plan.attachments.div_ceil(PER_SESSION);
+    let load = bench::Plan {
+        topics: plan.attachments,
+        subscribers: sessions,
+        topics_each: PER_SESSION,
+        transports: vec![Transport::Grpc],
+        // Every topic gets a message before the measurement, and another one during it.
+        warmup: Duration::from_secs(ROUND_SECONDS),
+        settle: SOON,
+        keep_topics: true,
+        ..bench_plan(
+            &cluster.nodes[..1],
+            plan.attachments as f64 / ROUND_SECONDS as f64,
+            ROUND_SECONDS,
+        )
+    };
+    let mut killed = None;
+    let outcome = run_bench(load, |progress| {
+        if progress.phase == Phase::Measuring {
+            // This node leads a third of the shards, and no client is connected to it.
+            killed.get_or_insert_with(|| cluster.nodes[1].kill());
         }
-        sessions.push((session, topics.len()));
-    }
-    let attached = began.elapsed();
-    let idle = shares(&cluster, Duration::from_secs(10)).await?;
-
-    // Kill a node that leads a third of the shards, but that the subscribers are not connected to.
-    cluster.nodes[1].kill()?;
-    let began = Instant::now();
-    let receiving = sessions.into_iter().map(|(mut session, topics)| {
-        tokio::task::spawn(async move {
-            let mut got = 0;
-            while got < topics {
-                match wait::soon("a message", SOON, session.next()).await?? {
-                    Some(Seen::Message(_)) => got += 1,
-                    Some(Seen::Gap(gap)) => anyhow::bail!("{gap:?}"),
-                    Some(_) => {}
-                    None => anyhow::bail!("a session ended after {got} of {topics}"),
-                }
-            }
-            Ok::<_, anyhow::Error>(began.elapsed())
-        })
     });
-    let receiving: Vec<_> = receiving.collect();
-    publish(&edge.grpc, &names, "2").await?;
-    let acked = began.elapsed();
-    let mut last = Duration::ZERO;
-    for received in receiving {
-        last = last.max(received.await??);
-    }
+    let outcome = outcome.await?;
+    killed.context("no node was killed")??;
     Ok(format!(
-        "{} attachments by {} sessions of one node, {} shards: attached in {attached:.1?}; after kill -9 of another node all publishes acked in {acked:.1?}, all received in {last:.1?}; before, idle:\n{idle}",
+        "{} attachments by {sessions} sessions of one node, {} shards: after kill -9 of another node, the slowest ack took {:.0} ms and the slowest delivery {:.0} ms",
         plan.attachments,
-        plan.attachments.div_ceil(PER_SESSION),
         plan.shards,
+        ms(outcome.published.acked.latency.max),
+        ms(outcome.delivered.all.latency.max),
     ))
 }
 
-/// Publishes one message to each topic, in order, and waits for all acks. Drafts that are rejected
-/// or have an unknown outcome are resent with their keys.
-pub(super) async fn publish(address: &str, topics: &[String], payload: &str) -> Result<()> {
-    let mut client = PublisherClient::new(grpc::channel(address).await?);
-    let (requests, receiver) = mpsc::channel(IN_FLIGHT);
-    let mut answers = client
-        .publish_stream(ReceiverStream::new(receiver).fuse())
-        .await?
-        .into_inner();
-    let request = |at: usize| pb::PublishStreamRequest {
-        id: at as u64,
-        draft: Some(pb::Draft {
-            topic: topics[at].clone(),
-            payload: payload.to_owned().into_bytes().into(),
-            content_type: "text/plain".to_owned(),
-            key: format!("{}-{at}", &payload[..1]).into_bytes().into(),
-            ..pb::Draft::default()
-        }),
-        timeout_ms: 30_000,
-        in_order: false,
-    };
-    let (mut sent, mut acked, mut again) = (0, 0, Vec::new());
-    let mut flying = 0;
-    while acked < topics.len() {
-        while flying < IN_FLIGHT && (sent < topics.len() || !again.is_empty()) {
-            let at = again.pop().unwrap_or_else(|| {
-                sent += 1;
-                sent - 1
-            });
-            requests.send(request(at)).await?;
-            flying += 1;
-        }
-        let answer = wait::soon("an ack", SOON, answers.message()).await??;
-        let answer = answer.context("the stream ended")?;
-        flying -= 1;
-        match answer.result {
-            Some(pb::publish_stream_response::Result::Receipt(_)) => acked += 1,
-            _ => again.push(usize::try_from(answer.id)?),
-        }
-    }
-    Ok(())
-}
-
-/// Waits until every shard has a leader.
-async fn led(cluster: &Processes, shards: u32) -> Result<()> {
-    let grpc = &cluster.nodes[0].node.grpc;
-    wait::until("leaders of all shards", SOON, || async {
-        let mut admin = ClusterAdminClient::new(grpc::channel(grpc).await?);
-        let view = admin.get_view(pb::GetViewRequest {}).await?.into_inner();
-        let led = view.shards.iter().filter(|row| row.leader.is_some());
-        let led = led.count();
-        ensure!(led == usize::try_from(shards)?, "{led} of {shards}");
-        Ok(())
-    })
-    .await
-}
-
-fn pids(cluster: &Processes) -> Result<Vec<u32>> {
-    let pids = cluster.nodes.iter().map(|node| node.pid());
-    pids.map(|pid| pid.context("not running")).collect()
-}
-
-fn residents(cluster: &Processes) -> Result<Vec<u64>> {
-    pids(cluster)?.into_iter().map(proc::resident).collect()
-}
-
-pub(super) fn mib(bytes: u64) -> f64 {
-    bytes as f64 / 1_048_576.0
+/// Waits until every shard has a leader and all its replicas.
+async fn stable(cluster: &Processes) -> Result<()> {
+    let endpoints = status::endpoints(cluster);
+    let is_stable = || async { status::fetch(&endpoints).await?.ensure_stable() };
+    wait::until("a stable cluster", SOON, is_stable).await
 }

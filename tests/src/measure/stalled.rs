@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
-use hdrhistogram::Histogram;
+use anyhow::{Result, ensure};
 use tokio::net::{TcpSocket, TcpStream};
 
-use super::healthy::Healthy;
-use super::proc;
-use crate::process::{Process, Processes};
+use super::testbed::{healthy, mib, run_bench};
+use crate::process::Processes;
 use crate::wait;
 use crate::wire::http;
 use crate::wire::ws;
@@ -51,35 +49,26 @@ pub(super) async fn narrow(edge: &str, topic: usize) -> Result<TcpStream> {
     )
 }
 
-async fn number(node: &Process, name: &str) -> Result<f64> {
-    let text = http::get(&node.ops, "/metrics").await?.text();
-    let number = http::metrics(&text).get(name).copied();
-    number.with_context(|| format!("no {name}"))
-}
-
 /// Runs the measurement and returns its report.
 pub async fn stalled(plan: &StalledPlan) -> Result<String> {
     let dir = tempfile::tempdir()?;
     let cluster = Processes::single(dir.path()).await?;
     let node = &cluster.nodes[0];
-    let pid = node.pid().context("not running")?;
     let edge = &node.node.edge;
     for topic in 0..TOPICS {
         http::publish(edge, &format!("stalled.{topic}"), "x").await?;
     }
-    let mut healthy = Healthy::open(edge, plan.healthy).await?;
-    // Warm up, because the first drafts of a new cluster are slower.
-    healthy.measure(plan.rate, 2).await?;
-    let alone = healthy.measure(plan.rate, plan.seconds).await?;
+    let load = || healthy(node, plan.healthy, plan.rate, plan.seconds);
+    let alone = run_bench(load(), |_| {}).await?.delivered.all.latency;
 
-    let before = proc::resident(pid)?;
+    let before = node.resident()?;
     let mut open = Vec::with_capacity(plan.subscribers);
     for n in 0..plan.subscribers {
         open.push(narrow(edge, n % TOPICS).await?);
     }
     // The memory used for connecting is released after a short delay.
     tokio::time::sleep(SETTLED).await;
-    let idle = proc::resident(pid)?;
+    let idle = node.resident()?;
     let piece = "x".repeat(PIECE);
     for _ in 0..PIECES {
         for topic in 0..TOPICS {
@@ -87,32 +76,30 @@ pub async fn stalled(plan: &StalledPlan) -> Result<String> {
         }
     }
     let behind = wait::until("all to stall", SOON, || async {
-        let behind = number(node, "fanfare_sessions_behind").await?;
+        let behind = node.metric("fanfare_sessions_behind").await?;
         ensure!(behind as usize >= plan.subscribers, "{behind} are behind");
         Ok(behind)
     })
     .await?;
-    let beside = healthy.measure(plan.rate, plan.seconds).await?;
-    let stalled = proc::resident(pid)?;
+    let beside = run_bench(load(), |_| {}).await?.delivered.all.latency;
+    let stalled = node.resident()?;
     ensure!(
-        number(node, "fanfare_sessions").await? >= behind,
+        node.metric("fanfare_sessions").await? >= behind,
         "sessions have ended before the end: use fewer seconds"
     );
     drop(open);
-    let mib = |bytes: u64| bytes.saturating_sub(before) as f64 / 1_048_576.0;
-    let p99 = |took: &Histogram<u64>| took.value_at_quantile(0.99);
     Ok(format!(
         "{} subscribers: {:.0} MiB idle, {:.0} MiB stalled ({:.0} MiB before)\n\
          {} others beside them: p99 {} µs, alone {} µs (p50 {} and {} µs)\nratio: p99 {:.2}",
         plan.subscribers,
-        mib(idle),
-        mib(stalled),
-        before as f64 / 1_048_576.0,
+        mib(idle.saturating_sub(before)),
+        mib(stalled.saturating_sub(before)),
+        mib(before),
         plan.healthy,
-        p99(&beside),
-        p99(&alone),
-        beside.value_at_quantile(0.5),
-        alone.value_at_quantile(0.5),
-        p99(&beside) as f64 / p99(&alone).max(1) as f64,
+        beside.p99,
+        alone.p99,
+        beside.p50,
+        alone.p50,
+        beside.p99 as f64 / alone.p99.max(1) as f64,
     ))
 }

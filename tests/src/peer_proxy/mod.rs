@@ -14,10 +14,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
-/// The generated messages of the peer protocol.
-pub mod pb {
-    tonic::include_proto!("fanfare.peer.v1");
-}
+pub use fanfare_workload::grpc::peer_pb as pb;
 
 /// The fault that a proxy injects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,22 +4,17 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 
 use anyhow::{Context as _, Result, ensure};
+use fanfare_client::Machine;
 use fanfare_core::position::Position;
 use tonic::transport::Channel;
 
 use super::seen::{Attached, Gap, Message, Seen, millis};
 use super::session::Begin;
 
-/// The generated code of `fanfare.v1`.
-#[expect(clippy::all, reason = "generated")]
-pub mod pb {
-    tonic::include_proto!("fanfare.v1");
-}
+pub use fanfare_workload::grpc::{METHODS, pb};
 
 use pb::subscriber_client::SubscriberClient;
-
-/// Every method of the public services, `/SERVICE/METHOD`.
-pub const METHODS: &[&str] = include!(concat!(env!("OUT_DIR"), "/methods.rs"));
+use pb::topic_admin_client::TopicAdminClient;
 
 /// A channel to a node's gRPC endpoint.
 pub async fn channel(address: &str) -> Result<Channel> {
@@ -28,6 +23,34 @@ pub async fn channel(address: &str) -> Result<Channel> {
         .connect()
         .await
         .with_context(|| format!("connecting to {address}"))
+}
+
+/// Returns the cluster as a node sees it.
+pub async fn view(address: &str) -> Result<pb::ClusterView> {
+    fanfare_workload::grpc::view(&Machine::real().connector, address).await
+}
+
+/// Sets the class and the retention of the topics that match `pattern`.
+pub async fn retain(
+    address: &str,
+    pattern: &str,
+    class: pb::Class,
+    count: u64,
+    bytes: u64,
+) -> Result<()> {
+    let request = pb::PutRuleRequest {
+        pattern: pattern.to_owned(),
+        rules: Some(pb::Rules {
+            class: class.into(),
+            retain_count: Some(count),
+            retain_bytes: Some(bytes),
+            ..pb::Rules::default()
+        }),
+    };
+    let mut admin = TopicAdminClient::new(channel(address).await?);
+    let set = admin.put_rule(request).await;
+    set.map(drop)
+        .with_context(|| format!("the rule for {pattern}"))
 }
 
 /// An open `Subscribe` call.

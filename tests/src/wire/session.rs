@@ -19,6 +19,8 @@ use super::seen::{Attached, Seen};
 use super::sse::{self, Part};
 use super::ws::{Ws, WsEvent};
 
+pub use fanfare_workload::Node;
+
 /// How a session is carried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Transport {
@@ -67,13 +69,6 @@ impl FromStr for Transport {
         let found = Self::ALL.into_iter().find(|t| t.as_str() == raw);
         found.ok_or(format!("no such transport: {raw}"))
     }
-}
-
-/// Where a node is reached.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Node {
-    pub edge: String,
-    pub grpc: String,
 }
 
 /// Where a subscription starts.

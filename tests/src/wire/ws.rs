@@ -151,30 +151,6 @@ pub async fn raw_over(
     }
 }
 
-/// Length of the first frame whose text holds `needle`, header included.
-pub fn frame_with(bytes: &[u8], needle: &[u8]) -> Option<usize> {
-    let mut at = 0;
-    loop {
-        let short = usize::from(*bytes.get(at + 1)? & 0x7f);
-        let (len, header) = match short {
-            126 => (
-                usize::from(u16::from_be_bytes([
-                    *bytes.get(at + 2)?,
-                    *bytes.get(at + 3)?,
-                ])),
-                4,
-            ),
-            127 => return None,
-            _ => (short, 2),
-        };
-        let frame = bytes.get(at + header..at + header + len)?;
-        if find(frame, needle).is_some() {
-            return Some(header + len);
-        }
-        at += header + len;
-    }
-}
-
 fn find(bytes: &[u8], needle: &[u8]) -> Option<usize> {
     bytes.windows(needle.len()).position(|w| w == needle)
 }

@@ -259,7 +259,7 @@ impl Ring<'_> {
                 let stored = stored(&self.cluster.data(at))?;
                 ensure!(stored == planned, "n{}: {stored:?}, {planned:?}", at + 1);
             }
-            self.traffic.calm().await?;
+            self.traffic.ensure_stable().await?;
             Ok(found)
         })
         .await?;

@@ -1,6 +1,6 @@
 //! Planned operations under load on in-process nodes: leader transfers and rolling restarts.
 //! Clients may only notice a delay: nothing is lost, no stream ends, and edges publish every draft
-//! that they accepted. `fanfare-measure transfers` measures the delay.
+//! that they accepted. `fanfare-load --operations` measures the delay.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -51,9 +51,9 @@ async fn counts(cluster: &Cluster, node: usize, name: &str) -> Result<()> {
 /// Waits until these nodes must have purged entries written from now on, because one shard's share
 /// of the traffic exceeds the size of the log.
 async fn purged(cluster: &Cluster, nodes: &[usize], traffic: &Traffic) -> Result<()> {
-    let (before, _) = traffic.book().counts();
+    let before = traffic.events().acks();
     wait::until("logs that begin later", SOON, || async {
-        let acks = traffic.book().counts().0 - before;
+        let acks = traffic.events().acks() - before;
         let part = acks as f64 * plan().payload as f64 / f64::from(SHARDS);
         for &node in nodes {
             let bytes = metric(cluster, node, "fanfare_log_bytes").await?;

@@ -86,7 +86,7 @@ impl World {
     async fn calm(&self, traffic: &Traffic, closed: bool) -> Result<()> {
         if !closed {
             // An older release may not report everything that the command needs.
-            return until("calm", SOON, || traffic.calm()).await;
+            return until("calm", SOON, || traffic.ensure_stable()).await;
         }
         let node = &self.cluster.nodes[0];
         let mut command = std::process::Command::new(binary()?);

@@ -2,33 +2,31 @@
 //! data, and switches nodes when its node fails or goes silent. Finally it closes, leaves or is
 //! suspended.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use fanfare_checker::{Event, Parting};
+use fanfare_host::SystemRng;
+use fanfare_workload::{Environment, exponential};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
-use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
 
-use super::SILENCE;
+use super::IDLE_TIMEOUT;
 use super::connection::{Connection, HEARTBEAT, STAY, Visit};
-use crate::load::book::Book;
-use crate::load::endpoints::Endpoints;
-use crate::load::subscriber::some_time;
 use crate::wire::session::{Node, Transport};
 
 /// The mean lifetime of a tab, and the mean time until it reloads or changes its data.
 const OPEN: Duration = Duration::from_secs(45);
 const RELOAD: Duration = Duration::from_secs(30);
-const NEWS: Duration = Duration::from_secs(30);
-/// The response timeout. After [`SILENCE`] plus this, a tab can still rejoin within the grace
+const DATA_CHANGE: Duration = Duration::from_secs(30);
+/// The response timeout. After [`IDLE_TIMEOUT`] plus this, a tab can still rejoin within the grace
 /// period.
-const PATIENCE: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay between attempts.
-const AGAIN: Duration = Duration::from_millis(300);
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 /// The C31 bound for a silent client: over HTTP/2, and elsewhere with a non-default heartbeat.
 const SILENT_GRPC_MS: u64 = 60_000;
 const SILENT_MS: u64 = 105_000;
@@ -36,13 +34,13 @@ const SILENT_MS: u64 = 105_000;
 const SLEEP: Duration = Duration::from_secs(150);
 
 /// A simulated user with one to three tabs.
-pub(super) struct Person {
+pub(super) struct User {
     name: String,
     topics: Vec<String>,
     guest: bool,
-    endpoints: Endpoints,
-    book: Arc<Book>,
-    resting: watch::Receiver<bool>,
+    env: Environment,
+    /// Cancelled when joins and leaves must stop.
+    frozen: CancellationToken,
     /// A counter that makes each version of the user's data unique.
     version: AtomicU64,
     sessions: AtomicU64,
@@ -50,7 +48,7 @@ pub(super) struct Person {
 
 /// One connection of a tab, or one poll.
 struct Session<'a> {
-    person: &'a Person,
+    user: &'a User,
     id: String,
     transport: Transport,
     node: &'a Node,
@@ -61,26 +59,24 @@ struct Session<'a> {
 /// Why a tab lost its connection.
 enum End {
     /// The tab reconnects after this delay.
-    Again(Duration),
+    Reconnect(Duration),
     Closed,
 }
 
-impl Person {
+impl User {
     pub(super) fn new(
         n: usize,
         topics: Vec<String>,
         guest: bool,
-        endpoints: &Endpoints,
-        book: &Arc<Book>,
-        resting: &watch::Receiver<bool>,
+        env: &Environment,
+        frozen: &CancellationToken,
     ) -> Self {
         Self {
             name: format!("m{n}"),
             topics,
             guest,
-            endpoints: endpoints.clone(),
-            book: book.clone(),
-            resting: resting.clone(),
+            env: env.clone(),
+            frozen: frozen.clone(),
             version: AtomicU64::new(0),
             sessions: AtomicU64::new(0),
         }
@@ -105,24 +101,24 @@ impl Person {
     /// Sleeps until `at`, or forever if joins and leaves have been stopped by then.
     async fn due(&self, at: Instant) {
         tokio::time::sleep_until(at).await;
-        if *self.resting.borrow() {
+        if self.frozen.is_cancelled() {
             std::future::pending::<()>().await;
         }
     }
 
     async fn tab(&self) {
-        let closes = Instant::now() + some_time(OPEN);
-        let mut last = self.endpoints.at(rand::random_range(0..1_000));
-        while let Some(stay) = last.and_then(|last| self.endpoints.stay(&last)) {
+        let closes = random_deadline(OPEN);
+        let mut last = self.env.nodes.at(rand::random_range(0..1_000));
+        while let Some(lease) = last.and_then(|last| self.env.nodes.lease(&last)) {
             let transport = self.transport();
             let end = match is_poll(transport) {
-                true => self.poll(transport, &stay.node, closes).await,
-                false => self.session(transport, &stay.node).hold(closes).await,
+                true => self.poll(transport, &lease.node, closes).await,
+                false => self.session(transport, &lease.node).hold(closes).await,
             };
-            last = Some(stay.node.clone());
-            drop(stay);
+            last = Some(lease.node.clone());
+            drop(lease);
             match end {
-                End::Again(pause) => tokio::time::sleep(pause).await,
+                End::Reconnect(pause) => tokio::time::sleep(pause).await,
                 End::Closed => return,
             }
         }
@@ -141,20 +137,20 @@ impl Person {
 
     /// Polls one node until that fails, or the tab reloads or is closed.
     async fn poll(&self, transport: Transport, node: &Node, closes: Instant) -> End {
-        let reloads = Instant::now() + some_time(RELOAD);
+        let reloads = random_deadline(RELOAD);
         loop {
             let next = Instant::now() + HEARTBEAT;
             let mut session = self.session(transport, node);
             let answered = session.open().await.is_ok();
             session.part(session.ended());
             if !answered {
-                return End::Again(AGAIN);
+                return End::Reconnect(RETRY_DELAY);
             }
             tokio::select! { biased;
                 () = self.due(closes) => return End::Closed,
                 () = self.due(reloads) => return self.reload(),
                 // After a long poll the next one is already due, but other tasks must get a turn.
-                () = tokio::time::sleep_until(next.max(Instant::now() + AGAIN)) => {}
+                () = tokio::time::sleep_until(next.max(Instant::now() + RETRY_DELAY)) => {}
             }
         }
     }
@@ -163,7 +159,7 @@ impl Person {
     fn reload(&self) -> End {
         self.version
             .fetch_add(rand::random_range(0..=1), Ordering::Relaxed);
-        End::Again(match rand::random_bool(0.25) {
+        End::Reconnect(match rand::random_bool(0.25) {
             true => between(1_000, 12_000),
             false => between(0, 1_000),
         })
@@ -172,11 +168,11 @@ impl Person {
     fn session<'a>(&'a self, transport: Transport, node: &'a Node) -> Session<'a> {
         let n = self.sessions.fetch_add(1, Ordering::Relaxed);
         Session {
-            person: self,
+            user: self,
             id: format!("{}/{n}/{transport}", self.name),
             transport,
             node,
-            heard: self.book.now(),
+            heard: self.env.events.now(),
         }
     }
 
@@ -193,15 +189,15 @@ impl Person {
 
 impl Session<'_> {
     async fn open(&mut self) -> Result<Connection> {
-        let visit = self.person.visit(rand::random_bool(0.8));
-        self.note_join(&visit);
-        let patience = match self.transport {
-            Transport::LongPoll => HEARTBEAT + PATIENCE,
-            _ => PATIENCE,
+        let visit = self.user.visit(rand::random_bool(0.8));
+        self.record_join(&visit);
+        let limit = match self.transport {
+            Transport::LongPoll => HEARTBEAT + RESPONSE_TIMEOUT,
+            _ => RESPONSE_TIMEOUT,
         };
         let open = Connection::open(self.transport, self.node, &visit);
-        let connection = timeout(patience, open).await??;
-        self.note(|session, topic| Event::Joined { session, topic });
+        let connection = timeout(limit, open).await??;
+        self.record(|session, topic| Event::Joined { session, topic });
         Ok(connection)
     }
 
@@ -211,7 +207,7 @@ impl Session<'_> {
         let mut connection = None;
         let (how, end) = match self.live(&mut connection, closes).await {
             Ok(ended) => ended,
-            Err(_) => (self.ended(), End::Again(AGAIN)),
+            Err(_) => (self.ended(), End::Reconnect(RETRY_DELAY)),
         };
         self.part(how);
         end
@@ -222,38 +218,38 @@ impl Session<'_> {
         held: &mut Option<Connection>,
         closes: Instant,
     ) -> Result<(Parting, End)> {
-        let person = self.person;
+        let user = self.user;
         let connection = held.insert(self.open().await?);
-        let speaks = self.transport == Transport::Ws;
-        let reloads = Instant::now() + some_time(RELOAD);
-        let mut news = Instant::now() + some_time(NEWS);
+        let is_ws = self.transport == Transport::Ws;
+        let reloads = random_deadline(RELOAD);
+        let mut changes_data = random_deadline(DATA_CHANGE);
         loop {
             tokio::select! {
-                heard = timeout(SILENCE, connection.hear()) => {
+                heard = timeout(IDLE_TIMEOUT, connection.hear()) => {
                     heard.context("the node is silent")??;
-                    self.heard = person.book.now();
+                    self.heard = user.env.events.now();
                 }
-                () = person.due(news), if speaks => {
-                    person.version.fetch_add(1, Ordering::Relaxed);
-                    let visit = person.visit(true);
-                    self.note_join(&visit);
-                    timeout(PATIENCE, connection.join(&visit)).await??;
-                    self.note(|session, topic| Event::Joined { session, topic });
-                    news = Instant::now() + some_time(NEWS);
+                () = user.due(changes_data), if is_ws => {
+                    user.version.fetch_add(1, Ordering::Relaxed);
+                    let visit = user.visit(true);
+                    self.record_join(&visit);
+                    timeout(RESPONSE_TIMEOUT, connection.join(&visit)).await??;
+                    self.record(|session, topic| Event::Joined { session, topic });
+                    changes_data = random_deadline(DATA_CHANGE);
                 }
-                () = person.due(reloads) => return Ok((self.ended(), person.reload())),
-                () = person.due(closes) => break,
+                () = user.due(reloads) => return Ok((self.ended(), user.reload())),
+                () = user.due(closes) => break,
             }
         }
         let how = match rand::random_range(0..10) {
-            0..5 if speaks => {
-                self.note(|session, topic| Event::Leave { session, topic });
-                match timeout(PATIENCE, connection.leave(&person.visit(false))).await {
+            0..5 if is_ws => {
+                self.record(|session, topic| Event::Leave { session, topic });
+                match timeout(RESPONSE_TIMEOUT, connection.leave(&user.visit(false))).await {
                     Ok(Ok(())) => Parting::Left,
                     _ => self.ended(),
                 }
             }
-            5 if speaks => {
+            5 if is_ws => {
                 // The socket is not read, so pings get no pong.
                 let asleep = held.take();
                 tokio::spawn(async move {
@@ -269,7 +265,7 @@ impl Session<'_> {
 
     /// Returns how the node would see the session end if it were dropped now.
     fn ended(&self) -> Parting {
-        if self.person.book.was_deaf(self.node, self.heard) {
+        if self.user.env.events.was_lossy(self.node, self.heard) {
             self.silent()
         } else if is_poll(self.transport) {
             let stay_ms = STAY.as_secs() * 1_000;
@@ -288,15 +284,15 @@ impl Session<'_> {
     }
 
     fn part(&self, how: Parting) {
-        self.note(|session, topic| Event::Parted {
+        self.record(|session, topic| Event::Parted {
             session,
             topic,
             how,
         });
     }
 
-    fn note_join(&self, visit: &Visit) {
-        self.note(|session, topic| Event::Join {
+    fn record_join(&self, visit: &Visit) {
+        self.record(|session, topic| Event::Join {
             session,
             topic,
             node: self.node.edge.clone(),
@@ -306,18 +302,24 @@ impl Session<'_> {
     }
 
     /// Writes a line for each topic.
-    fn note(&self, event: impl Fn(String, String) -> Event) {
-        let Person {
-            name, topics, book, ..
-        } = self.person;
+    fn record(&self, event: impl Fn(String, String) -> Event) {
+        let User {
+            name, topics, env, ..
+        } = self.user;
         for topic in topics {
-            book.note(name, event(self.id.clone(), topic.clone()));
+            env.events
+                .record(name, event(self.id.clone(), topic.clone()));
         }
     }
 }
 
 fn is_poll(transport: Transport) -> bool {
     matches!(transport, Transport::LongPoll | Transport::ShortPoll)
+}
+
+/// Returns a time in the future, after an exponentially distributed delay with this mean.
+fn random_deadline(mean: Duration) -> Instant {
+    Instant::now() + exponential(&SystemRng, mean)
 }
 
 fn between(least_ms: u64, most_ms: u64) -> Duration {

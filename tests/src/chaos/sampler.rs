@@ -7,17 +7,18 @@ use std::time::Duration;
 
 use anyhow::Result;
 use fanfare_checker::Event;
+use fanfare_workload::EventLog;
+use fanfare_workload::nanos;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::traffic;
-use crate::load::Book;
 use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use crate::wire::grpc::{self, pb};
 use crate::wire::session::Node;
 
 /// The timeout after which a node is skipped.
-const PATIENCE: Duration = Duration::from_millis(800);
+const SAMPLE_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// A leader change: another node leads the shard, or the same node in a new term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +30,7 @@ pub(super) struct Change {
 
 /// What was seen so far.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Sightings(Arc<Mutex<Seen>>);
+pub(super) struct LeaderChanges(Arc<Mutex<Seen>>);
 
 #[derive(Debug, Default)]
 struct Seen {
@@ -37,7 +38,7 @@ struct Seen {
     changes: Vec<Change>,
 }
 
-impl Sightings {
+impl LeaderChanges {
     fn see(&self, at: Duration, view: &pb::ClusterView) {
         let mut seen = self.0.lock();
         for (shard, state) in (0_u32..).zip(&view.shards) {
@@ -62,26 +63,34 @@ impl Sightings {
 }
 
 /// Samples the cluster every second, forever.
-pub(super) async fn scout(nodes: Vec<(String, Node)>, book: Arc<Book>, seen: Sightings) {
+pub(super) async fn sample_forever(
+    nodes: Vec<(String, Node)>,
+    events: Arc<EventLog>,
+    seen: LeaderChanges,
+) {
     let mut tick = tokio::time::interval(Duration::from_secs(1));
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
         let asked = nodes.iter().map(|(name, node)| {
-            let look = look(name, node, &book, &seen);
-            tokio::time::timeout(PATIENCE, look)
+            tokio::time::timeout(SAMPLE_TIMEOUT, sample_node(name, node, &events, &seen))
         });
         // Nodes are expected to be unreachable during faults.
         drop(join_all(asked).await);
     }
 }
 
-async fn look(name: &str, node: &Node, book: &Book, seen: &Sightings) -> Result<()> {
+async fn sample_node(
+    name: &str,
+    node: &Node,
+    events: &EventLog,
+    seen: &LeaderChanges,
+) -> Result<()> {
     let mut admin = ClusterAdminClient::new(grpc::channel(&node.grpc).await?);
     let view = admin.get_view(pb::GetViewRequest {}).await?.into_inner();
-    seen.see(book.now(), &view);
+    seen.see(events.now(), &view);
     let topics = traffic::topics();
-    let asked = Some(book.nanos());
+    let asked = Some(nanos(events.now()));
     let samples = admin.sample(pb::SampleRequest { topics }).await?;
     for sample in samples.into_inner().samples {
         let (start, head) = (grpc::position(sample.start)?, grpc::position(sample.head)?);
@@ -93,7 +102,7 @@ async fn look(name: &str, node: &Node, book: &Book, seen: &Sightings) -> Result<
             head: head.offset.0,
             asked,
         };
-        book.note("scout", event);
+        events.record("sampler", event);
     }
     Ok(())
 }
@@ -112,7 +121,7 @@ mod tests {
             }],
             ..pb::ClusterView::default()
         };
-        let (seen, at) = (Sightings::default(), Duration::from_secs);
+        let (seen, at) = (LeaderChanges::default(), Duration::from_secs);
         seen.see(at(1), &view(Some(1), 3));
         seen.see(at(2), &view(None, 4));
         seen.see(at(3), &view(Some(2), 5));

@@ -1,43 +1,46 @@
 //! A hand-written HTTP publisher that sends one request per draft, many concurrently. Some drafts
 //! have no key, some are deliberately sent twice, and some must be rejected.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use fanfare_checker::{AckLevel, Event, Reached, hash};
+use fanfare_workload::Environment;
 use rand::RngExt as _;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
-use crate::load::{Book, Endpoints};
 use crate::wire::http;
 
 /// The maximum number of concurrent requests. Further drafts wait.
 const IN_FLIGHT: usize = 64;
 /// The timeout of one request, and how long a draft is retried.
-const PATIENCE: Duration = Duration::from_secs(7);
-const AGAIN: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout after publishing has ended, when every node should be healthy.
-const AT_LAST: Duration = Duration::from_secs(20);
+const FINAL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// One publisher.
 #[derive(Clone)]
-pub(super) struct Hand {
+pub(super) struct HttpPublisher {
     pub(super) name: String,
     pub(super) topics: Arc<Vec<String>>,
-    pub(super) endpoints: Endpoints,
     /// The node that it tries first.
     pub(super) home: usize,
     /// Whether it never fails over to another node.
     pub(super) pinned: bool,
     pub(super) pace: Duration,
-    pub(super) book: Arc<Book>,
+    pub(super) env: Environment,
+    /// Cancelled when no new drafts should be published.
+    pub(super) stop: CancellationToken,
+    pub(super) stopped_at: Arc<OnceLock<Duration>>,
     /// The number of drafts that were accepted although they must be rejected.
-    pub(super) taken: Arc<AtomicU64>,
+    pub(super) accepted_invalid: Arc<AtomicU64>,
 }
 
 /// A draft, which is identical in every attempt.
@@ -51,14 +54,14 @@ struct Draft {
 }
 
 /// The outcome of one attempt.
-enum Fate {
+enum Outcome {
     Acked,
     Refused,
     Unknown,
 }
 
-impl Hand {
-    /// Publishes until the book is closed, then waits for all responses.
+impl HttpPublisher {
+    /// Publishes until it is stopped, then waits for all responses.
     pub(super) async fn run(self) -> Result<()> {
         let room = Arc::new(Semaphore::new(IN_FLIGHT));
         let mut under_way = JoinSet::new();
@@ -66,13 +69,14 @@ impl Hand {
         pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         for n in 1_u64.. {
             pace.tick().await;
-            if self.book.now() >= self.book.end() {
+            if self.stop.is_cancelled() {
+                self.stopped_at.get_or_init(|| self.env.events.now());
                 break;
             }
             let permit = room.clone().acquire_owned().await?;
-            let hand = self.clone();
+            let publisher = self.clone();
             under_way.spawn(async move {
-                hand.deliver(n).await;
+                publisher.deliver(n).await;
                 drop(permit);
             });
             while under_way.try_join_next().is_some() {}
@@ -89,15 +93,19 @@ impl Hand {
         let mut endpoint = self.home;
         loop {
             match self.send(&draft, endpoint).await {
-                Fate::Unknown if draft.key => {}
-                Fate::Acked if draft.key && rand::rng().random_bool(0.05) => {
+                Outcome::Unknown if draft.key => {}
+                Outcome::Acked if draft.key && rand::rng().random_bool(0.05) => {
                     self.send(&draft, endpoint).await;
                     return;
                 }
-                Fate::Acked | Fate::Refused | Fate::Unknown => return,
+                Outcome::Acked | Outcome::Refused | Outcome::Unknown => return,
             }
-            let now = self.book.now();
-            if now > draft.first_sent + AGAIN || now > self.book.end() + AT_LAST {
+            let now = self.env.events.now();
+            let too_late = self
+                .stopped_at
+                .get()
+                .is_some_and(|at| now > *at + FINAL_TIMEOUT);
+            if now > draft.first_sent + RETRY_TIMEOUT || too_late {
                 return;
             }
             endpoint += usize::from(!self.pinned);
@@ -128,15 +136,15 @@ impl Hand {
             payload: text.into(),
             key: ack == AckLevel::Committed && rng.random_bool(0.5),
             ack,
-            first_sent: self.book.now(),
+            first_sent: self.env.events.now(),
         }
     }
 
-    async fn send(&self, draft: &Draft, endpoint: usize) -> Fate {
-        let Some(node) = self.endpoints.at(endpoint) else {
-            return Fate::Refused;
+    async fn send(&self, draft: &Draft, endpoint: usize) -> Outcome {
+        let Some(node) = self.env.nodes.at(endpoint) else {
+            return Outcome::Refused;
         };
-        let op = self.book.op();
+        let op = self.env.events.op();
         let event = Event::Publish {
             op,
             draft: draft.name.clone(),
@@ -148,21 +156,21 @@ impl Hand {
             hash: hash(&draft.payload),
             node: node.edge.clone(),
         };
-        self.book.note(&self.name, event);
-        let asked = tokio::time::timeout(PATIENCE, self.ask(draft, &node.edge)).await;
+        self.env.events.record(&self.name, event);
+        let asked = tokio::time::timeout(REQUEST_TIMEOUT, self.ask(draft, &node.edge)).await;
         let answer = asked.context("no answer in its time").flatten();
-        let (event, fate) = match answer.and_then(|answer| told(op, draft, &answer)) {
-            Ok(told) => told,
+        let (event, outcome) = match answer.and_then(|answer| parse_response(op, draft, &answer)) {
+            Ok(parsed) => parsed,
             Err(why) => {
                 let why = format!("{why:#}");
-                (Event::Unknown { op, why }, Fate::Unknown)
+                (Event::Unknown { op, why }, Outcome::Unknown)
             }
         };
-        if matches!(fate, Fate::Acked) && draft.topic.contains('*') {
-            self.taken.fetch_add(1, Ordering::Relaxed);
+        if matches!(outcome, Outcome::Acked) && draft.topic.contains('*') {
+            self.accepted_invalid.fetch_add(1, Ordering::Relaxed);
         }
-        self.book.note(&self.name, event);
-        fate
+        self.env.events.record(&self.name, event);
+        outcome
     }
 
     async fn ask(&self, draft: &Draft, edge: &str) -> Result<http::Answer> {
@@ -171,7 +179,7 @@ impl Hand {
             query.push(("ack", "none"));
         }
         let path = format!("/v1/publish?{}", http::query(&query));
-        let age = self.book.now().saturating_sub(draft.first_sent);
+        let age = self.env.events.now().saturating_sub(draft.first_sent);
         let age = age.as_millis().to_string();
         let mut headers = vec![("content-type", "text/plain; charset=utf-8")];
         if draft.key {
@@ -184,7 +192,7 @@ impl Hand {
 }
 
 /// Converts a response into the outcome of an attempt. Fails if the response is inconclusive.
-fn told(op: u64, draft: &Draft, answer: &http::Answer) -> Result<(Event, Fate)> {
+fn parse_response(op: u64, draft: &Draft, answer: &http::Answer) -> Result<(Event, Outcome)> {
     let json = answer.json()?;
     let text = |member: &str| json[member].as_str().unwrap_or_default().to_owned();
     if !answer.status.is_success() {
@@ -192,7 +200,7 @@ fn told(op: u64, draft: &Draft, answer: &http::Answer) -> Result<(Event, Fate)> 
             anyhow::bail!("{} {}", answer.status, text("code"));
         }
         let (code, outcome) = (text("code"), text("outcome"));
-        return Ok((Event::Refused { op, code, outcome }, Fate::Refused));
+        return Ok((Event::Refused { op, code, outcome }, Outcome::Refused));
     }
     let reached = match text("reached").as_str() {
         "durable" => Reached::Durable,
@@ -213,5 +221,5 @@ fn told(op: u64, draft: &Draft, answer: &http::Answer) -> Result<(Event, Fate)> 
         reached,
         duplicate: json["duplicate"].as_bool().unwrap_or(false),
     };
-    Ok((event, Fate::Acked))
+    Ok((event, Outcome::Acked))
 }

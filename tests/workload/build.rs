@@ -1,14 +1,14 @@
-//! Compiles the public protos for the tests' own gRPC client, without protoc, and of those between nodes
-//! the messages that a relay must read.
+//! Compiles, without protoc, the public protos for the tests' gRPC client and the Raft messages
+//! that the peer proxy must decode.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let root = "../proto";
-    let files: Vec<_> = std::fs::read_dir("../proto/fanfare/v1")?
+    let root = "../../proto";
+    let files: Vec<_> = std::fs::read_dir("../../proto/fanfare/v1")?
         .map(|entry| Ok(entry?.path()))
         .collect::<Result<Vec<_>, std::io::Error>>()?;
-    println!("cargo:rerun-if-changed=../proto/fanfare/v1");
+    println!("cargo:rerun-if-changed=../../proto/fanfare/v1");
     let fds = protox::compile(&files, [root])?;
-    // Every method by its path: stories that ask them all miss none.
+    // List every method, so that a test that calls them all cannot miss a new one.
     let mut methods = Vec::new();
     for file in &fds.file {
         for service in &file.service {
@@ -25,7 +25,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".")
         .extern_path(".google.rpc.Status", "::tonic_types::Status")
         .compile_fds(fds)?;
-    let raft = "../proto/fanfare/peer/v1/raft.proto";
+    let raft = "../../proto/fanfare/peer/v1/raft.proto";
     println!("cargo:rerun-if-changed={raft}");
     tonic_prost_build::configure()
         .build_server(false)

@@ -5,22 +5,22 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fanfare_checker::Trouble;
+use fanfare_workload::EventLog;
 
 use super::cluster::Cluster;
 use super::fault::Fault;
-use crate::load::Book;
 
-/// Records the effects of the active faults in the book.
-pub(super) struct Troubles {
-    book: Arc<Book>,
+/// Records the effects of the active faults in the event log.
+pub(super) struct FaultEffects {
+    events: Arc<EventLog>,
     /// Nodes that may not reach all others. This outlasts the fault while TCP backs off.
     cut: BTreeSet<usize>,
 }
 
-impl Troubles {
-    pub(super) fn new(book: Arc<Book>) -> Self {
+impl FaultEffects {
+    pub(super) fn new(events: Arc<EventLog>) -> Self {
         let cut = BTreeSet::new();
-        Self { book, cut }
+        Self { events, cut }
     }
 
     /// Records that a fault is about to be injected.
@@ -29,13 +29,13 @@ impl Troubles {
         for (at, container) in cluster.nodes.iter().enumerate() {
             let (node, hit) = (&container.node, victims.contains(&at));
             if hit && fault == Fault::PartClients {
-                self.book.deaf(node, true);
+                self.events.set_lossy(node, true);
             }
             let what = trouble(fault).filter(|_| hit || troubles_peers(fault));
             if let Some(what) = what
                 && (what != Trouble::Cut || self.cut.insert(at))
             {
-                self.book.trouble(node, what, false);
+                self.events.trouble(node, what, false);
             }
         }
     }
@@ -44,7 +44,7 @@ impl Troubles {
     pub(super) fn hang_up(&self, fault: Fault, cluster: &Cluster, over: bool) {
         if fault == Fault::MetadataCut {
             for container in &cluster.nodes {
-                self.book.trouble(&container.node, Trouble::Cut, over);
+                self.events.trouble(&container.node, Trouble::Cut, over);
             }
         }
     }
@@ -54,10 +54,10 @@ impl Troubles {
         self.hang_up(fault, cluster, true);
         for container in victims.iter().filter_map(|at| cluster.nodes.get(*at)) {
             if fault == Fault::PartClients {
-                self.book.deaf(&container.node, false);
+                self.events.set_lossy(&container.node, false);
             }
             if let Some(what) = trouble(fault).filter(|what| *what != Trouble::Cut) {
-                self.book.trouble(&container.node, what, true);
+                self.events.trouble(&container.node, what, true);
             }
         }
     }
@@ -67,7 +67,7 @@ impl Troubles {
         for at in std::mem::take(&mut self.cut) {
             let container = cluster.nodes.get(at).or(cluster.spare.as_ref());
             if let Some(container) = container {
-                self.book.trouble(&container.node, Trouble::Cut, true);
+                self.events.trouble(&container.node, Trouble::Cut, true);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! A connection on any transport that joins topics without subscribing. `person` decides when it
+//! A connection on any transport that joins topics without subscribing. `user` decides when it
 //! opens and closes.
 
 use std::time::Duration;

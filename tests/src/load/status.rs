@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result, ensure};
 
 use crate::process::Processes;
-use crate::wire::grpc::pb::cluster_admin_client::ClusterAdminClient;
 use crate::wire::grpc::{self, pb};
 
 /// The maximum lag of a replica in a stable shard, in entries: a moment's writes under load.
@@ -15,7 +14,7 @@ const REPLICAS: usize = 3;
 
 /// A combined view that has, for each shard, the leader of the highest term that any node knows.
 #[derive(Clone, Debug)]
-pub(crate) struct Sight {
+pub(crate) struct ClusterStatus {
     nodes: BTreeMap<u64, pb::Node>,
     pub(crate) shards: Vec<pb::Shard>,
 }
@@ -27,16 +26,15 @@ pub(crate) fn endpoints(cluster: &Processes) -> Vec<String> {
 }
 
 /// Queries every endpoint. All must report the same version of the view.
-pub(crate) async fn look(endpoints: &[String]) -> Result<Sight> {
+pub(crate) async fn fetch(endpoints: &[String]) -> Result<ClusterStatus> {
     let mut views = Vec::new();
     for endpoint in endpoints {
-        let mut admin = ClusterAdminClient::new(grpc::channel(endpoint).await?);
-        views.push(admin.get_view(pb::GetViewRequest {}).await?.into_inner());
+        views.push(grpc::view(endpoint).await?);
     }
-    Sight::join(views)
+    ClusterStatus::join(views)
 }
 
-impl Sight {
+impl ClusterStatus {
     fn join(views: Vec<pb::ClusterView>) -> Result<Self> {
         let mut views = views.into_iter();
         let first = views.next().context("no node runs")?;
@@ -72,7 +70,7 @@ impl Sight {
     }
 
     /// Returns true if every node considers the named node alive.
-    pub(crate) fn is_heard(&self, name: &str) -> bool {
+    pub(crate) fn is_alive(&self, name: &str) -> bool {
         let mut named = self.nodes.values().filter(|node| node.name == name);
         named.any(|node| node.alive)
     }
@@ -85,7 +83,7 @@ impl Sight {
     }
 
     /// Fails unless every node that was not removed is considered alive by all others.
-    pub(crate) fn heard(&self) -> Result<()> {
+    pub(crate) fn ensure_alive(&self) -> Result<()> {
         let mut here = self.nodes.values();
         let silent = here.find(|node| node.state() != pb::NodeState::Gone && !node.alive);
         ensure!(silent.is_none(), "not heard: {silent:?}");
@@ -100,7 +98,7 @@ impl Sight {
     }
 
     /// The shards that are led in a later term than they were.
-    pub(crate) fn led_anew(&self, before: &Self) -> BTreeSet<u32> {
+    pub(crate) fn reelected_since(&self, before: &Self) -> BTreeSet<u32> {
         let pairs = (0_u32..).zip(self.shards.iter().zip(&before.shards));
         let anew = pairs.filter(|(_, (now, then))| now.term > then.term);
         anew.map(|(id, _)| id).collect()
@@ -123,7 +121,7 @@ impl Sight {
 
     /// Fails with the first reason why the cluster is not stable: a shard without a leader, with
     /// missing replicas, or with a replica that lags or has no node.
-    pub(crate) fn calm(&self) -> Result<()> {
+    pub(crate) fn ensure_stable(&self) -> Result<()> {
         let is = |id: u64, states: &[pb::NodeState]| {
             let node = self.nodes.get(&id);
             node.is_some_and(|node| states.contains(&node.state()))
@@ -215,17 +213,17 @@ mod tests {
             view(Some(1), 4, near),
             view(Some(1), 4, far),
         ];
-        let sight = Sight::join(views).unwrap();
-        assert_eq!(sight.led_by("n1"), [0].into());
-        sight.calm().unwrap();
+        let status = ClusterStatus::join(views).unwrap();
+        assert_eq!(status.led_by("n1"), [0].into());
+        status.ensure_stable().unwrap();
     }
 
     #[test]
-    fn calm_names_what_is_missing() {
+    fn an_unstable_cluster_names_what_is_missing() {
         let why = |view| {
-            Sight::join(vec![view])
+            ClusterStatus::join(vec![view])
                 .unwrap()
-                .calm()
+                .ensure_stable()
                 .unwrap_err()
                 .to_string()
         };

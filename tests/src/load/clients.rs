@@ -1,0 +1,133 @@
+//! The running clients of a run against real nodes, and the order in which they stop.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use fanfare_client::Machine;
+use fanfare_workload::{
+    Balancer, Environment, EventLog, Node, Publisher, PublisherOptions, Replicas, Subscriber,
+    SubscriberOptions,
+};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::users::Users;
+use crate::wait;
+
+/// The duration, one day, of a load that is stopped explicitly.
+pub(crate) const ENDLESS: Duration = Duration::from_secs(86_400);
+/// How long replicas have to apply what was acked, and the interval between attempts to read them.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(300);
+const DUMP_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Publishers, subscribers and presence users. Dropping this aborts them.
+pub(crate) struct Clients {
+    pub(crate) env: Environment,
+    pub(crate) users: Users,
+    pub(crate) publishers: JoinSet<Result<()>>,
+    pub(crate) stop_publishing: CancellationToken,
+    subscribers: JoinSet<Result<()>>,
+    stop_reading: CancellationToken,
+    _timer: AbortOnDropHandle<()>,
+}
+
+impl Clients {
+    /// Starts the run's clock, without any clients yet. Publishing ends after `length` at the
+    /// latest, and clients then have `settle` to finish.
+    pub(crate) fn new(
+        machine: Machine,
+        nodes: &[Node],
+        length: Duration,
+        settle: Duration,
+    ) -> Self {
+        let (stop, deadline) = (CancellationToken::new(), CancellationToken::new());
+        let timer = {
+            let (stop, deadline) = (stop.clone(), deadline.clone());
+            async move {
+                stop.run_until_cancelled(tokio::time::sleep(length)).await;
+                stop.cancel();
+                tokio::time::sleep(settle).await;
+                deadline.cancel();
+            }
+        };
+        Self {
+            env: Environment {
+                events: EventLog::new(machine.clock.clone()),
+                nodes: Balancer::new(nodes),
+                machine,
+                deadline,
+            },
+            users: Users::default(),
+            publishers: JoinSet::new(),
+            stop_publishing: stop,
+            subscribers: JoinSet::new(),
+            stop_reading: CancellationToken::new(),
+            _timer: AbortOnDropHandle::new(tokio::spawn(timer)),
+        }
+    }
+
+    /// Starts another gRPC publisher.
+    pub(crate) fn publish(&mut self, topics: Vec<String>, options: PublisherOptions) {
+        let n = self.publishers.len();
+        let publisher = Publisher {
+            name: format!("p{n}"),
+            topics,
+            home: n,
+            options,
+            env: self.env.clone(),
+            stop: self.stop_publishing.clone(),
+        };
+        self.publishers.spawn(publisher.run());
+    }
+
+    /// Starts another subscriber. Subscribers begin on different transports and nodes.
+    pub(crate) fn subscribe(&mut self, topic: &str, options: &SubscriberOptions) -> Result<()> {
+        let n = self.subscribers.len();
+        let subscriber = Subscriber {
+            name: format!("s{n}"),
+            topic: topic.parse()?,
+            home: n / options.transports.len(),
+            options: options.rotated(n),
+            env: self.env.clone(),
+            stop: self.stop_reading.clone(),
+        };
+        self.subscribers.spawn(subscriber.run());
+        Ok(())
+    }
+
+    /// Stops publishing, and waits for all responses and deliveries. Returns what the subscribers
+    /// that never reached the head are missing.
+    pub(crate) async fn finish(&mut self) -> Result<Vec<String>> {
+        self.users.finish().await;
+        self.stop_publishing.cancel();
+        while let Some(ended) = self.publishers.join_next().await {
+            ended?.context("a publisher")?;
+        }
+        self.stop_reading.cancel();
+        let mut behind = Vec::new();
+        while let Some(ended) = self.subscribers.join_next().await {
+            behind.extend(ended?.err().map(|lack| format!("{lack:#}")));
+        }
+        Ok(behind)
+    }
+}
+
+/// Waits until every replica has applied what was acked in the `durable` topics, and records what
+/// the nodes hold. Returns the number of replicas per shard.
+pub(crate) async fn record_replicas(
+    events: &EventLog,
+    node: &Node,
+    durable: &[String],
+) -> Result<usize> {
+    let connector = Machine::real().connector;
+    let dump = || async {
+        let replicas = Replicas::dump(&connector, &node.grpc).await?;
+        replicas.ensure_applied(events, durable)?;
+        anyhow::Ok(replicas)
+    };
+    let name = "every replica to catch up";
+    let replicas = wait::until_every(name, APPLY_TIMEOUT, DUMP_INTERVAL, dump).await?;
+    replicas.record(events);
+    Ok(replicas.per_shard)
+}

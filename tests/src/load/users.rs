@@ -1,0 +1,151 @@
+//! Simulated users in a few topics, and their observers: followers of `$members.T` and a client
+//! that queries the members. All record their actions and observations for the presence checker.
+
+mod connection;
+mod query;
+mod user;
+
+use std::time::Duration;
+
+use fanfare_checker::{Event, Run};
+use fanfare_workload::{
+    Environment, Start, Subscriber, SubscriberOptions, exponential, members, nanos,
+};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use user::User;
+
+pub(super) use connection::{Connection, Refused, Visit};
+pub(super) use query::{QueryTransport, query_members};
+
+const TOPICS: usize = 4;
+/// Followers per topic. One lasts the whole run; the others are replaced after [`FOLLOWER_LIFETIME`] on average.
+const FOLLOWERS: usize = 3;
+const FOLLOWER_LIFETIME: Duration = Duration::from_secs(40);
+/// How long a subscriber stays with a node, on average.
+const STAY: Duration = Duration::from_secs(20);
+/// The idle timeout after which a client switches nodes.
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(8);
+/// The interval between member queries to one node, and their timeout.
+const QUERY_INTERVAL: Duration = Duration::from_secs(1);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// All simulated users and observers.
+#[derive(Default)]
+pub(crate) struct Users {
+    frozen: CancellationToken,
+    users: JoinSet<()>,
+    observers: JoinSet<()>,
+}
+
+impl Users {
+    /// Starts `count` users who join and leave. With no users there are no observers either.
+    pub(crate) fn start(&mut self, count: usize, env: &Environment) {
+        for n in 0..count {
+            // Every fifth is in two topics, and every seventh is a guest.
+            let topics = (n..=n + usize::from(n % 5 == 0)).map(topic).collect();
+            let user = User::new(n, topics, n % 7 == 6, env, &self.frozen);
+            self.users.spawn(user.run());
+        }
+        if count > 0 {
+            for n in 0..TOPICS * FOLLOWERS {
+                self.observers.spawn(follow(n, env.clone()));
+            }
+            for n in 0..env.nodes.all().len() {
+                self.observers.spawn(keep_querying(n, env.clone()));
+            }
+        }
+    }
+
+    /// Stops joins and leaves, so that the counts can be checked exactly. Users still reconnect
+    /// after losing a connection.
+    pub(crate) fn freeze(&self) {
+        self.frozen.cancel();
+    }
+
+    /// Stops all tasks, observers first, because the users disconnect without recording it.
+    pub(crate) async fn finish(&mut self) {
+        self.observers.shutdown().await;
+        self.users.shutdown().await;
+    }
+}
+
+/// Returns the options of a subscriber that switches nodes from time to time, and when its node is
+/// silent.
+pub(crate) fn roaming(start: Start) -> SubscriberOptions {
+    SubscriberOptions {
+        start,
+        idle_timeout: Some(IDLE_TIMEOUT),
+        session_time: |rng| Some(exponential(rng, STAY)),
+        ..SubscriberOptions::default()
+    }
+}
+
+/// Adjusts the checker's settings for nodes with an election timeout of seconds, which can stall
+/// for that long while they are alive.
+pub(crate) fn with_slow_nodes(run: Run) -> Run {
+    Run {
+        lag_ms: 3_000,
+        relink_ms: 10_000,
+        ..run
+    }
+}
+
+fn topic(n: usize) -> String {
+    format!("room.{}", n % TOPICS)
+}
+
+async fn follow(n: usize, env: Environment) {
+    for turn in 0.. {
+        let stop = CancellationToken::new();
+        let topic = format!("{}{}", members::PREFIX, topic(n));
+        let follower = Subscriber {
+            name: format!("f{n}.{turn}"),
+            topic: topic.parse().expect("the name is valid"),
+            home: n,
+            options: roaming(Start::Latest).rotated(n + turn),
+            env: env.clone(),
+            stop: stop.clone(),
+        };
+        let replace = async {
+            if n >= TOPICS {
+                tokio::time::sleep(exponential(&*env.machine.chance, FOLLOWER_LIFETIME)).await;
+                stop.cancel();
+            }
+        };
+        // An error means that the run is over.
+        if tokio::join!(Box::pin(follower.run()), replace).0.is_err() {
+            return;
+        }
+    }
+}
+
+async fn keep_querying(home: usize, env: Environment) {
+    let name = format!("q{home}");
+    let mut tick = tokio::time::interval(QUERY_INTERVAL);
+    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    for n in home.. {
+        tick.tick().await;
+        let Some(node) = env.nodes.at(home) else {
+            continue;
+        };
+        let (topic, way) = (
+            topic(n),
+            [QueryTransport::Http, QueryTransport::Grpc][n / TOPICS % 2],
+        );
+        let asked = nanos(env.events.now());
+        // Some queries are expected to fail during faults.
+        if let Ok(Ok(answer)) =
+            tokio::time::timeout(QUERY_TIMEOUT, query_members(way, &node, &topic)).await
+        {
+            let event = Event::Answer {
+                topic,
+                asked,
+                whole: !answer.more,
+                roll: answer.roll,
+            };
+            env.events.record(&name, event);
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! The record of a run: every observation with its time, and the acked positions to wait for.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use fanfare_checker::{Event, Judge, Line, Recorder, Report, Run, Trouble};
+use fanfare_client::{Clock, Position};
+use parking_lot::Mutex;
+
+use crate::balancer::Node;
+
+/// The observations of all clients of a run.
+pub struct EventLog {
+    clock: Arc<dyn Clock>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    lines: Vec<Line>,
+    /// The highest acked position of each topic.
+    acked: BTreeMap<String, Position>,
+    /// The draft for each payload hash.
+    drafts: BTreeMap<String, String>,
+    /// By edge address, the time until which packets from clients may have been lost.
+    lossy_until: BTreeMap<String, Duration>,
+    ops: u64,
+    acks: u64,
+    messages: u64,
+}
+
+impl EventLog {
+    /// Creates an empty log whose times come from `clock`.
+    pub fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
+        let state = Mutex::default();
+        Arc::new(Self { clock, state })
+    }
+
+    /// Returns the time since the start of the run.
+    pub fn now(&self) -> Duration {
+        self.clock.now()
+    }
+
+    /// Records an observation of the client `by`.
+    pub fn record(&self, by: &str, event: Event) {
+        self.record_at(self.now(), by, event);
+    }
+
+    /// Records an observation with a given time, because a simulated clock cannot be read between
+    /// simulation steps.
+    pub fn record_at(&self, at: Duration, by: &str, event: Event) {
+        tracing::trace!(by, ?event, "seen");
+        let mut state = self.state.lock();
+        match &event {
+            Event::Acked {
+                topic,
+                epoch,
+                offset,
+                ..
+            } => {
+                state.acks += 1;
+                let at = Position::new(*epoch, *offset);
+                let highest = state.acked.entry(topic.clone()).or_insert(at);
+                *highest = (*highest).max(at);
+            }
+            Event::Message { .. } => state.messages += 1,
+            Event::Publish { draft, hash, .. } => {
+                state.drafts.insert(hash.clone(), draft.clone());
+            }
+            _ => {}
+        }
+        state.lines.push(Line {
+            t: nanos(at),
+            wall: self.clock.wall_ms(),
+            by: by.to_owned(),
+            event,
+        });
+    }
+
+    /// Records that a fault on a node is about to begin, or has ended.
+    pub fn trouble(&self, node: &Node, what: Trouble, over: bool) {
+        let node = node.edge.clone();
+        self.record("run", Event::Trouble { node, what, over });
+    }
+
+    /// Records whether packets from clients to a node may be lost from now on.
+    pub fn set_lossy(&self, node: &Node, lossy: bool) {
+        let until = if lossy { Duration::MAX } else { self.now() };
+        let mut state = self.state.lock();
+        state.lossy_until.insert(node.edge.clone(), until);
+    }
+
+    /// Returns true if packets from clients to a node may have been lost at any time after `since`.
+    pub fn was_lossy(&self, node: &Node, since: Duration) -> bool {
+        self.state.lock().lossy_until.get(&node.edge) >= Some(&since)
+    }
+
+    /// Returns a positive number that is unique within the run, such as the ID of a publish attempt.
+    pub fn op(&self) -> u64 {
+        let mut state = self.state.lock();
+        state.ops += 1;
+        state.ops
+    }
+
+    /// Returns the number of acks so far.
+    pub fn acks(&self) -> u64 {
+        self.state.lock().acks
+    }
+
+    /// Returns the number of deliveries so far.
+    pub fn messages(&self) -> u64 {
+        self.state.lock().messages
+    }
+
+    /// Returns the highest acked position of a topic.
+    pub fn acked(&self, topic: &str) -> Option<Position> {
+        self.state.lock().acked.get(topic).copied()
+    }
+
+    /// Returns the draft with this payload hash, or an empty string if none was published.
+    pub(crate) fn draft(&self, hash: &str) -> String {
+        let state = self.state.lock();
+        state.drafts.get(hash).cloned().unwrap_or_default()
+    }
+
+    /// Returns how many of the events so far satisfy `is`.
+    pub fn count(&self, is: impl Fn(&Event) -> bool) -> usize {
+        let state = self.state.lock();
+        state.lines.iter().filter(|line| is(&line.event)).count()
+    }
+
+    /// Returns copies of the lines from the `n`-th on, in the order in which they were recorded.
+    pub fn since(&self, n: usize) -> Vec<Line> {
+        let state = self.state.lock();
+        state.lines.get(n..).unwrap_or_default().to_vec()
+    }
+
+    /// Removes and returns all lines, sorted by time.
+    pub fn take(&self) -> Vec<Line> {
+        let mut lines = std::mem::take(&mut self.state.lock().lines);
+        lines.sort_by_key(|line| line.t);
+        lines
+    }
+}
+
+/// Checks lines that are sorted by time against the contract.
+pub fn verify(lines: &[Line], run: Run) -> Report {
+    let mut judge = Judge::of(run);
+    lines.iter().for_each(|line| judge.see(line));
+    judge.finish()
+}
+
+/// Writes the lines and the checker's settings to `dir`, so that the run can be verified again.
+pub fn save(dir: &Path, lines: &[Line], run: &Run) -> Result<()> {
+    let file = std::fs::File::create(dir.join("observations.jsonl"))?;
+    let recorder = Recorder::new(std::io::BufWriter::new(file));
+    lines.iter().try_for_each(|line| recorder.record(line))?;
+    recorder.flush()?;
+    std::fs::write(dir.join("run.json"), serde_json::to_vec(run)?)?;
+    Ok(())
+}
+
+/// Converts a time to the nanoseconds that observations use.
+pub fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// Converts a position to the checker's type.
+pub fn checker_position(at: Position) -> fanfare_checker::Position {
+    fanfare_checker::Position {
+        epoch: at.epoch.0,
+        offset: at.offset.0,
+    }
+}

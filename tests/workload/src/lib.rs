@@ -1,0 +1,33 @@
+//! Clients that record everything they send and receive, for the checker to verify.
+//!
+//! The load tests, the chaos tests and the simulation all use them. They connect, read the time and
+//! draw random numbers through a [`Machine`], so a simulation that provides one stays deterministic.
+
+mod balancer;
+mod event_log;
+pub mod grpc;
+pub mod members;
+mod publisher;
+mod replicas;
+mod subscriber;
+
+use std::sync::Arc;
+
+use fanfare_client::Machine;
+use tokio_util::sync::CancellationToken;
+
+pub use balancer::{Balancer, Lease, Node};
+pub use event_log::{EventLog, checker_position, nanos, save, verify};
+pub use publisher::{Publisher, PublisherOptions};
+pub use replicas::{Replicas, shard_of};
+pub use subscriber::{Start, Subscriber, SubscriberOptions, exponential};
+
+/// What every client of a run needs.
+#[derive(Clone)]
+pub struct Environment {
+    pub machine: Machine,
+    pub nodes: Balancer,
+    pub events: Arc<EventLog>,
+    /// Cancelled when clients that are still waiting for an ack or a message must give up.
+    pub deadline: CancellationToken,
+}
