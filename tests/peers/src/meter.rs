@@ -1,5 +1,6 @@
 //! Message accounting: payload stamps, latency, and what each subscriber has received.
 
+use hdrhistogram::Histogram;
 use rustix::time::{ClockId, clock_gettime};
 
 /// Nanoseconds of a clock.
@@ -41,53 +42,6 @@ fn read_stamp(bytes: &[u8]) -> Option<(u32, u64)> {
     Some((hex(&digits[..8]) as u32, hex(&digits[8..])))
 }
 
-/// Log-linear histogram of nanoseconds: 128 steps for each power of two, so under 1 % error.
-pub struct Histogram {
-    counts: Vec<u64>,
-    total: u64,
-}
-
-impl Default for Histogram {
-    fn default() -> Self {
-        Self {
-            counts: vec![0; 58 * 128],
-            total: 0,
-        }
-    }
-}
-
-impl Histogram {
-    #[inline]
-    fn record(&mut self, value: u64) {
-        let index = if value < 128 {
-            value as usize
-        } else {
-            let shift = 56 - value.leading_zeros() as usize; // value >> shift lies in 128..256
-            shift * 128 + (value >> shift) as usize
-        };
-        self.counts[index] += 1;
-        self.total += 1;
-    }
-
-    /// The value below which the fraction `q` of the samples lie, in microseconds.
-    pub fn quantile_us(&self, q: f64) -> f64 {
-        let wanted = ((self.total as f64 * q).ceil() as u64).max(1);
-        let mut seen = 0;
-        for (i, count) in self.counts.iter().enumerate() {
-            seen += count;
-            if seen >= wanted {
-                let value = if i < 256 {
-                    i as u64
-                } else {
-                    ((i % 128 + 128) as u64) << (i / 128 - 1)
-                };
-                return value as f64 / 1e3;
-            }
-        }
-        0.0
-    }
-}
-
 /// What one subscriber has seen; kept across its reconnects.
 #[derive(Default, Clone)]
 pub struct Tally {
@@ -98,12 +52,22 @@ pub struct Tally {
 }
 
 /// Counters over all subscribers.
-#[derive(Default)]
 pub struct Meter {
-    pub latency: Histogram,
+    /// The time from publish to delivery, in ns.
+    pub latency: Histogram<u64>,
     pub delivered: u64,
     /// Polls that returned no new messages.
     pub empty: u64,
+}
+
+impl Default for Meter {
+    fn default() -> Self {
+        Self {
+            latency: Histogram::new_with_max(u64::MAX, 2).expect("the bounds are valid"),
+            delivered: 0,
+            empty: 0,
+        }
+    }
 }
 
 impl Meter {
@@ -113,7 +77,7 @@ impl Meter {
             return;
         };
         self.delivered += 1;
-        self.latency.record(now.saturating_sub(time));
+        self.latency.saturating_record(now.saturating_sub(time));
         // With several publishing connections an earlier one may come later.
         if number >= tally.next {
             tally.missing += u64::from(number - tally.next);
@@ -138,16 +102,6 @@ mod tests {
         assert_eq!(read_stamp(&wrapped), read_stamp(&payload));
         assert_eq!(read_stamp(b"no stamp here"), None);
         assert_eq!(read_stamp(&payload[..20]), None);
-    }
-
-    #[test]
-    fn quantiles_are_within_one_percent() {
-        let mut histogram = Histogram::default();
-        (1..=1_000_000).for_each(|value| histogram.record(value));
-        for q in [0.001, 0.5, 0.99, 0.999] {
-            let (got, want) = (histogram.quantile_us(q), q * 1000.0);
-            assert!((got - want).abs() / want < 0.01, "{q}: {got} {want}");
-        }
     }
 
     #[test]

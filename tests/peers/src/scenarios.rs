@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use crate::drivers::{Publisher, Subscriber};
 use crate::engine::{Engine, STALL};
 use crate::machine::{machine_s, own_cpu_s, usage, yardstick};
-use crate::meter::Histogram;
 use crate::publishing::{Pace, Publishing};
 
 /// The parameters of a run.
@@ -85,12 +84,13 @@ pub fn fanout(run: &Run) -> Measured {
     publishing.run(&mut engine, run.topics.max(20) as u64, run.pace)?;
     engine.settle(SETTLE / 4)?;
     let before = engine.meter.delivered;
-    engine.meter.latency = Histogram::default();
+    engine.meter.latency.reset();
     let mark = Mark::now(run)?;
     publishing.run(&mut engine, run.msgs, run.pace)?;
     let mut measured = mark.report(run, engine.meter.delivered - before)?;
-    measured.push(("p50_us", engine.meter.latency.quantile_us(0.5)));
-    measured.push(("p99_us", engine.meter.latency.quantile_us(0.99)));
+    let quantile_us = |share| engine.meter.latency.value_at_quantile(share) as f64 / 1e3;
+    measured.push(("p50_us", quantile_us(0.5)));
+    measured.push(("p99_us", quantile_us(0.99)));
     Ok(measured)
 }
 
