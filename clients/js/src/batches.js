@@ -28,7 +28,10 @@ export function newBatches({ url, fetch: fetchFn, onFrame, onEnd }, token, signa
     if (why.advice === "give_up" && why.code !== "forbidden") return;
     const behind = queue.filter((line) => line.topic === topic);
     queue = queue.filter((line) => line.topic !== topic);
-    for (const { id } of behind) onFrame({ ...why, outcome: "not_placed", type: "error", id });
+    // A message that is too large for a proxy fails alone. The others are handed back as unsent, and the client sends them again
+    // unless they belong to the same stream.
+    const theirs = why.status === 413 ? { code: "unreachable" } : why;
+    for (const { id } of behind) onFrame({ ...theirs, outcome: "not_placed", type: "error", id });
   }
 
   /** @param {BatchLine[]} lines */

@@ -75,8 +75,8 @@ export function tabs(user) {
  */
 function member(open, to, name, stopSharing) {
   const [me, channel, gone] = [newKey(), new BroadcastChannel(name), new AbortController()];
-  /** Frames that wait for a leader. @type {Json[] | undefined} */
-  let waiting = [];
+  /** Frames that wait for a leader, or for the end of the tick. @type {Json[]} */
+  const outgoing = [];
   /**
    * The subscribed topics, and the items that arrive while older messages are being read.
    * @type {Map<string, { id: number, late?: Json[] }>}
@@ -89,8 +89,17 @@ function member(open, to, name, stopSharing) {
   let moving = false;
   const post = (/** @type {Json} */ message) => gone.signal.aborted || channel.postMessage({ from: me, hub: leader, ...message });
 
+  /**
+   * Sends the frames of one tick to the leader together. Otherwise a message could fail before the leader has those behind it,
+   * and they would be published out of order.
+   */
+  const flush = () => {
+    if (leader && outgoing.length) post({ frames: outgoing.splice(0).map((frame) => ({ ...frame })) });
+  };
+
   const close = () => {
     if (gone.signal.aborted) return;
+    flush();
     post({ leaves: true });
     gone.abort();
     channel.close();
@@ -170,20 +179,19 @@ function member(open, to, name, stopSharing) {
     } catch (error) {
       if (gone.signal.aborted || topics.get(topic) !== mine) return;
       topics.delete(topic);
-      post({ frame: { type: "unsubscribe", topic } });
+      send({ type: "unsubscribe", topic });
       to.onFrame({ advice: "retry_later", ...ending(error), type: "error", id });
     }
   }
 
   channel.onmessage = ({ data: { hub, to: recipient, here, over, refused, join: asked, position, frame } }) => {
     if (recipient && recipient !== me) return;
-    if (here && waiting) {
+    if (here && !leader) {
       leader = hub;
-      for (const one of waiting) post({ frame: { ...one } });
-      waiting = undefined;
+      flush();
       clearTimeout(timer);
     } else if (here && hub !== leader) end({ code: "cut", detail: "another tab has the connection now" });
-    else if (hub !== leader || waiting) return;
+    else if (!leader || hub !== leader) return;
     // The refusal of another tab's token does not mean that this tab's token is invalid.
     else if (over) end(refused !== undefined && refused !== (token ?? "") ? { code: "cut", detail: "the token of another tab was refused" } : over);
     else if (asked) join(asked, position);
@@ -203,19 +211,16 @@ function member(open, to, name, stopSharing) {
   const timer = setTimeout(() => lead(open, to, name, { steal: true }), LEADER_TIMEOUT);
   gone.signal.addEventListener("abort", () => clearTimeout(timer));
 
-  return {
-    /** @param {Json} frame */
-    send(frame) {
-      if (moving) return;
-      token = frame.token ?? token;
-      if (frame.type === "subscribe") topics.set(frame.topic, { id: frame.id });
-      if (frame.type === "unsubscribe") topics.delete(frame.topic);
-      if (waiting) waiting.push(frame);
-      else post({ frame: { ...frame } });
-    },
-    close,
-    move,
-  };
+  /** @param {Json} frame */
+  function send(frame) {
+    if (moving) return;
+    token = frame.token ?? token;
+    if (frame.type === "subscribe") topics.set(frame.topic, { id: frame.id });
+    if (frame.type === "unsubscribe") topics.delete(frame.topic);
+    if (outgoing.push(frame) === 1) queueMicrotask(flush);
+  }
+
+  return { send, close, move };
 }
 
 /** Connects for all tabs once this one holds the lock. @param {Open} open @param {To} to @param {string} name @param {LockOptions} how */
@@ -344,7 +349,8 @@ function hub(open, to, name) {
     }
     if (joins.handleFrame(frame)) return;
     const one = asked.get(id);
-    asked.delete(id);
+    // The ack or error of a message follows its `forwarded`.
+    if (type !== "forwarded") asked.delete(id);
     if (one) return post({ to: one.from, frame: { ...frame, id: one.id } });
     const [name, topic] = [...topics].find(([name, topic]) => (id ? topic.id === id : name === frame.topic)) ?? [];
     if (topic && name && type === "subscribed" && !topic.live) {
@@ -373,14 +379,14 @@ function hub(open, to, name) {
     }
   }
 
-  channel.onmessage = ({ data: { from, hub, asks, leaves, frame } }) => {
+  channel.onmessage = ({ data: { from, hub, asks, leaves, frames = [] } }) => {
     if (asks) {
       members.add(from);
       post({ to: from, here: true });
       navigator.locks.request(`${name} ${from}`, { signal: over.signal }, () => leave(from)).catch(() => {});
     } else if (hub !== me) return;
     else if (leaves) leave(from);
-    else if (frame) handleFrame(from, frame);
+    else for (const frame of frames) handleFrame(from, frame);
   };
   globalThis.addEventListener?.("pagehide", () => finish({ code: "cut" }), { signal: over.signal });
   post({ here: true });
