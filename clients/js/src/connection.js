@@ -187,6 +187,8 @@ export function newConnection({ transports, share, ...settings }, { due, soon, i
     url,
     ended,
     why: () => why,
+    /** Returns whether every address has failed, and a retry too. The refusal of a credential does not count. */
+    offline: () => !line && attempt > urls.length && reconnectAt > clock() && why?.code !== "unauthenticated",
     /** Makes the next request go to another node. */
     rotate: () => void address++,
 

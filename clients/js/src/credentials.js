@@ -14,9 +14,9 @@ import { randomInt, clock } from "./wake.js";
  * @typedef {{ number: number, began: number, named: Set<string> }} Call
  *
  * The result of a call; its text is empty for an anonymous client. `stale` means that a refusal of this token does not indicate a
- * faulty issuer, and `final` that it was refused and another one is not worth trying.
- * @typedef {{ text: string, call: Call, claims: import("./jwt.js").Claims, fetched: number, expires: number, renewAt: number,
- *   accepted?: boolean, stale?: boolean, refused?: boolean, final?: boolean }} Token
+ * faulty issuer, and `final` that it was refused and another one is not worth trying. `logouts` is the number of logouts before it.
+ * @typedef {{ text: string, call: Call, logouts: number, claims: import("./jwt.js").Claims,
+ *   fetched: number, expires: number, renewAt: number, accepted?: boolean, stale?: boolean, refused?: boolean, final?: boolean }} Token
  *
  * A request's need for permission on a topic. `after` is the number of calls when the request began, `denied` means that a token
  * did not allow it, and `lasting` that it is a subscription or a join.
@@ -68,6 +68,8 @@ export function newTokens(source, { due, soon }, client) {
   let user;
   /** @type {string | undefined} */
   let refusedText;
+  /** How often a user has logged out or changed. What was received at a lower count must not reach the application unchecked. */
+  let logouts = 0;
   let calls = 0, notBefore = 0, failures = 0, refusals = 0, repeats = 0, strikes = 0, nextStrike = 0, lastForDenial = -Infinity;
   /** `retrying` is set while hooks resubscribe because of the current token, so that a refusal causes no further call. */
   let required = false, denied = false, retrying = false, ended = false;
@@ -101,10 +103,16 @@ export function newTokens(source, { due, soon }, client) {
     soon();
   }
 
+  /** Ends the client because its user is gone. @param {"signed_out" | "user_changed"} code */
+  function endUser(code) {
+    logouts++;
+    client.onEnd(failure({ code }));
+  }
+
   /** Handles the result of a call, even of one that was abandoned. @param {unknown} result @param {Call} call */
   function deliver(result, call) {
     if (ended || (current && current.call.number > call.number)) return;
-    if (result === null || result === undefined) return client.onEnd(failure({ code: "signed_out" }));
+    if (result === null || result === undefined) return endUser("signed_out");
     const text = credential(result);
     if (text === undefined) return fail(call, { detail: "the token function must return a string of printable ASCII characters without spaces" });
     if (pending === call) pending = undefined;
@@ -116,9 +124,10 @@ export function newTokens(source, { due, soon }, client) {
   /** @param {string} text @param {Call} call */
   function install(text, call) {
     const previous = current, claims = claimsOf(text), now = clock(), same = previous?.text === text;
-    if (user !== undefined && claims.sub !== undefined && claims.sub !== user) return client.onEnd(failure({ code: "user_changed" }));
+    if (user !== undefined && claims.sub !== undefined && claims.sub !== user) return endUser("user_changed");
     user = text ? claims.sub ?? user : undefined;
-    current = { text, call, claims, fetched: now, expires: Infinity, renewAt: Infinity, stale: same };
+    if (previous?.text && !text) logouts++;
+    current = { text, call, logouts, claims, fetched: now, expires: Infinity, renewAt: Infinity, stale: same };
     if (!fixed) expiresIn(current, same && previous.expires > now ? previous.expires - now : timeLeft(claims, now, previous));
     if (!previous || Boolean(previous.text) === Boolean(text)) return;
     if (text) return client.onLogin();
@@ -173,6 +182,7 @@ export function newTokens(source, { due, soon }, client) {
     mark,
     fixed,
     problem: () => problem,
+    logouts: () => logouts,
     user: () => current?.text && current.claims.sub,
 
     /** Creates the `Access` of a request that begins now. @param {string} topic @param {boolean} [lasting] @returns {Access} */

@@ -166,9 +166,7 @@ export function connect(url, options = {}) {
     subscribe(topic, on, options = {}) {
       const listener = listen(topic, options), done = defer();
       const { gap = console.warn } = options;
-      (async () => {
-        for await (const item of listener.items) await guard(() => (item.type === "gap" ? gap(item) : on(item)));
-      })().then(done.resolve, done.reject);
+      listener.read((item) => guard(() => (item.type === "gap" ? gap(item) : on(item)))).next().then(() => done.resolve(), done.reject);
       return {
         ready: listener.ready.promise,
         done: done.promise,
@@ -198,11 +196,17 @@ export function connect(url, options = {}) {
     async refreshToken() {
       if (closed) throw endReason();
       if (tokens.fixed) return;
-      const after = tokens.mark();
+      const after = tokens.mark(), deadline = clock() + timeout;
       tokens.resetBackoff();
       const applied = () => tokens.newerThan(after) && connection.lines().every((line) => line.token.call.number > after);
-      if (await scheduler.until(applied, clock() + timeout)) return;
-      throw endReason() ?? tokens.problem() ?? failure({ code: "token_failed", detail: "no new token was in use within the timeout" });
+      if (!(await scheduler.until(applied, deadline))) {
+        throw endReason() ?? tokens.problem() ?? failure({ code: "token_failed", detail: "no new token was in use within the timeout" });
+      }
+      // A logout waits until the private subscriptions have ended, so that the next login does not inherit them. It has already
+      // taken effect in the client, so it also succeeds if no node can check them.
+      await scheduler.until(() => tokens.user() !== "" || subscriptions.allChecked() || connection.offline(), deadline);
+      // The `done` promises of refused subscriptions settle a few microtasks later, and must do so before this one.
+      for (let ticks = 0; ticks < 3; ticks++) await null;
     },
     retry: () => wake("retry"),
     close() {

@@ -64,6 +64,8 @@ export function newReading({ fetch: fetchFn, timeout }, { due, until }, tokens, 
         const used = token;
         try {
           const body = await attempt(`${route}?${new URLSearchParams({ topic })}&${query(last)}`, used.text, deadline);
+          // This response is for a user who has logged out, so the request is repeated for the current one.
+          if (used.logouts !== tokens.logouts()) continue;
           tokens.accept(used);
           return body;
         } catch (/** @type {any} */ error) {

@@ -13,8 +13,9 @@ import { clock } from "./wake.js";
  *
  * A subscribed topic. `from` is where its stream starts, `position` the last position received, and `acked` the position of the
  * client's own last message. `at` is the time of the next attempt, and `paused` means that its listeners' queues are full.
+ * `logouts` is the number of logouts when a node last accepted it.
  * @typedef {{ name: string, from: string, listeners: Set<Listener>, access: import("./credentials.js").Access, position?: Position,
- *   head?: Position, acked?: Position, at: number, paused?: boolean }} Topic
+ *   head?: Position, acked?: Position, at: number, logouts: number, paused?: boolean }} Topic
  */
 
 /** The watermarks of a listener's queue: delivery pauses at the first and resumes below the second. */
@@ -30,10 +31,15 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
   /** All listeners, including those whose start position is not known yet. @type {Set<Listener>} */
   const listeners = new Set();
 
+  /** Returns false from a logout until a node has accepted the topic again. @param {Topic} topic */
+  const checked = (topic) => topic.logouts === tokens.logouts();
+  /** Returns whether a topic needs a stream. After a logout, even a paused one needs it until a node has checked it. @param {Topic} topic */
+  const wanted = (topic) => !topic.paused || !checked(topic);
+
   /** @param {Listener} listener @param {string} from */
   function attach(listener, from) {
     const { name, after } = listener;
-    const topic = topics.get(name) ?? { name, from, listeners: new Set(), access: { ...tokens.access(name, true), after }, at: 0 };
+    const topic = topics.get(name) ?? { name, from, listeners: new Set(), access: { ...tokens.access(name, true), after }, at: 0, logouts: 0 };
     topics.set(name, topic);
     topic.listeners.add(listener);
     topic.access.after = Math.max(topic.access.after, listener.after);
@@ -123,8 +129,9 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
   function subscribed(topic, { from, head }) {
     const first = !topic.position;
     topic.position ??= from ?? head;
-    Object.assign(topic, { head, acked: undefined });
+    Object.assign(topic, { head, acked: undefined, logouts: tokens.logouts() });
     for (const listener of topic.listeners) {
+      listener.resume();
       if (first && listener.from === topic.from) listener.begin(topic.position, head);
       else if (listener.late) reading.resetBackoff();
       else if (!listener.start) start(listener, topic, true);
@@ -155,12 +162,12 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
   /** Subscribes and unsubscribes until a connection has the wanted topics. @param {Line} line */
   function sync({ subs, wire, via, token }) {
     for (const topic of subs.keys()) {
-      if (topics.get(topic.name) === topic && !topic.paused) continue;
+      if (topics.get(topic.name) === topic && wanted(topic)) continue;
       subs.delete(topic);
       wire.send({ type: "unsubscribe", id: id(), topic: topic.name });
     }
     for (const topic of via === "post" ? [] : topics.values()) {
-      if (subs.has(topic) || topic.paused || !tokens.allows(topic.access, token) || !due(topic.at)) continue;
+      if (subs.has(topic) || !wanted(topic) || !tokens.allows(topic.access, token) || !due(topic.at)) continue;
       const sub = { id: id(), token };
       subs.set(topic, sub);
       wire.send({
@@ -176,10 +183,12 @@ export function newSubscriptions({ due, soon, until, id }, tokens, connection, r
   return {
     size: () => topics.size,
     topics: () => [...listeners].map(({ name }) => name),
+    /** Returns whether nodes have accepted or refused every topic since the last logout. */
+    allChecked: () => [...topics.values()].every(checked),
 
     /** @param {string} name @param {import("../types/index.js").Start} options */
     listen(name, options) {
-      const listener = newListener(name, options, { attach, leave, soon });
+      const listener = newListener(name, options, { attach, leave, soon, checked });
       listener.after = tokens.mark();
       listeners.add(listener);
       return listener;

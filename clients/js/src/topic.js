@@ -27,9 +27,10 @@ function partOf({ base, seen }, gap) {
 
 /**
  * @param {string} name @param {Start} start
- * @param {{ attach(listener: any, from: string): void, leave(listener: any): void, soon(): void }} client
+ * @param {{ attach(listener: any, from: string): void, leave(listener: any): void, soon(): void, checked(topic: any): boolean }} client
+ *   `checked` returns false from a logout until a node has accepted the topic again.
  */
-export function newListener(name, { from = "latest", keep, store }, { attach, leave, soon }) {
+export function newListener(name, { from = "latest", keep, store }, { attach, leave, soon, checked }) {
   const ready = defer();
   /** @type {any[]} */
   let queue = [];
@@ -64,10 +65,16 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
     return undefined;
   }
 
-  async function* read() {
+  /**
+   * Hands the queued items to `handle`, or else yields them. A handler is called directly, so that no logout can come between the
+   * check and the call.
+   * @param {(item: any) => unknown} [handle]
+   */
+  async function* read(handle) {
     try {
       for (;;) {
-        const item = queue.shift();
+        // After a logout the queue is held until a node accepts the topic. If the listener ends first, the queue is dropped.
+        const item = listener.topic && checked(listener.topic) && queue.shift();
         if (!item) {
           if (why) throw why;
           if (listener.over) return;
@@ -75,7 +82,9 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
           continue;
         }
         soon();
-        yield toPublicItem(item, !above(positionAfter(item), firstHead));
+        const given = toPublicItem(item, !above(positionAfter(item), firstHead));
+        if (handle) await handle(given);
+        else yield given;
         mark(positionAfter(item));
         if (item.type !== "gap" || typeof from !== "function") continue;
         // A function that never returns must not keep a closed subscription from ending.
@@ -87,6 +96,7 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
         if (above(seen, listener.seen)) listener.seen = seen;
       }
     } finally {
+      queue = [];
       listener.end();
     }
   }
@@ -95,7 +105,9 @@ export function newListener(name, { from = "latest", keep, store }, { attach, le
   items.return = (value) => (listener.end(), back(value));
 
   const listener = {
-    name, items, ready,
+    name, items, ready, read,
+    /** Resumes a reader whose queue was held. */
+    resume: () => wake(),
     /** The requested start, once it is known. */
     from: "",
     /** The actual start position. @type {Position | undefined} */

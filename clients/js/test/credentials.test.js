@@ -296,13 +296,14 @@ test("a logout keeps public topics and drops everything of the user, and another
   await socket.drop();
   const sent = assert.rejects(client.publish("chat", "by Anna"), { code: "signed_out", outcome: "not_placed" });
   token = "";
-  await client.refreshToken();
+  const loggedOut = client.refreshToken();
   await Promise.all([sent, assert.rejects(me.done, { code: "signed_out" })]);
   const anonymous = await reconnected(sockets), [news, mine] = anonymous.take("subscribe");
   assert.deepEqual([anonymous.take("hello")[0].token, news.from], [undefined, "7-1"]);
   await anonymous.say({ type: "subscribed", id: news.id, topic: "news", from: "7-1", head: "7-1" });
   await anonymous.say({ type: "error", id: mine.id, ...UNAUTHENTICATED });
   await assert.rejects(inbox.done, { code: "unauthenticated" });
+  await loggedOut;
 
   token = jwt({ sub: "ben" });
   await client.refreshToken();
@@ -315,10 +316,28 @@ test("a logout keeps public topics and drops everything of the user, and another
 
 test("after a logout from nodes without public topics, the subscriptions end and the client waits for a login", async () => {
   const { client, sockets, news } = await subscribed((n) => (n === 1 ? "t1" : ""));
-  await client.refreshToken();
+  const loggedOut = client.refreshToken();
+  await settle();
   await (await reconnected(sockets)).say({ type: "disconnect", ...UNAUTHENTICATED });
   await assert.rejects(news.done, { code: "unauthenticated" });
+  await loggedOut;
   assert.equal(client.status.state, "idle");
+});
+
+test("a logout waits through one failed connection, and succeeds at the timeout if no node checks its topics", async () => {
+  const { client, sockets } = await subscribed((n) => (n === 1 ? "t1" : ""));
+  let loggedOut = false;
+  client.refreshToken().then(() => (loggedOut = true));
+  await settle();
+  await sockets.at(-1).drop();
+  await pass(1000);
+  const socket = await reconnected(sockets);
+  for (let seconds = 0; seconds < 30; seconds++) {
+    assert.equal(loggedOut, false);
+    await socket.say({ type: "heartbeat" });
+    await pass(seconds < 29 ? 900 : 5000);
+  }
+  assert.equal(loggedOut, true);
 });
 
 test("nodes without public topics refuse the subscriptions and joins of a user who has not logged in", async () => {

@@ -92,6 +92,9 @@ export interface Fanfare {
   /**
    * Calls the token function now, and resolves when the connection uses the new token. Call it when the user's permissions
    * have changed, and after a login or logout. With a fixed token it does nothing.
+   *
+   * After a logout it also waits until a node has accepted or refused each subscription, so the private ones have ended. If no
+   * node can be reached, or at the timeout, it resolves without that.
    */
   refreshToken(): Promise<void>;
   /** Reconnects now, repeats a pending call of the token function, and tries WebSocket again. Use it for a "Retry" button. */
