@@ -32,8 +32,8 @@ def binary() -> str:
 
 
 class Cluster:
-    def __init__(self, offset: int) -> None:
-        self.urls = [f"http://127.0.0.1:{8080 + node + offset}" for node in range(3)]
+    def __init__(self, offset: int, size: int) -> None:
+        self.urls = [f"http://127.0.0.1:{8080 + node + offset}" for node in range(size)]
 
     @property
     def url(self) -> str:
@@ -48,21 +48,22 @@ class Cluster:
 
 
 @contextmanager
-def cluster() -> Iterator[Cluster]:
+def cluster(size: int = 3) -> Iterator[Cluster]:
     offset = _free_offset()
     with tempfile.TemporaryDirectory() as directory:
         log = Path(directory) / "log"
         with log.open("wb") as out:
-            command = [binary(), "dev", "--port-offset", str(offset), "--dir", f"{directory}/data"]
+            command = [binary(), "dev", f"--nodes={size}", f"--port-offset={offset}"]
+            command += ["--dir", f"{directory}/data"]
             process = subprocess.Popen(command, stdout=out, stderr=out)
         try:
             until = time.monotonic() + 120
             while "fanfare is up" not in log.read_text():
                 assert process.poll() is None and time.monotonic() < until, log.read_text()
                 time.sleep(0.05)
-            yield Cluster(offset)
+            yield Cluster(offset, size)
         finally:
-            process.terminate()
+            process.kill()
             process.wait(30)
 
 
@@ -131,7 +132,7 @@ def closed_node(**settings: str) -> Iterator[ClosedNode]:
                 time.sleep(0.05)
             yield node
         finally:
-            process.terminate()
+            process.kill()
             process.wait(30)
 
 

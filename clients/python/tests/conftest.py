@@ -1,4 +1,4 @@
-"""What tests share: one cluster, and one node that checks tokens."""
+"""What tests share: a cluster, a node that checks tokens, and ways to avoid waiting."""
 
 from __future__ import annotations
 
@@ -6,11 +6,27 @@ from collections.abc import Iterator
 
 import pytest
 
+from .clock import Clock
 from .cluster import ClosedNode, Cluster, closed_node, cluster
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
+    made = Clock()
+    for module in ("_clock", "_blocking_batch"):
+        monkeypatch.setattr(f"fanfare_client.{module}.time", made)
+    return made
+
+
+@pytest.fixture
+def short_call_interval(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Shortens the second between calls of the token function, which `test_credentials.py` verifies."""
+    monkeypatch.setattr("fanfare_client._credentials._CALL_INTERVAL", 20)
+
+
+@pytest.fixture(scope="module")
 def nodes() -> Iterator[Cluster]:
+    """Three nodes. They stop after each module, because even an idle cluster slows other tests down."""
     with cluster() as running:
         yield running
 
@@ -19,5 +35,5 @@ def nodes() -> Iterator[Cluster]:
 def guarded() -> Iterator[ClosedNode]:
     """A node on which everybody may use the topics `public.>`, and all others need a token."""
     settings = {"AUTH__ANONYMOUS__SUBSCRIBE": "public.>", "AUTH__ANONYMOUS__PUBLISH": "public.>"}
-    with closed_node(**settings, SHUTDOWN__GRACE="1s") as node:
+    with closed_node(**settings) as node:
         yield node

@@ -22,11 +22,14 @@ from .test_roster import listed, named
 from .test_rules import play, take
 from .test_token_changes import Backend, code_of
 
+pytestmark = pytest.mark.usefixtures("short_call_interval")
+
 
 async def unread(push: Fanfare, topic: str, count: int) -> Subscription:
     """Returns a subscription that has received the numbers below `count`, and handed over none."""
     async with push.subscribe(topic) as witness:
         subscription = push.subscribe(topic)
+        await subscription.ready()
         await push.publish_many((topic, n) for n in range(count))
         await numbers(witness, count - 1)
     return subscription

@@ -11,7 +11,7 @@ import pytest
 from fanfare_client import Change, Failure, Member, Members, Publisher, connect
 from fanfare_client.message import Via
 
-from .cluster import Cluster, cluster, relay
+from .cluster import Cluster, relay
 from .test_cluster import LATE, fresh, run
 
 VIAS: list[Via] = ["ws", "poll"]
@@ -117,7 +117,7 @@ def test_a_backend_asks_in_pages_and_for_some(nodes: Cluster) -> None:
             assert sorted(member.id for member in first.members + second.members) == ids
             assert (first.more, second.more, first.count, first.guests) == (True, False, 3, 0)
             friends = ["cem", *(f"{'ü' * 62}{n}" for n in range(200)), "anna", "cem"]
-            some = await asyncio.to_thread(Publisher(nodes.urls[2]).who, topic, among=friends)
+            some = await asyncio.to_thread(Publisher(nodes.urls[2], timeout=60).who, topic, among=friends)
             assert (some.members, some.more) == ([Member("cem"), Member("anna")], False)
             nobody = await push.who(topic, among=[])
             assert (nobody.members, nobody.count) == ([], 3)
@@ -125,8 +125,10 @@ def test_a_backend_asks_in_pages_and_for_some(nodes: Cluster) -> None:
     run(story())
 
 
-def test_a_member_whose_node_is_killed_is_never_reported_as_left() -> None:
-    async def story(nodes: Cluster) -> None:
+def test_a_member_whose_node_is_killed_is_never_reported_as_left(nodes: Cluster) -> None:
+    """This is the last test of the module, because it does not restart the node."""
+
+    async def story() -> None:
         # So many that the node which dies leads some of them, and others not.
         topics = [f"room.{n}" for n in range(24)]
         async with AsyncExitStack() as stack:
@@ -154,5 +156,4 @@ def test_a_member_whose_node_is_killed_is_never_reported_as_left() -> None:
                 ], room.topic
                 assert sorted(room.here) == ["poll", "ws"]
 
-    with cluster() as own:
-        run(story(own))
+    run(story())

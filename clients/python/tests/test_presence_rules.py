@@ -15,6 +15,7 @@ from fanfare_client._who import who_of
 from fanfare_client.course import ReconnectPolicy
 from fanfare_client.failure import cut
 
+from .clock import Clock
 from .script import LATE, Frame, Node, Peer, message, node
 from .test_roster import listed, named
 from .test_rules import play
@@ -161,12 +162,14 @@ def test_a_member_outlasts_a_node_that_has_yet_to_learn_of_presence() -> None:
     play(story)
 
 
-def test_a_silent_node_is_pinged_early_without_alarming_anybody() -> None:
+def test_a_silent_node_is_pinged_early_without_alarming_anybody(clock: Clock) -> None:
     async def story(played: Node, push: Fanfare) -> None:
-        push.join("chat", member="anna")
+        me = push.join("chat", member="anna")
         peer = await greeted(played)
         await take_join(peer)
-        # Within `LATE`, where a client without joins waits for 18 s.
+        await me.ready()
+        # A client without joins waits for 18 s, which is more than this plus `LATE`.
+        await clock.skip(push, 6.1)
         await peer.expect("ping")
         assert push.status.state == "live"
 

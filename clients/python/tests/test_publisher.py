@@ -6,18 +6,19 @@ import os
 import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
-from uuid import uuid4
 
 import pytest
 
 from fanfare_client import Failure, Publisher
 
-from .cluster import ClosedNode, Cluster, another, nobody, silent
+from .clock import Clock
+from .cluster import ClosedNode, another, nobody, silent
 from .proxy import Proxy, proxy
+from .test_cluster import fresh
 
 
-def test_threads_share_a_publisher(nodes: Cluster) -> None:
-    push, topic = Publisher(nodes.urls, timeout=60), f"threads.{uuid4().hex[:8]}"
+def test_threads_share_a_publisher(guarded: ClosedNode) -> None:
+    push, topic = Publisher(guarded.url, timeout=60), fresh("public")
 
     def work(thread: int) -> None:
         for n in range(25):
@@ -32,8 +33,8 @@ def test_threads_share_a_publisher(nodes: Cluster) -> None:
     push.close()
 
 
-def test_it_works_in_both_processes_after_a_fork(nodes: Cluster) -> None:
-    push, topic = Publisher(nodes.url), f"fork.{uuid4().hex[:8]}"
+def test_it_works_in_both_processes_after_a_fork(guarded: ClosedNode) -> None:
+    push, topic = Publisher(guarded.url, timeout=60), fresh("public")
     push.publish(topic, "before")
     child = os.fork()
     if child == 0:
@@ -53,8 +54,8 @@ def test_it_works_in_both_processes_after_a_fork(nodes: Cluster) -> None:
         assert [text for text in got if who in text] == [f"{who} {n}" for n in range(20)]
 
 
-def test_a_key_is_placed_once(nodes: Cluster) -> None:
-    push, topic = Publisher(nodes.url), f"keys.{uuid4().hex[:8]}"
+def test_a_key_is_placed_once(guarded: ClosedNode) -> None:
+    push, topic = Publisher(guarded.url, timeout=60), fresh("public")
     first = push.publish(topic, "paid", key="invoice-7")
     again = push.publish(topic, "paid", key="invoice-7")
     assert (again.position, again.duplicate) == (first.position, True)
@@ -63,24 +64,22 @@ def test_a_key_is_placed_once(nodes: Cluster) -> None:
     assert refused.value.code == "idempotency_mismatch"
 
 
-def test_the_next_node_is_asked_if_one_is_not_there(nodes: Cluster) -> None:
+def test_the_next_node_is_asked_if_one_is_not_there(guarded: ClosedNode, clock: Clock) -> None:
     with nobody() as missing:
-        push = Publisher([missing, nodes.url])
-        began = time.monotonic()
-        assert push.publish(f"next.{uuid4().hex[:8]}", "here").position
-        assert time.monotonic() - began < 2
+        assert Publisher([missing, guarded.url], timeout=60).publish(fresh("public"), "here").position
+    assert clock.skipped == 0
 
 
-def test_one_that_never_answers_leaves_time_for_another(nodes: Cluster) -> None:
+def test_one_that_never_answers_leaves_time_for_another(guarded: ClosedNode) -> None:
     with silent() as hung:
-        ack = Publisher([hung, nodes.url], timeout=10).publish(f"hung.{uuid4().hex[:8]}", "here")
+        ack = Publisher([hung, guarded.url], timeout=10).publish(fresh("public"), "here")
     assert ack.reached == "durable"
 
 
 def test_no_answer_leaves_the_outcome_unknown() -> None:
     began = time.monotonic()
     with silent() as hung, pytest.raises(Failure) as failure:
-        Publisher(hung, timeout=2).publish("news", "x")
+        Publisher(hung, timeout=1).publish("news", "x")
     assert (failure.value.code, failure.value.outcome) == ("outcome_unknown", "unknown")
     assert time.monotonic() - began < 5
 
@@ -103,14 +102,15 @@ def test_a_wrong_address_is_told_at_once() -> None:
     assert time.monotonic() - began < 10
 
 
-def test_the_wait_that_a_rate_limit_asks_for_does_not_count(guarded: ClosedNode) -> None:
-    with proxy(guarded.url, Proxy(retry_after=3_200)) as limiter:
-        assert Publisher(limiter.url, timeout=3).publish("public.limited", "x").position
+def test_the_wait_that_a_rate_limit_asks_for_does_not_count(guarded: ClosedNode, clock: Clock) -> None:
+    with proxy(guarded.url, Proxy(retry_after=100_000)) as limiter:
+        assert Publisher(limiter.url, timeout=60).publish("public.limited", "x").position
+    assert clock.skipped > 60
 
 
 def test_an_empty_page_at_a_known_position_is_not_a_long_poll(guarded: ClosedNode) -> None:
     with proxy(guarded.url, Proxy()) as seen:
-        push, topic = Publisher(seen.url, timeout=60), f"public.{uuid4().hex[:8]}"
+        push, topic = Publisher(seen.url, timeout=60), fresh("public")
         first = push.publish(topic, "x").position
         assert push.page(topic, before=first, at_least=first).items == []
     assert "wait=" not in seen.paths[1]

@@ -6,17 +6,19 @@ import asyncio
 import json
 import os
 import re
-import signal
 import sqlite3
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from uuid import uuid4
 
+import pytest
+
 from fanfare_client import Publisher, connect
 
-from .cluster import ClosedNode, Cluster, binary, nobody
+from .cluster import ClosedNode, Cluster, binary, cluster, nobody
 from .test_presence import until
 
 PAGES = "".join((Path(__file__).parents[1] / name).read_text() for name in ("README.md", "recipes.md"))
@@ -78,6 +80,12 @@ with TestClient(app) as visitor:
 """
 
 
+@pytest.fixture(scope="module")
+def dev() -> Iterator[Cluster]:
+    with cluster(size=1) as running:
+        yield running
+
+
 def program(name: str, url: str) -> str:
     """The program that begins with this file's name."""
     found = re.search(rf"```python\n(# {re.escape(name)}\n.*?)```", PAGES, re.DOTALL)
@@ -92,32 +100,32 @@ def run(directory: Path, name: str, **variables: str) -> subprocess.CompletedPro
     )
 
 
-def test_the_first_program(nodes: Cluster, tmp_path: Path) -> None:
-    (tmp_path / "hello.py").write_text(program("hello.py", nodes.url))
+def test_the_first_program(dev: Cluster, tmp_path: Path) -> None:
+    (tmp_path / "hello.py").write_text(program("hello.py", dev.url))
     done = run(tmp_path, "hello.py")
     assert re.fullmatch(r"\d+-\d+ \{'home': 2\}\n", done.stdout), done
     assert done.stderr == ""
 
 
-def test_the_program_that_joins_prints_what_is_written_below_it(nodes: Cluster, tmp_path: Path) -> None:
+def test_the_program_that_joins_prints_what_is_written_below_it(dev: Cluster, tmp_path: Path) -> None:
     async def settled() -> None:
-        # Another test may have killed its leader.
-        async with connect(nodes.url) as push, push.members("lobby") as lobby:
+        # A node that has just started may still be collecting the members.
+        async with connect(dev.url) as push, push.members("lobby") as lobby:
             await until(lobby, lambda: lobby.count == 0)
 
     asyncio.run(settled())
-    (tmp_path / "here.py").write_text(program("here.py", nodes.url))
+    (tmp_path / "here.py").write_text(program("here.py", dev.url))
     done = run(tmp_path, "here.py")
     assert f"```text\n{done.stdout}```" in PAGES, done
     assert done.stderr == ""
 
 
-def test_the_program_that_asks_reads_every_page(nodes: Cluster, tmp_path: Path) -> None:
-    text = program("everybody.py", nodes.url).replace("limit=1000", "limit=1")
+def test_the_program_that_asks_reads_every_page(dev: Cluster, tmp_path: Path) -> None:
+    text = program("everybody.py", dev.url).replace("limit=1000", "limit=1")
     (tmp_path / "everybody.py").write_text(text)
 
     async def story() -> None:
-        async with connect(nodes.url) as one, connect(nodes.url) as other, one.members("hall") as hall:
+        async with connect(dev.url) as one, connect(dev.url) as other, one.members("hall") as hall:
             one.join("hall", member="anna")
             other.join("hall", member="ben")
             await until(hall, lambda: hall.count == 2)
@@ -127,11 +135,16 @@ def test_the_program_that_asks_reads_every_page(nodes: Cluster, tmp_path: Path) 
     asyncio.run(asyncio.wait_for(story(), 60))
 
 
-def test_the_program_with_a_writer_and_many_messages(nodes: Cluster, tmp_path: Path) -> None:
-    (tmp_path / "many.py").write_text(program("many.py", nodes.url))
+def test_the_program_with_a_writer_and_many_messages(dev: Cluster, tmp_path: Path) -> None:
+    (tmp_path / "many.py").write_text(program("many.py", dev.url))
     done = run(tmp_path, "many.py")
     assert done.stdout == "['user.anna@example%2Ecom.inbox', 'user.ben@example%2Ecom.inbox']\n", done
-    assert [item.data for item in Publisher(nodes.url).page("run.7").items] == ["Hello", " ", "world", ""]
+    assert [item.data for item in Publisher(dev.url, timeout=60).page("run.7").items] == [
+        "Hello",
+        " ",
+        "world",
+        "",
+    ]
 
 
 def test_the_program_that_logs_in_and_out(guarded: ClosedNode, tmp_path: Path) -> None:
@@ -161,49 +174,49 @@ def shop(directory: Path, url: str) -> None:
     (directory / "site_.py").write_text(SITE)
 
 
-def test_django_publishes_after_the_commit(nodes: Cluster, tmp_path: Path) -> None:
-    shop(tmp_path, nodes.url)
+def test_django_publishes_after_the_commit(dev: Cluster, tmp_path: Path) -> None:
+    shop(tmp_path, dev.url)
     buyer = str(uuid4().int % 10**9)
     done = run(tmp_path, "site_.py", BUYER=buyer)
     assert done.stdout == "still serving\n", done
-    page = Publisher(nodes.url).page(f"user.{buyer}.notifications")
+    page = Publisher(dev.url, timeout=60).page(f"user.{buyer}.notifications")
     assert [item.data for item in page.items] == [{"text": "Delivered"}]
 
 
 def test_django_goes_on_if_nobody_can_publish(tmp_path: Path) -> None:
     with nobody() as missing:
         shop(tmp_path, missing)
+        signals = tmp_path / "shop" / "signals.py"
+        signals.write_text(signals.read_text().replace("timeout=5", "timeout=1"))
         done = run(tmp_path, "site_.py", BUYER="17")
     assert done.stdout == "still serving\n", done
     assert "unreachable" in done.stderr
 
 
-def test_fastapi_publishes_and_gives_tokens(nodes: Cluster, tmp_path: Path) -> None:
-    (tmp_path / "app.py").write_text(program("app.py", nodes.url))
+def test_fastapi_publishes_and_gives_tokens(dev: Cluster, tmp_path: Path) -> None:
+    (tmp_path / "app.py").write_text(program("app.py", dev.url))
     (tmp_path / "visit.py").write_text(VISIT)
     done = run(tmp_path, "visit.py", FANFARE_AUTH__SECRET="s" * 32)
     position, token = done.stdout.splitlines()
-    last = Publisher(nodes.url).page("chat.7", last=1, at_least=position).items[0]
+    last = Publisher(dev.url, timeout=60).page("chat.7", last=1, at_least=position).items[0]
     assert (last.position, last.data) == (position, {"who": "17", "text": "hello"})
     assert token.count(".") == 2
 
 
-def test_a_worker_that_is_killed_repeats_and_misses_nothing(nodes: Cluster, tmp_path: Path) -> None:
+def test_a_worker_that_is_killed_repeats_and_misses_nothing(dev: Cluster, tmp_path: Path) -> None:
     topic = f"orders.{uuid4().hex[:8]}"
-    text = program("worker.py", nodes.url).replace('subscribe("orders"', f"subscribe({json.dumps(topic)}")
+    text = program("worker.py", dev.url).replace('subscribe("orders"', f"subscribe({json.dumps(topic)}")
     (tmp_path / "worker.py").write_text(text)
-    push = Publisher(nodes.url)
-    for first in range(0, 60, 20):
-        worker = subprocess.Popen([sys.executable, "worker.py"], cwd=tmp_path)
-        for n in range(first, first + 20):
-            push.publish(topic, {"item": str(n)})
-        _await_rows(tmp_path / "worker.db", first + 10)
-        worker.send_signal(signal.SIGKILL)
-        worker.wait()
-    worker = subprocess.Popen([sys.executable, "worker.py"], cwd=tmp_path)
-    assert _await_rows(tmp_path / "worker.db", 60) == [str(n) for n in range(60)]
-    worker.terminate()
-    worker.wait()
+    push = Publisher(dev.url, timeout=60)
+    for first in range(0, 80, 20):
+        with subprocess.Popen([sys.executable, "worker.py"], cwd=tmp_path) as worker:
+            try:
+                for n in range(first, min(first + 20, 60)):
+                    push.publish(topic, {"item": str(n)})
+                rows = _await_rows(tmp_path / "worker.db", min(first + 10, 60))
+            finally:
+                worker.kill()
+    assert rows == [str(n) for n in range(60)]
 
 
 def _await_rows(path: Path, count: int) -> list[str]:

@@ -9,6 +9,7 @@ import pytest
 
 from fanfare_client import Failure, Fanfare, Gap, Message, Subscription, connect
 
+from .clock import Clock
 from .script import LATE, Node, Peer, message, node
 
 Story = Callable[[Node, Fanfare], Awaitable[None]]
@@ -277,7 +278,7 @@ def test_a_function_loads_the_data_first_and_after_each_gap() -> None:
     play(story)
 
 
-def test_silence_ends_a_connection_that_is_open_and_dead() -> None:
+def test_silence_ends_a_connection_that_is_open_and_dead(clock: Clock) -> None:
     async def story(played: Node, push: Fanfare) -> None:
         news = push.subscribe("news")
         peer = await played.accept()
@@ -287,7 +288,9 @@ def test_silence_ends_a_connection_that_is_open_and_dead() -> None:
         await news.ready()
         states: list[str] = []
         push.watch(lambda status: None if status.state in states[-1:] else states.append(status.state))
+        await clock.skip(push, 3.3)
         await peer.expect("ping")
+        await clock.skip(push, 2.2)
         again: Peer = await played.accept()
         await again.admit("news", "7-0", "7-0", "7-1")
         await again.items("news", "7-1")

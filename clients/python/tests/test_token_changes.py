@@ -15,6 +15,7 @@ import pytest
 from fanfare_client import Failure, Fanfare, Publisher, connect, grant
 from fanfare_client.message import Via
 
+from .clock import Clock
 from .cluster import ClosedNode, relay
 from .script import Node
 from .test_cluster import fresh, numbers, reaches, run
@@ -44,6 +45,7 @@ async def code_of(call: Awaitable[object]) -> str:
 
 
 @pytest.mark.parametrize("via", VIAS)
+@pytest.mark.usefixtures("short_call_interval")
 def test_a_new_permission_reaches_a_running_client(guarded: ClosedNode, via: Via) -> None:
     news, chat, room, mail, archive = topics = [fresh(name) for name in "abcde"]
     backend = Backend(guarded, *topics)
@@ -85,14 +87,14 @@ def test_a_user_who_is_removed_from_a_room_keeps_the_others(guarded: ClosedNode,
     run(story())
 
 
-def test_polls_renew_their_token_before_it_expires(guarded: ClosedNode) -> None:
+def test_polls_renew_their_token_before_it_expires(guarded: ClosedNode, clock: Clock) -> None:
     topic = fresh("news")
-    backend, reasons, renewed = Backend(guarded, topic, seconds=4), [], asyncio.Event()
+    backend, reasons = Backend(guarded, topic, seconds=30), []
 
     async def token(why: str, topics: list[str]) -> str:
         reasons.append(why)
-        if len(reasons) == 3:
-            renewed.set()
+        # Tokens of the same second would otherwise be equal.
+        backend.seconds += 1
         return backend(topics)
 
     async def story() -> None:
@@ -100,15 +102,19 @@ def test_polls_renew_their_token_before_it_expires(guarded: ClosedNode) -> None:
             connect(guarded.url, token=token, transports=["poll"]) as push,
             push.subscribe(topic) as news,
         ):
-            await renewed.wait()
-            await push.publish(topic, 1)
-            assert await numbers(news, 1) == [1]
-            assert "expiring" in reasons
+            for n in (1, 2):
+                while len(reasons) == n:
+                    await clock.skip(push, 1)
+                assert clock.skipped < 30 * n
+                await push.publish(topic, n)
+                assert await numbers(news, n) == [n]
+            assert reasons[:3] == ["first", "expiring", "expiring"]
 
     run(story())
 
 
 @pytest.mark.parametrize("via", VIAS)
+@pytest.mark.usefixtures("short_call_interval")
 def test_login_and_logout_keep_public_subscriptions(guarded: ClosedNode, via: Via) -> None:
     public, private = fresh("public"), fresh("private")
     backend = Backend(guarded, private)
@@ -237,6 +243,7 @@ def test_a_function_that_raises_shows_in_the_status(guarded: ClosedNode) -> None
     run(story())
 
 
+@pytest.mark.usefixtures("short_call_interval")
 def test_functions_that_need_their_own_thread_still_work(guarded: ClosedNode) -> None:
     token, db = grant(guarded.secret, "anna", {"publish": ["news"]}), sqlite3.connect(":memory:")
 
@@ -260,6 +267,7 @@ def test_functions_that_need_their_own_thread_still_work(guarded: ClosedNode) ->
     db.close()
 
 
+@pytest.mark.usefixtures("short_call_interval")
 def test_the_blocking_publisher_follows_the_same_rules(guarded: ClosedNode) -> None:
     first, second, third = topics = [fresh(name) for name in "abc"]
     backend = Backend(guarded, *topics)
@@ -276,6 +284,7 @@ def test_the_blocking_publisher_follows_the_same_rules(guarded: ClosedNode) -> N
     assert [item.by for item in push.page(third).items] == ["ben"]
 
 
+@pytest.mark.usefixtures("short_call_interval")
 def test_wrong_tokens_fail_a_request_after_three_attempts(guarded: ClosedNode) -> None:
     count = itertools.count()
     with pytest.raises(Failure, match="unauthenticated"):

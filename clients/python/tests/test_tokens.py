@@ -13,6 +13,7 @@ import pytest
 from fanfare_client import Failure, Member, Publisher, connect, grant
 from fanfare_client.message import Via
 
+from .clock import Clock
 from .cluster import ClosedNode, closed_node
 from .test_presence import until
 
@@ -42,22 +43,27 @@ def test_a_token_allows_what_it_lists_and_no_more(closed: ClosedNode) -> None:
     asyncio.run(story())
 
 
-def test_a_token_that_expires_is_replaced_in_time(closed: ClosedNode) -> None:
+def test_a_token_that_expires_is_replaced_in_time(closed: ClosedNode, clock: Clock) -> None:
     given: list[str] = []
 
     async def token() -> str:
-        given.append(grant(closed.secret, "anna", {"subscribe": ["news"], "publish": ["news"]}, seconds=4))
+        rights = {"subscribe": ["news"], "publish": ["news", f"token.{len(given)}"]}
+        given.append(grant(closed.secret, "anna", rights, seconds=60))
         return given[-1]
 
     async def story() -> None:
-        async with connect(closed.url, token=token) as push, push.subscribe("news") as news:
+        async with connect(closed.url, token=token, heartbeat=55) as push, push.subscribe("news") as news:
             states = set()
             push.watch(lambda status: states.add(status.state))
-            for n in range(80):
+            for n in (1, 2):
+                while len(given) == n:
+                    await clock.skip(push, 1)
+                assert clock.skipped < 55 * n
+                # Only the new token allows this, so the node has applied it.
+                await push.publish(f"token.{n}", "")
                 await push.publish("news", n)
                 assert (await asyncio.wait_for(anext(news), 10)).data == n
-                await asyncio.sleep(0.1)
-            assert len(given) >= 3
+            assert len(given) == 3
             assert states == {"live"}
 
     asyncio.run(story())
@@ -127,10 +133,11 @@ def test_a_new_token_without_the_grant_ends_a_join(closed: ClosedNode) -> None:
 
     async def story() -> None:
         async with (
-            connect(closed.url, token=lambda: grant(closed.secret, 17, rights[-1], seconds=4)) as push,
+            connect(closed.url, token=lambda: grant(closed.secret, 17, rights[-1])) as push,
             push.join("chat.8") as me,
         ):
             rights.append({"subscribe": ["chat.*"]})
+            await push.refresh_token()
             with pytest.raises(Failure) as ended:
                 await me.ended()
             assert (ended.value.code, ended.value.topic) == ("forbidden", "chat.8")
