@@ -10,9 +10,11 @@ mod topic;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::{Args as Group, Parser, Subcommand};
+use fanfare_server::config;
 
 pub use bench::*;
 pub use cluster::*;
@@ -197,8 +199,13 @@ pub struct NodeFlags {
 }
 
 /// The default addresses of a node on this machine.
-const DEFAULT_HTTP_URL: &str = "http://127.0.0.1:8080";
-const DEFAULT_GRPC_URL: &str = "http://127.0.0.1:9090";
+static DEFAULT_HTTP_URL: LazyLock<String> = LazyLock::new(|| local_url(config::EDGE_PORT));
+static DEFAULT_GRPC_URL: LazyLock<String> = LazyLock::new(|| local_url(config::GRPC_PORT));
+static DEFAULT_OPS_URL: LazyLock<String> = LazyLock::new(|| local_url(config::OPS_PORT));
+
+fn local_url(port: u16) -> String {
+    format!("http://127.0.0.1:{port}")
+}
 
 /// The node addresses and credentials that a command connects with.
 #[derive(Clone, Debug, Group)]
@@ -207,7 +214,7 @@ pub struct ConnectionArgs {
     #[arg(
         long,
         env = "FANFARE_URL",
-        default_value = DEFAULT_HTTP_URL,
+        default_value = DEFAULT_HTTP_URL.as_str(),
         value_delimiter = ','
     )]
     pub url: Vec<String>,
@@ -215,7 +222,7 @@ pub struct ConnectionArgs {
     #[arg(
         long,
         env = "FANFARE_GRPC",
-        default_value = DEFAULT_GRPC_URL,
+        default_value = DEFAULT_GRPC_URL.as_str(),
         value_delimiter = ','
     )]
     pub grpc: Vec<String>,
@@ -226,7 +233,7 @@ pub struct ConnectionArgs {
 impl ConnectionArgs {
     /// Returns true if `--url` is set and `--grpc` has its default value.
     pub fn has_only_http(&self) -> bool {
-        self.url != [DEFAULT_HTTP_URL] && self.grpc == [DEFAULT_GRPC_URL]
+        self.url != [DEFAULT_HTTP_URL.as_str()] && self.grpc == [DEFAULT_GRPC_URL.as_str()]
     }
 }
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use fanfare_client::{Address, Machine, ask_ops};
+use fanfare_server::config;
 use futures_util::future::join_all;
 
 use crate::failure::Failure;
@@ -39,9 +40,9 @@ impl Port {
     /// Returns the default port number.
     fn default_number(self) -> u16 {
         match self {
-            Self::Http => 8080,
-            Self::Grpc => 9090,
-            Self::Admin => 9100,
+            Self::Http => config::EDGE_PORT,
+            Self::Grpc => config::GRPC_PORT,
+            Self::Admin => config::OPS_PORT,
         }
     }
 

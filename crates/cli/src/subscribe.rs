@@ -13,6 +13,7 @@ use fanfare_client::{
 use fanfare_core::gap::Since;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::{Offset, Position};
+use fanfare_server::config::Edge;
 use futures_util::future::FutureExt as _;
 
 use crate::args::Subscribe;
@@ -23,8 +24,6 @@ use crate::{connection, output, table};
 
 /// The maximum value of `edge.max_topics`.
 const MAX_TOPICS: usize = 1_000;
-/// The default value of `edge.max_topics`.
-const DEFAULT_MAX_TOPICS: usize = 100;
 
 pub fn run(args: Subscribe) -> Result<(), Failure> {
     let endpoints = connection::endpoints(&args.connection)?;
@@ -268,7 +267,7 @@ fn refused(args: &Subscribe, end: TopicEnd) -> Failure {
     let Some(code) = code else {
         return Failure::No(format!("`{topic}` ended: {detail}"));
     };
-    if code.known() == Some(Code::LimitExceeded) && args.topics.len() > DEFAULT_MAX_TOPICS {
+    if code.known() == Some(Code::LimitExceeded) && args.topics.len() > Edge::default().max_topics {
         return Failure::Usage(format!(
             "TOPIC: {detail}; run the command again for more, or raise `edge.max_topics`"
         ));

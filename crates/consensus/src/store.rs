@@ -45,18 +45,25 @@ pub struct StoreOptions {
 }
 
 impl StoreOptions {
+    /// The default of `segment_bytes`.
+    pub const DEFAULT_SEGMENT_BYTES: u64 = 64 << 20;
+    /// The default of `snapshot_after`.
+    pub const DEFAULT_SNAPSHOT_AFTER: u64 = 64 << 20;
+    /// The default of `log_budget`.
+    pub const DEFAULT_LOG_BUDGET: u64 = 2 << 30;
+
     /// Returns the production limits.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>, rng: Arc<dyn Rng>) -> Self {
         Self {
             clock,
             rng,
-            segment_bytes: 64 << 20,
+            segment_bytes: Self::DEFAULT_SEGMENT_BYTES,
             cache_bytes: 64 << 20,
             queue_bytes: 64 << 20,
             reserve: Reserve::default(),
-            snapshot_after: 64 << 20,
-            log_budget: 2 << 30,
+            snapshot_after: Self::DEFAULT_SNAPSHOT_AFTER,
+            log_budget: Self::DEFAULT_LOG_BUDGET,
             index_bytes: 64 << 20,
             metrics: Arc::default(),
         }

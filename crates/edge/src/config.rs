@@ -39,10 +39,7 @@ impl Default for EdgeConfig {
     fn default() -> Self {
         Self {
             auth: AuthConfig::default(),
-            requests: Some(Rate {
-                per_second: 200,
-                burst: 400,
-            }),
+            requests: Rate::of(200),
             trusted_proxies: Vec::new(),
             publish: PublishLimits::default(),
             sessions: SessionLimits::default(),
@@ -210,7 +207,7 @@ pub struct PresenceConfig {
 impl Default for PresenceConfig {
     fn default() -> Self {
         Self {
-            bytes: 64 << 20,
+            bytes: fanfare_core::presence::DEFAULT_BYTES,
             restarted: false,
         }
     }

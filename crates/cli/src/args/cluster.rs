@@ -39,7 +39,7 @@ The number of shards cannot be changed later. Use 64 for 32 to 64 busy nodes, or
 cluster.")]
 pub struct Init {
     /// Admin address of any node.
-    #[arg(long, env = "FANFARE_OPS", default_value = "http://127.0.0.1:9100")]
+    #[arg(long, env = "FANFARE_OPS", default_value = super::DEFAULT_OPS_URL.as_str())]
     pub ops: String,
     #[command(flatten)]
     pub trust: Trust,

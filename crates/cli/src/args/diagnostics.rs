@@ -174,7 +174,7 @@ Intended for container health checks and scripts, where curl may not be availabl
 Exit codes: 0 ready, 1 not ready (the reason is printed), 3 no response.")]
 pub struct Health {
     /// Admin address of the node.
-    #[arg(long, env = "FANFARE_OPS", default_value = "http://127.0.0.1:9100")]
+    #[arg(long, env = "FANFARE_OPS", default_value = super::DEFAULT_OPS_URL.as_str())]
     pub ops: String,
     #[command(flatten)]
     pub trust: Trust,

@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use fanfare_edge::config::AuthConfig;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The keys that verify tokens, and default permissions.
@@ -86,7 +87,7 @@ impl Default for Auth {
             clock_skew: Duration::from_secs(10),
             claim: "fanfare".to_owned(),
             max_lifetime: Duration::from_secs(30 * 86_400),
-            author: true,
+            author: AuthConfig::default().author,
             anonymous: Allowed::default(),
             user: Allowed::default(),
         }

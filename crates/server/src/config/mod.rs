@@ -18,6 +18,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use fanfare_broker::BrokerOptions;
+use fanfare_consensus::StoreOptions;
 use fanfare_edge::config::{EdgeConfig, PresenceConfig, PublishLimits, SessionLimits};
 use serde::{Deserialize, Serialize};
 
@@ -27,8 +28,17 @@ pub use size::bytes;
 pub use tls::{PeerTls, Tls};
 pub use validate::{Problem, Problems, Source, check_data};
 
+/// The default port for HTTP clients.
+pub const EDGE_PORT: u16 = 8080;
+/// The default port for gRPC clients.
+pub const GRPC_PORT: u16 = 9090;
+/// The default port for other nodes.
+pub const PEER_PORT: u16 = 7070;
+/// The default port for operators.
+pub const OPS_PORT: u16 = 9100;
+
 /// The complete configuration of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
     /// Name of the cluster. Nodes of other clusters are refused. Required.
@@ -103,7 +113,7 @@ pub struct Ops {
 impl Default for Ops {
     fn default() -> Self {
         Self {
-            listen: loopback(9100),
+            listen: loopback(OPS_PORT),
             advertise: String::new(),
             token: Hidden::default(),
             tls: Tls::default(),
@@ -131,7 +141,7 @@ pub struct Peer {
 impl Default for Peer {
     fn default() -> Self {
         Self {
-            listen: loopback(7070),
+            listen: loopback(PEER_PORT),
             advertise: String::new(),
             cleartext: false,
             tls: PeerTls::default(),
@@ -357,37 +367,10 @@ impl Edge {
     }
 }
 
-impl Default for Config {
-    fn default() -> Self {
-        let listen = |port| Listen {
-            listen: loopback(port),
-            ..Listen::default()
-        };
-        Self {
-            cluster: String::new(),
-            name: String::new(),
-            data: PathBuf::new(),
-            seeds: Vec::new(),
-            insecure_open: false,
-            auth: Auth::default(),
-            edge: Edge::default(),
-            grpc: listen(9090),
-            peer: Peer::default(),
-            ops: Ops::default(),
-            log: Log::default(),
-            raft: Raft::default(),
-            history: History::default(),
-            presence: Presence::default(),
-            shutdown: Shutdown::default(),
-            logs: Logs::default(),
-        }
-    }
-}
-
 impl Default for Listen {
     fn default() -> Self {
         Self {
-            listen: loopback(0),
+            listen: loopback(GRPC_PORT),
             advertise: String::new(),
             tls: Tls::default(),
             cleartext: false,
@@ -401,7 +384,7 @@ impl Default for Edge {
         let (publish, sessions) = (PublishLimits::default(), SessionLimits::default());
         let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
         Self {
-            listen: loopback(8080),
+            listen: loopback(EDGE_PORT),
             advertise: String::new(),
             tls: Tls::default(),
             cleartext: false,
@@ -430,9 +413,9 @@ impl Default for Log {
     fn default() -> Self {
         Self {
             reserve: 0,
-            segment: 64 << 20,
-            snapshot_after: 64 << 20,
-            budget: 2 << 30,
+            segment: StoreOptions::DEFAULT_SEGMENT_BYTES,
+            snapshot_after: StoreOptions::DEFAULT_SNAPSHOT_AFTER,
+            budget: StoreOptions::DEFAULT_LOG_BUDGET,
         }
     }
 }
